@@ -97,6 +97,7 @@ fn hash_output(output: &Output) -> (&'static str, Hash) {
         Output::Launch(spec) => ("launch", Hash::of(spec)),
         Output::EndLeftover(execution) => ("end-leftover", Hash::of(execution)),
         Output::TakeOver(execution) => ("take-over", Hash::of(execution)),
+        Output::Keys(task) => ("keys", Hash::of(task)),
         Output::Release(execution) => ("release", Hash::of(execution)),
         Output::Kill { execution, reason } => ("kill", Hash::of(&(execution, reason))),
         Output::ReadOutput { reader, question } => {

@@ -206,6 +206,12 @@ impl From<Fault> for Detection {
             Fault::DeposedLeaderObeyed => {
                 by(&["run ledger"]).plan_with("scenarios/late_orders_of_a_deposed_leader", 1..=1)
             }
+            Fault::ExpelledAgentRenews
+            | Fault::RevokedTokenAdmits
+            | Fault::CertificateNotRenewed
+            | Fault::RotationLeavesServer => {
+                by(&["credentials", "requests"]).plan("scenarios/keys_and_certificates")
+            }
             Fault::ExpelledAgentStays => by(&["access"]).plan("scenarios/administrator_at_work"),
             Fault::FailedSyncForgotten => by(&["failed syncs"])
                 .plan_with("scenarios/power_cut_after_a_failed_sync", 4..=4)

@@ -318,6 +318,7 @@ impl Sim {
             Requester::Nobody => {}
         }
         self.continue_request(op, via, answer);
+        self.on_key_answer(op, via, answer);
     }
 
     /// The pause of a client is over, and it sends a request.
@@ -411,6 +412,7 @@ fn label(request: &Request) -> String {
         Request::Write(Write::Rule(rule)) => format!("rule {rule:?}"),
         Request::Write(Write::RunWith { name, .. }) => format!("run {name} with settings"),
         Request::Write(Write::Access(change)) => change.to_string(),
+        Request::Write(Write::Trust(change)) => change.to_string(),
         Request::Write(Write::Batch(edits)) => format!("apply {} edits", edits.len()),
         Request::WriteBy(by, write) => {
             format!("{} by {:?}", label(&Request::Write(write.clone())), by.name)

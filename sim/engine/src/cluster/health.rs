@@ -39,7 +39,11 @@ pub(super) struct Health {
 impl Health {
     /// Returns whether a machine is in service.
     pub(super) fn serves(&self, host: usize) -> bool {
-        self.serving.iter().any(|it| it.0 == host)
+        self.serves_since(host).is_some()
+    }
+
+    pub(super) fn serves_since(&self, host: usize) -> Option<Mono> {
+        self.serving.iter().find(|it| it.0 == host).map(|it| it.2)
     }
 }
 

@@ -21,6 +21,7 @@
 //! | `faults`, `aims` | what a plan does, at a time or at an event |
 //! | `protocol`, `voter_changes`, `member_requests` | checkers of messages, voters and leadership |
 //! | `rollouts` | a folder of jobs and settings that is changed in batches |
+//! | `credentials` | join tokens, certificates and keys, with their checker |
 //! | `copies` | copies of data directories |
 //! | `failover`, `promptness`, `node_checks` | checkers that know machines, links and clocks |
 //! | `operator`, `history_queries` | whether nodes report the truth, and answer each query |
@@ -42,6 +43,7 @@ mod bulk_jobs;
 mod clients;
 pub(crate) mod clock;
 mod copies;
+mod credentials;
 mod data_files;
 mod ending;
 mod expectations;
@@ -83,6 +85,7 @@ use std::time::Duration;
 use cronclave_core::codec::snapshot::History;
 use cronclave_core::consensus::{SnapshotTask, TaskId};
 use cronclave_core::id::{ClusterId, ExecutionId, NodeId};
+use cronclave_core::node::credentials::KeyTask;
 use cronclave_core::node::io::{Input, Output};
 use cronclave_core::time::Mono;
 
@@ -144,6 +147,10 @@ pub(crate) enum Event {
     ProcessEnds { host: usize, execution: ExecutionId, serial: u64 },
     /// A server learns whether its notification was accepted.
     Told { host: usize, life: u64, result: Box<Input> },
+    /// The driver of a node begins its work on keys.
+    Keys { host: usize, life: u64, task: Box<KeyTask> },
+    /// The next request about join tokens, certificates or keys is sent.
+    Guests,
     /// The pause of a client is over.
     Client(usize),
     /// The job `tick`, which every run has, is created if it does not exist.
@@ -181,6 +188,7 @@ impl Event {
             | Self::Install { host, life, .. }
             | Self::Links { host, life }
             | Self::Ambush { host, life }
+            | Self::Keys { host, life, .. }
             | Self::Told { host, life, .. }
             | Self::Resolved { host, life, .. } => Some((host, life)),
             Self::Step(_)
@@ -190,6 +198,7 @@ impl Event {
             | Self::NewIdentity { .. }
             | Self::ProcessEnds { .. }
             | Self::Client(_)
+            | Self::Guests
             | Self::Tick
             | Self::Loader(_)
             | Self::Patience(_)
@@ -329,6 +338,7 @@ pub(crate) struct Sim {
     workload: workload::Workload,
     stock: BulkJobs,
     probes: Probes,
+    keys: credentials::KeyStores,
     operator: operator::Operator,
     tolerance: tolerance::Tolerance,
     pauses: workload::Pauses,
@@ -403,6 +413,7 @@ impl Sim {
             workload: workload::Workload::default(),
             stock: BulkJobs::of(&options),
             probes: Probes::default(),
+            keys: credentials::KeyStores::new(&options),
             operator: operator::Operator::default(),
             tolerance: tolerance::Tolerance::default(),
             pauses: workload::Pauses::default(),
@@ -465,6 +476,7 @@ impl Sim {
         }
         self.begin_clients();
         self.begin_stock();
+        self.on_guests();
         self.watch_pauses();
     }
 
@@ -553,6 +565,8 @@ impl Sim {
             }
             Event::Told { host, result, .. } => self.give(host, *result),
             Event::Client(client) => self.on_client(client),
+            Event::Keys { host, task, .. } => self.on_key_task(host, *task),
+            Event::Guests => self.on_guests(),
             Event::Tick => self.on_tick(),
             Event::Loader(loader) => self.on_loader(loader),
             Event::Patience(op) => self.on_patience(op),

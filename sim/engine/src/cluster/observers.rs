@@ -374,6 +374,7 @@ impl Sim {
             self.check_service();
             self.check_changes_end();
             self.check_tunnels();
+            self.check_credentials();
             self.sample_state();
             self.keep_alerts();
             if self.options.has_operator {

@@ -288,6 +288,7 @@ impl Sim {
             | Output::Kill { .. }
             | Output::TakeOver(_)
             | Output::Release(_)
+            | Output::Keys(_)
             | Output::EndLeftover(_) => {}
             Output::Halt { reason } => {
                 diverted.push((host, Output::Halt { reason: reason.clone() }));

@@ -230,9 +230,9 @@ impl Sim {
         self.hang_links_of(host);
         self.note_mixed(host);
         self.see_boot(host);
+        self.load_credentials(host);
         self.control.push(super::Control::Up(host));
-        let life = self.machines[host].life;
-        self.after(LINKS_EVERY, Event::Links { host, life });
+        self.after(LINKS_EVERY, Event::Links { host, life: self.machines[host].life });
         self.turn(host);
         if let Some(node) = &mut self.machines[host].host {
             node.busy_until = node.busy_until + self.layer.stalls(boots);
@@ -609,6 +609,7 @@ impl Sim {
             }
             Output::EndLeftover(id) => self.end_leftover(index, id),
             Output::TakeOver(id) => self.take_over(index, id),
+            Output::Keys(task) => self.queue_key_task(index, task),
             Output::Release(id) => drop(self.machines[index].kept.remove(&id)),
             Output::Kill { execution, reason } => self.kill_process(index, execution, reason),
             Output::ReadOutput { reader, question } => self.read_output(index, reader, question),

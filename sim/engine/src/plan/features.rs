@@ -48,6 +48,9 @@ const JOB_FIELDS: &str = "tags retries concurrency metadata ephemeral disabled s
 /// parent or parameter. Their processes take seconds to end when they are killed, or run for long.
 const HABITS: &str = "team any-token recreate timed-pause race mistake slow-kill long-run";
 
+/// With any number above 0, nodes join, renew their certificates, and rotate their keys.
+pub(crate) const CERTIFICATES: &str = "certificates";
+
 /// The features of a plan that names none.
 const PLAIN: &str = "delete=10 toggle=10 run=20 save=60";
 
@@ -106,7 +109,11 @@ impl Features {
     pub fn names() -> impl Iterator<Item = &'static str> {
         let options = JobOption::all().map(|option| option.name);
         let requests = RequestKind::ALL.iter().map(|kind| kind.1);
-        options.chain(JOB_FIELDS.split(' ')).chain(HABITS.split(' ')).chain(requests)
+        options
+            .chain(JOB_FIELDS.split(' '))
+            .chain(HABITS.split(' '))
+            .chain(requests)
+            .chain([CERTIFICATES])
     }
 
     /// Returns the features of a text that is known to be valid.

@@ -12,6 +12,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
+use super::CERTIFICATES;
 use super::outages::{FaultKind, Outages, millis, pick, wide};
 use super::{
     ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Step,
@@ -38,6 +39,9 @@ pub fn generate(seed: u64) -> Plan {
     let span = wide(rng, from * 1_000, to * 1_000) + if options.servers == 1 { 6_000 } else { 0 };
     add_load(&mut options, rng, density, span);
     options.draw_stress(rng, density);
+    if RandomStream::new(seed, CERTIFICATES).chance((density * 600_000.0) as u32) {
+        options.features.set(CERTIFICATES, 100);
+    }
     if options.level == Level::KNOWN.0 && options.features.get("team") > 0 {
         options.unprivileged = RandomStream::new(seed, "unprivileged").index(options.agents.max(1));
     }
@@ -132,7 +136,7 @@ fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
     options.fails = pick(rng, &[0, 10, 30, 60]);
     options.alerts = usize::from(rng.random_bool(density)) * rng.random_range(1..=ALERTS_MAX);
     (options.deferrals, options.slow_receivers) = (pick(rng, &[0, 30]), pick(rng, &[0, 0, 0, 20]));
-    for name in Features::names() {
+    for name in Features::names().filter(|name| *name != CERTIFICATES) {
         let value = if rng.random_bool(density) { feature_value(rng, name) } else { 0 };
         options.features.set(name, value);
     }

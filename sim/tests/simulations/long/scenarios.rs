@@ -22,6 +22,7 @@ macro_rules! scenarios {
 
 scenarios! {
     administrator_at_work,
+    keys_and_certificates,
     agent_back_after_all_servers_were_replaced,
     agent_long_gone,
     agents_cut_off_while_they_run,

@@ -94,6 +94,7 @@ impl Durability {
             | Write::Run(_)
             | Write::Node(..)
             | Write::Acknowledge(_)
+            | Write::Trust(_)
             | Write::ZoneRules(_)
             | Write::Access(_) => return,
         };

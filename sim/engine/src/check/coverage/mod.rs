@@ -239,6 +239,10 @@ situations! {
     EndsOnTwoDays = "executions ended on two days",
     /// An agent was expelled.
     AgentExpelled = "agent expelled",
+    /// A node asked for a certificate with a revoked token or certificate.
+    RevokedCredentialShown = "revoked credential shown",
+    /// An agent got new keys after its own had been retired.
+    RotationMissed = "rotation missed",
     /// A token was revoked.
     TokenRevoked = "token revoked",
     /// A role was changed while a token had it.

@@ -10,6 +10,7 @@ use cronclave_core::jobs::run_status::JobStatus;
 use cronclave_core::state::command::{ClusterRule, Command, Counts, Stamped, Timing};
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
+use cronclave_scheduler::state::trust::TrustChange;
 
 use super::executions::{ExpectedExecution, NotRun, alone};
 use super::job::{Job, Served};
@@ -113,11 +114,11 @@ impl Model {
                     self.executions.await_lost(name);
                 }
                 self.executions.forget_ended(name, context.index);
-                let job = self.jobs.get_mut(name);
-                job.map(|job| job.counts.forget()).is_some()
+                self.jobs.get_mut(name).map(|job| job.counts.forget()).is_some()
             }
             Command::Count { name, counts } => self.count(name, *counts),
             Command::Access(change) => self.change_access(context.index, change),
+            Command::Trust(change) => self.change_trust(context.index, change),
             Command::Nodes(_) | Command::Node(..) => {
                 self.change_nodes(false);
                 true
@@ -140,6 +141,14 @@ impl Model {
             self.follow_zone_some_day(context.steps);
         }
         true
+    }
+
+    /// Follows an expulsion. The checkers `requests` and `credentials` judge the rest.
+    fn change_trust(&mut self, index: LogIndex, change: &TrustChange) -> bool {
+        let TrustChange::Expel(node, at) = change else { return true };
+        let newest = self.actual.before.registry().certificates().get(node);
+        let at = newest.map_or(*at, |it| it.issued.max(*at));
+        self.change_access(index, &AccessChange::Expel { node: node.clone(), at })
     }
 
     fn change_access(&mut self, index: LogIndex, change: &AccessChange) -> bool {
@@ -381,6 +390,7 @@ fn write_of(entry: &Stamped, fate: WriteResult) -> Option<Step> {
         | Command::Nodes(_)
         | Command::Node(..)
         | Command::Acknowledge(_)
+        | Command::Trust(_)
         | Command::Pass
         | Command::ZoneRules { .. }
         | Command::Access(_) => return None,

@@ -311,6 +311,7 @@ fn is_for(write: &Write, command: &Command) -> bool {
         (Write::SetTimezone(zone), Command::Settings { timezone }) => zone == timezone,
         (Write::Rule(a), Command::Rule(b)) => a == b,
         (Write::Access(a), Command::Access(b)) => a == b,
+        (Write::Trust(a), Command::Trust(b)) => a == b,
         (Write::Run(a), Command::Run(b)) => a == b,
         (Write::Node(a, of_a), Command::Node(b, of_b)) => (a, of_a) == (b, of_b),
         (Write::Acknowledge(a), Command::Acknowledge(b)) => a == b,
@@ -332,7 +333,7 @@ fn ended<'a>(entry: &AppliedEntry<'a>) -> impl Iterator<Item = &'a Arc<Execution
 fn suits(state: &State, nodes: &Availability, node: &KnownNode, spec: &JobSpec) -> bool {
     let it = &node.profile;
     Wants::of(spec).zip(nodes.profile_of(it.id)).is_some_and(|(wants, node)| wants.fits(node))
-        && !(it.has_left || node.drain.is_some() || state.access().expelled.contains_key(&it.name))
+        && !(it.has_left || node.drain.is_some() || state.is_expelled(&it.name))
         && it.runs_jobs
         && !teams::refuses(state.teams(), node, &spec.name)
         && teams::is_for(state.teams(), it.name.as_str(), &spec.name)

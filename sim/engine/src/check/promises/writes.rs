@@ -31,13 +31,16 @@ use cronclave_core::state::level::Level;
 use cronclave_core::state::limits::OPEN_PER_JOB_MAX;
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
+use cronclave_scheduler::state::key_ring::KeyStep;
 use cronclave_scheduler::state::run_command::{MarkDone, Rerun};
+use cronclave_scheduler::state::trust::{Enrolment, Proof, TokenId, TrustChange, TrustRefusal};
 
 use super::facts::Fact;
 use crate::check::applied_entry::AppliedEntry;
 
 /// Refusals are compared without their values.
 const STALE: Reject = Reject::StaleRevision(Revision(0));
+const UNTRUSTED: Reject = Reject::Trust(TrustRefusal::UnknownToken);
 
 /// How long the acknowledgement of a problem holds.
 const NOTE_LASTS: Duration = Duration::from_secs(86_400);
@@ -125,6 +128,7 @@ impl<'a> Promise<'a> {
             Write::Part(part) => it.edit(&part.edits),
             Write::Rule(rule) => it.rule(rule),
             Write::Access(change) => it.access(change),
+            Write::Trust(change) => it.trust(change),
             Write::Run(command) => it.run_command(command),
             Write::Node(name, change) => it.node(name, change),
             Write::Acknowledge(seen) => {
@@ -233,6 +237,88 @@ impl<'a> Promise<'a> {
                 self.set(Definition::Team(name.clone(), team.clone()));
             }
         }
+    }
+
+    /// `credentials`: what is revoked admits nobody, and a rotation locks nobody out.
+    fn trust(&mut self, change: &'a TrustChange) {
+        let (registry, now) = (self.state.registry(), self.now);
+        let is_revoked =
+            |state: &State, id| state.registry().tokens().get(&id).is_some_and(|it| it.is_revoked);
+        self.then("the audit log has it", |after, _| {
+            after.changes.iter().any(|it| matches!(it, Change::Did(_)))
+        });
+        match change {
+            TrustChange::CreateToken(hash, terms) => {
+                let id = TokenId::of(hash);
+                self.refuse(Reject::Changed, registry.tokens().contains_key(&id));
+                self.then("the token is listed", move |after, _| {
+                    after.state.registry().tokens().get(&id).is_some_and(|it| it.terms == *terms)
+                });
+            }
+            TrustChange::RevokeToken { id, is_forced } => {
+                self.refuse(
+                    Reject::RuleNotFound,
+                    !is_forced && !registry.tokens().contains_key(id),
+                );
+                self.then("the token is revoked", move |after, _| is_revoked(after.state, *id));
+            }
+            TrustChange::Enrol(request) => self.enrol(request),
+            TrustChange::Expel(node, _) => {
+                let token = registry.certificates().get(node).and_then(|it| it.token);
+                self.then("the node is expelled, and its token revoked", move |after, _| {
+                    after.state.is_expelled(node)
+                        && token.is_none_or(|id| is_revoked(after.state, id))
+                });
+            }
+            TrustChange::Key(step) => {
+                let keys = registry.ring().keys().iter().filter(|it| it.retired.is_none());
+                let is_next = match (step, &Vec::from_iter(keys)[..]) {
+                    (KeyStep::Add { old, .. }, keys) => keys.iter().all(|it| it.id == *old),
+                    (KeyStep::Use(key), [_, new]) => new.id == *key && new.used_from.is_none(),
+                    (KeyStep::Retire(key), [old, new]) => old.id == *key && new.used_from.is_some(),
+                    _ => false,
+                };
+                self.refuse(UNTRUSTED, !is_next);
+                self.then("the step is shown", move |after, _| {
+                    after.state.registry().ring().keys().iter().any(|it| match step {
+                        KeyStep::Add { new, .. } => it.id == *new,
+                        KeyStep::Use(key) => (it.id, it.used_from) == (*key, Some(now)),
+                        KeyStep::Retire(key) => (it.id, it.retired) == (*key, Some(now)),
+                    })
+                });
+            }
+        }
+    }
+
+    fn enrol(&mut self, Enrolment { node, public_key, proof, .. }: &'a Enrolment) {
+        let (registry, access, now) = (self.state.registry(), self.state.access(), self.now);
+        let own = registry.certificates().get(node).filter(|it| it.public_key == *public_key);
+        let is_retired = |key: Option<_>| key.is_some_and(|it| registry.ring().is_retired(it));
+        let is_void =
+            |since: Option<Wall>| access.expelled.get(node).is_some_and(|it| since <= Some(*it));
+        let is_valid = match proof {
+            Proof::Token { hash, signed } => {
+                let known = registry.tokens().get(&TokenId::of(hash));
+                let terms = known.map(|it| &it.terms).or(signed.as_ref());
+                let has_use =
+                    known.is_none_or(|it| it.terms.uses_max.is_none_or(|max| it.uses < max));
+                terms.is_some_and(|it| {
+                    it.expires.is_none_or(|end| now < end) && !is_retired(it.signer)
+                }) && known.is_none_or(|it| !it.is_revoked)
+                    && signed.as_ref().is_none_or(|it| !is_void(it.created))
+                    && (has_use || own.is_some_and(|it| it.token == Some(TokenId::of(hash))))
+            }
+            Proof::Certificate { signer, issued, .. } => {
+                let is_known = own.is_some_and(|it| now < it.expires && !is_void(Some(it.issued)));
+                !is_void(*issued) && (is_known || !is_retired(*signer))
+            }
+        };
+        self.refuse(UNTRUSTED, !is_valid);
+        self.then("the node is a member with a valid certificate", move |after, _| {
+            let given = after.state.registry().certificates().get(node);
+            given.is_some_and(|it| it.public_key == *public_key && now < it.expires)
+                && !after.state.is_expelled(node)
+        });
     }
 
     /// `steps`: which steps and times run afterwards.

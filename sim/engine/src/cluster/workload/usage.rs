@@ -32,7 +32,7 @@ pub(in crate::cluster) struct Usage {
     pub(super) requests: BTreeMap<OpId, Vec<&'static str>>,
     /// The features of the jobs that have not run yet, by their write and their name.
     pub(super) jobs: BTreeMap<(OpId, JobName), Vec<&'static str>>,
-    pub(super) used: BTreeSet<&'static str>,
+    pub(in crate::cluster) used: BTreeSet<&'static str>,
     #[cfg(test)]
     pub(in crate::cluster) asked: Vec<cronclave_core::node::request::Request>,
 }
@@ -98,6 +98,7 @@ mod tests {
     use cronclave_core::node::request::{Request, Write};
     use cronclave_core::state::command::ClusterRule;
     use cronclave_core::state::run_command::{BackfillChange, RunCommand};
+    use cronclave_scheduler::state::trust::TrustChange;
     use serde::de::DeserializeOwned;
 
     use super::*;
@@ -141,6 +142,7 @@ mod tests {
         let inner = match write {
             Write::Rule(rule) => vec![variant(rule)],
             Write::Access(change) => vec![variant(change)],
+            Write::Trust(change) => vec![variant(&**change)],
             Write::Node(_, change) => vec![variant(change)],
             Write::Run(command) => match &**command {
                 it @ RunCommand::ChangeBackfill(.., change) => vec![variant(it), variant(change)],
@@ -160,6 +162,7 @@ mod tests {
             declared::<ClusterRule>(),
             declared::<AccessChange>(),
             declared::<NodeChange>(),
+            declared::<TrustChange>(),
             declared::<RunCommand>(),
             declared::<BackfillChange>(),
             all_features().map(str::to_owned).collect(),
