@@ -152,12 +152,10 @@ fn run_of_an_agent_without_ports_survives_its_entry_server_and_the_leader() {
         cluster.settle(3, 1);
     }
 
-    // An old certificate is renewed at the next start.
+    // It gets a new certificate through the proxy, and starts with that.
+    crate::keys::rotate(&cluster);
     cluster.signal(agent, nix::sys::signal::Signal::SIGTERM);
     assert_eq!(cluster.wait_exit(agent).code(), Some(0));
-    let cert = fs::File::open(cluster.nodes[agent].dir.join("data/trust/node.pem")).unwrap();
-    cert.set_modified(std::time::UNIX_EPOCH).unwrap();
     cluster.spawn(agent);
-    until_logged(&cluster, agent, "renewed the certificate");
     cluster.settle(3, 1);
 }

@@ -17,6 +17,7 @@ mod golden;
 mod guides;
 mod hooks;
 mod integrations;
+mod keys;
 mod kills;
 mod leftovers;
 #[path = "../released/library.rs"]

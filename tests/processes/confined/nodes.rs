@@ -1,8 +1,6 @@
 //! Nodes of teams: their join tokens, their names, the keys that they get, and `run-jobs`.
 
-use std::fs::File;
 use std::process::{Command, Output};
-use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -84,10 +82,8 @@ fn join_token_of_a_team_gives_a_node_to_that_team_for_good() {
     assert_eq!(run(&cluster, &call("web-a"))["node_name"], "web-1");
     assert_eq!(problem(&cluster, "teams_share_key"), None);
 
-    let cert = File::open(cluster.nodes[agent].dir.join("data/trust/node.pem")).unwrap();
-    cert.set_modified(SystemTime::now() - Duration::from_secs(200 * 86_400)).unwrap();
-    restart(&mut cluster, agent);
-    wait("a renewal", || cluster.log(agent).contains("renewed the certificate").then_some(()));
+    // That renews its certificate.
+    crate::keys::rotate(&cluster);
     let args = &mut cluster.nodes[agent].args;
     args.truncate(args.len() - 2);
     restart(&mut cluster, agent);
