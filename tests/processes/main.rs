@@ -41,6 +41,7 @@ mod reruns;
 mod restarts;
 mod runs;
 mod service;
+mod setup;
 mod signals;
 #[path = "../support/skip.rs"]
 mod skip;
@@ -52,7 +53,6 @@ mod stopping;
 mod streams;
 mod sudden;
 mod team_calls;
-mod teams;
 mod threads;
 mod trust;
 mod upgrade;
