@@ -111,6 +111,22 @@ async fn what_was_due_since_the_backup_runs_once_if_it_is_asked_for() {
 }
 
 #[tokio::test]
+async fn only_a_whole_restore_takes_over_the_agents_of_the_backup() {
+    let (old, new) = (Bench::start().await, Bench::start().await);
+    old.apply_level();
+    new.apply_level();
+    old.fake.apply(Command::Found { cluster: ClusterId(7) });
+    old.fake.apply(Command::Refound { cluster: ClusterId(0xab), fork: None });
+    old.put("a", json!({})).await;
+    let backup = old.get("/v1/backup").await.text;
+    for (query, ids) in [("dry_run", &[][..]), ("job=a", &[]), ("", &[7, 0xab])] {
+        assert!(new.restore(query, &backup).await.status.is_success());
+        let taken = new.fake.lock().jobs.access().predecessors.clone();
+        assert_eq!(taken.clusters().map(|id| id.0).collect::<Vec<u64>>(), ids, "{query}");
+    }
+}
+
+#[tokio::test]
 async fn all_settings_come_back_and_what_cannot_is_named() {
     let vault = Vault::draw();
     let old = Bench::start_with_vault(&vault).await;
