@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use cronclave_config::settings::MailTls;
 use cronclave_config::{AgentConfig, Mode};
+use cronclave_consensus::codec::log::LogReader;
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::dispatch::leader::Patience;
 use cronclave_core::driver::{Turn, World, turn};
@@ -134,7 +135,7 @@ async fn live(
     let sockets = Sockets::bind(config).await?;
     let reserve = Reserve::of(&config.data_dir);
     let (mut data, recovered, files) = open_data(config, &reserve, &mut signals).await?;
-    let counters = files.counters();
+    let (counters, entries) = (files.counters(), files.reader());
     let (disk_done, disk) = mpsc::channel(QUEUE_LEN_MAX);
     let (net_events, net) = mpsc::channel(QUEUE_LEN_MAX);
     let (exec_events, exec) = mpsc::channel(QUEUE_LEN_MAX);
@@ -177,7 +178,7 @@ async fn live(
     let (now, policy) = (World::now(&mut world), policy(config, &data, &running));
     let offer = policy.zone_rules.clone().map(|rules| (node.clone(), rules));
     let state = with_space(&reserve, &mut signals, || Ok(data.state_of(&recovered)?)).await?;
-    let mut machine = boot(node_config, (recovered, state), history, policy, now)?;
+    let mut machine = boot(node_config, (recovered, state, entries), history, policy, now)?;
     let tls = https::acceptor(config, &trust, resources.https.clone())?;
     sockets.http.publish(config);
     let servers = HttpServers::start(sockets.http, tls, entry, node, http, workers);
@@ -244,8 +245,7 @@ async fn read_data(
         })
     };
     let data = with_space(reserve, signals, open).await?.with_log_limits(config.log_limits);
-    let (recovered, files) =
-        with_space(reserve, signals, || Ok(data.recover_without_state()?)).await?;
+    let (recovered, files) = with_space(reserve, signals, || Ok(data.recover_in_place()?)).await?;
     Ok((data, recovered, files))
 }
 
@@ -575,13 +575,14 @@ fn recover_if_told(config: &AgentConfig) -> Result<(), ExitError> {
 /// execution history contains.
 fn boot(
     config: NodeConfig,
-    (recovered, mut state): (Recovered, Box<dyn Read>),
+    (recovered, mut state, entries): (Recovered, Box<dyn Read>, LogReader),
     history: Option<LogIndex>,
     policy: Policy,
     now: Now,
 ) -> Result<Node, ExitError> {
     let seed = rand::rng().random();
-    let node = Node::boot_reading(config, seed, (&recovered, &mut state), history, now);
+    let node =
+        Node::boot_on_disk(config, seed, (&recovered, &mut state, Some(entries)), history, now);
     let mut node = node.map_err(|error| match error {
         BootError::Local(_) | BootError::Consensus(_) => ExitError::Damaged(error.to_string()),
     })?;

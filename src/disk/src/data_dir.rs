@@ -117,7 +117,7 @@ impl DataDir {
     /// If the log is damaged or has a newer format, and then nothing in the directory was changed;
     /// or if it cannot be read or repaired.
     pub fn recover(&self) -> Result<(Recovered, LogFiles), DataDirError> {
-        self.recover_keeping(Keep::State)
+        self.recover_keeping(Keep::State, false)
     }
 
     /// Like [`DataDir::recover`], but the state of the snapshot stays on the disk: see
@@ -126,7 +126,14 @@ impl DataDir {
     /// # Errors
     /// As [`DataDir::recover`].
     pub fn recover_without_state(&self) -> Result<(Recovered, LogFiles), DataDirError> {
-        self.recover_keeping(Keep::NoState)
+        self.recover_keeping(Keep::NoState, false)
+    }
+
+    /// Like [`DataDir::recover_without_state`], but the entries stay on the disk too: see
+    /// [`LogFiles::reader`].
+    #[doc(hidden)]
+    pub fn recover_in_place(&self) -> Result<(Recovered, LogFiles), DataDirError> {
+        self.recover_keeping(Keep::NoState, true)
     }
 
     /// Returns a reader of the state in the recovered snapshot. It is empty if there is none.
@@ -140,10 +147,15 @@ impl DataDir {
         Ok(Box::new(snapshot_files::state(&path).map_err(DataDirError::Io)?))
     }
 
-    fn recover_keeping(&self, keep: Keep) -> Result<(Recovered, LogFiles), DataDirError> {
+    fn recover_keeping(
+        &self,
+        keep: Keep,
+        leaves_entries: bool,
+    ) -> Result<(Recovered, LogFiles), DataDirError> {
         let (log_dir, snapshot_dir) = (self.path.join(LOG_DIR), self.path.join(SNAPSHOT_DIR));
-        let found =
+        let mut found =
             contents::list(&self.path, Some(self.node.stored())).map_err(DataDirError::Io)?;
+        found.leaves_entries = leaves_entries;
         let snapshot = self.newest_snapshot(&snapshot_dir, keep)?;
         // The page cache may show data that a failed sync has dropped. Only what the disk has
         // counts.
@@ -348,8 +360,9 @@ impl DataDir {
             Err(DataDirError::Damaged { .. }) => None,
             read => read?,
         };
-        let found =
+        let mut found =
             contents::list(path, old.as_ref().map(NodeFacts::stored)).map_err(DataDirError::Io)?;
+        found.leaves_entries = true;
         if !found.may_rejoin(expects_peers) {
             return Ok(None);
         }

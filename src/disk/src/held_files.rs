@@ -9,11 +9,13 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Seek};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use cronclave_core::codec::log::SegmentNumber;
 
 use super::files::{self, SEGMENT, TEMPORARY};
 use super::names::{LOCK_FILE, LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
+use super::segment_reader::OpenSegments;
 use super::snapshot_files::SNAPSHOT;
 
 /// Maximum number of segments that are kept open. The default settings need about twenty.
@@ -29,11 +31,12 @@ pub(super) struct HeldFiles {
     segments: BTreeMap<SegmentNumber, HeldFile>,
     /// Segments that are part of the log, but were closed because there are too many.
     closed: BTreeMap<SegmentNumber, PathBuf>,
+    readable: Arc<OpenSegments>,
 }
 
 impl HeldFiles {
     /// Opens the files of the data directory `dir`.
-    pub(super) fn open(dir: &Path) -> io::Result<Self> {
+    pub(super) fn open(dir: &Path, readable: Arc<OpenSegments>) -> io::Result<Self> {
         let mut held = Self {
             dir: dir.to_owned(),
             lock: HeldFile::open(dir.join(LOCK_FILE))?,
@@ -41,6 +44,7 @@ impl HeldFiles {
             snapshot: None,
             segments: BTreeMap::new(),
             closed: BTreeMap::new(),
+            readable,
         };
         for number in files::list(&dir.join(LOG_DIR), SEGMENT)?.into_keys() {
             held.hold(SegmentNumber(number))?;
@@ -52,7 +56,9 @@ impl HeldFiles {
     /// Opens a new segment.
     pub(super) fn hold(&mut self, segment: SegmentNumber) -> io::Result<()> {
         let path = files::file_path(&self.dir.join(LOG_DIR), segment.0, SEGMENT);
-        self.segments.insert(segment, HeldFile::open(path)?);
+        let held = HeldFile::open(path)?;
+        self.readable.share(segment, &held.file);
+        self.segments.insert(segment, held);
         if self.segments.len() > SEGMENTS_MAX {
             self.closed.extend(self.segments.pop_first().map(|(number, it)| (number, it.path)));
         }
@@ -92,10 +98,13 @@ impl HeldFiles {
             true => file.restore(),
             false => Err(lost(&file.path, "deleted or moved with its data directory")),
         };
-        for segment in self.segments.values_mut() {
+        for (number, segment) in &mut self.segments {
             match segment.condition()? {
                 Condition::Intact => {}
-                Condition::Missing | Condition::Replaced => restore(segment)?,
+                Condition::Missing | Condition::Replaced => {
+                    restore(segment)?;
+                    self.readable.share(*number, &segment.file);
+                }
                 Condition::Truncated => return Err(lost(&segment.path, "truncated")),
             }
         }
@@ -149,7 +158,7 @@ fn lost(path: &Path, how: &str) -> io::Error {
 #[derive(Debug)]
 pub(super) struct HeldFile {
     pub(super) path: PathBuf,
-    file: File,
+    file: Arc<File>,
     seen: Metadata,
 }
 
@@ -166,7 +175,7 @@ pub(super) enum Condition {
 impl HeldFile {
     pub(super) fn open(path: PathBuf) -> io::Result<Self> {
         let file = File::open(&path).map_err(|error| files::at(&path, error))?;
-        Ok(Self { seen: file.metadata()?, file, path })
+        Ok(Self { seen: file.metadata()?, file: Arc::new(file), path })
     }
 
     pub(super) fn condition(&mut self) -> io::Result<Condition> {
@@ -193,7 +202,7 @@ impl HeldFile {
         let beside = self.path.with_extension(format!("restored.{TEMPORARY}"));
         let mut copy = files::create_file(&beside)?;
         self.file.rewind()?;
-        if let Err(error) = io::copy(&mut self.file, &mut copy).and_then(|_| copy.sync_all()) {
+        if let Err(error) = io::copy(&mut &*self.file, &mut copy).and_then(|_| copy.sync_all()) {
             files::remove_if_there(&beside)?;
             return Err(files::at(&beside, error));
         }

@@ -48,6 +48,7 @@ mod offline;
 mod replaced_data;
 mod rescue;
 mod reserve;
+mod segment_reader;
 mod snapshot_files;
 mod snapshots;
 mod superblock_file;

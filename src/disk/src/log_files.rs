@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use cronclave_consensus::codec::log::LogReader;
 use cronclave_core::codec::log::{LogLimits, LogWriter, SegmentNumber, Step};
 use cronclave_core::codec::record::Record;
 use cronclave_core::id::{Boot, ClusterId};
@@ -19,6 +20,7 @@ use rustix::io::Errno;
 use super::files::{self, SEGMENT, TEMPORARY, file_path, is_full};
 use super::held_files::HeldFiles;
 use super::names::SUPERBLOCK_FILE;
+use super::segment_reader::OpenSegments;
 use super::superblock_file::SuperblockFile;
 
 /// Extension of files that were segments, or are prepared to become one. Their content is ignored.
@@ -33,6 +35,8 @@ const ADVANCE_LEN: u64 = 64 << 10;
 pub struct LogFiles {
     log_dir: PathBuf,
     writer: LogWriter,
+    reader: LogReader,
+    readable: Arc<OpenSegments>,
     /// Steps of the writer that are not done, beginning with the one for which there was no space.
     steps: VecDeque<Step>,
     /// The segment that was last written.
@@ -101,7 +105,10 @@ impl LogFiles {
     ) -> io::Result<Self> {
         let spares = Spares { count_max: limits.spare_segments, ..Spares::default() };
         let (steps, open, counters) = (VecDeque::new(), None, Arc::default());
+        let readable = Arc::new(OpenSegments::new(log_dir.clone()));
         let mut new = Self {
+            reader: LogReader::new(readable.clone()),
+            readable,
             log_dir,
             writer,
             steps,
@@ -128,7 +135,7 @@ impl LogFiles {
 
     /// Writes the superblock of the data directory `dir`, and keeps it up to date from now on.
     pub(super) fn guard(&mut self, dir: &Path, boot: Boot) -> io::Result<()> {
-        let held = HeldFiles::open(dir)?;
+        let held = HeldFiles::open(dir, Arc::clone(&self.readable))?;
         let superblock =
             SuperblockFile::create(dir.join(SUPERBLOCK_FILE), boot, &self.writer, held.last_len())?;
         self.guards = Some((held, superblock));
@@ -147,6 +154,12 @@ impl LogFiles {
             superblock.maintain(&self.writer, held.last_len()).map_err(WriteError::repeatable)?;
         }
         Ok(())
+    }
+
+    /// Returns a reader of the entries that are written, now or later.
+    #[doc(hidden)]
+    pub fn reader(&self) -> LogReader {
+        self.reader.clone()
     }
 
     /// Returns the counters for writes. The rest of the node may use them too.
@@ -203,6 +216,7 @@ impl LogFiles {
                 Err(error) => return Err(WriteError::Failed(error)),
             }
         }
+        self.reader.follow(&self.writer);
         let Some((held, superblock)) = &mut self.guards else { return Ok(()) };
         superblock.follow(&self.writer, held.last_len()).map_err(WriteError::repeatable)
     }

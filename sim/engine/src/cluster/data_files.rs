@@ -68,6 +68,7 @@ impl Machine {
             if self.files.truncated.contains(&number) { len as u64 } else { ALLOCATED }
         };
         contents.segments = self.disk.segments().map(|it| (it.0, len(it.0, it.1))).collect();
+        contents.leaves_entries = true;
         contents.has_other_files = self.files.writer.is_some();
         contents
     }

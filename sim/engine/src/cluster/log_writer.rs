@@ -5,9 +5,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use cronclave_core::codec::record::Record;
+use cronclave_consensus::codec::memory_reader::MemoryReader;
+use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::history::store::Store;
 use cronclave_core::id::WriteId;
+use cronclave_core::node::config::NodeConfig;
 use cronclave_core::node::io::Input;
+use cronclave_core::node::{BootError, Node};
 use cronclave_core::time::Mono;
 
 use super::{Event, Sim};
@@ -28,6 +32,8 @@ struct Write {
 #[derive(Debug, Default)]
 pub(super) struct Writer {
     queue: VecDeque<Write>,
+    /// The entries that the node of a server can read back.
+    pub(super) readable: Option<MemoryReader>,
     /// The current write and its number on the machine. A seal has no id.
     current: Option<(Option<WriteId>, u64)>,
     /// Whether a sync is in progress.
@@ -67,6 +73,24 @@ impl Writer {
 }
 
 impl Sim {
+    /// Boots a node from its repaired log. Returns it with what it can read of that log.
+    pub(super) fn boot_node(
+        &mut self,
+        index: usize,
+        config: NodeConfig,
+        recovered: &Recovered,
+    ) -> Result<(Node, Option<MemoryReader>), BootError> {
+        let machine = &self.machines[index];
+        // A disk that confirms writes too early would still show them to readers.
+        let is_read = machine.config.is_server() && !self.layer.completes_early();
+        let readable = is_read.then(|| MemoryReader::open(&machine.disk));
+        let mut state = recovered.snapshot.as_ref().map_or(&[][..], |it| &it.data);
+        let disk = (recovered, &mut state as _, readable.as_ref().map(MemoryReader::reader));
+        let (history, now) =
+            (machine.store.as_ref().and_then(Store::upto), machine.clock.now(self.now));
+        Ok((Node::boot_on_disk(config, self.draws.boot.any(), disk, history, now)?, readable))
+    }
+
     pub(super) fn persist(&mut self, index: usize, write: WriteId, records: Vec<Record>) {
         let records = self.layer.records(records);
         self.tell_removals(index, &records);
@@ -175,6 +199,9 @@ impl Sim {
         let Some((write, number)) = host.writer.current.take() else { return };
         host.writer.done_at = now;
         host.writer.is_sealed = write.is_none();
+        if let Some(readable) = &host.writer.readable {
+            readable.follow(&machine.disk);
+        }
         machine.follow_log();
         if let Some(write) = write {
             self.see(&Observation::Synced { host: index, write: number });

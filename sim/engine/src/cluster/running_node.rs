@@ -6,7 +6,6 @@ use std::time::Duration;
 use cronclave_core::codec::snapshot::SnapshotFile;
 use cronclave_core::consensus::{Role, SnapshotTask, Status, TaskId};
 use cronclave_core::driver::{Turn, World, turn};
-use cronclave_core::history::store::Store;
 use cronclave_core::id::{Boot, LogIndex, NodeId, RequestId, Term};
 use cronclave_core::node::Node;
 use cronclave_core::node::io::{Event as Told, Identity, Input, Output};
@@ -209,16 +208,14 @@ impl Sim {
         let (id, is_server) = (config.id(), config.is_server());
         let profile =
             NodeProfile { name: config.name.clone(), is_server, tags: config.tags.clone() };
-        let (boots, now) = (machine.boots, machine.clock.now(self.now));
+        let boots = machine.boots;
         self.see(&Observation::Boot { host, id, profile: &profile, recovered: &recovered });
         if !is_server {
             let issued = self.machines[host].certified;
             self.see(&Observation::Certificate { host, name: &profile.name, issued });
         }
-        let seed = self.draws.boot.any();
-        let history = self.machines[host].store.as_ref().and_then(Store::upto);
-        let mut node = match Node::boot_beside(config, seed, &recovered, history, now) {
-            Ok(node) => node,
+        let (mut node, readable) = match self.boot_node(host, config, &recovered) {
+            Ok(booted) => booted,
             Err(error) => return self.fail_to_boot(host, &error.to_string()),
         };
         node.set_policy(self.machines[host].policy(&self.options, host));
@@ -226,7 +223,8 @@ impl Sim {
         self.note_id(host, id);
         self.protocol.on_boot(host, recovered.doubt.is_some());
 
-        self.machines[host].host = Some(Box::new(RunningNode::new(id, node, self.now)));
+        let running = Box::new(RunningNode::new(id, node, self.now));
+        self.machines[host].host.insert(running).writer.readable = readable;
         self.hang_links_of(host);
         self.note_mixed(host);
         self.see_boot(host);

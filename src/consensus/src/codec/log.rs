@@ -36,7 +36,9 @@
 //! - The rules for votes after a cut.
 
 mod format;
+mod index;
 mod ledger;
+mod reader;
 mod recover;
 mod survey;
 
@@ -44,6 +46,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
+pub use self::reader::{LogReader, SegmentFiles};
 pub use self::recover::{
     Cut, DamageReason, LogDamage, RecoverError, Recovery, recover, recover_loaded,
 };
@@ -55,6 +58,7 @@ pub use self::survey::{
 use self::format::{
     BODY_LEN_MAX, HEAD_LEN_MAX, HEADER_LEN, Header, Life, MARK_LEN, MarkPlace, PREFIX_LEN,
 };
+use self::index::Frames;
 use self::ledger::{Ledger, OutOfOrder};
 use super::record::{Doubt, Record};
 use crate::id::{ClusterId, LogIndex, NodeId};
@@ -258,6 +262,11 @@ impl LogWriter {
         self.current.map(|current| (current.number, current.len))
     }
 
+    /// Returns whether the log has entries that are not purged.
+    pub(super) fn has_entries(&self) -> bool {
+        self.ledger.index.end().is_some()
+    }
+
     /// Returns the node and the cluster to which the log belongs.
     pub(super) fn owner(&self) -> Owner {
         self.owner
@@ -291,8 +300,7 @@ impl LogWriter {
                 self.sync(&mut plan);
                 number = self.begin_group(&mut plan, frame_len(record));
             }
-            self.append(&mut plan, |bytes, chain| format::put_record(bytes, chain, record));
-            self.take(record, number);
+            self.put_record(&mut plan, record);
         }
         if plan.rolled == Rolled::No && batch.iter().all(Record::is_hint) {
             self.flush(&mut plan);
@@ -304,7 +312,7 @@ impl LogWriter {
         if batch.iter().any(is_sealed) {
             self.put_seal(&mut plan);
         }
-        let needed = self.ledger.oldest_home().unwrap_or(number);
+        let needed = self.ledger.index.oldest_segment().unwrap_or(number);
         while self.oldest < needed {
             plan.steps.push(Step::Remove { segment: self.oldest });
             self.oldest = self.oldest.next();
@@ -365,8 +373,7 @@ impl LogWriter {
         // The doubt is not part of the head of a segment that is begun again, because a reader that
         // has read the earlier segments ignores the head.
         if let Some(doubt) = doubt.map(Record::Doubt) {
-            self.append(&mut plan, |bytes, chain| format::put_record(bytes, chain, &doubt));
-            self.take(&doubt, self.oldest);
+            self.put_record(&mut plan, &doubt);
         }
         if doubt.is_some() || anew.is_some() {
             self.sync(&mut plan);
@@ -404,8 +411,12 @@ impl LogWriter {
         }
     }
 
-    fn take(&mut self, record: &Record, home: SegmentNumber) {
-        let taken = self.ledger.apply(record, home);
+    fn put_record(&mut self, plan: &mut Plan, record: &Record) {
+        let Current { number: segment, len: start, chain, .. } =
+            self.current.expect("a group begins before its records");
+        self.append(plan, |bytes, chain| format::put_record(bytes, chain, record));
+        let frame = Frames { segment, start, end: start + frame_len(record), chain };
+        let taken = self.ledger.apply(record, frame);
         taken.expect("the batch was checked before it was taken");
     }
 

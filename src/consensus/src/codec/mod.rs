@@ -4,6 +4,8 @@
 pub mod frame;
 pub mod log;
 pub mod memory_disk;
+#[doc(hidden)]
+pub mod memory_reader;
 pub mod memory_snapshots;
 pub mod record;
 pub mod snapshot;

@@ -55,6 +55,8 @@ pub struct Contents {
     pub segments: BTreeMap<SegmentNumber, u64>,
     /// Whether there is another trace of a node: a snapshot, a history, or an invalid `node.json`.
     pub has_other_files: bool,
+    /// Whether the entries are left on the disk, for a [`LogReader`](super::log::LogReader).
+    pub leaves_entries: bool,
 }
 
 /// Data that a node had and no longer has.
@@ -134,7 +136,14 @@ impl Contents {
     ) -> Result<Result<Recovery, StartError>, E> {
         let Some(node) = self.node else { return Ok(Err(DataLoss::NodeFile.into())) };
         let numbers: Vec<SegmentNumber> = self.segments.keys().copied().collect();
-        match recover_with_end(node.owner, limits, &numbers, &mut load, snapshot) {
+        match recover_with_end(
+            node.owner,
+            limits,
+            &numbers,
+            &mut load,
+            snapshot,
+            !self.leaves_entries,
+        ) {
             Ok((recovery, end)) => match self.loss(node, &recovery, end) {
                 Some(loss) => Ok(Err(loss.into())),
                 None => Ok(Ok(recovery)),
@@ -161,13 +170,13 @@ impl Contents {
     fn loss(
         &self,
         node: StoredNode,
-        Recovery { recovered, cut, .. }: &Recovery,
+        Recovery { recovered, writer, cut, .. }: &Recovery,
         end: (SegmentNumber, u64),
     ) -> Option<DataLoss> {
         // A node notes its cluster in the log before it stores it or a snapshot anywhere else.
-        let Recovered { vote, entries, checkpoint, locals, snapshot, doubt, .. } = recovered;
+        let Recovered { vote, checkpoint, locals, snapshot, doubt, .. } = recovered;
         let is_empty =
-            vote.is_none() && entries.is_empty() && checkpoint.is_none() && locals.is_empty();
+            vote.is_none() && !writer.has_entries() && checkpoint.is_none() && locals.is_empty();
         let superblock = self.superblock();
         if is_empty && (node.owner.cluster.is_some() || snapshot.is_some() && superblock.is_none())
         {

@@ -33,6 +33,7 @@ use super::store::{LogStore, StoreLimits, Sync};
 use super::types::{
     Callback, LogId, Payload, Peer, Snapshot, SnapshotMeta, TypeConfig, Vote, index_of, term_of,
 };
+use crate::codec::log::LogReader;
 use crate::codec::record::Recovered;
 use crate::codec::{DecodeError, decode};
 use crate::id::{CommandId, LogIndex, NodeId, Term, WriteId};
@@ -41,8 +42,10 @@ use crate::time::Mono;
 /// Maximum number of polls in one turn. An engine that needs more is broken and halts.
 const POLLS_MAX: u32 = 2_000_000;
 
-/// The part of `snapshot_after_bytes` that stays uncompressed in memory: one eighth.
-const WHOLE_PART: u64 = 8;
+/// The part of `snapshot_after_bytes` that stays in memory: one eighth.
+const CACHED_PART: u64 = 8;
+/// Maximum number of bytes of durable entries in memory. A healthy follower needs no older ones.
+const CACHED_LEN_MAX: u64 = 8 << 20;
 /// Maximum number of proposals that may wait for Raft to take them.
 const PROPOSALS_MAX: usize = 16_384;
 
@@ -190,15 +193,28 @@ impl<M: Machine> Engine<M> {
         told: Option<LogIndex>,
         now: Mono,
     ) -> Result<Self, BootError> {
+        Self::boot_on_disk(config, seed, (recovered, state, None), told, now)
+    }
+
+    /// Like [`Engine::boot_reading`]. With a `log`, the entries are read from there and not from
+    /// `recovered`, and old ones do not stay in memory.
+    #[doc(hidden)]
+    pub fn boot_on_disk(
+        config: EngineConfig,
+        seed: u64,
+        (recovered, state, log): (&Recovered, &mut dyn Read, Option<LogReader>),
+        told: Option<LogIndex>,
+        now: Mono,
+    ) -> Result<Self, BootError> {
         let raft_config = Arc::new(config.raft()?);
         let host = Host::with_seed(seed);
         host.set_now(now);
         let entered = host.enter();
         let limits = StoreLimits {
             batch_bytes: config.batch_bytes,
-            whole_bytes: config.log.snapshot_after_bytes / WHOLE_PART,
+            cached_bytes: (config.log.snapshot_after_bytes / CACHED_PART).min(CACHED_LEN_MAX),
         };
-        let store = LogStore::recover(recovered, limits, Sync::OnCompletion)
+        let store = LogStore::recover(recovered, log, limits, Sync::OnCompletion)
             .map_err(|error| BootError::Log(error.to_string()))?;
         let found = recover_snapshot::<M>(recovered, state, &store)?;
         let effects = Effects::default();

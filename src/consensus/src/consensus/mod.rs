@@ -39,7 +39,6 @@ mod link;
 mod machine;
 mod message;
 mod network;
-mod pack;
 mod peer_log_state;
 mod peers;
 mod reading;

@@ -1,15 +1,16 @@
-//! openraft's log store: the entries since the last purge in memory, and the records to be written
-//! to disk.
+//! openraft's log store: the entries since the last purge, and the records to be written to disk.
 //!
 //! A write changes memory at once and adds a record to the open group. [`LogStore::flush`] hands
 //! out the group when no other one is being written; [`LogStore::on_persisted`] then calls the
 //! completions that waited for it. Messages that Raft may send only after a sync wait for these
 //! completions, so nothing else has to hold messages back.
 //!
-//! All entries but the latest are [compressed](super::pack).
+//! With a [`LogReader`], only the latest entries are in memory. Of the others, the store keeps the
+//! id and the size.
 //!
 //! **Invariants**
 //! - Entries are consecutive, and the first one follows the last purged one.
+//! - An entry leaves memory only when it is durable.
 //! - At most one group is being written, and groups complete in the order of their ids.
 //! - The record of the last committed entry is only a hint. It never causes a write, but is added
 //!   to the next one.
@@ -26,17 +27,14 @@ use openraft::{EntryPayload, OptionalSend, rt};
 
 use super::channels::{lock, oneshot};
 use super::durable_position::DurablePosition;
-use super::pack::{Opened, Pack};
 use super::runtime::Instant;
 use super::types::{Entry, LogId, Payload, Peer, TypeConfig, Vote, index_of, term_of};
+use crate::codec::log::LogReader;
 use crate::codec::record::{Doubt, Record, Recovered};
 use crate::codec::{DecodeError, decode, encode};
 use crate::id::{LogIndex, NodeId, Term, WriteId};
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
-
-/// Number of packs that together hold as many bytes as the uncompressed part of the log.
-const PACKS: u64 = 128;
 
 /// The log store of one engine. Clones share the same store.
 #[derive(Clone)]
@@ -50,8 +48,11 @@ struct Inner {
     committed_is_new: bool,
     purged: Option<LogId>,
     entries: VecDeque<Stored>,
-    /// Number of compressed entries, counted from the first one.
-    packed: usize,
+    /// The payloads of the last ones of `entries`.
+    cached: VecDeque<EntryPayload<Payload, NodeId, Peer>>,
+    reader: Option<LogReader>,
+    /// The entries below this index are on the disk.
+    durable_below: u64,
     /// The `end` of the last entry before the first one kept.
     begin: u64,
     /// Bytes that others have written to the log since the last entry.
@@ -71,47 +72,15 @@ struct Inner {
 pub(crate) struct StoreLimits {
     /// Maximum number of bytes of entries that are read for a follower at once.
     pub(crate) batch_bytes: u64,
-    /// Number of bytes at the end of the log that stay uncompressed.
-    pub(crate) whole_bytes: u64,
+    /// Number of bytes at the end of the log that stay in memory.
+    pub(crate) cached_bytes: u64,
 }
 
 struct Stored {
     log_id: LogId,
-    body: Body,
     /// Bytes of all entries up to and including this one, and of what others wrote between them,
     /// counted from an arbitrary start.
     end: u64,
-}
-
-/// Content of an entry. It is small, since there are many.
-enum Body {
-    Whole(Box<EntryPayload<Payload, NodeId, Peer>>),
-    /// A command: `len` bytes of the decompressed pack, beginning at `from`.
-    Packed {
-        pack: Arc<Pack>,
-        from: u32,
-        len: u32,
-    },
-}
-
-impl Stored {
-    /// Returns the command of an uncompressed entry.
-    fn command(&self) -> Option<&Bytes> {
-        let Body::Whole(payload) = &self.body else { return None };
-        let EntryPayload::Normal(Payload(bytes)) = &**payload else { return None };
-        Some(bytes)
-    }
-
-    fn entry(&self, opened: &mut Opened) -> Entry {
-        let payload = match &self.body {
-            Body::Whole(payload) => (**payload).clone(),
-            Body::Packed { pack, from, len } => {
-                let bytes = opened.get(pack).slice(*from as usize..);
-                EntryPayload::Normal(Payload(bytes.slice(..*len as usize)))
-            }
-        };
-        Entry { log_id: self.log_id, payload }
-    }
 }
 
 /// When a write counts as durable.
@@ -130,6 +99,8 @@ struct Group {
     waiting: Vec<IOFlushed<TypeConfig>>,
     since: Instant,
     has_vote: bool,
+    /// The entries below this index are on the disk once this group is.
+    durable_below: u64,
     settles: bool,
     /// Term of the vote and last entry once this group is durable.
     footing: DurablePosition,
@@ -152,12 +123,25 @@ pub(crate) enum LogError {
     /// The index or term in an entry's frame differs from that in its body.
     #[error("the content of log entry {0} has another index or term")]
     Mislabelled(u64),
+    /// A segment cannot be read.
+    #[error("{0}")]
+    Read(String),
+}
+
+/// Decodes an entry, and checks it against the index and the term in its frame.
+fn decode_entry((index, term, body): &(LogIndex, Term, Bytes)) -> Result<Entry, LogError> {
+    let entry: Entry = decode("log entry", body)?;
+    if index_of(&entry.log_id) != *index || term_of(&entry.log_id) != *term {
+        return Err(LogError::Mislabelled(index.0));
+    }
+    Ok(entry)
 }
 
 impl LogStore {
-    /// Restores the store from the records on disk.
+    /// Restores the store from the records on disk. A `reader` supplies the entries.
     pub(crate) fn recover(
         recovered: &Recovered,
+        reader: Option<LogReader>,
         limits: StoreLimits,
         sync: Sync,
     ) -> Result<Self, LogError> {
@@ -171,7 +155,9 @@ impl LogStore {
             committed_is_new: false,
             purged,
             entries: VecDeque::with_capacity(recovered.entries.len()),
-            packed: 0,
+            cached: VecDeque::new(),
+            reader: reader.clone(),
+            durable_below: 0,
             begin: 0,
             others: 0,
             limits,
@@ -185,20 +171,14 @@ impl LogStore {
                 ..DurablePosition::default()
             },
         };
-        let first = inner.first_index();
-        for (index, term, body) in &recovered.entries {
-            if index.0 < first {
-                continue;
+        match reader {
+            None => inner.restore(&recovered.entries)?,
+            Some(reader) => {
+                while Some(inner.next_index()) < reader.end() {
+                    let read = reader.read(inner.next_index());
+                    inner.restore(&read.map_err(|error| LogError::Read(error.to_string()))?)?;
+                }
             }
-            let expected = inner.next_index();
-            if index.0 != expected {
-                return Err(LogError::Hole { expected, found: index.0 });
-            }
-            let entry: Entry = decode("log entry", body)?;
-            if index_of(&entry.log_id) != *index || term_of(&entry.log_id) != *term {
-                return Err(LogError::Mislabelled(index.0));
-            }
-            inner.push(entry, body.len() as u64);
         }
         inner.footing = inner.stands();
         Ok(Self { inner: Arc::new(Mutex::new(inner)) })
@@ -238,6 +218,7 @@ impl LogStore {
         let mut group = std::mem::take(&mut inner.open);
         let records = std::mem::take(&mut group.records);
         group.footing = inner.stands();
+        group.durable_below = inner.next_index();
         let write = inner.draw_write();
         inner.under_way = Some((write, group));
         Some((write, records))
@@ -250,6 +231,8 @@ impl LogStore {
             match inner.under_way.take() {
                 Some((id, group)) if id == write => {
                     inner.footing = group.footing;
+                    inner.durable_below = group.durable_below;
+                    inner.evict();
                     if group.settles {
                         inner.doubt = None;
                     }
@@ -418,8 +401,23 @@ impl Inner {
     fn push(&mut self, entry: Entry, bytes: u64) {
         let end = self.end() + bytes + std::mem::take(&mut self.others);
         let Entry { log_id, payload } = entry;
-        self.entries.push_back(Stored { log_id, body: Body::Whole(Box::new(payload)), end });
-        self.pack();
+        self.entries.push_back(Stored { log_id, end });
+        self.cached.push_back(payload);
+    }
+
+    /// Adds entries that a start has found on the disk.
+    fn restore(&mut self, found: &[(LogIndex, Term, Bytes)]) -> Result<(), LogError> {
+        let first = self.first_index();
+        for stored @ (index, _, body) in found.iter().filter(|it| it.0.0 >= first) {
+            let expected = self.next_index();
+            if index.0 != expected {
+                return Err(LogError::Hole { expected, found: index.0 });
+            }
+            self.push(decode_entry(stored)?, body.len() as u64);
+        }
+        self.durable_below = self.next_index();
+        self.evict();
+        Ok(())
     }
 
     /// Returns the `end` of the entry before the one at this position.
@@ -437,34 +435,42 @@ impl Inner {
         self.end() - self.begin
     }
 
-    /// Compresses the oldest uncompressed entries when more than `whole_bytes` are uncompressed.
-    fn pack(&mut self) {
-        let part = self.limits.whole_bytes / PACKS;
-        loop {
-            let begin = self.end_before(self.packed);
-            if self.end() - begin <= self.limits.whole_bytes + part {
-                return;
-            }
-            let whole = self.entries.range(self.packed..);
-            let count = whole.take_while(|stored| stored.end - begin <= part).count().max(1);
-            let chosen = self.packed..self.packed + count;
-            self.packed = chosen.end;
-            let mut plain = Vec::new();
-            for stored in self.entries.range(chosen.clone()) {
-                if let Some(bytes) = stored.command() {
-                    plain.extend_from_slice(bytes);
-                }
-            }
-            let (pack, mut from) = (Arc::new(Pack::new(&plain)), 0);
-            for stored in self.entries.range_mut(chosen) {
-                let len = stored.command().map(|bytes| u32::try_from(bytes.len()));
-                if let Some(len) = len {
-                    let len = len.expect("an entry is much shorter");
-                    stored.body = Body::Packed { pack: Arc::clone(&pack), from, len };
-                    from += len;
-                }
-            }
+    /// Returns the number of entries that are only on the disk, which are the first ones.
+    fn evicted(&self) -> usize {
+        self.entries.len() - self.cached.len()
+    }
+
+    /// Drops the payloads of durable entries that are followed by `cached_bytes` or more.
+    fn evict(&mut self) {
+        while self.reader.is_some()
+            && let Some(oldest) = self.entries.get(self.evicted())
+            && oldest.log_id.index < self.durable_below
+            && self.end() - oldest.end >= self.limits.cached_bytes
+        {
+            self.cached.pop_front();
         }
+    }
+
+    /// Returns the entries at the positions from `start` up to `end`.
+    fn read(&self, start: usize, end: usize) -> io::Result<Vec<Entry>> {
+        let (mut entries, mut from_disk) = (Vec::with_capacity(end - start), VecDeque::new());
+        for (position, &Stored { log_id, .. }) in (start..).zip(self.entries.range(start..end)) {
+            if let Some(at) = position.checked_sub(self.evicted()) {
+                entries.push(Entry { log_id, payload: self.cached[at].clone() });
+                continue;
+            }
+            if from_disk.is_empty()
+                && let Some(reader) = &self.reader
+            {
+                from_disk = reader.read(log_id.index)?.into();
+            }
+            let found = from_disk
+                .pop_front()
+                .filter(|it| (it.0, it.1) == (index_of(&log_id), term_of(&log_id)));
+            let found = found.ok_or(LogError::Mislabelled(log_id.index));
+            entries.push(found.and_then(|it| decode_entry(&it)).map_err(io::Error::other)?);
+        }
+        Ok(entries)
     }
 
     /// Removes the entries from the index `from` on.
@@ -473,8 +479,12 @@ impl Inner {
             return;
         }
         let keep = self.slice(&(0..from)).1;
+        self.cached.truncate(keep.saturating_sub(self.evicted()));
         self.entries.truncate(keep);
-        self.packed = self.packed.min(keep);
+        self.durable_below = self.durable_below.min(from);
+        if let Some((_, group)) = &mut self.under_way {
+            group.durable_below = group.durable_below.min(from);
+        }
         self.record(Record::Truncate { from: LogIndex(from) });
     }
 
@@ -486,8 +496,8 @@ impl Inner {
         let next = self.next_index();
         let gone = self.slice(&(0..=log_id.index)).1;
         self.begin = self.end_before(gone);
+        self.cached.drain(..gone.saturating_sub(self.evicted()));
         self.entries.drain(..gone);
-        self.packed = self.packed.saturating_sub(gone);
         self.purged = Some(log_id);
         self.record(Record::Purge { upto: index_of(&log_id), body: encode(&log_id) });
         if log_id.index >= next {
@@ -562,8 +572,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     ) -> Result<Vec<Entry>, io::Error> {
         let inner = lock(&self.inner);
         let (start, end) = inner.slice(&range);
-        let mut opened = Opened::default();
-        Ok(inner.entries.range(start..end).map(|stored| stored.entry(&mut opened)).collect())
+        inner.read(start, end)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -578,17 +587,10 @@ impl RaftLogReader<TypeConfig> for LogStore {
     ) -> Result<Vec<Entry>, io::Error> {
         let inner = lock(&self.inner);
         let (start, end) = inner.slice(&(start..end));
-        let (begin, mut opened) = (inner.end_before(start), Opened::default());
-        let mut entries = Vec::new();
-        for stored in inner.entries.range(start..end) {
-            if stored.end - begin > limit(Limit::AppendBytes, inner.limits.batch_bytes)
-                && !entries.is_empty()
-            {
-                break;
-            }
-            entries.push(stored.entry(&mut opened));
-        }
-        Ok(entries)
+        let (begin, most) =
+            (inner.end_before(start), limit(Limit::AppendBytes, inner.limits.batch_bytes));
+        let fitting = inner.entries.range(start..end).take_while(|it| it.end - begin <= most);
+        inner.read(start, end.min(start + fitting.count().max(1)))
     }
 }
 

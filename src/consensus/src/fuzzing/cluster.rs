@@ -204,7 +204,9 @@ impl Cluster {
             self.safety.on_synced(id, &record);
         }
         let (seed, told) = (self.chance.below(u64::MAX), log.entries.get(2).map(|it| it.0));
-        let engine = Engine::boot_silent(self.setup.engine(id), seed, log, told, self.now);
+        let mut state = log.snapshot.as_ref().map_or(&[][..], |it| &it.data);
+        let files = (log, &mut state as _, disk.readable.as_ref().map(|it| it.reader()));
+        let engine = Engine::boot_on_disk(self.setup.engine(id), seed, files, told, self.now);
         let engine = engine.expect("recovery: the engine refuses its own log");
         let peers = self.servers.iter().filter_map(|it| it.process.as_ref());
         let mut promises = peers.filter_map(|it| it.engine.promise_of(id));

@@ -11,6 +11,7 @@ use super::setup::{Choices, Setup};
 use crate::codec::encode;
 use crate::codec::log::Owner;
 use crate::codec::memory_disk::MemoryDisk;
+use crate::codec::memory_reader::MemoryReader;
 use crate::codec::memory_snapshots::MemorySnapshots;
 use crate::codec::record::{Record, Recovered};
 use crate::codec::snapshot::{History, SnapshotFile};
@@ -27,6 +28,7 @@ pub(super) const TRANSFERS: u8 = 4;
 
 pub(super) struct Disk {
     pub(super) log: MemoryDisk,
+    pub(super) readable: Option<MemoryReader>,
     pub(super) snapshots: MemorySnapshots,
     contents: Contents,
     superblock: Option<SuperblockWriter>,
@@ -64,8 +66,9 @@ impl Disk {
     pub(super) fn new(node: NodeId, setup: &Setup) -> Self {
         Self {
             log: MemoryDisk::new(node).with_segment_len(setup.segment_len).with_sector_len(32),
+            readable: None,
             snapshots: MemorySnapshots::default(),
-            contents: Contents::default(),
+            contents: Contents { leaves_entries: true, ..Contents::default() },
             superblock: None,
             synced: Recovered::default(),
             writing: None,
@@ -95,6 +98,7 @@ impl Disk {
     pub(super) fn sync(&mut self) -> Option<(WriteId, Vec<Record>)> {
         let (write, records) = self.writing.take()?;
         self.log.finish();
+        self.readable.as_ref()?.follow(&self.log);
         records.iter().for_each(|record| keep(&mut self.synced, record.clone()));
         if records.iter().any(|it| matches!(it, Record::Truncate { .. } | Record::Reset { .. })) {
             self.log.set_snapshot(self.snapshots.newest());
@@ -183,6 +187,7 @@ impl Disk {
         }
         self.log.set_snapshot(self.snapshots.newest());
         let found = self.log.recover().expect("the log was examined");
+        self.readable = Some(MemoryReader::open(&self.log));
         let mut is_whole = is_same(&found, &self.synced);
         let mut has_vote = self.synced.vote == found.vote;
         for record in self.writing.take().into_iter().flat_map(|(_, records)| records) {

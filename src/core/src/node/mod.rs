@@ -50,6 +50,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_consensus::codec::log::LogReader;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -173,13 +174,27 @@ impl Node {
         history: Option<LogIndex>,
         now: Now,
     ) -> Result<Self, BootError> {
+        Self::boot_on_disk(config, seed, (recovered, state, None), history, now)
+    }
+
+    /// Like [`Node::boot_reading`]. With a `log`, the entries are read from there and not from
+    /// `recovered`, and old ones do not stay in memory.
+    #[doc(hidden)]
+    pub fn boot_on_disk(
+        config: NodeConfig,
+        seed: u64,
+        (recovered, state, log): (&Recovered, &mut dyn Read, Option<LogReader>),
+        history: Option<LogIndex>,
+        now: Now,
+    ) -> Result<Self, BootError> {
         let mut rng = StdRng::seed_from_u64(seed);
         let config = Arc::new(config);
         let (storage, mut agent) = Storage::recover(recovered)?;
         agent.start(now.mono);
-        let replica = Replica::boot(&config, &mut rng, (recovered, state), history, now.mono)?;
+        let replica = Replica::boot(&config, &mut rng, (recovered, state, log), history, now.mono)?;
         let is_virgin = recovered.vote.is_none()
             && recovered.entries.is_empty()
+            && replica.raft().last.is_none()
             && recovered.snapshot.is_none()
             && recovered.purged.is_none();
         let peers =

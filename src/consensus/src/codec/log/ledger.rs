@@ -4,12 +4,10 @@
 //! Writer and reader both keep a [`Ledger`]. So the writer can repeat at the start of a segment
 //! what a reader would have found in the earlier segments.
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 
-use super::SegmentNumber;
 use super::format::{self, PREFIX_LEN, SPAN_LEN};
+use super::index::{EntryIndex, Frames};
 use crate::codec::record::{Doubt, Record};
 use crate::id::LogIndex;
 
@@ -66,7 +64,7 @@ pub(super) fn advance(span: Option<Span>, record: &Record) -> Result<Option<Span
     Ok(new)
 }
 
-/// The last record of each kind, and the segments that contain entries.
+/// The last record of each kind, and the positions of the entries.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
     pub(super) vote: Option<Bytes>,
@@ -78,13 +76,12 @@ pub(super) struct Ledger {
     locals_len: u64,
     pub(super) doubt: Option<Doubt>,
     pub(super) span: Option<Span>,
-    /// Segments that contain entries, with the first entry in each. Both ascend.
-    homes: VecDeque<(SegmentNumber, u64)>,
+    pub(super) index: EntryIndex,
 }
 
 impl Ledger {
-    /// Adds `record`, which is stored in segment `home`.
-    pub(super) fn apply(&mut self, record: &Record, home: SegmentNumber) -> Result<(), OutOfOrder> {
+    /// Adds `record`, which is stored in `frame`.
+    pub(super) fn apply(&mut self, record: &Record, frame: Frames) -> Result<(), OutOfOrder> {
         self.span = advance(self.span, record)?;
         match record {
             Record::Vote(body) => self.vote = Some(body.clone()),
@@ -99,16 +96,15 @@ impl Ledger {
                 self.locals.clear();
                 self.locals_len = 0;
             }
-            Record::Entry { index, .. } => {
-                if self.homes.back().is_none_or(|last| last.0 != home) {
-                    self.homes.push_back((home, index.0));
-                }
-            }
+            Record::Entry { index, .. } => self.index.push(index.0, frame),
             Record::Doubt(doubt) => self.doubt = Some(*doubt),
             Record::Settled => self.doubt = None,
-            Record::Truncate { .. } | Record::Reset { .. } => {}
+            Record::Reset { .. } => self.index = EntryIndex::default(),
+            Record::Truncate { .. } => {}
         }
-        self.forget_homes();
+        if let Some(span) = self.span {
+            self.index.retain(span.start..span.next);
+        }
         Ok(())
     }
 
@@ -132,23 +128,5 @@ impl Ledger {
         let frame_len = |record: Record| (PREFIX_LEN + format::body_len(&record)) as u64;
         let span = if self.span.is_some() { SPAN_LEN as u64 } else { 0 };
         self.facts().map(frame_len).sum::<u64>() + self.locals_len + span
-    }
-
-    /// Returns the lowest segment with an entry that is still needed.
-    pub(super) fn oldest_home(&self) -> Option<SegmentNumber> {
-        self.homes.front().map(|home| home.0)
-    }
-
-    fn forget_homes(&mut self) {
-        let Some(span) = self.span else { return };
-        while self.homes.back().is_some_and(|home| home.1 >= span.next) {
-            self.homes.pop_back();
-        }
-        while self.homes.get(1).is_some_and(|home| home.1 <= span.start) {
-            self.homes.pop_front();
-        }
-        if span.start == span.next {
-            self.homes.clear();
-        }
     }
 }

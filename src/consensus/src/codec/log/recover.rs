@@ -9,6 +9,7 @@ use super::format::{
     self, ENTRY_BODY_AT, Frame, HEAD_LEN_MAX, HEADER_LEN, Header, HeaderFault, Life, MarkPlace,
     Next,
 };
+use super::index::Frames;
 use super::ledger::{Ledger, Span};
 use super::{Current, LogLimits, LogWriter, Owner, SegmentNumber, Step};
 use crate::codec::record::{Doubt, Record, Recovered, Snapshot};
@@ -128,22 +129,24 @@ pub fn recover<E>(
     load: impl FnMut(SegmentNumber) -> Result<Bytes, E>,
     snapshot: Option<Snapshot>,
 ) -> Result<Recovery, RecoverError<E>> {
-    recover_with_end(owner, limits, segments, load, snapshot).map(|(recovery, _)| recovery)
+    recover_with_end(owner, limits, segments, load, snapshot, true).map(|(recovery, _)| recovery)
 }
 
 /// Like [`recover()`], and also returns the segment and the offset at which the records end.
+/// Without `keeps_entries`, only one segment is in memory at a time, and no entries are returned.
 pub(in crate::codec) fn recover_with_end<E>(
     owner: Owner,
     limits: LogLimits,
     segments: &[SegmentNumber],
     mut load: impl FnMut(SegmentNumber) -> Result<Bytes, E>,
     snapshot: Option<Snapshot>,
+    keeps_entries: bool,
 ) -> Result<(Recovery, (SegmentNumber, u64)), RecoverError<E>> {
     let mut segments = segments.to_vec();
     segments.sort_unstable();
     let row = segments.split_off(first_of_last_row(&segments));
     let first = row.first().copied();
-    let mut reader = Reader::new(owner);
+    let mut reader = Reader::new(owner, keeps_entries);
     let (mut cut, mut anew, mut unsynced) = (None, None, Bytes::new());
     for &number in &row {
         let bytes = load(number).map_err(RecoverError::Load)?;
@@ -208,6 +211,7 @@ struct Reader {
     /// Entries from `base` on, consecutive.
     entries: VecDeque<Entry>,
     base: u64,
+    keeps_entries: bool,
     first: Option<SegmentNumber>,
     current: Option<Current>,
     /// Everything below this offset in the current segment is named as synced by a mark.
@@ -264,13 +268,14 @@ fn offset_of(offset: usize) -> u64 {
 }
 
 impl Reader {
-    fn new(owner: Owner) -> Self {
+    fn new(owner: Owner, keeps_entries: bool) -> Self {
         Self {
             owner,
             life: Life(1),
             ledger: Ledger::default(),
             entries: VecDeque::new(),
             base: 0,
+            keeps_entries,
             first: None,
             current: None,
             marked: 0,
@@ -285,20 +290,27 @@ impl Reader {
         let head_end = HEADER_LEN.saturating_add(head_len);
         let is_first = self.first.is_none();
         let mut offset = HEADER_LEN;
+        let position = |start, end, chain| Frames {
+            segment: number,
+            start: offset_of(start),
+            end: offset_of(end),
+            chain,
+        };
         let mut head = Vec::new();
         while offset < head_end {
+            let before = chain;
             let Some((frame, next)) = self.read_frame(bytes, offset, number, &mut chain)? else {
                 return Err(Fault::wrong(offset, DamageReason::Unreadable));
             };
             if next > head_end {
                 return Err(Fault::wrong(offset, DamageReason::Unreadable));
             }
-            head.push(frame);
+            head.push((frame, position(offset, next, before)));
             offset = next;
         }
         // The data in the head is already known if the earlier segments were read.
-        for frame in head.into_iter().filter(|_| is_first) {
-            self.take_head(frame, number)?;
+        for (frame, position) in head.into_iter().filter(|_| is_first) {
+            self.take_head(frame, position)?;
         }
         if header.first != self.ledger.span.map_or(0, |span| span.next) {
             return Err(Fault::wrong(40, DamageReason::Unreadable));
@@ -308,14 +320,16 @@ impl Reader {
         self.owner.cluster = self.owner.cluster.or(header.owner.cluster);
         let head_end = offset_of(head_end);
         loop {
-            let len = offset_of(offset);
+            let (len, before) = (offset_of(offset), chain);
             self.current =
                 Some(Current { number, len, head_end, synced: len, sealed: 0, marked: 0, chain });
             let Some((frame, next)) = self.read_frame(bytes, offset, number, &mut chain)? else {
                 return Ok(());
             };
             match frame {
-                Frame::Record(record) => self.take(&record, number, offset)?,
+                Frame::Record(record) => {
+                    self.take(&record, position(offset, next, before), offset)?
+                }
                 Frame::Mark(mark) => {
                     self.life = self.life.max(mark.life);
                     self.marked = self.marked.max(mark.synced);
@@ -398,9 +412,9 @@ impl Reader {
         }
     }
 
-    fn take_head(&mut self, frame: Frame, number: SegmentNumber) -> Result<(), Fault> {
+    fn take_head(&mut self, frame: Frame, position: Frames) -> Result<(), Fault> {
         match frame {
-            Frame::Record(record) => self.take(&record, number, HEADER_LEN),
+            Frame::Record(record) => self.take(&record, position, HEADER_LEN),
             Frame::Span(span) if span.start <= span.next => {
                 self.ledger.span = Some(span);
                 self.base = span.next;
@@ -412,18 +426,20 @@ impl Reader {
         }
     }
 
-    fn take(&mut self, record: &Record, number: SegmentNumber, offset: usize) -> Result<(), Fault> {
-        self.ledger.apply(record, number).map_err(|error| {
+    fn take(&mut self, record: &Record, frame: Frames, offset: usize) -> Result<(), Fault> {
+        self.ledger.apply(record, frame).map_err(|error| {
             let (expected, found) = (error.expected, error.found);
             Fault::wrong(offset, DamageReason::OutOfOrder { expected, found })
         })?;
         let Some(Span { start, next, .. }) = self.ledger.span else { return Ok(()) };
-        if let Record::Entry { index, term, body } = record {
+        if self.keeps_entries
+            && let Record::Entry { index, term, body } = record
+        {
             if self.entries.is_empty() {
                 self.base = index.0;
             }
             let (index, term, body) = (*index, *term, body.clone());
-            let at = offset + ENTRY_BODY_AT;
+            let (number, at) = (frame.segment, offset + ENTRY_BODY_AT);
             self.entries.push_back(Entry { index, term, body, home: number, at });
         }
         let kept = usize::try_from(next.saturating_sub(self.base)).unwrap_or(usize::MAX);
@@ -439,7 +455,7 @@ impl Reader {
     fn let_go(&mut self, number: SegmentNumber, bytes: &Bytes) {
         let current = self.current.filter(|current| current.number == number);
         let end = current.and_then(|current| usize::try_from(current.len).ok()).unwrap_or(0);
-        if bytes.len().saturating_sub(end) < IDLE_LEN_MAX {
+        if !self.keeps_entries || bytes.len().saturating_sub(end) < IDLE_LEN_MAX {
             return;
         }
         let used = Bytes::copy_from_slice(&bytes[..end]);
@@ -516,8 +532,9 @@ impl Reader {
         let span = self.ledger.span.unwrap_or(Span { start: 0, next: 0, covered: 0 });
         let first = first.unwrap_or(SegmentNumber(1));
         let damage = |reason| LogDamage { segment: first, offset: 0, reason };
-        if self.base > span.start {
-            let (from, upto) = (span.start, self.base - 1);
+        let found = self.ledger.index.start().unwrap_or(span.next);
+        if found > span.start {
+            let (from, upto) = (span.start, found - 1);
             return Err(damage(DamageReason::EntriesMissing { from, upto }));
         }
         let covered = snapshot.as_ref().map_or(0, |snapshot| snapshot.index().0.saturating_add(1));

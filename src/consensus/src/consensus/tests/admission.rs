@@ -83,7 +83,7 @@ fn judge(message: &Message) -> Result<(), Inadmissible> {
 fn ten_entries() -> LogStore {
     let entries = (0..10).map(|index| (LogIndex(index), Term(4), encode(&entry(4, index))));
     let recovered = Recovered { entries: entries.collect(), ..Recovered::default() };
-    LogStore::recover(&recovered, LIMITS, Sync::Immediate).unwrap()
+    LogStore::recover(&recovered, None, LIMITS, Sync::Immediate).unwrap()
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_vote_must_be_the_senders_and_fit_the_message() {
 
 #[test]
 fn a_term_has_one_leader() {
-    let log = LogStore::recover(&Recovered::default(), LIMITS, Sync::Immediate).unwrap();
+    let log = LogStore::recover(&Recovered::default(), None, LIMITS, Sync::Immediate).unwrap();
     let vote = Some(leader(5, NodeId(3)));
     let view = View { me: ME, vote, committed: None, floor: None, agreed: None, log: &log };
     let second = heartbeat(leader(5, PEER));

@@ -4,8 +4,13 @@ use openraft::rt::AsyncRuntime;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{EntryPayload, StorageError};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 
 use super::world::Tally;
+use crate::codec::log::SegmentNumber;
+use crate::codec::memory_disk::MemoryDisk;
+use crate::codec::memory_reader::MemoryReader;
 use crate::codec::record::{Record, Recovered};
 use crate::consensus::effect::Effects;
 use crate::consensus::runtime::Host;
@@ -13,16 +18,17 @@ use crate::consensus::snapshots::TaskIds;
 use crate::consensus::state_machine::{Phase, StateMachine};
 use crate::consensus::store::{LogStore, StoreLimits, Sync};
 use crate::consensus::types::{Entry, LogId, Payload, TypeConfig};
-use crate::id::LogIndex;
+use crate::id::{LogIndex, NodeId};
 
-/// Limits with which every entry is compressed at once.
-pub(super) const LIMITS: StoreLimits = StoreLimits { batch_bytes: 1 << 20, whole_bytes: 0 };
+/// Limits with which every entry leaves memory as soon as it can.
+pub(super) const LIMITS: StoreLimits = StoreLimits { batch_bytes: 1 << 20, cached_bytes: 0 };
 
 struct Builder;
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine<Tally>> for Builder {
     async fn build(&self) -> Result<((), LogStore, StateMachine<Tally>), StorageError<TypeConfig>> {
-        let store = LogStore::recover(&Recovered::default(), LIMITS, Sync::Immediate).unwrap();
+        let store =
+            LogStore::recover(&Recovered::default(), None, LIMITS, Sync::Immediate).unwrap();
         let machine = StateMachine::new(TaskIds::default(), Effects::default(), None, None);
         machine.set_phase(Phase::Suite);
         Ok(((), store, machine))
@@ -44,37 +50,78 @@ fn entry(term: u64, index: usize) -> Entry {
     Entry { log_id: LogId::new_term_index(term, index as u64), payload }
 }
 
+fn store_on(disk: &MemoryDisk) -> (LogStore, MemoryReader) {
+    let readable = MemoryReader::open(disk);
+    let store = LogStore::recover(
+        &Recovered::default(),
+        Some(readable.reader()),
+        LIMITS,
+        Sync::OnCompletion,
+    );
+    (store.unwrap(), readable)
+}
+
 #[test]
-fn entries_are_read_as_they_came_however_old_they_are() {
-    let limits = StoreLimits { batch_bytes: 5_000, whole_bytes: 64_000 };
-    let mut store = LogStore::recover(&Recovered::default(), limits, Sync::Immediate).unwrap();
-    let (mut all, mut first) = (Vec::<Entry>::new(), 0);
-    let mut host = Host::new(1);
-    // Each term replaces the end of the log and continues it. Then the beginning is purged.
-    for (term, from, to, purged) in
-        [(1, 0, 2_000, 50), (2, 90, 1_500, 700), (3, 1_490, 3_000, 1_480)]
-    {
-        all.truncate(from);
-        let new: Vec<Entry> = (from..to).map(|index| entry(term, index)).collect();
-        host.block_on(async {
-            store.truncate_after(all.last().map(|entry| entry.log_id)).await.unwrap();
-            store.append(new.clone(), IOFlushed::noop()).await.unwrap();
-            all.extend(new);
-            store.purge(all[purged].log_id).await.unwrap();
-            first = purged + 1;
-            let mut read = Vec::new();
-            while read.len() < to - first {
-                let next = (first + read.len()) as u64;
-                read.extend(store.limited_get_log_entries(next, to as u64).await.unwrap());
+fn entries_are_read_as_they_came_whatever_the_disk_is_doing() {
+    let mut disk = MemoryDisk::new(NodeId(1)).with_segment_len(40_000);
+    let (mut store, readable) = store_on(&disk);
+    let (mut all, mut first, mut writing) = (vec![entry(0, 0)], 1, None);
+    let mut rng = StdRng::seed_from_u64(1);
+    Host::new(1).block_on(async {
+        store.append(all.clone(), IOFlushed::noop()).await.unwrap();
+        for term in 1..400 {
+            let any = rng.random_range(first..=all.len());
+            match rng.random_range(0..8) {
+                0 => {
+                    first = any;
+                    store.purge(all[any - 1].log_id).await.unwrap();
+                }
+                1 => {
+                    all.truncate(any);
+                    store.truncate_after(Some(all[any - 1].log_id)).await.unwrap();
+                }
+                2..5 => {
+                    let from = all.len();
+                    all.extend((from..from + rng.random_range(1..100)).map(|at| entry(term, at)));
+                    store.append(all[from..].to_vec(), IOFlushed::noop()).await.unwrap();
+                }
+                _ => {
+                    disk.finish();
+                    readable.follow(&disk);
+                    assert!(writing.take().is_none_or(|write| store.on_persisted(write)));
+                    if let Some((write, records)) = store.flush() {
+                        disk.write(&records, None).unwrap();
+                        writing = Some(write);
+                    }
+                }
             }
-            assert!(read == all[first..], "an entry of term {term} is another");
-        });
-    }
+            let read = store.try_get_log_entries(first as u64..).await.unwrap();
+            assert!(read == all[first..], "an entry is another in step {term}");
+        }
+    });
+}
+
+#[test]
+fn old_entry_comes_from_the_disk_and_damage_to_it_is_an_error() {
+    let mut disk = MemoryDisk::new(NodeId(1));
+    let (mut store, readable) = store_on(&disk);
+    Host::new(1).block_on(async {
+        store.append((0..9).map(|at| entry(1, at)), IOFlushed::noop()).await.unwrap();
+        let (write, records) = store.flush().unwrap();
+        disk.write(&records, None).unwrap();
+        disk.finish();
+        disk.rot(SegmentNumber(1), 500, 1);
+        readable.follow(&disk);
+        assert_eq!(store.try_get_log_entries(..).await.unwrap().len(), 9);
+        store.on_persisted(write);
+        let error = store.try_get_log_entries(..).await.unwrap_err().to_string();
+        assert!(error.starts_with("log segment 1 is damaged at byte "), "{error}");
+    });
 }
 
 #[test]
 fn a_log_that_a_snapshot_overtakes_goes_on_behind_it() {
-    let store = LogStore::recover(&Recovered::default(), LIMITS, Sync::OnCompletion).unwrap();
+    let store = LogStore::recover(&Recovered::default(), None, LIMITS, Sync::OnCompletion).unwrap();
     let last = LogId::new_term_index(2, 9);
     Host::new(1).block_on(store.clone().purge(last)).unwrap();
     let (_, records) = store.flush().unwrap();
@@ -83,7 +130,7 @@ fn a_log_that_a_snapshot_overtakes_goes_on_behind_it() {
 
 #[test]
 fn a_snapshot_beyond_the_log_counts_as_durable_at_a_start() {
-    let store = LogStore::recover(&Recovered::default(), LIMITS, Sync::OnCompletion).unwrap();
+    let store = LogStore::recover(&Recovered::default(), None, LIMITS, Sync::OnCompletion).unwrap();
     Host::new(1).block_on(async { store.follow_snapshot(LogId::new_term_index(2, 9)) });
     assert_eq!(store.footing().last.map(|last| last.1), Some(LogIndex(9)));
 }

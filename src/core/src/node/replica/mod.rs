@@ -7,6 +7,7 @@ mod machine;
 use std::io::Read;
 use std::sync::Arc;
 
+use cronclave_consensus::codec::log::LogReader;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -89,7 +90,7 @@ impl Replica {
     pub(super) fn boot(
         config: &NodeConfig,
         rng: &mut StdRng,
-        disk: (&Recovered, &mut dyn Read),
+        disk: (&Recovered, &mut dyn Read, Option<LogReader>),
         history: Option<LogIndex>,
         now: Mono,
     ) -> Result<Self, consensus::BootError> {
@@ -97,7 +98,7 @@ impl Replica {
             return Ok(Self::default());
         }
         let (config, seed) = (engine_config(config), rng.random());
-        let engine = Engine::boot_reading(config, seed, disk, history, now)?;
+        let engine = Engine::boot_on_disk(config, seed, disk, history, now)?;
         let raft = Arc::clone(engine.status());
         Ok(Self { engine: Some(engine), replayed: raft.last, raft, access: None })
     }

@@ -1,0 +1,84 @@
+//! Reads entries back from the segments of a log that is in use: [`LogReader`].
+//!
+//! With a reader, an engine keeps only the end of its log in memory. Like `Storage` in etcd's Raft,
+//! it is called synchronously: at a start, and for a follower that is far behind. It returns only
+//! what the engine itself has written, so the outputs of the engine are the same without it.
+
+use std::fmt::Debug;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+
+use super::format::{self, Frame, Next};
+use super::index::{EntryIndex, Extent, Frames};
+use super::{DamageReason, LogDamage, LogWriter, SegmentNumber};
+use crate::codec::record::Record;
+use crate::id::{LogIndex, Term};
+
+/// The files of a log's segments.
+pub trait SegmentFiles: Debug + Send + Sync {
+    /// Fills `out` with the bytes of `segment` from the offset `at` on.
+    ///
+    /// # Errors
+    /// If they cannot be read.
+    fn read(&self, segment: SegmentNumber, at: u64, out: &mut [u8]) -> io::Result<()>;
+}
+
+/// Reads the written entries of a log, also beside the thread that writes it. Clones share one
+/// index.
+#[derive(Clone, Debug)]
+pub struct LogReader {
+    files: Arc<dyn SegmentFiles>,
+    index: Arc<Mutex<EntryIndex>>,
+}
+
+impl LogReader {
+    /// Returns a reader that knows no entries until [`LogReader::follow`] is called.
+    pub fn new(files: Arc<dyn SegmentFiles>) -> Self {
+        Self { files, index: Arc::default() }
+    }
+
+    /// Learns the positions of new entries. To be called when all steps of `writer` are done, and
+    /// before the write is reported as durable.
+    pub fn follow(&self, writer: &LogWriter) {
+        self.index().follow(&writer.ledger.index);
+    }
+
+    /// Returns the index after the last entry; `None` if there are no entries.
+    pub(crate) fn end(&self) -> Option<u64> {
+        self.index().end()
+    }
+
+    /// Returns index, term and body of the entry `from`, and of those that are stored with it and
+    /// follow it. Their checksums are right.
+    pub(crate) fn read(&self, from: u64) -> io::Result<Vec<(LogIndex, Term, Bytes)>> {
+        let extent = self.index().find(from).cloned();
+        let Extent { entries, frames } =
+            extent.ok_or_else(|| io::Error::other(format!("log entry {from} is in no segment")))?;
+        let Frames { segment, start, end, mut chain } = frames;
+        let mut bytes = vec![0; usize::try_from(end - start).map_err(io::Error::other)?];
+        self.files.read(segment, start, &mut bytes)?;
+        let (bytes, mut at, mut found) = (Bytes::from(bytes), 0, Vec::new());
+        while (found.len() as u64) < entries.end - from {
+            let Next::Frame { body, chain: new, next } = format::next_frame(&bytes, at, chain)
+            else {
+                let (offset, reason) = (start + at as u64, DamageReason::Checksum);
+                let damage = LogDamage { segment, offset, reason };
+                return Err(io::Error::new(ErrorKind::InvalidData, damage));
+            };
+            (at, chain) = (next, new);
+            if let Some(Frame::Record(Record::Entry { index, term, body })) =
+                format::decode_body(&body)
+                && index.0 >= from
+            {
+                found.push((index, term, body));
+            }
+        }
+        Ok(found)
+    }
+
+    fn index(&self) -> MutexGuard<'_, EntryIndex> {
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
