@@ -11,6 +11,7 @@ use cronclave_core::id::{ClusterId, LogIndex, RequestId};
 use cronclave_core::node::credentials::KeyTask;
 use cronclave_core::node::io::{Event, Input, Output};
 use cronclave_core::node::request::Reply;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Now, Wall};
 use cronclave_disk::history::{Archive, ArchiveEvent, ArchiveStopped, Room};
 use cronclave_disk::{Completion, Disk, DiskEvent, SnapshotEvent, Snapshots};
@@ -299,6 +300,15 @@ impl TokioWorld {
         let kept = kept.and_then(Result::err).map(|error| error.to_string());
         let failed = log.into_iter().chain(kept).map(|reason| Input::DiskFailed { reason });
         self.ready.extend(failed);
+    }
+
+    /// Notes the level that the data directory has stored. No older version opens it any more.
+    pub(crate) fn set_level(&self, level: Level) {
+        if let Some(storage) = &self.storage
+            && level >= Level::SEPARATE_HISTORY
+        {
+            storage.archive.allow_migration();
+        }
     }
 
     fn mono(&self) -> Mono {

@@ -537,7 +537,7 @@ fn save_facts(
         data.set_cluster(cluster)?;
         world.set_cluster(cluster);
     }
-    node.level().map_or(Ok(()), |level| data.set_level(level))
+    node.level().map_or(Ok(()), |level| data.set_level(level).map(|()| world.set_level(level)))
 }
 
 fn greet(config: &AgentConfig) {

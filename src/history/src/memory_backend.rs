@@ -79,6 +79,20 @@ impl MemoryBackend {
         Self { file: Arc::clone(&self.file), life: file.life }
     }
 
+    /// Returns another file with the present content of this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        let file = self.file();
+        let copy = File {
+            pages: file.pages.clone(),
+            len: file.len,
+            synced_len: file.len,
+            ..File::default()
+        };
+        Self { file: Arc::new(Mutex::new(copy)), life: 0 }
+    }
+
     /// Returns how often the file was synced.
     pub fn syncs(&self) -> u64 {
         self.file().syncs

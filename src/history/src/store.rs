@@ -14,7 +14,8 @@
 //! the newest one, the records that ended first are deleted, of any job. One change deletes as many
 //! records as make up for what it added, and at most [`DROPS_MAX`] more. So a lowered limit is
 //! reached over many changes, and none of them takes long. While no execution ends, nothing is
-//! deleted. Of records that ended at the same time, the one that was created first goes first.
+//! deleted. Of records that ended at the same time, the one that was created first goes first. Only
+//! a lowered `bytes` is also reached without changes, by [maintenance].
 //!
 //! **Invariants**
 //! - Records and the index of the last applied entry change in one transaction. After a crash the
@@ -32,7 +33,9 @@
 mod audit_log;
 mod by_time;
 mod error;
+mod maintenance;
 mod page;
+mod records;
 mod rerun_index;
 mod scheduled;
 mod step_index;
@@ -42,7 +45,7 @@ mod tests;
 mod transfer;
 mod writer;
 
-use redb::{Database, Durability, ReadableDatabase, StorageBackend, TableHandle};
+use redb::{Database, Durability, ReadableDatabase, StorageBackend, TableHandle, WriteTransaction};
 
 pub use self::error::HistoryError;
 pub use self::page::{PAGE_OUTPUT_LEN_MAX, PAGE_ROWS_MAX};
@@ -51,6 +54,7 @@ pub use self::transfer::{BLOCK_LEN_MAX, Digest, View};
 pub use self::writer::DROPS_MAX;
 pub use crate::history::retention::{DEEDS_LEN_MAX, DEEDS_MAX, DEEDS_PAGE_MAX};
 
+use self::records::Layout;
 use self::tables::{META, Meta};
 use self::writer::Writer;
 use crate::history::change::Change;
@@ -58,7 +62,10 @@ use crate::history::retention::Limits;
 use crate::id::LogIndex;
 
 /// Format version of the store. Any change of its tables or records raises it.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
+
+/// Format of a new store, which older versions can open until it [migrates](records).
+const FIRST_FORMAT: u32 = 1;
 
 /// Length of the signature at the beginning of a redb file. It is written last when a file is
 /// created, and is zero before.
@@ -75,6 +82,11 @@ pub struct Store {
     limits: Limits,
     meta: Meta,
     durable: Option<LogIndex>,
+    layout: Option<Layout>,
+    /// The length of a period, once a store in format 1 may migrate.
+    new_period_len: Option<u64>,
+    /// Whether the file has to shrink.
+    is_oversized: bool,
 }
 
 impl Store {
@@ -86,13 +98,18 @@ impl Store {
     /// it. In the last case no record is changed.
     pub fn open(backend: impl StorageBackend, limits: Limits) -> Result<Self, HistoryError> {
         clear_unfinished(&backend)?;
+        let file_len = backend.len()?;
         let db = Database::builder().set_cache_size(CACHE_LEN).create_with_backend(backend)?;
         let meta = match read_meta(&db)? {
             Some(meta) => meta,
             None => create_tables(&db)?,
         };
         let durable = meta.upto;
-        Ok(Self { db, limits, durable, meta })
+        let layout = Layout::read(&db.begin_read()?.open_table(META)?)?;
+        let mut store =
+            Self { db, limits, durable, meta, layout, new_period_len: None, is_oversized: false };
+        store.check_size(file_len);
+        Ok(store)
     }
 
     /// Returns the last applied entry, or `None` before the first. Recent changes may not be
@@ -148,7 +165,7 @@ impl Store {
         txn.set_durability(Durability::None)?;
         let mut meta = self.meta.clone();
         meta.upto = Some(upto);
-        let mut writer = Writer::open(&txn, self.limits, meta)?;
+        let mut writer = Writer::open(&txn, self.limits, self.layout, meta)?;
         for (_, change) in changes {
             writer.carry_out(change)?;
         }
@@ -167,13 +184,18 @@ impl Store {
         if self.durable == self.meta.upto {
             return Ok(self.durable);
         }
-        let mut txn = self.db.begin_write()?;
+        self.sync(self.db.begin_write()?, self.meta.clone())?;
+        Ok(self.durable)
+    }
+
+    /// Commits `txn` with the counters `meta`, and makes it and all earlier ones durable.
+    fn sync(&mut self, mut txn: WriteTransaction, meta: Meta) -> Result<(), HistoryError> {
         // With quick repair the file can be opened at once after a crash, however large it is.
         txn.set_quick_repair(true);
-        tables::write_meta(&txn, &self.meta)?;
+        tables::write_meta(&txn, &meta)?;
         txn.commit()?;
-        self.durable = self.meta.upto;
-        Ok(self.durable)
+        (self.durable, self.meta) = (meta.upto, meta);
+        Ok(())
     }
 }
 
@@ -204,7 +226,7 @@ fn read_meta(db: &Database) -> Result<Option<Meta>, HistoryError> {
     let format = table.get(tables::META_FORMAT)?;
     let format = format.and_then(|bytes| <[u8; 4]>::try_from(bytes.value()).ok());
     match format.map(u32::from_le_bytes) {
-        Some(FORMAT) => {}
+        Some(FIRST_FORMAT..=FORMAT) => {}
         Some(found) => return Err(HistoryError::NewerFormat { found, known: FORMAT }),
         None => return Err(HistoryError::Damaged("its format is unknown".into())),
     }
@@ -216,8 +238,8 @@ fn read_meta(db: &Database) -> Result<Option<Meta>, HistoryError> {
 fn create_tables(db: &Database) -> Result<Meta, HistoryError> {
     let meta = Meta::default();
     let txn = db.begin_write()?;
-    txn.open_table(META)?.insert(tables::META_FORMAT, FORMAT.to_le_bytes().as_slice())?;
-    let writer = Writer::open(&txn, Limits::default(), meta)?;
+    txn.open_table(META)?.insert(tables::META_FORMAT, FIRST_FORMAT.to_le_bytes().as_slice())?;
+    let writer = Writer::open(&txn, Limits::default(), None, meta)?;
     let meta = writer.finish()?;
     txn.commit()?;
     Ok(meta)

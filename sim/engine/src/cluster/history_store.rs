@@ -11,6 +11,7 @@ use cronclave_core::history::retention::Limits;
 use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_core::id::{LogIndex, RequestId};
 use cronclave_core::node::io::Input;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
 use super::machine::Machine;
@@ -161,7 +162,14 @@ impl Sim {
         work: Option<(LogIndex, Vec<(LogIndex, Change)>)>,
     ) -> Result<(), HistoryError> {
         let Some((upto, changes)) = work else { return Ok(()) };
-        store(&mut self.machines[index]).apply(upto, &changes)?;
+        let machine = &mut self.machines[index];
+        let level = machine.host.as_ref().and_then(|host| host.view().level());
+        let store = store(machine);
+        store.apply(upto, &changes)?;
+        if level >= Some(Level::SEPARATE_HISTORY) {
+            store.allow_migration();
+        }
+        store.maintain()?;
         self.show_history(index);
         self.give(index, Input::HistoryKept { upto });
         Ok(())

@@ -8,6 +8,10 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::Options;
+use crate::random::RandomStream;
+
+/// The limits with which a short run has a large history. They are drawn together.
+const OF_HISTORY: &[Limit] = &[Limit::PeriodEntries];
 
 /// Returns the small values of a limit. With the least one, a lightly loaded cluster still works.
 fn small(limit: Limit) -> RangeInclusive<u32> {
@@ -20,6 +24,7 @@ fn small(limit: Limit) -> RangeInclusive<u32> {
         Limit::Claims | Limit::EndedPauses | Limit::MessageNotices => 2..=3,
         Limit::CheckpointEvery | Limit::Looks | Limit::OpenPerJob | Limit::Schedules => 2..=12,
         Limit::PassJobs | Limit::QueuedNotices => 4..=8,
+        Limit::PeriodEntries => 1..=60,
         Limit::Unstarted => 1..=4,
         Limit::Writes => 8..=30,
     }
@@ -34,6 +39,7 @@ fn suits(options: &Options, limit: Limit) -> bool {
     let is_new = options.level >= Level::NO_SILENT_LIMITS.0;
     // Only stored plans have overloads: the checkers expect all runs on a node that is well.
     limit != Limit::Unstarted
+        && !OF_HISTORY.contains(&limit)
         && (is_new || limit != Limit::EndedPauses)
         && !(needs_speed && throttles.contains(&limit))
 }
@@ -56,6 +62,15 @@ impl Options {
             stress.limits.extend(notices.map(|limit| (limit, rng.random_range(small(limit)))));
         }
         stress.rare.extend(Rare::ALL.iter().filter(|_| rng.random_ratio(1, 6)));
+        let mut draws = RandomStream::new(self.seed, "large history");
+        if draws.chance(500_000) {
+            for &limit in OF_HISTORY {
+                let (least, most) = small(limit).into_inner();
+                stress
+                    .limits
+                    .insert(limit, least + draws.index((most - least + 1) as usize) as u32);
+            }
+        }
         // The lab has only the limits of production.
         if cfg!(feature = "planted-faults") {
             self.stress = stress;

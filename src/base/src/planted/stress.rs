@@ -51,6 +51,8 @@ crate::faults! {
         Orders = "orders",
         /// Jobs that a changed setting reaches in one step.
         PassJobs = "pass-jobs",
+        /// Log entries in one period of the history store.
+        PeriodEntries = "period-entries",
         /// Unsent notifications of a rule.
         QueuedNotices = "queued-notices",
         /// Reads that the history store has at a time.

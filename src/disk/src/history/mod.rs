@@ -7,7 +7,7 @@
 //! [`open`] opens the file in the data directory, which is already locked. [`Archive::start`]
 //! passes it to a thread, which processes its commands in order: it applies changes, reads pages,
 //! and answers with [`ArchiveEvent`]s. Queued changes are applied together, so a thread that falls
-//! behind catches up. Applied changes are synced when there is nothing else to do, after much was
+//! behind catches up. Applied changes are synced every few minutes if it is idle, after much was
 //! written, and when somebody asks for it. The log still has everything that is not synced. While
 //! the thread is far behind, reads of one job's executions do not wait for the queued changes.
 //!
@@ -36,6 +36,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
@@ -247,6 +248,12 @@ impl Archive {
     /// If the thread has ended.
     pub fn read(&self, id: RequestId, query: Query) -> Result<(), ArchiveStopped> {
         self.queue.push(Command::Read { id, query })
+    }
+
+    /// Lets the file change to a format that versions before 0.6.0 cannot read.
+    #[doc(hidden)]
+    pub fn allow_migration(&self) {
+        self.queue.may_migrate.store(true, Ordering::Relaxed);
     }
 
     /// Returns a handle for creating snapshots of the history, and for replacing it by one.

@@ -1,6 +1,7 @@
 //! The command queue of the archive's thread: [`Queue`].
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::SyncSender;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -69,6 +70,8 @@ pub(super) enum Next {
 pub(super) struct Queue {
     inner: Mutex<Inner>,
     changed: Condvar,
+    /// Whether the store may change to its newest format.
+    pub(super) may_migrate: AtomicBool,
 }
 
 #[derive(Debug, Default)]

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use cronclave_core::history::change::Change;
 use cronclave_core::history::query::Query;
@@ -17,6 +18,15 @@ use super::queue::{Blocks, Command, Next, Pause, Queue, READS_MAX};
 
 /// Idle time after which applied changes are synced.
 const COMMIT_AFTER: Duration = Duration::from_secs(1);
+
+/// Shortest time between two such syncs. Each writes some hundred kilobytes, even for one run.
+const COMMIT_EVERY: Duration = Duration::from_secs(300);
+
+/// Idle time between two steps of the store's maintenance, in which the log has the disk.
+const MAINTAIN_AFTER: Duration = Duration::from_millis(20);
+
+/// Free space that one such step needs.
+const MAINTENANCE_LEN: u64 = 8 << 20;
 
 /// After about this many bytes of changes they are synced at once, so that only little of the log
 /// has to be applied again after a crash, and the database can reuse its space.
@@ -51,6 +61,8 @@ pub(super) struct Worker {
     bytes: Arc<Gauge>,
     /// Approximate size of the changes that are not synced.
     uncommitted: u64,
+    /// Time of the last sync.
+    committed: Option<Instant>,
     /// Whether the disk had enough space at the last check.
     has_room: bool,
 }
@@ -63,7 +75,16 @@ impl Worker {
         report: Box<dyn Fn(ArchiveEvent) + Send>,
         bytes: Arc<Gauge>,
     ) -> Self {
-        let worker = Self { store, space, queue, report, bytes, uncommitted: 0, has_room: true };
+        let worker = Self {
+            store,
+            space,
+            queue,
+            report,
+            bytes,
+            uncommitted: 0,
+            committed: None,
+            has_room: true,
+        };
         worker.count();
         worker
     }
@@ -82,7 +103,10 @@ impl Worker {
 
     fn work(&mut self) -> Result<(), HistoryError> {
         loop {
-            let patience = (self.store.durable() != self.store.upto()).then_some(COMMIT_AFTER);
+            let patience = match self.store.needs_maintenance() {
+                true => Some(MAINTAIN_AFTER),
+                false => (self.store.durable() != self.store.upto()).then_some(COMMIT_AFTER),
+            };
             match self.queue.next(patience) {
                 Next::Command(Command::Apply { upto, changes }) => {
                     if self.wait_for_room(&changes)? == Flow::End {
@@ -92,6 +116,7 @@ impl Worker {
                     if self.queue.is_far_behind() {
                         self.read_ahead(&[], None)?;
                     }
+                    self.maintain()?;
                     self.queue.gather(GATHERS_FOR);
                 }
                 Next::Command(Command::Read { id, query }) => self.read(id, &query)?,
@@ -115,7 +140,7 @@ impl Worker {
                         return Err(HistoryError::Stopped(reason));
                     }
                 }
-                Next::Idle => self.commit_if_room()?,
+                Next::Idle => self.on_idle()?,
                 Next::Closed => {
                     self.commit_if_room()?;
                     return Ok(());
@@ -136,8 +161,31 @@ impl Worker {
         if self.uncommitted >= COMMIT_LEN { self.commit() } else { Ok(()) }
     }
 
+    fn on_idle(&mut self) -> Result<(), HistoryError> {
+        let is_due = self.committed.is_none_or(|at| at.elapsed() >= COMMIT_EVERY);
+        if self.look_for_room(0)? == Room::Enough && is_due {
+            self.commit()?;
+        }
+        self.maintain()
+    }
+
+    /// Does a step of the store's maintenance, if there is any and the disk has space for it.
+    fn maintain(&mut self) -> Result<(), HistoryError> {
+        if self.queue.may_migrate.load(Ordering::Relaxed) {
+            self.store.allow_migration();
+        }
+        if self.store.needs_maintenance()
+            && self.space.room(MAINTENANCE_LEN).map_err(HistoryError::Io)? == Room::Enough
+        {
+            self.store.maintain()?;
+            self.count();
+        }
+        Ok(())
+    }
+
     fn commit(&mut self) -> Result<(), HistoryError> {
         self.store.commit()?;
+        self.committed = Some(Instant::now());
         self.uncommitted = 0;
         Ok(())
     }

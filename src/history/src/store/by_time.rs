@@ -6,7 +6,8 @@ use std::sync::Arc;
 use redb::{ReadTransaction, ReadableTable};
 
 use super::error::HistoryError;
-use super::tables::{BareRow, ENDS, JOBS, JobRecord, ROWS, read_sort_value};
+use super::records::Records;
+use super::tables::{BareRow, ENDS, JOBS, JobRecord, read_sort_value};
 use crate::history::query::{COUNTED_MAX, Page, Period, Sort};
 use crate::id::{JobName, NodeId};
 use crate::jobs::execution::Outcome;
@@ -49,7 +50,7 @@ pub(super) fn during(
     limit: u64,
 ) -> Result<Page, HistoryError> {
     let is_wanted = has_prefix(txn, prefix)?;
-    let (ends, rows) = (txn.open_table(ENDS)?, txn.open_table(ROWS)?);
+    let (ends, rows) = (txn.open_table(ENDS)?, Records::read(txn)?);
     let (mut page, to) = (Page::default(), period.to.as_micros());
     let mut examined = 0;
     for item in ends.range((period.from.as_micros(), 0, 0, 0)..)?.take(KEYS_MAX) {
@@ -90,7 +91,7 @@ pub(super) fn latest(
     skips_successes: bool,
 ) -> Result<Page, HistoryError> {
     let is_wanted = has_prefix(txn, prefix)?;
-    let (ends, rows) = (txn.open_table(ENDS)?, txn.open_table(ROWS)?);
+    let (ends, rows) = (txn.open_table(ENDS)?, Records::read(txn)?);
     let (mut page, mut examined, mut last) = (Page::default(), 0, None);
     let period = (from.min(to).as_micros(), 0, 0, 0)..(to.as_micros(), 0, 0, 0);
     for (keys, item) in ends.range(period)?.rev().enumerate() {
@@ -123,7 +124,7 @@ pub(super) fn on_node(
     limit: u64,
 ) -> Result<Page, HistoryError> {
     let is_wanted = has_prefix(txn, prefix)?;
-    let (ends, rows) = (txn.open_table(ENDS)?, txn.open_table(ROWS)?);
+    let (ends, rows) = (txn.open_table(ENDS)?, Records::read(txn)?);
     let (mut page, mut examined) = (Page::default(), 0);
     for item in ends.iter()?.rev().take(KEYS_MAX) {
         if page.rows.len() as u64 >= limit || examined >= EXAMINED_MAX {

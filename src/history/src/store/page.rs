@@ -1,16 +1,13 @@
 //! Queries of the history store: [`Store::page`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 
-use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
+use redb::{ReadTransaction, ReadableDatabase};
 
 use super::error::HistoryError;
-use super::tables::{
-    BareRow, JOBS, JobRecord, OUTPUTS, ROWS, RowKey, id_of, key_of, keys_of, read_sort_value,
-    sort_value,
-};
+use super::records::Records;
+use super::tables::{BareRow, JOBS, JobRecord, RowKey, id_of, key_of, read_sort_value, sort_value};
 use super::{Store, audit_log, by_time, step_index};
 use crate::history::query::{Order, Page, Query, Select, Sort, Subject};
 use crate::id::{ExecutionId, JobName};
@@ -110,24 +107,21 @@ fn ended(
     first: &JobName,
     after: Option<ExecutionId>,
 ) -> Result<Vec<Arc<Execution>>, HistoryError> {
-    let (jobs, rows, outputs) =
-        (txn.open_table(JOBS)?, txn.open_table(ROWS)?, txn.open_table(OUTPUTS)?);
+    let (jobs, rows) = (txn.open_table(JOBS)?, Records::read(txn)?);
     let (mut found, mut len) = (Vec::new(), 0);
     for item in jobs.range(first.as_str()..)? {
         let (name, job) = item?;
         let job = JobRecord::from(job.value());
-        let (start, end) = keys_of(job).into_inner();
         let after = after.filter(|_| name.value() == first.as_str());
-        let start = after.map_or(Bound::Included(start), |id| Bound::Excluded(key_of(job, id)));
-        for item in rows.range((start, Bound::Included(end)))? {
+        for item in rows.of_job(job.number, after) {
             let (key, value) = item?;
-            let row = BareRow::decode(key.value(), value.value())?;
+            let row = BareRow::decode(key, value.value())?;
             len += row.output_len;
             let is_full = found.len() as u64 >= PAGE_ROWS_MAX || len > ENDED_OUTPUT_LEN;
             if is_full && !found.is_empty() {
                 return Ok(found);
             }
-            found.push(Arc::new(read_output(&outputs, key.value(), row, usize::MAX)?));
+            found.push(Arc::new(read_output(&rows, key, row, usize::MAX)?));
         }
     }
     Ok(found)
@@ -174,7 +168,7 @@ fn one(
 ) -> Result<Page, HistoryError> {
     let mut total = query.open.len() as u64;
     if let Some(job) = job {
-        let table = txn.open_table(ROWS)?;
+        let table = Records::read(txn)?;
         total += job.rows;
         for row in &query.open {
             total -= u64::from(table.get(key_of(job, row.id))?.is_some());
@@ -195,9 +189,9 @@ fn candidates(
         open.map(|row| (row.id, sort_value(row, sort))).collect();
     let mut found = Vec::new();
     if let Some(job) = job {
-        for item in txn.open_table(ROWS)?.range(keys_of(job))? {
+        for item in Records::read(txn)?.of_job(job.number, None) {
             let (key, value) = item?;
-            let id = id_of(key.value());
+            let id = id_of(key);
             open.remove(&id);
             found.push(Candidate { id, value: read_sort_value(value.value(), sort)? });
         }
@@ -230,7 +224,7 @@ fn rows(
     ids: &[ExecutionId],
     len_max: usize,
 ) -> Result<Vec<Arc<Execution>>, HistoryError> {
-    let table = txn.open_table(ROWS)?;
+    let table = Records::read(txn)?;
     let open: BTreeMap<ExecutionId, &Arc<Execution>> =
         query.open.iter().map(|row| (row.id, row)).collect();
     let mut found = Vec::with_capacity(ids.len());
@@ -252,18 +246,13 @@ fn rows(
     let wanted: usize = found.iter().map(|row| row.output_len().min(len_max)).sum();
     let share = PAGE_OUTPUT_LEN_MAX / found.len().max(1);
     let len_max = if wanted > PAGE_OUTPUT_LEN_MAX { len_max.min(share) } else { len_max };
-    let outputs = txn.open_table(OUTPUTS)?;
-    found.into_iter().map(|row| show(&outputs, row, len_max)).collect()
+    found.into_iter().map(|row| show(&table, row, len_max)).collect()
 }
 
 /// Returns the execution with the last `len_max` bytes of its output.
-fn show(
-    outputs: &impl ReadableTable<RowKey, &'static [u8]>,
-    row: Found<'_>,
-    len_max: usize,
-) -> Result<Arc<Execution>, HistoryError> {
+fn show(records: &Records, row: Found<'_>, len_max: usize) -> Result<Arc<Execution>, HistoryError> {
     match row {
-        Found::Stored(key, row) => read_output(outputs, key, *row, len_max).map(Arc::new),
+        Found::Stored(key, row) => read_output(records, key, *row, len_max).map(Arc::new),
         Found::Open(row) if row.output.len() <= len_max => Ok(Arc::clone(row)),
         Found::Open(row) => {
             let output = Arc::from(tail(&row.output, len_max));
@@ -274,7 +263,7 @@ fn show(
 
 /// Reads the last `len_max` bytes of the output, and adds them to the record.
 pub(super) fn read_output(
-    outputs: &impl ReadableTable<RowKey, &'static [u8]>,
+    records: &Records,
     key: RowKey,
     row: BareRow,
     len_max: usize,
@@ -285,7 +274,7 @@ pub(super) fn read_output(
     if len_max == 0 {
         return Ok(Execution { output_truncated: true, ..row.execution });
     }
-    let value = outputs.get(key)?;
+    let value = records.output(key)?;
     let bytes = value.as_ref().map_or(&[][..], |value| value.value());
     let output = row.check_output(bytes)?;
     let kept = tail(output, len_max);

@@ -1,14 +1,12 @@
 //! The query for the executions of one job that are for the scheduled times of a period.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use redb::{ReadTransaction, ReadableTable};
 
 use super::error::HistoryError;
-use super::tables::{
-    BareRow, ENDS, JobRecord, ROWS, end_of, id_of, key_of, keys_of, read_sort_value,
-};
+use super::records::Records;
+use super::tables::{BareRow, ENDS, JobRecord, end_of, id_of, read_sort_value};
 use super::{Store, rerun_index, step_index};
 use crate::history::query::{Page, Sort};
 use crate::id::ExecutionId;
@@ -43,12 +41,10 @@ impl Store {
         if let Some(job) = job {
             page.scan.reruns_from =
                 rerun_index::complete_from(txn, job.number, self.limits.rows_per_job)?;
-            let (start, end) = keys_of(job).into_inner();
-            let start = after.map_or(Bound::Included(start), |id| Bound::Excluded(key_of(job, id)));
-            let table = txn.open_table(ROWS)?;
-            for (count, item) in (1..).zip(table.range((start, Bound::Included(end)))?) {
+            let table = Records::read(txn)?;
+            for (count, item) in (1..).zip(table.of_job(job.number, after)) {
                 let (key, value) = item?;
-                let (key, value) = (key.value(), value.value());
+                let value = value.value();
                 // No scheduled time of a record is later than both of these.
                 let due = read_sort_value(value, Sort::Due)?;
                 if due.max(read_sort_value(value, Sort::FinishedAt)?) >= Some(from.as_micros()) {
@@ -85,9 +81,9 @@ impl Store {
                 step_index::count(txn, job.number)? + rerun_index::count(txn, job.number)?,
             ) >= self.limits.rows_per_job
             && let Some((key, value)) =
-                txn.open_table(ROWS)?.range(keys_of(job))?.next().transpose()?
+                Records::read(txn)?.of_job(job.number, None).next().transpose()?
         {
-            let first = BareRow::decode(key.value(), value.value())?.execution;
+            let first = BareRow::decode(key, value.value())?.execution;
             // Later executions of a run have its time stamp, and not that of their own creation.
             from =
                 from.max(if first.id == first.group { first.claimed_at } else { end_of(&first) });

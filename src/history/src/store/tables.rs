@@ -4,9 +4,10 @@
 //! |---|---|---|
 //! | `meta` | a name | the format version; the counters of the whole store ([`Meta`]) |
 //! | `jobs` | a job's name | its number, the number of its records, their size |
-//! | `rows` | the job's number, the execution's id | the record without its output |
+//! | `rows` | a period, the job's number, the execution's id | the record without its output |
 //! | `outputs` | the same | the output, if it is not empty |
-//! | `ends` | the end of the execution, then the same | nothing |
+//! | `ends` | the end of the execution, the job's number, the execution's id | nothing |
+//! | `periods` | see `records` | |
 //! | `steps`, `step_counts` | see `step_index` | |
 //! | `reruns`, `rerun_counts` | see `rerun_index` | |
 //!
@@ -116,11 +117,6 @@ impl From<JobRecord> for (u64, u64, u64) {
     fn from(job: JobRecord) -> Self {
         (job.number, job.rows, job.bytes)
     }
-}
-
-/// Returns the range of all keys that records of the job can have.
-pub(super) fn keys_of(job: JobRecord) -> std::ops::RangeInclusive<RowKey> {
-    (job.number, 0, 0)..=(job.number, u64::MAX, u32::MAX)
 }
 
 pub(super) fn key_of(job: JobRecord, id: ExecutionId) -> RowKey {

@@ -1,6 +1,7 @@
 //! Tests of the history store against a plain list: retention, queries, transfers and crashes.
 
 mod crash;
+mod maintenance;
 mod model;
 mod pages;
 mod retention;

@@ -23,9 +23,10 @@ use serde::{Deserialize, Serialize};
 use super::audit_log::AuditTables;
 use super::error::HistoryError;
 use super::page::read_output;
+use super::records::{Layout, PERIODS, Records};
 use super::rerun_index::{RERUN_COUNTS, RERUNS};
 use super::step_index::{STEP_COUNTS, STEPS};
-use super::tables::{BareRow, ENDS, JOBS, JobRecord, Meta, OUTPUTS, ROWS, keys_of};
+use super::tables::{BareRow, ENDS, JOBS, JobRecord, Meta, OUTPUTS, ROWS};
 use super::writer::Writer;
 use super::{Store, audit_log, tables};
 use crate::codec;
@@ -111,8 +112,12 @@ impl Store {
         upto: LogIndex,
         blocks: impl IntoIterator<Item = io::Result<Bytes>>,
     ) -> Result<(), HistoryError> {
-        let mut txn = self.db.begin_write()?;
-        txn.set_quick_repair(true);
+        let txn = self.db.begin_write()?;
+        let layout = self.layout.map(Layout::migrated);
+        if let Some(layout) = layout {
+            layout.write(&txn)?;
+            txn.delete_table(PERIODS)?;
+        }
         txn.delete_table(JOBS)?;
         txn.delete_table(ROWS)?;
         txn.delete_table(OUTPUTS)?;
@@ -123,7 +128,7 @@ impl Store {
         txn.delete_table(RERUN_COUNTS)?;
         AuditTables::clear(&txn)?;
         let meta = Meta { job_next: self.meta.job_next, ..Meta::default() };
-        let writer = Writer::open(&txn, self.limits, meta)?;
+        let writer = Writer::open(&txn, self.limits, layout, meta)?;
         let read = End::default();
         let mut reader = Reader { writer, head: None, last: None, last_deed: None, read };
         let mut blocks = blocks.into_iter();
@@ -137,10 +142,9 @@ impl Store {
             return Err(bad("there are blocks after the last one"));
         }
         let meta = reader.finish(upto, end)?;
-        tables::write_meta(&txn, &meta)?;
-        txn.commit()?;
-        self.durable = meta.upto;
-        self.meta = meta;
+        self.sync(txn, meta)?;
+        self.layout = layout;
+        self.check_size(0);
         Ok(())
     }
 }
@@ -203,14 +207,13 @@ impl View {
         &self,
         take: &mut dyn FnMut(&Execution) -> io::Result<()>,
     ) -> Result<(), HistoryError> {
-        let (jobs, rows) = (self.txn.open_table(JOBS)?, self.txn.open_table(ROWS)?);
-        let outputs = self.txn.open_table(OUTPUTS)?;
+        let (jobs, rows) = (self.txn.open_table(JOBS)?, Records::read(&self.txn)?);
         for job in jobs.iter()? {
             let job = JobRecord::from(job?.1.value());
-            for item in rows.range(keys_of(job))? {
+            for item in rows.of_job(job.number, None) {
                 let (key, value) = item?;
-                let bare = BareRow::decode(key.value(), value.value())?;
-                take(&read_output(&outputs, key.value(), bare, usize::MAX)?)?;
+                let bare = BareRow::decode(key, value.value())?;
+                take(&read_output(&rows, key, bare, usize::MAX)?)?;
             }
         }
         Ok(())

@@ -7,11 +7,12 @@ use redb::{ReadableTable, Table, WriteTransaction};
 
 use super::audit_log::AuditTables;
 use super::error::HistoryError;
+use super::records::{Layout, RecordsMut};
 use super::rerun_index::RerunIndex;
 use super::step_index::StepIndex;
 use super::tables::{
-    BareRow, ENDS, EndKey, JOBS, JobRecord, Meta, OUTPUTS, ROW_OVERHEAD, ROWS, RowKey, encode_row,
-    end_key, end_of, key_of, keys_of, weight, write_meta,
+    BareRow, ENDS, EndKey, JOBS, JobRecord, Meta, ROW_OVERHEAD, RowKey, encode_row, end_key,
+    end_of, key_of, weight, write_meta,
 };
 use crate::history::audit_entry::AuditEntry;
 use crate::history::change::Change;
@@ -28,8 +29,7 @@ pub(super) struct Writer<'t> {
     limits: Limits,
     meta: Meta,
     jobs: Table<'t, &'static str, (u64, u64, u64)>,
-    rows: Table<'t, RowKey, &'static [u8]>,
-    outputs: Table<'t, RowKey, &'static [u8]>,
+    rows: RecordsMut<'t>,
     ends: Table<'t, EndKey, ()>,
     steps: StepIndex<'t>,
     reruns: RerunIndex<'t>,
@@ -45,6 +45,7 @@ impl<'t> Writer<'t> {
     pub(super) fn open(
         txn: &'t WriteTransaction,
         limits: Limits,
+        layout: Option<Layout>,
         meta: Meta,
     ) -> Result<Self, HistoryError> {
         Ok(Self {
@@ -52,8 +53,7 @@ impl<'t> Writer<'t> {
             limits,
             meta,
             jobs: txn.open_table(JOBS)?,
-            rows: txn.open_table(ROWS)?,
-            outputs: txn.open_table(OUTPUTS)?,
+            rows: RecordsMut::open(txn, layout)?,
             ends: txn.open_table(ENDS)?,
             steps: StepIndex::open(txn)?,
             reruns: RerunIndex::open(txn)?,
@@ -100,14 +100,14 @@ impl<'t> Writer<'t> {
             }
         };
         let key = key_of(job, row.id);
-        let old = self.rows.insert(key, &*encode_row(row))?;
+        let old = self.rows.insert(key, &encode_row(row))?;
         if let Some(old) = old.map(|value| BareRow::decode(key, value.value())).transpose()? {
             self.unlist(key, &old)?;
             job.rows = job.rows.saturating_sub(1);
             job.bytes = job.bytes.saturating_sub(old.weight());
         }
         if !row.output.is_empty() {
-            self.outputs.insert(key, row.output.as_bytes())?;
+            self.rows.insert_output(key, row.output.as_bytes())?;
         }
         self.ends.insert(end_key(row, key), ())?;
         self.none_before = self.none_before.min(end_of(row).as_micros());
@@ -153,6 +153,17 @@ impl<'t> Writer<'t> {
         Ok(())
     }
 
+    /// Deletes the records that ended first, until at most `bytes` are left.
+    pub(super) fn trim(&mut self, bytes: u64) -> Result<(), HistoryError> {
+        while self.meta.bytes > bytes {
+            let first = self.ends.first()?.map(|(key, _)| key.value());
+            let first = first.ok_or_else(|| HistoryError::Damaged("its size is wrong".into()))?;
+            let (_, job, claim, slot) = self.created_first(first)?;
+            self.drop_run((job, claim, slot))?;
+        }
+        Ok(())
+    }
+
     /// Deletes up to `most` records over the limits of one job, and returns their number. A regular
     /// run takes the reruns that are older than itself with it.
     fn drop_of_job(
@@ -182,12 +193,10 @@ impl<'t> Writer<'t> {
     /// Returns the first record of a job that does not belong to a step.
     fn oldest_run(&self, job: JobRecord) -> Result<Option<RowKey>, HistoryError> {
         let has_steps = self.steps.count(job.number)? > 0;
-        for item in self.rows.range(keys_of(job))? {
+        for item in self.rows.of_job(job.number, None) {
             let (key, value) = item?;
-            if !has_steps
-                || BareRow::decode(key.value(), value.value())?.execution.course.step.is_none()
-            {
-                return Ok(Some(key.value()));
+            if !has_steps || BareRow::decode(key, value.value())?.execution.course.step.is_none() {
+                return Ok(Some(key));
             }
         }
         Ok(None)
@@ -222,17 +231,15 @@ impl<'t> Writer<'t> {
         Ok(self.oldest.pop().unwrap_or(first))
     }
 
-    /// Deletes all records of a job. They are next to each other, so this is fast even for
-    /// thousands.
+    /// Deletes all records of a job.
     fn forget(&mut self, name: &JobName) -> Result<(), HistoryError> {
         let Some(job) = self.job(name)? else { return Ok(()) };
-        for item in self.rows.range(keys_of(job))? {
+        for item in self.rows.of_job(job.number, None) {
             let (key, value) = item?;
-            let row = BareRow::decode(key.value(), value.value())?;
-            self.ends.remove(end_key(&row.execution, key.value()))?;
+            let row = BareRow::decode(key, value.value())?;
+            self.ends.remove(end_key(&row.execution, key))?;
         }
-        self.rows.retain_in(keys_of(job), |_, _| false)?;
-        self.outputs.retain_in(keys_of(job), |_, _| false)?;
+        self.rows.forget(job.number)?;
         self.steps.forget(job.number)?;
         self.reruns.forget(job.number)?;
         self.jobs.remove(name.as_str())?;
@@ -245,7 +252,7 @@ impl<'t> Writer<'t> {
     fn rename(&mut self, from: &JobName, to: &JobName) -> Result<(), HistoryError> {
         self.forget(to)?;
         let Some(mut job) = self.job(from)? else { return Ok(()) };
-        let keys = self.rows.range(keys_of(job))?.map(|item| Ok(item?.0.value()));
+        let keys = self.rows.of_job(job.number, None).map(|item| Ok(item?.0));
         let keys: Vec<RowKey> = keys.collect::<Result<_, HistoryError>>()?;
         self.meta.bytes = self.meta.bytes.saturating_sub(std::mem::take(&mut job.bytes));
         for key in keys {
@@ -253,7 +260,7 @@ impl<'t> Writer<'t> {
             let Some(mut record) = stored.transpose()? else { continue };
             record.execution.job = to.clone();
             job.bytes += record.weight();
-            self.rows.insert(key, &*record.encode())?;
+            self.rows.insert(key, &record.encode())?;
         }
         self.meta.bytes += job.bytes;
         self.jobs.remove(from.as_str())?;
@@ -284,8 +291,7 @@ impl<'t> Writer<'t> {
     /// Removes a record from all tables except `jobs`.
     fn take(&mut self, key: RowKey) -> Result<Option<BareRow>, HistoryError> {
         let Some(value) = self.rows.remove(key)? else { return Ok(None) };
-        let row = BareRow::decode(key, value.value())?;
-        drop(value);
+        let row = BareRow::decode(key, &value)?;
         self.unlist(key, &row)?;
         Ok(Some(row))
     }
@@ -293,7 +299,7 @@ impl<'t> Writer<'t> {
     /// Removes a record from all tables except `jobs` and `rows`.
     fn unlist(&mut self, key: RowKey, row: &BareRow) -> Result<(), HistoryError> {
         if row.output_len > 0 {
-            self.outputs.remove(key)?;
+            self.rows.remove_output(key)?;
         }
         self.ends.remove(end_key(&row.execution, key))?;
         if let Some(step) = &row.execution.course.step {

@@ -211,6 +211,10 @@ impl Level {
     /// The first level at which a new limit counts running steps by their own labels.
     pub(super) const LIMITS_OF_STEPS: Self = Self(10);
 
+    /// The file of the history is in order of time, and snapshots may leave the history out.
+    #[doc(hidden)]
+    pub const SEPARATE_HISTORY: Self = Self(10);
+
     /// The first level at which a new limit counts the runs that wait for a retry.
     pub(super) const LIMITS_OF_RETRIES: Self = Self(10);
 

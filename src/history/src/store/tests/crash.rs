@@ -15,7 +15,7 @@ const NARROW: Limits = Limits { rows_per_job: 12, bytes: 40_000, age: Duration::
 const COMMIT_EVERY: usize = 7;
 
 /// Chooses how much of the unsynced data a crash keeps.
-fn keep(rng: &mut StdRng, len: usize) -> usize {
+pub(super) fn keep(rng: &mut StdRng, len: usize) -> usize {
     match rng.random_range(0..4_u8) {
         0 => 0,
         1 => rng.random_range(0..=len),
@@ -29,7 +29,8 @@ fn run(store: &mut Store, changes: &[(LogIndex, Change)]) -> Option<LogIndex> {
     let mut durable = store.durable();
     for (at, change) in changes.iter().enumerate() {
         let done = store.apply(change.0, std::slice::from_ref(change));
-        if done.is_err() {
+        store.new_period_len = (at > 20).then_some(2);
+        if done.and_then(|()| store.maintain()).is_err() {
             return durable;
         }
         if at % COMMIT_EVERY == COMMIT_EVERY - 1 {
@@ -175,7 +176,7 @@ fn a_newer_format_is_refused_and_left_alone() {
     let error = Store::open(backend, WIDE).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the execution history has format 7, but this version supports only format 1"
+        "the execution history has format 7, but this version supports only format 2"
     );
 }
 

@@ -280,6 +280,7 @@ proptest! {
         changes in changes(120),
         queries in vec(query(), 1..8),
         batch in 1_u64..9,
+        migration in (0_usize..30, 1_u64..20),
     ) {
         let mut store = empty(limits);
         let mut model = Model::default();
@@ -291,6 +292,10 @@ proptest! {
                 store.limits = later;
             }
             store.apply(part.last().unwrap().0, part).unwrap();
+            if at >= migration.0 {
+                store.new_period_len = Some(migration.1);
+                store.maintain().unwrap();
+            }
             for (_, change) in part {
                 model.carry_out(limits, change);
             }
