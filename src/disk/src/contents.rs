@@ -6,10 +6,10 @@ use std::path::Path;
 
 use cronclave_core::codec::log::{LogLimits, Recovery, SegmentNumber, survey_segment};
 use cronclave_core::codec::startup::{Contents, StartError, StoredNode};
-use cronclave_core::id::ClusterId;
+use cronclave_core::id::{ClusterId, LogIndex};
 
 use super::files::{self, SEGMENT};
-use super::history::HISTORY_FILE;
+use super::history::{self, ArchiveError, Depth, HISTORY_FILE};
 use super::names::{HISTORY_DIR, LOG_DIR, NODE_FILE, SNAPSHOT_DIR, SUPERBLOCK_FILE};
 use super::{log_files, snapshot_files};
 
@@ -38,6 +38,19 @@ pub(super) fn list(dir: &Path, node: Option<StoredNode>) -> io::Result<Contents>
         || dir.join(HISTORY_DIR).join(HISTORY_FILE).exists()
         || dir.join(NODE_FILE).exists();
     Ok(contents)
+}
+
+/// Returns [`Contents::history_lost_at`] for a directory that no node is using.
+pub(super) fn history_lost_at(dir: &Path) -> io::Result<Option<LogIndex>> {
+    let needed = snapshot_files::newest_without_history(&dir.join(SNAPSHOT_DIR));
+    let Some(needed) = needed else { return Ok(None) };
+    match history::inspect(dir, Depth::Summary) {
+        Ok(found) => Ok((found.and_then(|it| it.upto) < Some(needed)).then_some(needed)),
+        Err(ArchiveError::Damaged { .. }) => Ok(Some(needed)),
+        Err(ArchiveError::Io(error)) => Err(error),
+        // It is reported when the history is opened.
+        Err(ArchiveError::NewerFormat { .. }) => Ok(None),
+    }
 }
 
 /// Returns what a start with these contents of `dir` would find. Changes nothing.

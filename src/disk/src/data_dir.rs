@@ -23,7 +23,8 @@ use super::error::DataDirError;
 use super::files::{self, TEMPORARY};
 use super::log_files::{self, LogFiles};
 use super::names::{
-    LOCK_FILE, LOG_DIR, NEXT_FILE, NODE_FILE, PROBE_FILE, SNAPSHOT_DIR, SUPERBLOCK_FILE,
+    HISTORY_DIR, LOCK_FILE, LOG_DIR, NEXT_FILE, NODE_FILE, PROBE_FILE, SNAPSHOT_DIR,
+    SUPERBLOCK_FILE,
 };
 use super::node_file::{NodeFacts, new_facts, read_node, write_node};
 use super::snapshot_files::{self, Blocks, Damaged, Keep, SnapshotFiles};
@@ -130,7 +131,7 @@ impl DataDir {
     }
 
     /// Like [`DataDir::recover_without_state`], but the entries stay on the disk too: see
-    /// [`LogFiles::reader`].
+    /// [`LogFiles::reader`]. It also fails if the only copy of the history is lost.
     #[doc(hidden)]
     pub fn recover_in_place(&self) -> Result<(Recovered, LogFiles), DataDirError> {
         self.recover_keeping(Keep::NoState, true)
@@ -150,12 +151,16 @@ impl DataDir {
     fn recover_keeping(
         &self,
         keep: Keep,
-        leaves_entries: bool,
+        is_in_place: bool,
     ) -> Result<(Recovered, LogFiles), DataDirError> {
         let (log_dir, snapshot_dir) = (self.path.join(LOG_DIR), self.path.join(SNAPSHOT_DIR));
         let mut found =
             contents::list(&self.path, Some(self.node.stored())).map_err(DataDirError::Io)?;
-        found.leaves_entries = leaves_entries;
+        if is_in_place {
+            found.leaves_entries = true;
+            found.history_lost_at =
+                contents::history_lost_at(&self.path).map_err(DataDirError::Io)?;
+        }
         let snapshot = self.newest_snapshot(&snapshot_dir, keep)?;
         // The page cache may show data that a failed sync has dropped. Only what the disk has
         // counts.
@@ -363,6 +368,7 @@ impl DataDir {
         let mut found =
             contents::list(path, old.as_ref().map(NodeFacts::stored)).map_err(DataDirError::Io)?;
         found.leaves_entries = true;
+        found.history_lost_at = contents::history_lost_at(path).map_err(DataDirError::Io)?;
         if !found.may_rejoin(expects_peers) {
             return Ok(None);
         }
@@ -392,7 +398,13 @@ pub(super) fn start_error(dir: &Path, error: StartError) -> DataDirError {
     let path = dir.to_owned();
     let (StartError::Damaged(damage) | StartError::Incomplete(DataLoss::Gap(damage))) = error
     else {
-        let part = if error == DataLoss::NodeFile.into() { NODE_FILE } else { LOG_DIR };
+        let part = if error == DataLoss::NodeFile.into() {
+            NODE_FILE
+        } else if error == DataLoss::History.into() {
+            HISTORY_DIR
+        } else {
+            LOG_DIR
+        };
         return DataDirError::Damaged { path: dir.join(part), reason: error.to_string() };
     };
     if let DamageReason::NewerFormat(found) = damage.reason {

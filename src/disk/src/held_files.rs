@@ -192,6 +192,20 @@ impl HeldFile {
         })
     }
 
+    /// Restores a deleted file whose writer cannot change to the copy, and then returns an error.
+    /// Its directory is restored too, but not the data directory above that.
+    pub(super) fn fail_if_deleted(&mut self) -> io::Result<()> {
+        if self.condition()? != Condition::Missing {
+            return Ok(());
+        }
+        if self.path.ancestors().nth(2).is_some_and(|dir| dir.join(LOCK_FILE).exists()) {
+            // Its own writer may have shortened it.
+            self.seen = self.file.metadata()?;
+            self.restore()?;
+        }
+        Err(lost(&self.path, "deleted"))
+    }
+
     /// Gives its name to a synced copy of the file.
     fn restore(&mut self) -> io::Result<()> {
         if self.file.metadata()?.len() < self.seen.len() {

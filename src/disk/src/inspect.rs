@@ -342,8 +342,11 @@ impl Inspection {
         let log = path.join(LOG_DIR);
         let unnamed = StoredNode::new(Owner { node: id, cluster: None }, Boot(0));
         let found = contents::list(path, Some(node.map_or(unnamed, NodeFacts::stored)));
-        let recovery =
-            found.and_then(|found| contents::examine(path, &found)).map_err(DataDirError::Io)?;
+        let mut found = found.map_err(DataDirError::Io)?;
+        if self.used_by.is_none() {
+            found.history_lost_at = contents::history_lost_at(path).map_err(DataDirError::Io)?;
+        }
+        let recovery = contents::examine(path, &found).map_err(DataDirError::Io)?;
         match recovery {
             Ok(recovery) => {
                 let file = |segment: SegmentNumber| files::file_path(&log, segment.0, SEGMENT);
@@ -371,6 +374,9 @@ impl Inspection {
                     offset: Some(damage.offset),
                     reason: damage.reason.to_string(),
                 });
+            }
+            Err(loss @ StartError::Incomplete(DataLoss::History)) => {
+                self.damage.push(place(&path.join(HISTORY_DIR), loss.to_string()));
             }
             Err(loss) => self.damage.push(place(&log, loss.to_string())),
         }

@@ -150,7 +150,10 @@ impl Offline {
     /// If a file cannot be read.
     pub fn start_error(&self) -> Result<Option<StartError>, DataDirError> {
         let found = contents::list(&self.path, self.node().ok().map(NodeFacts::stored));
-        let read = found.and_then(|found| contents::examine(&self.path, &found));
+        let read = found.and_then(|mut found| {
+            found.history_lost_at = contents::history_lost_at(&self.path)?;
+            contents::examine(&self.path, &found)
+        });
         Ok(read.map_err(DataDirError::Io)?.err())
     }
 

@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::history::retention::Limits;
 use cronclave_core::id::{ClusterId, LogIndex, NodeId, NodeName};
 use cronclave_core::node::rescue;
 use cronclave_core::node::rescue::{NodeSurvey, RescueError};
@@ -21,6 +22,7 @@ use super::inspect::{Held, Inspection, Place, inspect_history};
 use super::names::{HISTORY_DIR, SNAPSHOT_DIR};
 use super::node_file::{self, NodeFacts};
 use super::offline::{Offline, Stage, ToolError};
+use super::{history, snapshot_files};
 
 /// Dkron's file for a recovery, relative to the data directory.
 const PEERS_FILE: &str = "raft/peers.json";
@@ -216,6 +218,12 @@ impl RecoverPlan {
         self.survey.raft.last.map(|at| at.index)
     }
 
+    /// Returns whether the execution history does not fit the log, and cannot be rebuilt.
+    #[doc(hidden)]
+    pub fn loses_history(&self) -> bool {
+        matches!(self.history, HistoryPlan::Continues { .. })
+    }
+
     fn records(&self) -> Result<Vec<Record>, RescueError> {
         let addr = self.peers_file.as_ref().map(|file| file.address.as_str());
         rescue::refound(&self.recovered, self.id, addr, self.cluster)
@@ -236,6 +244,9 @@ impl RecoverPlan {
              Snapshots were not moved.\n",
             self.name, self.cluster
         );
+        if let HistoryPlan::Continues { after, is_damaged } = self.history {
+            continue_history(&dir.path, after, is_damaged).map_err(DataDirError::Io)?;
+        }
         let mut more = Vec::new();
         if self.peers_file.is_some() {
             let done = dir.free_name(&format!("{PEERS_FILE}.done"))?;
@@ -250,7 +261,7 @@ impl RecoverPlan {
             },
             records,
             also: match self.history {
-                HistoryPlan::Stays => Vec::new(),
+                HistoryPlan::Stays | HistoryPlan::Continues { .. } => Vec::new(),
                 HistoryPlan::IsMadeAnew => vec![HISTORY_DIR],
             },
             aside: "before-recovery",
@@ -268,6 +279,8 @@ enum HistoryPlan {
     Stays,
     /// It is created anew from snapshot and log at the next start.
     IsMadeAnew,
+    /// The snapshot has no copy of it, so what is left of it continues after this entry.
+    Continues { after: LogIndex, is_damaged: bool },
 }
 
 /// Decides what happens to the history. If it is ahead of the log, because the end of the log was
@@ -275,8 +288,26 @@ enum HistoryPlan {
 fn history_plan(dir: &Offline, survey: &NodeSurvey) -> Result<HistoryPlan, DataDirError> {
     let seen = inspect_history(&dir.path, Depth::Summary)?;
     let last = survey.raft.last.map(|at| at.index);
+    if let Some(covered) = snapshot_files::newest_without_history(&dir.path.join(SNAPSHOT_DIR)) {
+        let (upto, is_damaged) = seen.map_or((None, false), |it| (it.upto, it.damage.is_some()));
+        let after = upto.min(last).map_or(covered, |upto| upto.max(covered));
+        return Ok(if upto == Some(after) {
+            HistoryPlan::Stays
+        } else {
+            HistoryPlan::Continues { after, is_damaged }
+        });
+    }
     let is_good = seen.is_none_or(|seen| seen.damage.is_none() && seen.upto <= last);
     Ok(if is_good { HistoryPlan::Stays } else { HistoryPlan::IsMadeAnew })
+}
+
+/// Carries out [`HistoryPlan::Continues`].
+fn continue_history(dir: &Path, after: LogIndex, is_damaged: bool) -> io::Result<()> {
+    if is_damaged {
+        history::put_aside(dir)?;
+    }
+    let (mut store, _) = history::open(dir, Limits::default()).map_err(io::Error::other)?;
+    store.continue_after(after).map_err(io::Error::other)
 }
 
 /// Reads a directory, and fails if it is damaged.

@@ -306,6 +306,12 @@ pub(super) fn history(dir: &Path, file: SnapshotFile) -> io::Result<Blocks> {
     Ok(Blocks { path, reader, upto, left })
 }
 
+/// Returns the index of the newest snapshot in `dir`, if its header says that it has no history.
+pub(super) fn newest_without_history(dir: &Path) -> Option<LogIndex> {
+    let (_, header) = open(&list(dir, SNAPSHOT).ok()?.pop_last()?.1).ok()?;
+    header.history_upto.is_none().then_some(header.index)
+}
+
 /// Returns a reader of the state in the snapshot at `path`, which was verified before.
 pub(super) fn state(path: &Path) -> io::Result<Take<File>> {
     let (mut handle, header) = open(path)?;

@@ -65,6 +65,15 @@ pub trait History: Send + Sync {
     /// The error of `put`, which ends the export, or an error of reading the history.
     fn export(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>>;
 
+    /// Like [`History::export`], but a history that is too large to be copied without need is only
+    /// synced, and `None` is returned.
+    ///
+    /// # Errors
+    /// As [`History::export`].
+    fn export_if_small(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>> {
+        self.export(index, put)
+    }
+
     /// Replaces the history by the blocks of a snapshot, and syncs it.
     ///
     /// # Errors
@@ -302,8 +311,7 @@ impl Build {
     fn run(mut self) {
         self.outcome.event = loop {
             match self.attempt() {
-                Ok(file) => {
-                    let done = SnapshotDone::Built(file);
+                Ok(done) => {
                     break Some(Some(SnapshotEvent::Done { id: self.id, done }));
                 }
                 Err(_) if self.is_stopped() => break Some(None),
@@ -321,10 +329,22 @@ impl Build {
         };
     }
 
-    fn attempt(&self) -> io::Result<SnapshotFile> {
+    fn attempt(&self) -> io::Result<SnapshotDone> {
         let Self { id, place, source, history, .. } = self;
         let go_on = || if self.is_stopped() { Err(ErrorKind::Interrupted.into()) } else { Ok(()) };
-        place.build(id.0, source, &mut |put| history.export(source.index, put), &go_on)
+        let mut is_omitted = false;
+        let mut export = |put: PutBlock<'_>| match source.needs_history() {
+            true => history.export(source.index, put),
+            false => history
+                .export_if_small(source.index, put)
+                .inspect(|upto| is_omitted = upto.is_none()),
+        };
+        let file = place.build(id.0, source, &mut export, &go_on)?;
+        Ok(if is_omitted {
+            SnapshotDone::BuiltWithoutHistory(file)
+        } else {
+            SnapshotDone::Built(file)
+        })
     }
 
     fn is_stopped(&self) -> bool {

@@ -69,6 +69,7 @@ impl Machine {
         };
         contents.segments = self.disk.segments().map(|it| (it.0, len(it.0, it.1))).collect();
         contents.leaves_entries = true;
+        contents.history_lost_at = self.history_lost_at();
         contents.has_other_files = self.files.writer.is_some();
         contents
     }
@@ -149,6 +150,7 @@ impl Sim {
             }
             Files::Snapshot => machine.snapshots = empty_snapshots(&machine.config),
             Files::Superblock => machine.files.superblock = None,
+            Files::History => machine.history = Default::default(),
             Files::NodeFile => machine.files.node = None,
         }
         machine.disk_faults.is_corrupt = true;

@@ -87,6 +87,21 @@ pub(super) fn open(machine: &mut Machine, limits: Limits) -> Result<(), HistoryE
     Ok(())
 }
 
+impl Machine {
+    /// Returns the index of the newest snapshot, if it has no copy of the history.
+    pub(super) fn snapshot_without_history(&self) -> Option<LogIndex> {
+        let index = self.snapshots.newest()?.index();
+        self.snapshots.history().upto.is_none().then_some(index)
+    }
+
+    /// Returns the same, if the history does not reach that entry.
+    pub(super) fn history_lost_at(&self) -> Option<LogIndex> {
+        let needed = self.snapshot_without_history()?;
+        let store = Store::open(self.history.copy(), Limits::default());
+        (store.ok().and_then(|it| it.upto()) < Some(needed)).then_some(needed)
+    }
+}
+
 impl Sim {
     pub(super) fn push_archive(&mut self, index: usize, task: Task) {
         if let Some(host) = &mut self.machines[index].host {
@@ -192,7 +207,8 @@ impl Sim {
                 self.give(index, Input::HistoryRead { id, page });
             }
             Task::Export { index: upto, id, task } => {
-                let history = export(store(machine), upto)?;
+                let is_needed = matches!(&task, SnapshotTask::Build(it) if it.needs_history());
+                let history = export(store(machine), upto, is_needed)?;
                 self.built(index, id, task, &history);
             }
             Task::Replace { id } => {
@@ -231,10 +247,13 @@ fn store(machine: &mut Machine) -> &mut Store {
     machine.store.as_mut().expect("the store of a running server is open")
 }
 
-fn export(store: &mut Store, index: LogIndex) -> Result<History, HistoryError> {
+fn export(store: &mut Store, index: LogIndex, is_needed: bool) -> Result<History, HistoryError> {
     store.apply(index, &[])?;
     store.commit()?;
     let view = store.view()?;
+    if view.is_large() && !is_needed {
+        return Ok(History::default());
+    }
     let mut history = History { upto: view.upto(), blocks: Vec::new() };
     view.export(&mut |block| {
         history.blocks.push(block);
@@ -244,6 +263,6 @@ fn export(store: &mut Store, index: LogIndex) -> Result<History, HistoryError> {
 }
 
 fn replace(store: &mut Store, history: History) -> Result<(), HistoryError> {
-    let upto = history.upto.expect("every simulated snapshot has a history");
+    let upto = history.upto.ok_or_else(|| HistoryError::Block("the snapshot has none".into()))?;
     store.replace(upto, history.blocks.into_iter().map(Ok))
 }

@@ -114,6 +114,8 @@ pub(crate) struct Image {
     pub(super) disk: MemoryDisk,
     files: DataFiles,
     snapshots: MemorySnapshots,
+    /// The history, unless a node can rebuild it from snapshot and log.
+    history: Option<MemoryBackend>,
     boots: u64,
     config: NodeConfig,
 }
@@ -277,6 +279,7 @@ impl Machine {
         (self.config.gossip_addr, self.config.peer_addr) = (own.gossip_addr, own.peer_addr);
         self.own_config = Some(Box::new(own));
         self.files = image.files;
+        self.history = image.history.unwrap_or_default();
         (self.disk, self.snapshots, self.boots) = (image.disk, image.snapshots, image.boots);
         self.disk.crash(|unsynced| 0..unsynced);
         self.snapshots.crash();
@@ -299,6 +302,7 @@ impl Machine {
             disk: self.disk.clone(),
             files: self.files.clone(),
             snapshots: self.snapshots.clone(),
+            history: self.snapshot_without_history().map(|_| self.history.copy()),
             boots: self.boots,
             config: self.config.clone(),
         }
@@ -322,14 +326,13 @@ impl Machine {
     /// Puts back the disk that was taken out.
     pub(crate) fn attach(&mut self) {
         let Some(detached) = self.detached.take() else { return };
-        let (Image { disk, files, snapshots, boots, config }, history) = *detached;
+        let (Image { disk, files, snapshots, boots, config, .. }, history) = *detached;
         drop(self.store.take());
         (self.disk, self.snapshots, self.history) = (disk, snapshots, history);
         (self.boots, self.config, self.files) = (boots, config, files);
     }
 
-    /// Replaces the contents of the disk by the image. The image has no history: a node rebuilds
-    /// that from snapshot and log. Returns false if there is no image.
+    /// Replaces the contents of the disk by the image. Returns false if there is no image.
     pub(crate) fn set_back(&mut self) -> bool {
         let Some(image) = self.image.take() else { return false };
         (self.disk, self.files) = (image.disk, image.files);
@@ -339,7 +342,7 @@ impl Machine {
         self.boots = image.boots;
         self.config = image.config;
         drop(self.store.take());
-        self.history = MemoryBackend::new();
+        self.history = image.history.unwrap_or_default();
         self.lost_disks += 1;
         true
     }

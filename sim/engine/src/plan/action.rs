@@ -87,6 +87,8 @@ words! {
         Superblock = "superblock",
         /// `node.json`.
         NodeFile = "node-file",
+        /// The execution history.
+        History = "history",
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use cronclave_core::planted::stress::Limit;
 use cronclave_core::state::level::Level;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -299,7 +300,13 @@ impl Outages<'_> {
             }
             FaultKind::Lose => {
                 let count = rng.random_range(1..=3);
-                let lost = Files::ALL.sample(rng, count).map(|files| Action::Lose(it, *files));
+                // The last kind is the history. It is lost where snapshots have no copy of it.
+                let mut lost: Vec<Files> =
+                    Files::ALL[..Files::ALL.len() - 1].sample(rng, count).copied().collect();
+                if self.options.stress.limits.contains_key(&Limit::CopiedBytes) {
+                    lost[0] = Files::History;
+                }
+                let lost = lost.into_iter().map(|files| Action::Lose(it, files));
                 down(vec![Action::Image(it)], lost.collect())
             }
             FaultKind::Lead => once(pick(rng, &[Action::Lead(it), Action::LeadAny])),

@@ -11,7 +11,7 @@ use super::Options;
 use crate::random::RandomStream;
 
 /// The limits with which a short run has a large history. They are drawn together.
-const OF_HISTORY: &[Limit] = &[Limit::PeriodEntries];
+const OF_HISTORY: &[Limit] = &[Limit::CopiedBytes, Limit::PeriodEntries];
 
 /// Returns the small values of a limit. With the least one, a lightly loaded cluster still works.
 fn small(limit: Limit) -> RangeInclusive<u32> {
@@ -24,6 +24,7 @@ fn small(limit: Limit) -> RangeInclusive<u32> {
         Limit::Claims | Limit::EndedPauses | Limit::MessageNotices => 2..=3,
         Limit::CheckpointEvery | Limit::Looks | Limit::OpenPerJob | Limit::Schedules => 2..=12,
         Limit::PassJobs | Limit::QueuedNotices => 4..=8,
+        Limit::CopiedBytes => 1..=4_000,
         Limit::PeriodEntries => 1..=60,
         Limit::Unstarted => 1..=4,
         Limit::Writes => 8..=30,

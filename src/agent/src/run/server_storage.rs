@@ -62,9 +62,8 @@ fn start_archive(
 /// Opens the history. A damaged one is moved aside, since snapshot and log have all that it had.
 fn open_history(data: &DataDir, limits: Limits) -> Result<(Store, Space), ArchiveError> {
     let opened = history::open(data.path(), limits);
-    let Err(ArchiveError::Damaged { path, reason }) = opened else { return opened };
-    let aside = data.path().join("damaged-history.redb");
-    std::fs::rename(path, &aside).map_err(ArchiveError::Io)?;
+    let Err(ArchiveError::Damaged { reason, .. }) = opened else { return opened };
+    let aside = history::put_aside(data.path()).map_err(ArchiveError::Io)?;
     tracing::warn!(
         reason,
         kept = %aside.display(),

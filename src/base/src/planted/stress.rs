@@ -29,6 +29,8 @@ crate::faults! {
         ChunkBytes = "chunk-bytes",
         /// Claims, placements or marks in one log entry.
         Claims = "claims",
+        /// Bytes of a history that every snapshot has a copy of.
+        CopiedBytes = "copied-bytes",
         /// Ended pauses that are remembered without need.
         EndedPauses = "ended-pauses",
         /// Bytes from which on messages are split into several frames.

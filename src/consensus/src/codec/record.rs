@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::snapshot::SnapshotFile;
+use super::snapshot::{HEADER_LEN, SnapshotFile};
 use crate::id::{LogIndex, Term};
 
 /// One record of the log.
@@ -88,7 +88,7 @@ pub struct Doubt {
 /// A snapshot of the replicated state: its file, and the parts of it that are held in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The file, which also contains the history.
+    /// The file, which may also contain the history.
     pub file: SnapshotFile,
     /// Description of what the snapshot covers, written by `consensus`.
     pub meta: Bytes,
@@ -100,6 +100,11 @@ impl Snapshot {
     /// Returns the last entry that the snapshot covers.
     pub fn index(&self) -> LogIndex {
         self.file.index
+    }
+
+    /// Returns whether no history follows the state, which has `state_len` bytes.
+    pub(crate) fn ends_with_state(&self, state_len: u64) -> bool {
+        self.file.len == (HEADER_LEN + self.meta.len()) as u64 + state_len
     }
 }
 

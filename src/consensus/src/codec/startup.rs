@@ -20,7 +20,7 @@ use super::log::{
 };
 use super::record::{Recovered, Snapshot};
 use super::superblock::Superblock;
-use crate::id::{Boot, ClusterId};
+use crate::id::{Boot, ClusterId, LogIndex};
 
 /// What `node.json` says about the other files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +55,8 @@ pub struct Contents {
     pub segments: BTreeMap<SegmentNumber, u64>,
     /// Whether there is another trace of a node: a snapshot, a history, or an invalid `node.json`.
     pub has_other_files: bool,
+    /// The index of a snapshot without the history, if the history is missing, damaged or older.
+    pub history_lost_at: Option<LogIndex>,
     /// Whether the entries are left on the disk, for a [`LogReader`](super::log::LogReader).
     pub leaves_entries: bool,
 }
@@ -81,6 +83,9 @@ pub enum DataLoss {
     /// An earlier segment or its end, or the snapshot before the log.
     #[error(transparent)]
     Gap(LogDamage),
+    /// The history, of which the snapshot has no copy.
+    #[error("the execution history is missing, damaged or older than the snapshot")]
+    History,
 }
 
 /// Reason why a node cannot start with its data.
@@ -181,6 +186,9 @@ impl Contents {
         if is_empty && (node.owner.cluster.is_some() || snapshot.is_some() && superblock.is_none())
         {
             return Some(DataLoss::Log);
+        }
+        if snapshot.as_ref().is_some_and(|it| Some(it.index()) == self.history_lost_at) {
+            return Some(DataLoss::History);
         }
         let Some(Superblock { segment, marked, synced, file_len, .. }) = superblock else {
             return node.has_superblock.then_some(DataLoss::Superblock);

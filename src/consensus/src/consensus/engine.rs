@@ -129,6 +129,8 @@ pub(crate) struct Upkeep {
     pub(super) next_handover: Mono,
     /// Earliest time of the next snapshot because the current one may be damaged.
     pub(super) next_rewrite: Mono,
+    /// Until this time snapshots contain the history, because a follower has needed one.
+    pub(super) history_until: Mono,
     /// Whether the disk is full. The owner of the engine deals with that.
     pub(super) is_disk_full: bool,
     /// Earliest time of the next attempt to complete a joint membership.
@@ -216,7 +218,9 @@ impl<M: Machine> Engine<M> {
         };
         let store = LogStore::recover(recovered, log, limits, Sync::OnCompletion)
             .map_err(|error| BootError::Log(error.to_string()))?;
-        let found = recover_snapshot::<M>(recovered, state, &store)?;
+        let mut state = state.take(u64::MAX);
+        let found = recover_snapshot::<M>(recovered, &mut state, &store)?;
+        let may_omit = found.as_ref().is_some_and(|(_, (_, state))| state.may_omit_history());
         let effects = Effects::default();
         let (snapshot, decoded) = found.unzip();
         let tasks = TaskIds::default();
@@ -230,6 +234,12 @@ impl<M: Machine> Engine<M> {
             snapshot: Duration::from_secs(10) * config.multiplier,
         };
         let net = Net::new(config.id, host.draw(), limits, tasks.clone());
+        if let Some(found) = &recovered.snapshot
+            && may_omit
+            && found.ends_with_state(u64::MAX - state.limit())
+        {
+            net.withhold(found.file);
+        }
         let mut engine = Self {
             multiplier: config.multiplier,
             config,

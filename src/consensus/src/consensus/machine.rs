@@ -21,6 +21,12 @@ pub trait Machine: Clone + Default + Send + Sync + 'static {
         Some(self.apply(index, term, payload))
     }
 
+    /// Returns whether all servers can start from a snapshot without the history. See
+    /// [`SnapshotSource::needs_history`](super::SnapshotSource::needs_history).
+    fn may_omit_history(&self) -> bool {
+        false
+    }
+
     /// Returns the whole state as bytes.
     fn snapshot(&self) -> Bytes;
 

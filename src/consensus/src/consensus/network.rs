@@ -58,6 +58,10 @@ struct Inner {
     tasks: VecDeque<(TaskId, SnapshotTask)>,
     /// A snapshot that a follower could not use, or whose file could not be read.
     suspect: Option<SnapshotFile>,
+    /// The last snapshot without the history.
+    withheld: Option<SnapshotFile>,
+    /// Whether a connected follower needs a snapshot.
+    is_snapshot_wanted: bool,
     /// The last entry that each follower has confirmed to this node, and the vote under which it
     /// did.
     matched: BTreeMap<NodeId, (Vote, LogId)>,
@@ -105,6 +109,8 @@ impl Net {
             reads: BTreeMap::new(),
             tasks: VecDeque::new(),
             suspect: None,
+            withheld: None,
+            is_snapshot_wanted: false,
             matched: BTreeMap::new(),
             reverting: BTreeSet::new(),
             last_read: None,
@@ -231,6 +237,21 @@ impl Net {
         lock(&self.inner).suspect = Some(file);
     }
 
+    /// Records that `file` lacks the history, and must not be sent.
+    pub(crate) fn withhold(&self, file: SnapshotFile) {
+        lock(&self.inner).withheld = Some(file);
+    }
+
+    /// Returns whether `file` lacks the history, or was replaced by one that does.
+    pub(crate) fn is_withheld(&self, file: SnapshotFile) -> bool {
+        lock(&self.inner).withheld.is_some_and(|last| file == last || file.index < last.index)
+    }
+
+    /// Returns whether a connected follower has needed a snapshot since the last call.
+    pub(crate) fn take_snapshot_wanted(&self) -> bool {
+        std::mem::take(&mut lock(&self.inner).is_snapshot_wanted)
+    }
+
     /// Starts a snapshot transfer by sending the message that `make` returns. News of the transfer
     /// goes to `progress`.
     pub(crate) fn begin_transfer(
@@ -240,10 +261,16 @@ impl Net {
         progress: mpsc::Sender<Progress>,
         make: impl FnOnce(RpcId) -> Message,
     ) -> Result<(u64, RpcId), Unreachable<C>> {
+        let is_withheld = self.is_withheld(file);
         let mut inner = lock(&self.inner);
         let Some(&session) = inner.sessions.get(&peer) else {
             return Err(no_session());
         };
+        inner.is_snapshot_wanted = true;
+        if is_withheld {
+            // openraft waits a little after this error, and then sends the newest snapshot.
+            return Err(Unreachable::from_string("a snapshot with the history is being written"));
+        }
         let rpc = RpcId(inner.next_rpc);
         inner.next_rpc += 1;
         inner.snapshots.insert((peer, rpc), Transfer { file, progress });

@@ -162,6 +162,10 @@ impl<M: Machine> Engine<M> {
         let _entered = host.enter();
         match done {
             SnapshotDone::Built(_) | SnapshotDone::Installed => self.machine.on_done(id, &done),
+            SnapshotDone::BuiltWithoutHistory(file) => {
+                self.net.withhold(file);
+                self.machine.on_done(id, &done);
+            }
             SnapshotDone::Read(data) => drop(self.net.on_snapshot_read(id, data)),
             SnapshotDone::Received(result) => self.on_chunk_written(id, result),
             SnapshotDone::Verified(result) => self.on_verified(id, result),

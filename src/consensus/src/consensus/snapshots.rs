@@ -35,6 +35,7 @@ pub struct SnapshotSource {
     pub meta: Bytes,
     /// The last entry that the snapshot covers.
     pub index: LogIndex,
+    needs_history: bool,
     write: Box<Write>,
 }
 
@@ -43,11 +44,24 @@ type Write = dyn Fn(Put<'_>) -> io::Result<()> + Send;
 impl SnapshotSource {
     /// Returns the source of a snapshot up to `index`, whose state `encode` returns.
     pub fn new(meta: Bytes, index: LogIndex, encode: impl Fn() -> Bytes + Send + 'static) -> Self {
-        Self { meta, index, write: Box::new(move |put| put(&encode())) }
+        Self { meta, index, needs_history: true, write: Box::new(move |put| put(&encode())) }
     }
 
-    pub(crate) fn of<M: Machine>(meta: Bytes, index: LogIndex, state: M) -> Self {
-        Self { meta, index, write: Box::new(move |put| state.write_snapshot(put)) }
+    pub(crate) fn of<M: Machine>(
+        meta: Bytes,
+        index: LogIndex,
+        state: M,
+        needs_history: bool,
+    ) -> Self {
+        let needs_history = needs_history || !state.may_omit_history();
+        Self { meta, index, needs_history, write: Box::new(move |put| state.write_snapshot(put)) }
+    }
+
+    /// Returns whether the file has to contain the history: a follower waits for it, or there are
+    /// too few other servers to repair a lost one. Otherwise the driver may just sync the history,
+    /// and answer with [`SnapshotDone::BuiltWithoutHistory`].
+    pub fn needs_history(&self) -> bool {
+        self.needs_history
     }
 
     /// Returns the state as bytes, the same each time. This may take long.
@@ -230,6 +244,9 @@ pub enum SnapshotDone {
     Verified(Result<(), String>),
     /// The snapshot is durable, and its history is in place.
     Installed,
+    /// The snapshot is durable under this name, and the history is durable outside of it. Such a
+    /// file is never sent.
+    BuiltWithoutHistory(SnapshotFile),
 }
 
 impl SnapshotTask {
@@ -239,7 +256,11 @@ impl SnapshotTask {
         Some(match self {
             Self::Build(source) => {
                 let state = source.encode();
-                SnapshotDone::Built(files.build(source.index, &source.meta, &state, history))
+                let file = files.build(source.index, &source.meta, &state, history);
+                match source.needs_history || !history.blocks.is_empty() {
+                    true => SnapshotDone::Built(file),
+                    false => SnapshotDone::BuiltWithoutHistory(file),
+                }
             }
             Self::Read { file, offset, len } => SnapshotDone::Read(files.read(file, offset, len)),
             Self::Close { file } => {

@@ -60,6 +60,8 @@ struct Inner<M> {
     building: BTreeMap<TaskId, (SnapshotMeta, oneshot::Sender<Snapshot>)>,
     installing: Option<Installing<M>>,
     phase: Phase,
+    /// Whether the next snapshot has to contain the history.
+    needs_history: bool,
     /// The last entry whose reply was already delivered before a restart.
     told: Option<LogIndex>,
 }
@@ -99,6 +101,7 @@ impl<M: Machine> StateMachine<M> {
             building: BTreeMap::new(),
             installing: None,
             phase: Phase::Boot,
+            needs_history: true,
             told,
         };
         Self { inner: Arc::new(Mutex::new(inner)), tasks, effects }
@@ -117,6 +120,11 @@ impl<M: Machine> StateMachine<M> {
     /// Changes the phase.
     pub(crate) fn set_phase(&self, phase: Phase) {
         lock(&self.inner).phase = phase;
+    }
+
+    /// Sets whether the next snapshot has to contain the history.
+    pub(crate) fn set_needs_history(&self, needs_history: bool) {
+        lock(&self.inner).needs_history = needs_history;
     }
 
     /// Returns the last entry applied.
@@ -154,7 +162,7 @@ impl<M: Machine> StateMachine<M> {
     /// waits for it any more, since the files have changed.
     pub(crate) fn on_done(&self, task: TaskId, done: &SnapshotDone) {
         match done {
-            SnapshotDone::Built(file) => {
+            SnapshotDone::Built(file) | SnapshotDone::BuiltWithoutHistory(file) => {
                 let Some((meta, waiting)) = lock(&self.inner).building.remove(&task) else {
                     return;
                 };
@@ -247,7 +255,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for StateMachine<M> {
             SnapshotMeta { last_log_id: inner.applied, last_membership: inner.membership.clone() };
         inner.building.insert(task, (meta.clone(), tx));
         let index = meta.last_log_id.as_ref().map_or(LogIndex(0), index_of);
-        let source = SnapshotSource::of(encode(&meta), index, state);
+        let source = SnapshotSource::of(encode(&meta), index, state, inner.needs_history);
         #[cfg(test)]
         if inner.phase == Phase::Suite {
             drop(inner);

@@ -32,6 +32,20 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const PURGE_PART: u64 = 16;
 /// Minimum time between two snapshots that are taken because the last one may be damaged.
 const REWRITE_AFTER: Duration = Duration::from_secs(10);
+/// Snapshots contain the history for this long after a follower has needed one, so that its next
+/// attempt finds it.
+const HISTORY_FOR: Duration = Duration::from_secs(10);
+/// With fewer voters, a server that loses its history cannot rejoin: the others are no quorum. So
+/// its snapshots have a copy.
+const REPAIRING_VOTERS_MIN: usize = 3;
+
+/// Lowers the growth of the log after which a snapshot is due by up to a quarter, differently for
+/// each `rank` among `servers`. All logs grow alike, and a quorum should have its disks free. The
+/// steps are whole MiB, since smaller snapshots delay nothing.
+pub(super) fn staggered(bound: u64, rank: usize, servers: usize) -> u64 {
+    let step = bound / 4 / servers.max(1) as u64;
+    bound - (step >> 20 << 20) * rank as u64
+}
 
 impl<M: Machine> Engine<M> {
     /// Returns whether [`Engine::transfer`] would begin to transfer leadership to `to`.
@@ -189,6 +203,9 @@ impl<M: Machine> Engine<M> {
     }
 
     fn take_snapshot(&mut self) {
+        if self.net.take_snapshot_wanted() {
+            self.upkeep.history_until = self.now + HISTORY_FOR;
+        }
         let (Some(raft), Some(applied)) = (self.raft(), self.machine.applied()) else { return };
         let current = self.machine.snapshot_file();
         let covered = current.map(|file| file.index);
@@ -199,15 +216,21 @@ impl<M: Machine> Engine<M> {
         let bound = self.config.log.snapshot_after_bytes.max(current.map_or(0, |file| file.len));
         // A snapshot larger than that must not let the log grow up to its size limit.
         let bound = bound.min(self.config.log.bytes_max / 2);
+        let members = &self.status.members;
+        let bound = staggered(bound, members.range(..self.config.id).count(), members.len());
         let is_grown =
             self.store.bytes_above(covered) > bound && Some(index_of(&applied)) > covered;
         // Whatever is wrong with the current file, the next snapshot is a new one.
         let is_suspect = self.net.take_suspect().is_some_and(|file| current == Some(file));
         let is_suspect = is_suspect || (is_provoked(Rare::RewrittenSnapshot) && current.is_some());
         let is_rewritten = is_suspect && self.now >= self.upkeep.next_rewrite;
-        if !is_grown && !is_rewritten {
+        let needs_history =
+            self.status.voters.len() < REPAIRING_VOTERS_MIN || self.now < self.upkeep.history_until;
+        let lacks_history = needs_history && current.is_some_and(|file| self.net.is_withheld(file));
+        if !is_grown && !is_rewritten && !lacks_history {
             return;
         }
+        self.machine.set_needs_history(needs_history);
         self.upkeep.asked_beyond = Some(covered);
         self.upkeep.next_snapshot = self.now + RETRY_AFTER;
         self.upkeep.next_rewrite = self.now + REWRITE_AFTER;

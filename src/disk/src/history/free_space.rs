@@ -6,6 +6,7 @@ use std::{fmt, fs, io};
 
 use cronclave_core::history::store::CACHE_LEN;
 
+use super::super::held_files::HeldFile;
 use super::waiting_file::Patience;
 
 /// Number of bytes that stay free on the disk: the log and the history's own bookkeeping need them.
@@ -36,9 +37,12 @@ impl Space {
     }
 
     /// Returns a check for the disk that holds the file `path`. That file waits for space as
-    /// `patience` says.
-    pub(super) fn of_file(path: PathBuf, patience: Patience) -> Self {
-        Self { patience, ..Self::new(move |len| room(&path, len)) }
+    /// `patience` says. The check fails if the file was deleted, but puts it back for the next
+    /// start: it may be the server's only copy.
+    pub(super) fn of_file(path: PathBuf, patience: Patience) -> io::Result<Self> {
+        let mut file = HeldFile::open(path)?;
+        let check = move |len| file.fail_if_deleted().and_then(|()| room(&file.path, len));
+        Ok(Self { patience, ..Self::new(check) })
     }
 
     /// Returns the setting of whether the file waits for space.

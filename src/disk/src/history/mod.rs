@@ -135,7 +135,7 @@ impl From<ArchiveError> for ExitError {
 }
 
 const REPAIR: &str = "Move this file away and start again: the history is then restored from the \
-                      newest snapshot and the log";
+                      newest snapshot and the log, or fetched from the other servers";
 
 /// Opens the history in the data directory `data_dir`, which is already locked, or creates an empty
 /// one. The names of new files are synced when this returns.
@@ -148,7 +148,7 @@ pub fn open(data_dir: &Path, limits: Limits) -> Result<(Store, Space), ArchiveEr
     let file = create(data_dir, &dir, &path).map_err(ArchiveError::Io)?;
     // The database panics on some damage. On a separate thread, that becomes an error.
     let patience = Patience::default();
-    let space = Space::of_file(path.clone(), patience.clone());
+    let space = Space::of_file(path.clone(), patience.clone()).map_err(ArchiveError::Io)?;
     let opening = Builder::new().name("cronclave-archive".into()).spawn(move || {
         let backend = FileBackend::new(file).map_err(redb::Error::from)?;
         Store::open(WaitingFile::new(backend, patience), limits)
@@ -168,6 +168,18 @@ pub fn open(data_dir: &Path, limits: Limits) -> Result<(Store, Space), ArchiveEr
         Err(_panic) => return Err(damaged("the database failed while it was read".into())),
     };
     Ok((store, space))
+}
+
+/// Moves a damaged history out of the way, and returns its new path.
+///
+/// # Errors
+/// If it cannot be renamed.
+#[doc(hidden)]
+pub fn put_aside(data_dir: &Path) -> io::Result<PathBuf> {
+    let (path, aside) =
+        (data_dir.join(HISTORY_DIR).join(HISTORY_FILE), data_dir.join("damaged-history.redb"));
+    std::fs::rename(&path, &aside).map_err(|error| at(&path, error))?;
+    Ok(aside)
 }
 
 /// Opens the file of the history, and creates it and its directory if necessary.
@@ -314,6 +326,15 @@ impl History for ArchiveSnapshots {
     fn export(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>> {
         let asked = self.view(index).map_err(io::Error::other)?;
         let view = asked.wait().map_err(io_error)?;
+        view.export(put).map_err(io_error)?;
+        Ok(view.upto())
+    }
+
+    fn export_if_small(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>> {
+        let view = self.view(index).map_err(io::Error::other)?.wait().map_err(io_error)?;
+        if view.is_large() {
+            return Ok(None);
+        }
         view.export(put).map_err(io_error)?;
         Ok(view.upto())
     }

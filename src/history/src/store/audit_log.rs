@@ -93,13 +93,33 @@ impl<'t> AuditTables<'t> {
             (oldest.count, oldest.len) = (oldest.count + 1, oldest.len + len);
             return Ok(false);
         }
+        self.remove(key, len, meta)?;
+        Ok(true)
+    }
+
+    /// Deletes the entries that log entries after `last` have made.
+    pub(super) fn drop_after(
+        &mut self,
+        last: LogIndex,
+        meta: &mut Meta,
+    ) -> Result<(), HistoryError> {
+        meta.oldest_change = OldestChange::default();
+        loop {
+            let newest = self.deeds.last()?.map(|(key, value)| (key.value(), value.value().len()));
+            let Some((key, len)) = newest.filter(|(key, _)| key.0 > last.0) else { return Ok(()) };
+            self.remove(key, len as u64, meta)?;
+        }
+    }
+
+    /// Deletes an entry that has `len` bytes.
+    fn remove(&mut self, key: AuditKey, len: u64, meta: &mut Meta) -> Result<(), HistoryError> {
         let entry = self.deeds.remove(key)?.map(|value| decode(value.value())).transpose()?;
         if let Some(job) = entry.and_then(|entry| entry.job) {
             self.by_job.remove((job.as_str(), key.0, key.1))?;
         }
         meta.deeds = meta.deeds.saturating_sub(1);
         meta.deeds_len = meta.deeds_len.saturating_sub(len);
-        Ok(true)
+        Ok(())
     }
 }
 

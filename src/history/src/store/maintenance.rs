@@ -7,7 +7,7 @@ use redb::CompactionError;
 
 use super::error::HistoryError;
 use super::records::{Layout, RecordsMut};
-use super::tables::{META, META_FORMAT};
+use super::tables::{META, META_FORMAT, Meta};
 use super::writer::Writer;
 use super::{FORMAT, Store};
 use crate::id::LogIndex;
@@ -54,6 +54,20 @@ impl Store {
             None if self.is_oversized => self.compact(),
             None => Ok(()),
         }
+    }
+
+    /// Makes `upto` the last applied entry, durably, after an operator has accepted a loss of data.
+    /// What later entries have created is deleted, since their ids are given out again.
+    ///
+    /// # Errors
+    /// If the backend fails or the store is damaged.
+    #[doc(hidden)]
+    pub fn continue_after(&mut self, upto: LogIndex) -> Result<(), HistoryError> {
+        let txn = self.db.begin_write()?;
+        let mut writer = Writer::open(&txn, self.limits, self.layout, self.meta.clone())?;
+        writer.drop_after(upto)?;
+        let meta = Meta { upto: Some(upto), ..writer.finish()? };
+        self.sync(txn, meta)
     }
 
     /// Notes whether the records are far above their limit, or fill little of the file.

@@ -43,6 +43,10 @@ pub const BLOCK_LEN_MAX: usize = 1 << 20;
 /// A block of records is finished when the next record would make it longer than this.
 const BLOCK_LEN: usize = BLOCK_LEN_MAX / 4;
 
+/// A history up to this size is copied into every snapshot. That costs little, and its server can
+/// repair it alone.
+const COPIED_LEN_MAX: u64 = 4 << 20;
+
 /// The format version of the blocks that are written. Any change of their format raises it.
 const BLOCK_FORMAT: u8 = 2;
 
@@ -158,6 +162,12 @@ impl View {
     /// Returns the number of records.
     pub fn rows(&self) -> u64 {
         self.meta.rows
+    }
+
+    /// Returns whether the history is too large to be copied into a snapshot without need.
+    #[doc(hidden)]
+    pub fn is_large(&self) -> bool {
+        self.meta.bytes + self.meta.deeds_len > limit(Limit::CopiedBytes, COPIED_LEN_MAX)
     }
 
     /// Passes the whole history to `put` as blocks, in order. The module describes their format.

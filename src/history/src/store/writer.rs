@@ -17,7 +17,7 @@ use super::tables::{
 use crate::history::audit_entry::AuditEntry;
 use crate::history::change::Change;
 use crate::history::retention::Limits;
-use crate::id::JobName;
+use crate::id::{JobName, LogIndex};
 use crate::jobs::execution::Execution;
 
 /// The most records that one change deletes, besides those that make up for what it adds.
@@ -162,6 +162,17 @@ impl<'t> Writer<'t> {
             self.drop_run((job, claim, slot))?;
         }
         Ok(())
+    }
+
+    /// Deletes the records and audit entries that log entries after `last` have created.
+    pub(super) fn drop_after(&mut self, last: LogIndex) -> Result<(), HistoryError> {
+        let mut later = Vec::new();
+        for item in self.ends.iter()? {
+            let (_, job, claim, slot) = item?.0.value();
+            later.extend((claim > last.0).then_some((job, claim, slot)));
+        }
+        later.into_iter().try_for_each(|key| self.drop_row(key).map(drop))?;
+        self.deeds.drop_after(last, &mut self.meta)
     }
 
     /// Deletes up to `most` records over the limits of one job, and returns their number. A regular

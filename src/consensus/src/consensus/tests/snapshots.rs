@@ -227,3 +227,9 @@ fn a_confirmed_snapshot_counts_after_a_crash_before_the_log_has_followed_it() {
     world.start(late);
     assert!(!world.engine(late).footing().breaks(&promise));
 }
+
+#[test]
+fn servers_take_snapshots_after_different_amounts_of_log() {
+    let mib = |rank| crate::consensus::upkeep::staggered(64 << 20, rank, 3) >> 20;
+    assert_eq!([0, 1, 2].map(mib), [64, 59, 54]);
+}

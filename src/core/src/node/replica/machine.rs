@@ -16,6 +16,7 @@ use crate::node::io::Event;
 use crate::state::State;
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::Applied;
+use crate::state::level::Level;
 
 /// The replicated state, as the engine holds it.
 #[derive(Clone, Debug, Default)]
@@ -116,6 +117,10 @@ impl Machine for Replicated {
     /// changes.
     fn replay(&mut self, index: LogIndex, term: Term, payload: &[u8]) -> Option<Outcome> {
         Some(self.apply(index, term, payload)).filter(|outcome| outcome.applied.is_err())
+    }
+
+    fn may_omit_history(&self) -> bool {
+        self.0.level() >= Level::SEPARATE_HISTORY
     }
 
     fn snapshot(&self) -> Bytes {

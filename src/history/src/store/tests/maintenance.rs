@@ -117,3 +117,13 @@ fn file_shrinks_with_its_limit_and_keeps_the_newest_records_through_power_failur
     assert_eq!(store.rows(), 3);
     assert!(file.file_len() < before / 3, "{before} bytes have become {}", file.file_len());
 }
+
+#[test]
+fn history_that_is_ahead_of_a_recovered_log_takes_its_new_entries() {
+    let file = filled(9, 1);
+    let mut store = open(&file, WIDE);
+    store.continue_after(LogIndex(5)).unwrap();
+    let mut store = open(&file.crash(|_| 0), WIDE);
+    apply(&mut store, 6, put(row("b", 6, "x")));
+    assert_eq!(all(&store), all(&open(&filled(6, 1), WIDE)));
+}
