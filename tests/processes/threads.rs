@@ -1,9 +1,9 @@
-//! Many clients at once take few threads of a server.
+//! Many clients at once take few threads of a server, and it uses no huge pages.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, wait};
 
 #[test]
 fn local_connections_and_their_pages_do_not_take_a_thread_each() {
@@ -22,4 +22,19 @@ fn local_connections_and_their_pages_do_not_take_a_thread_each() {
     // A thread gives up its place a moment before it takes new work.
     let most = before + 3 * (std::thread::available_parallelism().unwrap().get() + 7);
     assert!(threads() <= most, "{} threads, and {before} before", threads());
+}
+
+#[test]
+fn server_has_no_huge_pages_and_its_jobs_keep_theirs() {
+    let setting = |file: &str| {
+        let status = std::fs::read_to_string(file).ok()?;
+        status.lines().find_map(|line| line.strip_prefix("THP_enabled:")?.trim().parse::<u8>().ok())
+    };
+    let cluster = Cluster::start(1, 0);
+    let (mut job, copy) = (crate::lives::job("a"), cluster.path("status").display().to_string());
+    job["executor_config"]["command"] = format!("cp /proc/self/status {copy}").into();
+    cluster.put_job(0, &job);
+    cluster.post(0, "/v1/jobs/a/run", "");
+    assert_eq!(Some(wait("the run", || setting(&copy))), setting("/proc/self/status"));
+    assert_eq!(setting(&format!("/proc/{}/status", cluster.pid(0))), Some(0));
 }

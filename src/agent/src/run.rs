@@ -85,6 +85,7 @@ const PEERS_EVERY: Duration = Duration::from_millis(250);
 /// # Errors
 /// If something that it needs is missing: a free port, a directory, a working disk, undamaged data.
 pub fn run(config: AgentConfig) -> Result<(), ExitError> {
+    let _small_pages = cronclave_process::huge_pages::disable();
     inherited_state::unblock_signals();
     let no_threads = |error| ExitError::Environment(format!("cannot start threads: {error}"));
     let mut builder = tokio::runtime::Builder::new_multi_thread();

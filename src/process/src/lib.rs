@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`child_environment`] | keeps the agent's settings from the programs that it starts |
 //! | [`inherited_state`] | keeps signal settings, open files and the terminal from programs |
+//! | [`huge_pages`] | turns transparent huge pages off, but not for programs |
 //! | [`orphans`] | starts children, and reaps processes that nobody else waits for |
 //! | [`unused_signals`] | keeps signals without a meaning from ending the process |
 //! | [`machine_usage`] | load and memory of a node's machine |
@@ -15,6 +16,8 @@
 #[cfg(target_os = "linux")]
 pub mod child_environment;
 pub mod exit;
+#[cfg(target_os = "linux")]
+pub mod huge_pages;
 #[cfg(target_os = "linux")]
 pub mod inherited_state;
 #[cfg(target_os = "linux")]

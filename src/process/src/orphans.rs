@@ -42,7 +42,7 @@ impl Drop for Awaited {
 /// Starts a child for which the caller waits.
 pub fn start(command: &mut Command) -> io::Result<(Child, Awaited)> {
     let _starting = starting();
-    let child = command.spawn()?;
+    let child = crate::huge_pages::as_inherited(|| command.spawn())?;
     let id = child.id().and_then(|id| i32::try_from(id).ok());
     awaited().extend(id);
     Ok((child, Awaited(id)))

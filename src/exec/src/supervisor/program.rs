@@ -76,6 +76,7 @@ pub fn supervise_if_asked<F: Fn(&str) + Send + 'static>(
     let _ = setsid();
     // Without this, `top` shows the name `exe`.
     let _ = rustix::thread::set_name(c"cronclave-super");
+    let _small_pages = cronclave_process::huge_pages::disable();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let served = runtime.and_then(|runtime| {
         let served = runtime.block_on(supervise(start_log));
