@@ -23,6 +23,7 @@
 //!   [`Output::Halt`], and the node does nothing more from then on.
 
 pub mod ailment;
+mod catch_up;
 mod clients;
 pub mod config;
 #[doc(hidden)]

@@ -688,6 +688,8 @@ pub struct Observed {
     /// The nodes for which a rotation of the key waits.
     #[doc(hidden)]
     pub key_waits: BTreeMap<NodeName, KeyWait>,
+    /// How long the cluster needs for its late runs, if their number falls.
+    pub catch_up_left: Option<Duration>,
 }
 
 impl Observed {

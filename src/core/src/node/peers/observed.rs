@@ -54,6 +54,7 @@ impl Peers {
             holding: self.holding(replica),
             founders: if is_founded { 0 } else { self.config.expect() },
             history_behind,
+            catch_up_left: replica.catch_up_left(),
             division: self.division(replica),
             waiting_agents: self.waiting_agent_count(),
         }

@@ -28,8 +28,9 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 34] = [
+pub const NAMES: [&str; 35] = [
     "agents_of_other_cluster",
+    "catching_up",
     "certificate_ends",
     "clock_off",
     "disk_full",
@@ -507,6 +508,7 @@ impl Found {
         let mut due = state.due_until(now);
         let due = due.find(|(at, name)| state.job(name).is_some_and(|job| *at > job.cursor));
         let is_overloaded = self.in_overload(known, state);
+        self.in_catch_up(known, state, is_overloaded);
         if let Some((at, name)) = due.filter(|(at, _)| is_late(*at) && !is_overloaded) {
             self.add(
                 ("schedule_late", Severity::Critical),

@@ -6,6 +6,7 @@ mod machine;
 
 use std::io::Read;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cronclave_consensus::codec::log::LogReader;
 use rand::RngExt;
@@ -13,6 +14,7 @@ use rand::rngs::StdRng;
 
 use self::machine::Replicated;
 pub(super) use self::machine::{Outcome, Unread};
+use super::catch_up::{COUNTED_MAX, CatchUp};
 use super::config::NodeConfig;
 use crate::codec::record::Recovered;
 use crate::consensus::{self, Effect, Engine, EngineConfig, Promise, Status, TransferError};
@@ -35,6 +37,7 @@ pub(super) struct Replica {
     replayed: Option<LogIndex>,
     /// The access rules that were reported last.
     access: Option<Arc<Access>>,
+    catch_up: CatchUp,
 }
 
 /// An effect of the Raft engine.
@@ -100,7 +103,7 @@ impl Replica {
         let (config, seed) = (engine_config(config), rng.random());
         let engine = Engine::boot_on_disk(config, seed, disk, history, now)?;
         let raft = Arc::clone(engine.status());
-        Ok(Self { engine: Some(engine), replayed: raft.last, raft, access: None })
+        Ok(Self { engine: Some(engine), replayed: raft.last, raft, ..Self::default() })
     }
 
     /// Returns this replica with another status.
@@ -150,6 +153,11 @@ impl Replica {
     /// Returns the cluster's present level, as far as this server has applied its log.
     pub(super) fn level(&self) -> Option<Level> {
         self.read(State::level)
+    }
+
+    /// Returns how long the cluster needs for its late runs, if their number falls.
+    pub(super) fn catch_up_left(&self) -> Option<Duration> {
+        self.catch_up.time_left()
     }
 
     /// Returns the last applied entry.
@@ -208,6 +216,8 @@ impl Replica {
     pub(super) fn run(&mut self, now: Mono) -> Option<News> {
         let engine = self.engine.as_mut()?;
         engine.run(now);
+        let backlog = || engine.read_machine(|machine| machine.0.late_backlog(COUNTED_MAX));
+        self.catch_up.observe(now, || backlog().map_or(0, |(runs, _)| runs));
         let (before, after) = (&self.raft, engine.status());
         let news = News {
             is_changed: (&before.voters, &before.learners, before.role, before.leader)

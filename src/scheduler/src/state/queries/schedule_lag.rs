@@ -10,6 +10,19 @@ use crate::state::admission::AdmissionView;
 use crate::time::Wall;
 
 impl State {
+    /// Returns the number of late scheduled times that wait only for their turn, and the oldest of
+    /// them. Beyond `most` late jobs, both are estimated from the first ones.
+    #[doc(hidden)]
+    pub fn late_backlog(&self, most: usize) -> Option<(u64, Wall)> {
+        let (least, all) = (JobName::least(), self.catalog.late().len());
+        let waits =
+            |job: &&Arc<Job>| job.late.reason.is_empty() && self.pauses().of(&job.spec).is_none();
+        let jobs = self.late_from(&least).take(most).filter(waits);
+        let each = jobs.filter_map(|job| Some((job.late.count(), job.late.first()?)));
+        let (runs, oldest) = each.reduce(|a, b| (a.0.saturating_add(b.0), a.1.min(b.1)))?;
+        Some((runs.saturating_mul(all as u64) / all.min(most) as u64, oldest))
+    }
+
     /// Returns when a run was last claimed, even if it has ended since.
     #[doc(hidden)]
     pub fn last_claim(&self) -> Wall {

@@ -1,4 +1,4 @@
-//! The problem that more runs are due than the cluster can start.
+//! The problem that more runs are due than the cluster can start, and the catch-up after it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use cronclave_scheduler::dispatch::leader::{CLAIMS_MAX, UNSTARTED_MAX};
 use super::{Found, Known, Severity, names};
 use crate::id::{JobName, NodeName};
 use crate::jobs::late_times::Span;
+use crate::node::catch_up::COUNTED_MAX;
 use crate::node::request::MemberStatus;
 use crate::state::State;
 use crate::time::Wall;
@@ -32,7 +33,34 @@ const SLIPPED_WITHIN: Duration = Duration::from_secs(60);
 /// Maximum number of late jobs to check.
 const LOOKS_MAX: usize = 4_096;
 
+/// Number of late runs from which on a catch-up is reported.
+const CATCH_UP_MIN: u64 = 100;
+
 impl Found {
+    /// Adds the catch-up, if many late runs wait for their turn. In an overload there is none until
+    /// their number falls.
+    pub(super) fn in_catch_up(&mut self, known: &Known<'_>, state: &State, is_overloaded: bool) {
+        let Some((runs, oldest)) = state.late_backlog(COUNTED_MAX) else { return };
+        let (lag, left) =
+            (known.right_time().saturating_since(oldest), known.status.observed.catch_up_left);
+        if runs < CATCH_UP_MIN || lag < LAG_MIN || (is_overloaded && left.is_none()) {
+            return;
+        }
+        let end = match left.map(|left| left.as_secs().max(1)) {
+            Some(secs @ ..120) => format!("expected to end in {secs} s"),
+            Some(secs) => format!("expected to end in {} min", secs.div_ceil(60)),
+            None => "their number is not falling yet".to_owned(),
+        };
+        self.add(
+            ("catching_up", Severity::Notice),
+            format!(
+                "the cluster is catching up on about {runs} late runs, the oldest {} s late; {end}",
+                lag.as_secs()
+            ),
+            "wait, or drop the late runs: cronclave misfire latest",
+        );
+    }
+
     /// Adds the overload, if runs are late while nodes or the leader have more than they can do.
     /// Returns whether that is so.
     pub(super) fn in_overload(&mut self, known: &Known<'_>, state: &State) -> bool {

@@ -259,7 +259,7 @@ fn late_runs_of_a_node_with_a_backlog_are_an_overload_and_need_no_other_leader()
 fn jobs_that_fall_behind_again_and_again_are_an_overload_and_one_outage_is_none() {
     let spec = Arc::clone(&state(Vec::new()).jobs().next().unwrap().spec);
     let at = |ago: i64| Wall::from_secs(NOW.as_secs() - ago);
-    let look = |plans: &[(i64, bool)], ended_ago: Option<i64>| {
+    let after = |plans: &[(i64, bool)], ended_ago: Option<i64>| {
         let (mut commands, mut claims) = (Vec::new(), Vec::new());
         for number in 0..100 {
             let mut spec = (*spec).clone();
@@ -288,13 +288,24 @@ fn jobs_that_fall_behind_again_and_again_are_an_overload_and_one_outage_is_none(
         }
         let state = state(commands);
         assert_eq!(state.open_count() == 0, ended_ago.is_some());
-        names_of(&found(&status(&["s1"]), &[], &state))
+        state
+    };
+    let look = |plans: &[(i64, bool)], ended_ago| {
+        names_of(&found(&status(&["s1"]), &[], &after(plans, ended_ago)))
     };
     let slipping = [(30, false), (20, true), (10, false), (8, true)];
     assert_eq!(look(&slipping, None), ["overloaded"]);
     assert_eq!(look(&slipping, Some(2)), ["overloaded"], "between two batches of runs");
-    assert_eq!(look(&slipping, Some(7)), [""; 0], "the leader starts nothing");
-    assert_eq!(look(&[(30, false), (20, false), (10, false), (1, true)], None), [""; 0]);
+    assert_eq!(look(&slipping, Some(7)), ["catching_up"], "the leader starts nothing");
+    assert_eq!(look(&[(30, false), (20, false), (10, false), (1, true)], None), ["catching_up"]);
+    assert_eq!(look(&[(5, false), (1, true)], None), [""; 0], "a short peak");
+    let mut falling = status(&["s1"]);
+    falling.observed.catch_up_left = Some(Duration::from_secs(290));
+    assert_eq!(
+        found(&falling, &[], &after(&slipping, None))[1].text,
+        "the cluster is catching up on about 200 late runs, the oldest 30 s late; expected to end \
+         in 5 min"
+    );
 }
 
 #[test]
