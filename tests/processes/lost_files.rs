@@ -106,3 +106,66 @@ fn single_server_with_a_truncated_log_stops_until_the_loss_is_accepted() {
     cluster.spawn(0);
     assert_has(&cluster, 0, "kept");
 }
+
+/// Runs the job `loud` until the snapshots of all servers leave the history out. Returns the number
+/// of its executions.
+fn fill_history(cluster: &Cluster) -> usize {
+    let mut loud = job("loud");
+    loud["executor_config"]["command"] = json!("printf %0250000d 1");
+    loud["tags"] = json!({ "dc": "dc1:1" });
+    cluster.put_job(0, &loud);
+    let is_small = |node| {
+        let all = files(&data(cluster, node).join("snapshots"), "snap");
+        all.iter().all(|path| fs::metadata(path).is_ok_and(|it| it.len() < 1 << 20))
+    };
+    let is_enough = |runs: &usize| {
+        cluster.post(0, "/v1/jobs/loud/run", "");
+        await_history(cluster, 0, *runs);
+        *runs > 20 && (0..3).all(is_small)
+    };
+    (1..80).find(is_enough).expect("snapshots stop growing with the history")
+}
+
+fn await_history(cluster: &Cluster, node: usize, runs: usize) {
+    wait("all executions", || {
+        let all =
+            cluster.get(node, "/v1/jobs/loud/executions?output_size_limit=1&_end=100")?.json();
+        (all.as_array()?.iter().filter(|it| it["success"] == true).count() == runs).then_some(())
+    });
+}
+
+#[test]
+fn large_history_is_restored_or_fetched_from_a_peer_or_given_up_by_the_operator() {
+    let mut cluster = Cluster::start_with(3, 0, &["--log-keep-size", "0", SMALL[0], SMALL[1]]);
+    let runs = fill_history(&cluster);
+    let [second, third] = [1, 2].map(|node| data(&cluster, node));
+    let file = "history/history.redb";
+
+    fs::remove_file(second.join(file)).expect("the file is ours");
+    cluster.post(0, "/v1/jobs", &job("any").to_string());
+    assert_eq!(cluster.wait_exit(1).code(), Some(1));
+    cluster.spawn(1);
+    await_history(&cluster, 1, runs);
+    assert!(replaced(&cluster, 1).is_empty());
+
+    cluster.kill(2);
+    truncate(&third.join(file), 5_000);
+    assert_eq!(exit_code("log verify", &third), Some(3));
+    cluster.spawn(2);
+    await_history(&cluster, 2, runs);
+
+    // What it has put aside is all that would be left if every server had lost its history.
+    let aside = replaced(&cluster, 2).pop().expect("it has rejoined");
+    (0..3).for_each(|node| cluster.kill(node));
+    fs::rename(aside, cluster.path("aside")).expect("the directory is ours");
+    fs::remove_dir_all(&third).expect("the directory is ours");
+    fs::rename(cluster.path("aside"), &third).expect("the directory is ours");
+    let recover = format!("raft recover --unsafe --yes {}", cluster.nodes[2].name);
+    assert_eq!(exit_code(&recover, &third), Some(0));
+    cluster.spawn(2);
+    assert_has(&cluster, 2, "loud");
+    wait("a copy of the history, since the server is alone", || {
+        let bytes = fs::read(files(&third.join("snapshots"), "snap").pop()?).ok()?;
+        cronclave::codec::snapshot::Header::decode(&bytes).ok()?.history_upto
+    });
+}

@@ -363,6 +363,9 @@ impl From<Fault> for Detection {
             Fault::MinoritySetsClock => {
                 by(&["run ledger"]).plan("corpus/two-of-five-clocks-ahead").seen_in(CRONCLAVE)
             }
+            Fault::SnapshotSentWithoutHistory => {
+                by(&["halts"]).plan("scenarios/large_history_from_a_peer")
+            }
             Fault::SnapshotOpenedLate => {
                 by(&["expectations"]).plan("scenarios/snapshot_receiver_dies").seen_in(CRONCLAVE)
             }

@@ -335,6 +335,8 @@ faults! {
         SecretForEveryJob = "secret-for-every-job",
         /// A snapshot's file is opened only when the follower has answered, and may be gone.
         SnapshotOpenedLate = "snapshot-opened-late",
+        /// A follower gets a snapshot that has no copy of the history.
+        SnapshotSentWithoutHistory = "snapshot-sent-without-history",
         /// A snapshot that was sent is never closed, and its file stays on the disk.
         SnapshotStaysOpen = "snapshot-stays-open",
         /// A voter that loses its session with the leader starts an election without a pre-vote.

@@ -218,12 +218,6 @@ impl RecoverPlan {
         self.survey.raft.last.map(|at| at.index)
     }
 
-    /// Returns whether the execution history does not fit the log, and cannot be rebuilt.
-    #[doc(hidden)]
-    pub fn loses_history(&self) -> bool {
-        matches!(self.history, HistoryPlan::Continues { .. })
-    }
-
     fn records(&self) -> Result<Vec<Record>, RescueError> {
         let addr = self.peers_file.as_ref().map(|file| file.address.as_str());
         rescue::refound(&self.recovered, self.id, addr, self.cluster)

@@ -23,6 +23,8 @@ struct Directory {
 impl Directory {
     fn contents(&self) -> Contents {
         Contents {
+            history_lost_at: None,
+            leaves_entries: true,
             node: self.node,
             superblock: self.superblock.clone(),
             segments: self.segments.iter().map(|(at, file)| (*at, file.len() as u64)).collect(),

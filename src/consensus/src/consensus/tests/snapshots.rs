@@ -230,6 +230,6 @@ fn a_confirmed_snapshot_counts_after_a_crash_before_the_log_has_followed_it() {
 
 #[test]
 fn servers_take_snapshots_after_different_amounts_of_log() {
-    let mib = |rank| crate::consensus::upkeep::staggered(64 << 20, rank, 3) >> 20;
+    let mib = |rank| upkeep::staggered(64 << 20, rank, 3) >> 20;
     assert_eq!([0, 1, 2].map(mib), [64, 59, 54]);
 }
