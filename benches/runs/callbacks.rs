@@ -6,17 +6,18 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
+use cronclave::history::store::ROW_OVERHEAD;
 use serde_json::json;
 
 use super::bench::Late;
 use super::cluster::Cluster;
-use super::receiver::Receiver;
+use super::receiver::{BODY_LEN, Receiver};
 use super::sample::{self, Part, Sample, Used};
 use super::{calls, jobs};
 
-const SERVERS: usize = 3;
-/// Seconds of load before anything counts.
-const WARM_UP: i64 = 3;
+pub(crate) const SERVERS: usize = 3;
+/// The most seconds that the history gets to fill.
+const FILL_MAX: i64 = 3_600;
 /// So many jobs are saved in a second at least.
 const SAVED_PER_SECOND: usize = 3_000;
 /// Seconds between two lines about an overload.
@@ -27,14 +28,15 @@ const OVERLOAD: i64 = 120;
 const RECOVERY_MAX: i64 = 600;
 
 /// Three servers, and the receiver of their calls.
-struct Setup {
-    cluster: Cluster,
-    receiver: Receiver,
+pub(crate) struct Setup {
+    pub(crate) cluster: Cluster,
+    pub(crate) receiver: Receiver,
 }
 
 impl Setup {
-    fn start(program: Option<&Path>) -> Self {
-        let mut cluster = Cluster::prepare(SERVERS, 0, &[]);
+    pub(crate) fn start(program: Option<&Path>, history_mib: u64) -> Self {
+        let mut cluster =
+            Cluster::prepare(SERVERS, 0, &["--history-bytes", &format!("{history_mib}MiB")]);
         for node in 0..SERVERS {
             cluster.nodes[node].binary = program.map(Path::to_owned);
             cluster.spawn(node);
@@ -50,7 +52,7 @@ impl Setup {
 
     /// Saves `count` jobs that are due each second. `seconds` returns for how long each is. Returns
     /// their first time.
-    fn save(&self, count: usize, seconds: impl Fn(usize) -> i64) -> DateTime<Utc> {
+    pub(crate) fn save(&self, count: usize, seconds: impl Fn(usize) -> i64) -> DateTime<Utc> {
         let lead = 2 + i64::try_from(count / SAVED_PER_SECOND).expect("it is near");
         let now = Utc::now().duration_trunc(TimeDelta::seconds(1)).expect("it is near");
         let from = now + TimeDelta::seconds(lead);
@@ -68,37 +70,48 @@ impl Setup {
     }
 
     /// Returns what each server has used so far, and then each of their supervisors.
-    fn samples(&self) -> Vec<Sample> {
+    pub(crate) fn samples(&self) -> Vec<Sample> {
         let servers =
             (0..SERVERS).map(|it| Sample::take(self.cluster.pid(it), Some(self.addr(it))));
         let supervisors = (0..SERVERS).flat_map(|it| self.cluster.supervisors(it));
         servers.chain(supervisors.map(|it| Sample::take(it.pid.unsigned_abs(), None))).collect()
     }
 
-    fn peak_mib(&self) -> u64 {
+    pub(crate) fn peak_mib(&self) -> u64 {
         let peaks = (0..SERVERS).map(|node| sample::peak_memory(self.cluster.pid(node)));
         peaks.max().unwrap_or(0) >> 20
     }
 }
 
-fn sleep_until(at: DateTime<Utc>) {
+pub(crate) fn sleep_until(at: DateTime<Utc>) {
     thread::sleep((at - Utc::now()).to_std().unwrap_or_default());
 }
 
 /// Prints a line for each rate and each program. `None` is this build.
-pub(crate) fn measure(rates: &[usize], seconds: i64, programs: &[Option<&Path>]) {
-    println!("\nHTTP jobs that are due each second, for {seconds} s; costs are of all servers");
+pub(crate) fn measure(rates: &[usize], seconds: i64, history_mib: u64, programs: &[Option<&Path>]) {
+    println!(
+        "\nHTTP jobs that are due each second, for {seconds} s with a full history of \
+         {history_mib} MiB; costs are of all servers"
+    );
     for &rate in rates {
         for program in programs {
             let name = program.map_or("this build".into(), Path::to_string_lossy);
-            println!("{rate} due/s, {name}: {}", steady(&Setup::start(*program), rate, seconds));
+            println!(
+                "{rate} due/s, {name}: {}",
+                steady(&Setup::start(*program, history_mib), rate, seconds, history_mib)
+            );
         }
     }
 }
 
-fn steady(setup: &Setup, rate: usize, seconds: i64) -> String {
-    let from = setup.save(rate, |_| WARM_UP + seconds);
-    let begin = from + TimeDelta::seconds(WARM_UP);
+fn steady(setup: &Setup, rate: usize, seconds: i64, history_mib: u64) -> String {
+    let from = setup.save(rate, |_| FILL_MAX + seconds);
+    let records = (history_mib << 20) / (ROW_OVERHEAD + BODY_LEN as u64);
+    let begin = (1..FILL_MAX).map(|second| from + TimeDelta::seconds(second)).find(|at| {
+        sleep_until(*at);
+        setup.receiver.count() as u64 >= records
+    });
+    let begin = begin.expect("the history fills within an hour: lower --history-mib");
     let end = begin + TimeDelta::seconds(seconds);
     let [(before, first), (after, last)] = [begin, end].map(|at| {
         sleep_until(at);
@@ -128,20 +141,22 @@ fn steady(setup: &Setup, rate: usize, seconds: i64) -> String {
     format!(
         "{:.0} started/s, late by {}, at most {} MiB, {} connections\n    a run: {entries:.2} \
          entries, {syncs:.3} syncs, {bytes:.0} bytes of log, {:.0} bytes written, {:.2} wake-ups; \
-         us of CPU: node {node:.0}, log {log:.0}, history {history:.0}, executor {executor:.0}",
+         {:.0} us of CPU: node {node:.0}, log {log:.0}, history {history:.0}, \
+         executor {executor:.0}",
         runs / seconds as f64,
         Late { millis },
         setup.peak_mib(),
         arrivals.connections,
         each(&|it| it.device_bytes() as f64),
         wakes / runs,
+        node + log + history + executor,
     )
 }
 
 /// Has `high` runs be due each second for two minutes, and then `normal` ones, until no more than
 /// these arrive. Meanwhile a job is saved and read each second, and so are the executions of one.
-pub(crate) fn overload(high: usize, normal: usize, program: Option<&Path>) {
-    let setup = Setup::start(program);
+pub(crate) fn overload(high: usize, normal: usize, history_mib: u64, program: Option<&Path>) {
+    let setup = Setup::start(program, history_mib);
     let from = setup.save(high, |it| if it < normal { OVERLOAD + RECOVERY_MAX } else { OVERLOAD });
     println!("\n{high} due/s for {OVERLOAD} s, then {normal}");
     let (cluster, job) = (&setup.cluster, jobs::running("probe", "@manually").to_string());

@@ -9,9 +9,12 @@
 //! - `-- --only steps` measures workflows alone: a chain of 200 steps, and 1,000 elements.
 //! - `-- --only teams` measures how late the job of one team is beside the flood of another.
 //! - `-- --only jobs` measures only what depends on the number of jobs.
-//! - `-- --only callbacks` measures HTTP jobs at `--rates 1000,5000` for `--seconds 20` each.
+//! - `-- --only callbacks` measures HTTP jobs at `--rates 1000,5000` for `--seconds 120` each, after
+//!   they have filled a history of `--history-mib 256`.
 //!   `--beside PROGRAM` measures another build in turns, and `--program PROGRAM` only that.
 //! - `-- --only overload` has the last of `--rates` be due for two minutes, and then the first.
+//! - `-- --only lasting` runs the first of `--rates` beside commands with much output, for
+//!   `--seconds 1800`, through restarts and the catch-up of a new server.
 
 #![expect(clippy::print_stdout, reason = "a bench prints what it measures")]
 #![expect(clippy::print_stderr, reason = "the shared harness shows logs of a failed run")]
@@ -23,6 +26,7 @@ mod calls;
 #[allow(dead_code, reason = "the tests use what this bench does not")]
 mod cluster;
 mod jobs;
+mod lasting;
 #[path = "../writes/load.rs"]
 #[allow(dead_code, reason = "the other bench uses what this one does not")]
 mod load;
@@ -63,7 +67,11 @@ fn main() {
         text.split(',').map(|rate| rate.parse().expect("--rates takes numbers")).collect()
     });
     let rates: Vec<usize> = rates.unwrap_or_else(|| RATES.into());
-    let seconds = value("--seconds").map_or(20, |it| it.parse().expect("--seconds takes a number"));
+    let seconds = |usual| {
+        value("--seconds").map_or(usual, |it| it.parse().expect("--seconds takes a number"))
+    };
+    let history =
+        value("--history-mib").map_or(256, |it| it.parse().expect("--history-mib takes a number"));
     let [program, beside]: [Option<PathBuf>; 2] = ["--program", "--beside"]
         .map(|name| value(name).map(|it| Path::new(&it).canonicalize().expect("it is a program")));
     let mut programs = vec![program.as_deref()];
@@ -74,11 +82,14 @@ fn main() {
         Some("steps") => steps::measure(),
         Some("teams") => teams::measure(),
         Some("jobs") => many::measure(count),
-        Some("callbacks") => callbacks::measure(&rates, seconds, &programs),
-        Some("overload") => callbacks::overload(rates[rates.len() - 1], rates[0], programs[0]),
+        Some("callbacks") => callbacks::measure(&rates, seconds(120), history, &programs),
+        Some("overload") => {
+            callbacks::overload(rates[rates.len() - 1], rates[0], history, programs[0])
+        }
+        Some("lasting") => lasting::measure(rates[0], seconds(1_800), history, programs[0]),
         Some(other) => panic!("--only does not know {other:?}: see benches/runs/main.rs"),
         None => {
-            callbacks::measure(&rates, seconds, &programs);
+            callbacks::measure(&rates, seconds(120), history, &programs);
             steps::measure();
             teams::measure();
             let mut bench = bench::Bench::start();

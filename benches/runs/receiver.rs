@@ -9,7 +9,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 
-const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+/// Bytes in the body of an answer, which become the output of the run.
+pub(crate) const BODY_LEN: usize = 100;
 
 /// Connections that can wait to be accepted. A thousand are opened at once.
 const BACKLOG: u32 = 4_096;
@@ -70,6 +71,7 @@ impl Receiver {
 }
 
 async fn answer(mut stream: TcpStream, arrivals: Arc<Mutex<Arrivals>>) -> Option<()> {
+    let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {BODY_LEN}\r\n\r\n{:x<BODY_LEN$}", "");
     let mut request = Vec::with_capacity(1_024);
     while stream.read_buf(&mut request).await.ok()? > 0 {
         if request.ends_with(b"\r\n\r\n") {
@@ -77,7 +79,7 @@ async fn answer(mut stream: TcpStream, arrivals: Arc<Mutex<Arrivals>>) -> Option
             let job = str::from_utf8(path.get(1..)?).ok()?.parse().ok()?;
             arrivals.lock().ok()?.calls.push((job, Utc::now().timestamp_micros()));
             request.clear();
-            stream.write_all(ANSWER).await.ok()?;
+            stream.write_all(answer.as_bytes()).await.ok()?;
         }
     }
     None
