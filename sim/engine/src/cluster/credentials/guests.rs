@@ -65,12 +65,20 @@ impl Sim {
         }
     }
 
+    /// A rotation renews all certificates, and so would hide that they expire. So there are two
+    /// lifetimes with rotations and two without in turn, and the seed says which come first.
+    fn may_rotate(&self, state: &State) -> bool {
+        let phase = self.since_begin().as_micros() / (2_000_000 * self.lifetime().as_secs());
+        phase % 2 != self.options.seed % 2 && state.registry().ring().keys().len() < ROTATIONS_MAX
+    }
+
     fn draw_change(&mut self, via: usize, state: &State) -> Option<(TrustChange, Option<Pending>)> {
         let (now, lifetime, signer) = (
             self.machines[via].clock.now(self.now).wall,
             self.lifetime(),
             self.keys.of(via).in_use,
         );
+        let rotates = self.may_rotate(state);
         let (draws, guests, ring) =
             (&mut self.keys.draws, &mut self.keys.guests, state.registry().ring());
         guests.drawn += 1;
@@ -99,7 +107,7 @@ impl Sim {
                 let revocation = Pending::Revocation(own.collect());
                 return Some((TrustChange::Expel(node, now), Some(revocation)));
             }
-            (5, ..) if ring.keys().len() < ROTATIONS_MAX => {
+            (5, ..) if rotates => {
                 let (new, (forward, backward)) = (KeyId(1 + guests.drawn), Default::default());
                 return Some((
                     TrustChange::Key(KeyStep::Add { old: signer, new, forward, backward }),
