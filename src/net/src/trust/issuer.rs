@@ -166,7 +166,7 @@ impl Trust {
 /// Returns whether a server asks for which this one waits to bootstrap. There is no log without it.
 async fn is_founder(node: &Client, ask: &Ask) -> bool {
     let waits = |reply| matches!(reply, Reply::Status(it) if it.observed.founders > 1);
-    ask.grant.is_some_and(|(grant, _)| grant.role == Role::Server)
+    ask.grant.is_some_and(|(grant, _)| grant.role == Role::Server && !grant.is_stored())
         && waits(node.request(Request::Status).await)
 }
 

@@ -39,6 +39,11 @@ impl Grant {
         team.map_or_else(|| codec::encode(self), |team| codec::encode(&(self, team)))
     }
 
+    /// Returns whether only the state of the cluster can verify the token.
+    pub(super) fn is_stored(&self) -> bool {
+        self.expires == 0
+    }
+
     /// Returns what a token allows that `signer` has signed.
     pub(super) fn terms(&self, team: Option<String>, signer: KeyId) -> TokenTerms {
         let expires = Wall::from_secs(self.expires);
