@@ -284,9 +284,15 @@ fn first_name(path: &str) -> &str {
 #[test]
 fn the_pure_half_has_no_locks_and_no_tasks() {
     let mut broken = Vec::new();
-    // A database takes its file by a shared reference; in memory that needs a lock.
-    let shared = |file: &File| file.path == "src/history/src/memory_backend.rs";
-    let hosted = |file: &File| file.module() == Some("consensus") || shared(file);
+    // A database takes its file by a shared reference; in memory that needs a lock. So does the
+    // reader of the log, which openraft's store shares with the thread that writes.
+    let shared = [
+        "src/history/src/memory_backend.rs",
+        "src/consensus/src/codec/log/reader.rs",
+        "src/consensus/src/codec/memory_reader.rs",
+    ];
+    let hosted =
+        |file: &File| file.module() == Some("consensus") || shared.contains(&file.path.as_str());
     let pure = |file: &File| file.is_pure() && !hosted(file);
     for file in files().iter().filter(|file| pure(file)) {
         for (at, line) in file.production() {
@@ -301,7 +307,7 @@ fn the_pure_half_has_no_locks_and_no_tasks() {
         }
     }
     let rule = "A pure module has no async, no lock, no thread, no file and no socket; the host of \
-                openraft and the history's file in memory alone excepted";
+                openraft, its log reader and the history's file in memory alone excepted";
     report(rule, "Make it an Input and an Output, and let the shell do it", &broken);
 }
 

@@ -9,8 +9,8 @@
 //! - `-- --only steps` measures workflows alone: a chain of 200 steps, and 1,000 elements.
 //! - `-- --only teams` measures how late the job of one team is beside the flood of another.
 //! - `-- --only jobs` measures only what depends on the number of jobs.
-//! - `-- --only callbacks` measures HTTP jobs at `--rates 1000,5000` for `--seconds 120` each, after
-//!   they have filled a history of `--history-mib 256`.
+//! - `-- --only callbacks` measures HTTP jobs at `--rates 1000,5000` for `--seconds 120` each,
+//!   after they have filled a history of `--history-mib 256`.
 //!   `--beside PROGRAM` measures another build in turns, and `--program PROGRAM` only that.
 //! - `-- --only overload` has the last of `--rates` be due for two minutes, and then the first.
 //! - `-- --only lasting` runs the first of `--rates` beside commands with much output, for

@@ -20,9 +20,10 @@ const PORTABLE: [&str; 12] = [
 ];
 
 /// The beginnings of their paths that are built only for some systems.
-const SPECIFIC: [&str; 16] = [
+const SPECIFIC: [&str; 17] = [
     "process/src/system",
     "process/src/child_environment",
+    "process/src/huge_pages",
     "process/src/inherited_state",
     "process/src/machine_usage",
     "process/src/orphans",
