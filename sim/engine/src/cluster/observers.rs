@@ -326,7 +326,13 @@ impl Sim {
             self.checkers.on_machines_changed();
         }
         match action {
-            Action::HealAll => all.for_each(|host| self.checkers.calm(now, host)),
+            Action::HealAll => {
+                // A node that has left takes no new runs while it waits for its last ones.
+                let stays = |host: &usize| {
+                    !self.machines[*host].has_left || self.machines[*host].host.is_none()
+                };
+                all.filter(stays).for_each(|host| self.checkers.calm(now, host));
+            }
             Action::Loss(_) | Action::Partition(_) | Action::Isolate(..) => {
                 all.for_each(|host| self.checkers.disturb(now, host));
             }
