@@ -146,7 +146,8 @@ impl Machines {
         let index = self.index(machine);
         let (node, mut shell) = (&self.cluster.nodes[index], Command::new("/bin/sh"));
         shell.env_clear().env("HOME", &node.dir).envs(node.variables.iter().cloned());
-        let done = shell.args(["-c", &self.script(index, line)]).output().expect("it starts");
+        let done =
+            shell.args(["-c", &self.script(index, line)]).output().map_err(|it| it.to_string())?;
         let [out, err] =
             [done.stdout, done.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
         if done.status.success() { Ok(out) } else { Err(out + &err) }

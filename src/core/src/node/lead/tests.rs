@@ -74,8 +74,13 @@ impl Bench {
 
     fn ask<T>(&mut self, ask: impl FnOnce(&mut Lead, &Context<'_>) -> T) -> T {
         let (log, mut rng) = (Recovered::default(), StdRng::seed_from_u64(1));
-        let booted =
-            Replica::boot(&config(1), &mut rng, (&log, &mut std::io::empty()), None, self.now.mono);
+        let booted = Replica::boot(
+            &config(1),
+            &mut rng,
+            (&log, &mut std::io::empty(), None),
+            None,
+            self.now.mono,
+        );
         let replica = booted.unwrap().with_status(self.raft.clone());
         let context = Context {
             now: self.now,
