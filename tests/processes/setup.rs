@@ -64,7 +64,7 @@ impl Machines {
             let names =
                 place.strip_prefix("each of ").map_or(vec![place], |it| it.split(' ').collect());
             for line in commands.lines().filter(|line| !line.is_empty()) {
-                if line.starts_with("cronclave agent ") {
+                if line.contains("cronclave agent ") {
                     names.iter().for_each(|name| self.start(name, line));
                     self.await_members(&names);
                 } else {
@@ -101,7 +101,7 @@ impl Machines {
     fn start(&mut self, name: &str, line: &str) {
         let index = self.index(name);
         // The cluster finds the supervisors of a node by their working directory.
-        let script = self.script(index, &format!("set -- {line}; cd; exec \"$@\""));
+        let script = self.script(index, &format!("set -- {line}; cd; exec env \"$@\""));
         let node = &mut self.cluster.nodes[index];
         (node.binary, node.args) = (Some(PathBuf::from("/bin/sh")), vec!["-c".into(), script]);
         self.cluster.spawn(index);
