@@ -115,7 +115,7 @@ struct JobResult {
 
 /// `POST /v1/restore`: restores a file, which is the form field `file` or the whole body. Invalid
 /// jobs are left out and named. With `?strict`, nothing is saved if there is one.
-pub(super) async fn restore(asked: ApiCall, call: Call) -> Result<Response, ApiError> {
+pub(super) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, ApiError> {
     let file = file(&asked.api, call).await?;
     let (is_backup, is_dry) = (matches!(file, File::Backup(_)), asked.params.flag("dry_run"));
     let (selected, days) = (selected(&asked)?, plan::days(&asked)?);
@@ -159,6 +159,8 @@ pub(super) async fn restore(asked: ApiCall, call: Call) -> Result<Response, ApiE
         }
         break;
     }
+    // The restore was allowed, but its tokens may have replaced the credential of the caller.
+    asked.caller.credential = None;
     // A backup of a restricted role does not say which agents were expelled.
     let is_whole = !report.missing.iter().any(|part| part.contains("expelled agents"));
     if is_whole
