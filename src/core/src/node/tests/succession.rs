@@ -100,7 +100,10 @@ fn agent_takes_its_runs_to_the_recovered_cluster() {
 fn agent_that_has_heard_a_later_leader_keeps_its_journal_unless_it_would_refuse_orders() {
     for (ahead, keeps_it) in [(0, true), (1, false)] {
         let mut old = OldCluster::start();
-        let (execution, mut new) = (old.run(), old.recovered());
+        let execution = old.run();
+        // The disk learns with the next entry that the order is committed.
+        old.server.write(Write::PutJob(spec("later")));
+        let mut new = old.recovered();
         old.agent.node.agent.on_inquiry(Term(new.node.raft().term.0 + ahead), execution);
         let mut agent = old.lost_for(OUTAGE);
         meet(2, &mut new, &mut agent);
