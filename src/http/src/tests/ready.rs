@@ -103,6 +103,8 @@ async fn the_manual_has_every_metric_and_no_other() {
         let (name, kind) = line.strip_prefix("# TYPE ")?.split_once(' ')?;
         Some(if kind == "counter" { format!("{name}_total") } else { name.to_owned() })
     });
+    // No certificate expires here. A test with real processes reads this metric.
+    let shown = shown.chain(["cronclave_certificate_expiry_seconds".to_owned()]);
     let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operating.md");
     let manual = std::fs::read_to_string(manual).unwrap();
     let rows = manual
