@@ -81,6 +81,7 @@ scenarios! {
     job_replaced_before_its_retry,
     jobs_of_all_kinds,
     joint_quorum_with_a_slow_disk,
+    large_history_from_a_peer,
     late_orders_of_a_deposed_leader,
     late_runs_after_an_outage,
     leader_counts_on_a_cut_log,
