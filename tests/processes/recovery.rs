@@ -260,10 +260,6 @@ fn offline_commands_of_root_leave_only_files_of_the_service() {
         let place = tempfile::tempdir().unwrap();
         let dir = place.path().join("data");
         crate::golden::copy(&golden, &dir);
-        if line.starts_with("init") {
-            // It creates a secret only before the first start of a node.
-            fs::remove_file(dir.join("node.json")).unwrap();
-        }
         tree(dir.clone()).iter().for_each(|path| chown(path, Some(61_234), Some(61_235)).unwrap());
         expect(0, &line.split(' ').chain(dir.to_str()).collect::<Vec<_>>());
         for path in tree(dir) {

@@ -102,10 +102,12 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
     Ok(())
 }
 
-/// Checks that a new secret would not lock a node out of its cluster.
+/// Checks that a new secret would not lock an agent out of its cluster.
 fn check_unused(place: &Place) -> Result<(), ExitError> {
-    let cause = if has(place, "node.json")? || has(place, "trust/node.pem")? {
-        format!("{} belongs to a node that has no secret of a cluster", place.data_dir.display())
+    // Only servers have a history. A single one without keys gets its first secret this way.
+    let is_agent = has(place, "node.json")? && !has(place, "history/history.redb")?;
+    let cause = if is_agent || has(place, "trust/node.pem")? {
+        format!("{} belongs to an agent", place.data_dir.display())
     } else if place.has_other_keys {
         "join-token or tls-cert-file is set on this machine".to_owned()
     } else {
