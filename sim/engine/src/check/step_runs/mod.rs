@@ -47,6 +47,8 @@ pub(crate) struct StepRuns {
     active: BTreeSet<ExecutionId>,
     /// The executions that clients have cancelled.
     cancelled: BTreeSet<ExecutionId>,
+    /// The runs that were active when the clock was set, which moves the starts of open steps.
+    moved: BTreeSet<ExecutionId>,
     processes: Processes,
     requests: Requests,
     reruns: reruns::Reruns,
@@ -71,6 +73,7 @@ impl StepRuns {
             runs: BTreeMap::new(),
             active: BTreeSet::new(),
             cancelled: BTreeSet::new(),
+            moved: BTreeSet::new(),
             processes: Processes::default(),
             requests: Requests::default(),
             reruns: reruns::Reruns::default(),
@@ -90,6 +93,9 @@ impl StepRuns {
         let (steps, runs): (Vec<_>, Vec<_>) = changed.partition(|it| it.course.step.is_some());
         if let Command::Run(_) | Command::Cancel { .. } = entry.command {
             self.note_cancels(&actual.before, &entry.command);
+        }
+        if let Command::SetClock { .. } = entry.command {
+            self.moved.extend(&self.active);
         }
         for record in &runs {
             self.on_run(judge, actual, record);

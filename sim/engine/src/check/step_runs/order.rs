@@ -148,7 +148,8 @@ impl StepRuns {
         let all = parts.flat_map(|it| it.firsts.keys()).filter_map(|id| self.records.get(id));
         let first = all.filter_map(|it| it.started_at).min();
         let (delay, shown) = (first.map(|at| at.saturating_since(record.due)), record.lateness());
-        let wrong = (shown < delay).then(|| format!("is {shown:?} late, but its steps {delay:?}"));
+        let wrong = (shown < delay && !self.moved.contains(&record.id))
+            .then(|| format!("is {shown:?} late, but its steps {delay:?}"));
         self.report(judge, record, wrong);
     }
 

@@ -194,7 +194,6 @@ impl Runs {
                 record.started_at = record.started_at.map(&moved);
                 if let Some(run) = record.course.workflow.as_mut().map(Arc::make_mut) {
                     run.progressed_at = run.progressed_at.map(&moved);
-                    run.start.iter_mut().for_each(|it| it.latest = it.latest.map(&moved));
                 }
             });
         }
