@@ -245,7 +245,9 @@ impl JobRules {
                     && model.rules.may_have_moved(&job.spec, span.first);
                 let was_paused =
                     !has_moved && model.rules.were_in_pause(&job.spec, span.first, span.last);
-                if was_paused {
+                // The end of a run that it replaces can pause the job in the same microsecond.
+                let Actual { before, after, .. } = &*model.actual;
+                if was_paused && after.pauses().len() <= before.pauses().len() {
                     self.check(judge, Rule::Pause, !outcome.is_open(), || {
                         let (name, due) = (&job.spec.name, span.first);
                         format!("{name} was paused at {due}, but runs for that time")
