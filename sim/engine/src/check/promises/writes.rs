@@ -221,8 +221,11 @@ impl<'a> Promise<'a> {
                 let until = access.expelled.get(node).max(Some(at));
                 self.set(Definition::Expelled(node.clone(), until.copied()));
             }
-            // It changes nothing for the members of this cluster.
-            AccessChange::Succeed(_) => {}
+            AccessChange::Succeed(cluster) => {
+                self.then("the agents of that cluster are expected", move |after, _| {
+                    after.state.access().predecessors.contains(*cluster)
+                });
+            }
             // `teams`: its jobs keep to its nodes and quotas.
             AccessChange::SetTeam { name, team } => {
                 let is_member = |role: &str| role.split_once(':').is_some_and(|it| it.0 == name);

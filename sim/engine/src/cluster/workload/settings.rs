@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cronclave_core::collections::string_map::StringMap;
 use cronclave_core::fuzzing::zone_rules::fixed_offset;
-use cronclave_core::id::NodeName;
+use cronclave_core::id::{ClusterId, NodeName};
 use cronclave_core::jobs::access::{AccessChange, Rank, Role, Token};
 use cronclave_core::jobs::calendars::{Calendar, Days};
 use cronclave_core::jobs::nodes::NodeChange;
@@ -17,6 +17,7 @@ use cronclave_core::jobs::teams::Team;
 use cronclave_core::node::request::{Request, Write};
 use cronclave_core::schedule::{Replaces, ZoneUpdate};
 use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::level::Level;
 
 use super::{Client, teams};
 use crate::cluster::Sim;
@@ -149,6 +150,10 @@ impl Client<'_> {
         let age = Duration::from_secs(self.draws.number(0..=60));
         match self.number(0..=5) {
             0 => AccessChange::Revoke { name },
+            // A restore does this after it has brought the tokens.
+            1 if age.as_secs() > 50 && self.state.level() >= Level(10) => {
+                AccessChange::Succeed(ClusterId(age.as_secs()))
+            }
             // Servers report the use of a token in any order.
             1 => AccessChange::Used { name, at: self.wall - age },
             2 => self.grant(name, role, Some(age)),
