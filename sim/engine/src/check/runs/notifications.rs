@@ -208,7 +208,10 @@ impl Notifications {
         for (name, new) in applied.state.outlets() {
             if model.actual.before.outlet(name).is_none_or(|old| old.rule != new.rule) {
                 let keys = queued(new).filter(|(id, _)| {
-                    id.claim == applied.index || model.actual.records.contains_key(id)
+                    // The notice of a backfill that this change stops has the id of its last run.
+                    id.claim == applied.index
+                        || model.actual.records.contains_key(id)
+                        || model.is_copied(*id)
                 });
                 self.rules.entry(name.clone()).or_default().optional.extend(keys);
             }
