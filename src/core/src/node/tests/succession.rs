@@ -10,10 +10,10 @@ const NEW: ClusterId = ClusterId(77);
 const OUTAGE: Duration = Duration::from_secs(11);
 
 /// Returns the certificate of a node.
-fn proof(bench: &Bench) -> Option<Identity> {
+fn proof(bench: &Bench) -> Identity {
     let config = &bench.node.config;
     let (name, is_server) = (config.name.clone(), config.is_server());
-    Some(Identity { name, is_server, issued: Some(START), team: None })
+    Identity { name, is_server, issued: Some(START), team: None }
 }
 
 /// Opens a session on which each node has shown one of `proofs`.
@@ -26,7 +26,7 @@ fn connect(session: u64, mut nodes: [&mut Bench; 2], proofs: [Option<Identity>; 
 }
 
 fn meet(session: u64, server: &mut Bench, other: &mut Bench) {
-    let proofs = [proof(server), proof(other)];
+    let proofs = [Some(proof(server)), Some(proof(other))];
     connect(session, [server, other], proofs);
 }
 
@@ -152,7 +152,7 @@ fn nobody_moves_without_valid_certificates_and_no_server_does() {
     let old = OldCluster::start();
     let joins = old.server.node.cluster();
     let (mut new, mut agent) = (old.recovered(), old.lost_for(OUTAGE));
-    let (of_server, of_agent) = (proof(&new), proof(&agent));
+    let (of_server, of_agent) = (Some(proof(&new)), Some(proof(&agent)));
     let wrong = [[None, of_agent.clone()], [of_server, None], [of_agent.clone(), of_agent]];
     for (session, proofs) in (2..).zip(wrong) {
         connect(session, [&mut new, &mut agent], proofs);
