@@ -184,10 +184,20 @@ impl Application {
 
 const FOREIGN: &str = "the server belongs to another cluster than the join token";
 
-/// Returns the error if no server has decided. Waiting helps neither against another cluster nor
-/// against a proxy that rejects the password.
+/// Parts of the errors that only another setting repairs, on this node or on a proxy.
+const LASTING: [&str; 7] = [
+    FOREIGN,
+    " with 407 ",
+    "set connect-ca-file",
+    " is not accepted: ",
+    "does not use HTTPS",
+    "not a valid name for a certificate",
+    "pass the headers Upgrade",
+];
+
+/// Returns the error if no server has decided. The node waits unless all errors are [`LASTING`].
 fn undecided(reasons: Vec<String>) -> TrustError {
-    match reasons.iter().all(|it| it.contains(FOREIGN) || it.contains(" with 407 ")) {
+    match reasons.iter().all(|it| LASTING.iter().any(|part| it.contains(part))) {
         true => TrustError::Refused(reasons.join("; ")),
         false => TrustError::Unavailable(reasons.join("; ")),
     }
