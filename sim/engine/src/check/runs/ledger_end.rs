@@ -180,7 +180,9 @@ impl Ledger {
             let fell = !is_kept && availability.fell_between(host, at, at + JOURNALED_MAX);
             // If a lost execution was deleted from the history, the cluster does not remember it.
             let fell = fell || row.forgotten_by.is_some();
-            let was_forgotten = row.outcome == Outcome::Lost && fell;
+            // The leader waits a while for a node that has gone for good with the result.
+            let is_awaited = row.outcome.is_open() && back.is_none();
+            let was_forgotten = (row.outcome == Outcome::Lost || is_awaited) && fell;
             let was_ended = row.outcome == Outcome::Cancelled && outcome == Outcome::Failed;
             let was_ended = was_ended && row.cancelled.is_some();
             // A step fails without the results that it has declared.
