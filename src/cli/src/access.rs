@@ -216,9 +216,10 @@ pub(crate) fn expel(agent: &str, asking: &ClusterClient) -> Result<(), ExitError
     }
     asking.show(&answer, || {
         format!(
-            "the certificate of {agent} is revoked, and so is the join token that it has used. To \
-             let this node join again, delete trust in its data directory and start it with a new \
-             join token\n"
+            "the certificate of {agent} is revoked, and so is the join token that it has used, \
+             unless it has joined before the upgrade to 0.6.0: then run cronclave join-token \
+             revoke. To let this node join again, delete trust in its data directory and start it \
+             with a new join token\n"
         )
     });
     Ok(())
