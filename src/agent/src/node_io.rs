@@ -44,7 +44,7 @@ pub enum End {
         /// Addresses where the other nodes can be found.
         join: Vec<String>,
     },
-    /// It is an agent that has to start again in the cluster that has replaced its own.
+    /// The agent has to start again in the cluster that has replaced its own.
     Rehomed {
         /// The new cluster.
         cluster: ClusterId,

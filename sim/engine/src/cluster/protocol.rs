@@ -89,7 +89,7 @@ struct Server {
     lease: Option<Lease>,
     /// The first and the last of the heartbeats that it has answered in time, without a gap.
     streak: (Mono, Mono),
-    /// When its disk was last repaired.
+    /// The time of the last repair of the server's disk.
     repaired: Mono,
     /// The servers that have granted it a pre-vote, each with the latest term.
     pre_votes: BTreeMap<NodeId, u64>,

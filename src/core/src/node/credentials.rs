@@ -16,9 +16,9 @@ use crate::time::Wall;
 pub struct Credentials {
     /// Its keys; `None` without encryption, and with certificates of the operator.
     pub keys: Option<KeySet>,
-    /// When its certificate was issued, if a server has done that.
+    /// The time of issue of the node's certificate, if a server has issued it.
     pub issued: Option<Wall>,
-    /// When the first of its certificates and authorities expires.
+    /// The earliest expiry of the node's certificates and authorities.
     pub expires: Option<Wall>,
     /// Whether a server has confirmed the certificate since this node started.
     pub is_confirmed: bool,
@@ -42,13 +42,13 @@ pub enum KeyTask {
 /// The reason why a rotation waits for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyWait {
-    /// It is connected, and has not stored the last step yet.
+    /// The node is connected, and has not stored the last step yet.
     Storing,
-    /// It cannot change its keys while it runs.
+    /// The node cannot change its keys while it runs.
     Unable,
-    /// It is a server that does not answer.
+    /// The node is a server that does not answer.
     ServerAway,
-    /// It is an agent that does not answer, and that only the old key identifies.
+    /// The node is an agent that does not answer, and that only the old key identifies.
     AgentAway,
 }
 
@@ -66,7 +66,7 @@ impl fmt::Display for KeyWait {
 /// The end of a member's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CertificateEnd {
-    /// When the certificate or its authority expires.
+    /// The expiry of the certificate or its authority.
     pub at: Wall,
     /// Whether the cluster renews it, and not the operator.
     pub is_automatic: bool,

@@ -580,7 +580,7 @@ pub struct MemberWork {
     pub avoided: Option<Avoidance>,
     /// Since when it has not answered the leader, from a minute after that on.
     pub gone_since: Option<Wall>,
-    /// When its certificate expires.
+    /// The expiry of the node's certificate.
     #[doc(hidden)]
     pub certificate: Option<CertificateEnd>,
 }

@@ -80,9 +80,9 @@ impl fmt::Display for KeyStep {
 pub struct KeyRecord {
     /// Its id.
     pub id: KeyId,
-    /// When a rotation put it into use.
+    /// The time at which a rotation put the key into use.
     pub used_from: Option<Wall>,
-    /// When it was retired.
+    /// The time at which the key was retired.
     pub retired: Option<Wall>,
     /// The previous key, encrypted with this one.
     pub backward: Vec<u8>,
@@ -91,7 +91,7 @@ pub struct KeyRecord {
 /// A rotation in progress, which leads to the last key of the ring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
-    /// When it began.
+    /// The start of the rotation.
     pub begun: Wall,
     /// The new key, encrypted with the old one.
     pub forward: Vec<u8>,

@@ -51,9 +51,9 @@ pub struct TokenTerms {
     pub is_for_servers: bool,
     /// The team of its agents.
     pub team: Option<String>,
-    /// When it was created. Tokens from before 0.6.0 do not say.
+    /// The creation time of the token. Tokens from before 0.6.0 do not say.
     pub created: Option<Wall>,
-    /// When it expires.
+    /// The expiry of the token.
     pub expires: Option<Wall>,
     /// The most nodes that it admits.
     pub uses_max: Option<u32>,
@@ -67,7 +67,7 @@ pub struct TokenTerms {
 pub struct TokenRecord {
     /// SHA-256 hash of its secret.
     pub hash: [u8; 32],
-    /// What it allows.
+    /// The joins that the token allows.
     pub terms: TokenTerms,
     /// The number of nodes that it has admitted.
     pub uses: u32,
@@ -88,9 +88,9 @@ pub struct Certificate {
     pub token: Option<TokenId>,
     /// The key that signs it.
     pub signer: KeyId,
-    /// When it was issued, in whole seconds. That is after any expulsion of the name.
+    /// The time of issue, in whole seconds. That is after any expulsion of the name.
     pub issued: Wall,
-    /// When it expires.
+    /// The expiry of the certificate.
     pub expires: Wall,
 }
 
@@ -101,7 +101,7 @@ pub struct Enrolment {
     pub node: NodeName,
     /// SHA-256 hash of the public key for the certificate.
     pub public_key: [u8; 32],
-    /// What the node has shown.
+    /// The token or certificate that the node has shown.
     pub proof: Proof,
     /// The key with which the server is going to sign.
     pub signer: KeyId,

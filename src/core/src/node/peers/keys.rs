@@ -37,7 +37,7 @@ const NEW_SERVER_WITHIN: Duration = Duration::from_secs(30);
 /// The reason why an agent asks for a certificate. A new reason ends the pause after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Need {
-    /// It has no session to a leader, perhaps because its key was retired.
+    /// The agent has no session to a leader, perhaps because its key was retired.
     Session,
     /// This leader has other keys.
     Keys(NodeId, KeySet),

@@ -34,7 +34,7 @@ pub(super) struct Leadership {
     /// The last observations that a leader has made of its servers, and the id of that leader.
     watch: Option<(NodeId, Watch)>,
     notice_at: Mono,
-    /// When the leader or the term changed last.
+    /// The time of the last change of the leader or the term.
     changed_at: Mono,
     /// Whether this node learns of leaders from its own Raft.
     follows_raft: bool,
