@@ -71,6 +71,21 @@ fn every_link_of_the_manual_works_without_a_leader_and_without_a_valid_token() {
 }
 
 #[test]
+fn old_addresses_of_pages_keep_working() {
+    let cluster = leaderless(&[]);
+    let names = "\
+        api apply architecture cli compatibility confinement dial-out executors fleet from-dkron \
+        guarantees identity import install internals/log-format internals/quorum \
+        internals/simulation internals/snapshot-format keys lab late limits missed-night \
+        notifications operating outgoing-http page performance plugins recovery rehearsal \
+        reliability report rerun restore runbooks runs schedules security settings shell teams \
+        time tutorial upgrade values workflows";
+    for name in names.split(' ') {
+        assert_eq!(cluster.get(0, &format!("/docs/{name}")).unwrap().status, 200, "{name}");
+    }
+}
+
+#[test]
 fn search_finds_the_section_and_keeps_its_words_text() {
     let cluster = leaderless(&[]);
     let get = |path: &str| cluster.get(0, path).unwrap();

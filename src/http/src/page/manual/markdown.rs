@@ -27,9 +27,15 @@ pub(super) struct Section {
     pub(super) links: Vec<(String, String)>,
 }
 
-/// Returns the URL of a file below `docs/`, relative to the root of the web UI.
+/// Returns the URL of a file below `docs/`, relative to the root of the web UI. The URL of a
+/// page has no folder, so that links in alerts and bookmarks survive when the page moves.
 pub(super) fn url_of(file: &str) -> String {
-    match file.strip_suffix(".md").unwrap_or(file) {
+    let name = file.strip_suffix(".md").unwrap_or(file);
+    let name = match name.split_once('/') {
+        Some(("guides" | "reference" | "internals", page)) if !page.contains('.') => page,
+        _ => name,
+    };
+    match name {
         "" | "README" => "docs".to_owned(),
         name => format!("docs/{name}"),
     }
@@ -223,7 +229,7 @@ mod tests {
     fn links_lead_to_pages_and_those_to_the_source_become_text() {
         for (link, html) in [
             ("[a](../runs.md#retries)", r#"<a href="docs/runs#retries">a</a>"#),
-            ("[a](#x)", r#"<a href="docs/internals/log#x">a</a>"#),
+            ("[a](#x)", r#"<a href="docs/log#x">a</a>"#),
             ("[a](../README.md)", r#"<a href="docs">a</a>"#),
             ("[a](https://example.org/b.md)", r#"<a href="https://example.org/b.md">a</a>"#),
             ("![a](b.png)", r#"<img src="docs/internals/b.png" alt="a" />"#),
