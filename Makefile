@@ -6,11 +6,11 @@
 #   make test-long                   stored plans, hundreds of kills
 #   make soak PARTS="hunt fuzz"      only these parts of it: `.ci/soak --list`
 #   make demo-kill                   the same, and its leader is killed now and then
-#   make lab-serve                   a cluster to break in the browser; make lab: only its files: docs/lab.md
+#   make lab-serve                   a cluster to break in the browser; make lab: only its files: docs/internals/lab.md
 #   make sim SEED=7 N=100            simulated clusters, N of them from SEED on
 #   make same BASE=REV               shows that simulated nodes produce the same bytes as at that commit
 #   make hunt MINUTES=30             a guided search for violations, under every fault; 2 runs at a time
-#   make robustness MINUTES=10       real servers in network namespaces, under faults: docs/reliability.md
+#   make robustness MINUTES=10       real servers in network namespaces, under faults: docs/internals/reliability.md
 #   make quorum                      verifies quorum size and failure tolerance of 1 to 7 servers, and prints the table
 #   make lattice                     every crash set, partition and lost disk: docs/internals/quorum.md
 #   make sweep                       a fault at every disk operation and packet of short runs

@@ -388,8 +388,9 @@ fn crates_are_not_reached_by_path_of_this_machine() {
 
 fn pages() -> Vec<PathBuf> {
     let mut pages = vec![root().join("README.md"), root().join("CONTRIBUTING.md")];
-    pages.extend(fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path()));
-    pages.extend(fs::read_dir(root().join("docs/internals")).unwrap().map(|it| it.unwrap().path()));
+    for folder in ["docs", "docs/guides", "docs/reference", "docs/internals"] {
+        pages.extend(fs::read_dir(root().join(folder)).unwrap().map(|it| it.unwrap().path()));
+    }
     pages.retain(|page| page.extension().is_some_and(|extension| extension == "md"));
     pages
 }

@@ -147,7 +147,7 @@ fn add_failover(plan: &mut Plan, rng: &mut StdRng) {
 
 /// Inserts aims before a step of the plan.
 fn aimed(mut plan: Plan, step: usize, aims: impl IntoIterator<Item = Aim>) -> Plan {
-    // An older copy is only recognised while nothing else fails (docs/identity.md).
+    // An older copy is only recognised while nothing else fails (docs/internals/identity.md).
     let mut restored =
         plan.steps.iter().enumerate().skip_while(|it| !matches!(it.1.action, Action::SetBack(_)));
     let step = restored.find(|it| it.1.action == Action::Mark).map_or(step, |it| it.0.max(step));

@@ -10,7 +10,7 @@ import time
 import urllib.request
 
 PROGRAM = os.path.abspath(os.environ["CRONCLAVE"])
-MANUAL = (pathlib.Path(__file__).resolve().parents[2] / "docs/dial-out.md").read_text()
+MANUAL = (pathlib.Path(__file__).resolve().parents[2] / "docs/guides/dial-out.md").read_text()
 KEY = "AAECAwQFBgcICQoLDA0ODw=="
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 NETWORK = """

@@ -1,5 +1,5 @@
 #!/bin/sh
-# An agent behind NAT and nginx runs jobs while the servers die in turn and its address changes: docs/dial-out.md.
+# An agent behind NAT and nginx runs jobs while the servers die in turn and its address changes: docs/guides/dial-out.md.
 # CRONCLAVE names the program. Everything runs in namespaces of its own, so no packet leaves and no process is left.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)

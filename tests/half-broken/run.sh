@@ -1,5 +1,5 @@
 #!/bin/sh
-# Three servers on IPv6 lose files, hang and change their addresses, under load: docs/reliability.md.
+# Three servers on IPv6 lose files, hang and change their addresses, under load: docs/internals/reliability.md.
 # CRONCLAVE names the program, and CRONCLAVE_UPGRADE_FROM an older one with which the cluster begins.
 # Everything runs in namespaces of its own, so no packet leaves and no process is left.
 set -eu

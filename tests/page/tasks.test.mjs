@@ -1,4 +1,4 @@
-// Everyday tasks with more than 60 jobs, with the clicks that docs/page.md promises for them.
+// Everyday tasks with more than 60 jobs, with the clicks that docs/reference/page.md promises for them.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";

@@ -29,7 +29,7 @@ const REPEATED: [&str; 3] = ["cronclave status", "cronclave job logs", "cronclav
 const RESTART: &str = "systemctl restart cronclave";
 
 fn page(name: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/guides").join(name);
     fs::read_to_string(path).expect("the manual has the page")
 }
 

@@ -1,5 +1,5 @@
-//! The recommended set-up of `docs/security.md` and its recipe for two teams, word for word, and
-//! what becomes of such a cluster when disks are lost.
+//! The recommended set-up of `docs/guides/security.md` and its recipe for two teams, word for word,
+//! and what becomes of such a cluster when disks are lost.
 //!
 //! Only addresses are replaced: the machines have no host names, and share their ports.
 
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::cluster::{self, Cluster, Role, lines};
 use crate::skip::skip;
 
-const MANUAL: &str = include_str!("../../docs/security.md");
+const MANUAL: &str = include_str!("../../docs/guides/security.md");
 const SET_UP: &str = "Recommended set-up";
 const TEAMS: &str = "Two teams on one cluster";
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];

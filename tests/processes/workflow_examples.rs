@@ -1,4 +1,4 @@
-//! The workflows of `docs/workflows.md`, on real servers and agents.
+//! The workflows of `docs/guides/workflows.md`, on real servers and agents.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, lines, wait};
 
-const MANUAL: &str = include_str!("../../docs/workflows.md");
+const MANUAL: &str = include_str!("../../docs/guides/workflows.md");
 
 /// Returns the job of the manual that has this name.
 fn example(name: &str) -> &'static str {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Real servers under faults, judged by the checkers of the simulator: docs/reliability.md.
+# Real servers under faults, judged by the checkers of the simulator: docs/internals/reliability.md.
 # `run.sh --help` lists the options. CRONCLAVE and CRONCLAVE_SIM name the programs.
 #
 # Everything runs in namespaces of its own for network, mounts and processes. So no packet leaves

@@ -39,8 +39,8 @@ fn figure(text: &str) -> Option<u64> {
 
 #[test]
 fn the_limits_are_those_of_the_code() {
-    let page = read("docs/limits.md");
-    let links: Vec<_> = page.split('[').filter_map(|rest| rest.split_once("](../")).collect();
+    let page = read("docs/reference/limits.md");
+    let links: Vec<_> = page.split('[').filter_map(|rest| rest.split_once("](../../")).collect();
     assert!(links.len() > 50, "the table was not found");
     let mut broken = Vec::new();
     for (shown, target) in links {
@@ -50,10 +50,14 @@ fn the_limits_are_those_of_the_code() {
             broken.push(format!("{path}: {name} is {value:?}, not {shown}"));
         }
     }
-    report("docs/limits.md has the values of the constants", "Correct the table", &broken);
+    report(
+        "docs/reference/limits.md has the values of the constants",
+        "Correct the table",
+        &broken,
+    );
 }
 
-/// Returns the row of an option in `docs/runs.md`.
+/// Returns the row of an option in `docs/reference/runs.md`.
 fn option_row(option: &JobOption) -> String {
     let JobOption { name, default, description, .. } = option;
     let alias = option.alias.map(|alias| format!(", `{alias}`")).unwrap_or_default();
@@ -77,7 +81,7 @@ fn the_manual_has_every_job_option() {
             .nth(1)
             .is_none_or(|it| FIELDS.contains(&it) && JobOption::named(it).is_none())
     };
-    let old = read("docs/runs.md");
+    let old = read("docs/reference/runs.md");
     let mut blocks: Vec<String> = old.split("\n\n").map(str::to_owned).collect();
     for at in 1..blocks.len() {
         let section = blocks[at - 1].strip_prefix("### ");
@@ -93,16 +97,19 @@ fn the_manual_has_every_job_option() {
         assert!(new.contains(&option_row(option)), "{name}: no table under ### {section}");
     }
     if std::env::var_os("CRONCLAVE_WRITE_DOCS").is_some() {
-        fs::write(root().join("docs/runs.md"), new).unwrap();
+        fs::write(root().join("docs/reference/runs.md"), new).unwrap();
     } else {
         let how = "CRONCLAVE_WRITE_DOCS=1 cargo test --features sim --test tidy every_job_option";
-        assert!(old == new, "docs/runs.md has other job options than the code: run {how}");
+        assert!(
+            old == new,
+            "docs/reference/runs.md has other job options than the code: run {how}"
+        );
     }
 }
 
 #[test]
 fn each_problem_and_each_alert_has_a_runbook() {
-    let (page, rules) = (read("docs/runbooks.md"), read("contrib/prometheus/alerts.yml"));
+    let (page, rules) = (read("docs/guides/runbooks.md"), read("contrib/prometheus/alerts.yml"));
     let mut names = NAMES.to_vec();
     for rule in rules.split("- alert: ").skip(1) {
         let name = rule.lines().next().unwrap();
@@ -115,7 +122,7 @@ fn each_problem_and_each_alert_has_a_runbook() {
     assert!(names.len() > NAMES.len(), "the alerts were not found");
     names.retain(|name| !page.contains(&format!("\n### {name}\n")));
     let broken: Vec<String> = names.into_iter().map(str::to_owned).collect();
-    report("docs/runbooks.md has a section for each problem and alert", "Add one", &broken);
+    report("docs/guides/runbooks.md has a section for each problem and alert", "Add one", &broken);
 }
 
 #[test]

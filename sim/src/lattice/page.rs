@@ -252,8 +252,8 @@ position of the leader. There are 69 sets of as many servers as tolerated, 77 se
 254 sets in all, and 1,155 partitions of 1 to 7 servers.
 
 Not included: more disks lost for good than tolerated. Then an operator has to decide what to do
-(`cronclave raft recover --unsafe`, [recovery.md](recovery.md)). A lone server with a wiped disk,
-and as many wiped servers as `bootstrap-expect`, look like new servers.
+(`cronclave raft recover --unsafe`, [recovery.md](../guides/recovery.md)). A lone server with a
+wiped disk, and as many wiped servers as `bootstrap-expect`, look like new servers.
 ";
 
 fn repeat(text: &mut String, summary: &Summary) {

@@ -1,5 +1,6 @@
 //! The settings of an agent. Flags, environment variables, the configuration file, `--help`,
-//! `--print-config`, the JSON Schema and `docs/settings.md` follow from the declarations here.
+//! `--print-config`, the JSON Schema and `docs/reference/settings.md` follow from the declarations
+//! here.
 //!
 //! ```text
 //! /// The line in `--help`.

@@ -17,7 +17,7 @@ use super::names::NODE_FILE;
 
 /// Format of the whole directory. Any change of the format of a file in it increases this number,
 /// so that an older version rejects the directory before it changes anything.
-/// `docs/compatibility.md` lists all formats.
+/// `docs/reference/compatibility.md` lists all formats.
 pub(super) const FORMAT: u64 = 2;
 
 /// Content of `node.json`.

@@ -266,7 +266,7 @@ fn the_exit_code_is_the_verdict() {
 fn the_example_in_the_docs_has_these_findings() {
     let options = json!({ "down": ["site=b@01:00..03:30"], "kill": ["leader@04:00"] });
     let report = try_run(&std::fs::read(SHOP).unwrap(), options).unwrap();
-    let docs = include_str!("../../../docs/rehearsal.md").lines();
+    let docs = include_str!("../../../docs/guides/rehearsal.md").lines();
     let findings: Vec<&str> = docs.filter(|line| line.starts_with("  ! ")).collect();
     assert_eq!(findings.len(), 2);
     // Without faults, its three jobs take 45, 40 and 15 minutes.

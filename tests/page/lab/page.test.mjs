@@ -1,4 +1,4 @@
-// The lab, tried in Chromium as people use it. SHOTS=DIR stores the pictures of docs/lab.md there.
+// The lab, tried in Chromium as people use it. SHOTS=DIR stores the pictures of docs/internals/lab.md there.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

@@ -1,5 +1,5 @@
 //! The checker `voter changes`: who gets a vote, who loses it, and when a change has to end, by
-//! `docs/recovery.md`. A change is judged by what its leader had been sent when it began it.
+//! `docs/guides/recovery.md`. A change is judged by what its leader had been sent when it began it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -178,8 +178,9 @@ fn feature_value(rng: &mut StdRng, name: &str) -> u32 {
 }
 
 impl Outages<'_> {
-    /// Adds the faults that a cluster survives only while nothing else fails (docs/identity.md):
-    /// too many founders, and a disk that is copied or set back. Returns when others can begin.
+    /// Adds the faults that a cluster survives only while nothing else fails
+    /// (docs/internals/identity.md): too many founders, and a disk that is copied or set back.
+    /// Returns when others can begin.
     fn confuse_identities(&mut self, density: f64) -> Duration {
         let options = self.options;
         let is_reliable = (options.loss, options.tail) == (0, 0);

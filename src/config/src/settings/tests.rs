@@ -20,14 +20,14 @@ fn the_manual_has_every_setting() {
         let text = key.description().replace('|', "\\|");
         writeln!(table, "| `{}` | {default} | {text} |", key.name).unwrap();
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/settings.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/settings.md");
     let manual = std::fs::read_to_string(path).unwrap();
     let (before, old) = manual.split_at(manual.find("| setting |").unwrap());
     if std::env::var_os("CRONCLAVE_WRITE_DOCS").is_some() {
         std::fs::write(path, format!("{before}{table}")).unwrap();
     } else {
         let how = "make it anew with CRONCLAVE_WRITE_DOCS=1 cargo test the_manual_has_every";
-        assert_eq!(old, table, "docs/settings.md has another table: {how}");
+        assert_eq!(old, table, "docs/reference/settings.md has another table: {how}");
     }
 }
 

@@ -5,7 +5,7 @@
 //! [rejoins](Contents::may_rejoin) under a new id. The agent, the simulator and the offline
 //! commands all decide here.
 //!
-//! **Cannot be detected here**, and is left to the peers (`docs/identity.md`):
+//! **Cannot be detected here**, and is left to the peers (`docs/internals/identity.md`):
 //! - The log and the [superblock](super::superblock) are both older, and fit each other.
 //! - The power failed, and the log is a copy from the last second before that.
 //! - All files are gone. This is a new node, with a new id.

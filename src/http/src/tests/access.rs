@@ -107,7 +107,7 @@ async fn each_role_may_do_what_the_manual_says_and_nothing_more() {
         let who = needs.map_or("anybody", Rank::as_str);
         writeln!(table, "| `{} {}` | {who} |", call.method, call.path).unwrap();
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/security.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/security.md");
     let manual = std::fs::read_to_string(path).unwrap();
     if std::env::var_os("CRONCLAVE_WRITE_DOCS").is_some() {
         let (before, rest) = manual.split_once("| call | role |\n").unwrap();
@@ -115,7 +115,7 @@ async fn each_role_may_do_what_the_manual_says_and_nothing_more() {
         std::fs::write(path, format!("{before}{table}\n{after}")).unwrap();
     } else {
         let how = "make it anew with CRONCLAVE_WRITE_DOCS=1 cargo test each_role_may";
-        assert!(manual.contains(&table), "docs/security.md has another table: {how}");
+        assert!(manual.contains(&table), "docs/guides/security.md has another table: {how}");
     }
 }
 

@@ -105,7 +105,7 @@ async fn the_manual_has_every_metric_and_no_other() {
     });
     // No certificate expires here. A test with real processes reads this metric.
     let shown = shown.chain(["cronclave_certificate_expiry_seconds".to_owned()]);
-    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operating.md");
+    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/operating.md");
     let manual = std::fs::read_to_string(manual).unwrap();
     let rows = manual
         .lines()

@@ -234,8 +234,10 @@ mod tests {
     use super::*;
 
     /// The docs of the executors, and of the settings that processes have.
-    const DOCS: [&str; 2] =
-        [include_str!("../../../../docs/executors.md"), include_str!("../../../../docs/shell.md")];
+    const DOCS: [&str; 2] = [
+        include_str!("../../../../docs/reference/executors.md"),
+        include_str!("../../../../docs/reference/shell.md"),
+    ];
 
     #[test]
     fn each_executor_is_found_by_its_name() {
@@ -252,7 +254,10 @@ mod tests {
         let table = executors.split("\n\n").find(|part| part.starts_with("| executor |")).unwrap();
         for executor in Executor::ALL {
             let name = executor.name();
-            assert!(table.contains(&format!("`{name}`")), "docs/executors.md does not list {name}");
+            assert!(
+                table.contains(&format!("`{name}`")),
+                "docs/reference/executors.md does not list {name}"
+            );
             for field in executor.fields().iter().filter(|it| it.kind != FieldKind::Ignored) {
                 let setting = format!("`{}`", field.name);
                 let is_there = DOCS.iter().any(|page| page.contains(&setting));

@@ -59,9 +59,9 @@ pub struct JobOption {
     pub level: u32,
     /// What the option does, in Markdown.
     pub description: &'static str,
-    /// The heading in `docs/runs.md` under which the option is listed.
+    /// The heading in `docs/reference/runs.md` under which the option is listed.
     pub section: &'static str,
-    /// A link from `docs/runs.md` to details, in Markdown.
+    /// A link from `docs/reference/runs.md` to details, in Markdown.
     pub see: Option<&'static str>,
 }
 

@@ -1,9 +1,9 @@
 //! Schedules: parses the text of a [`Schedule`] and computes its next scheduled time.
 //!
-//! The language is that of Dkron, with common extensions of other crons; `docs/schedules.md`
-//! describes all of it. Three errors of Dkron are corrected: a job's time zone also applies to
-//! `@daily`, `~/15` means every 15 from a start that depends on the job's name, and a prefix
-//! without a space after it is an error.
+//! The language is that of Dkron, with common extensions of other crons;
+//! `docs/reference/schedules.md` describes all of it. Three errors of Dkron are corrected: a job's
+//! time zone also applies to `@daily`, `~/15` means every 15 from a start that depends on the job's
+//! name, and a prefix without a space after it is an error.
 //!
 //! When the clocks of the time zone change, the hour field decides what happens:
 //! - **It is restricted** (`0 30 2 * * *`, `@daily`): the schedule means local times, and each of

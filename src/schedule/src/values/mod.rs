@@ -1,6 +1,7 @@
 //! The grammar of durations, sizes, times and booleans in settings, jobs, commands and queries.
 //!
-//! Case and surrounding white space do not matter. `docs/values.md` describes it for users.
+//! Case and surrounding white space do not matter. `docs/reference/values.md` describes it for
+//! users.
 //!
 //! **Left out on purpose**
 //! - Texts with two readings: `01/02/2026`, `1,500`, `1:30` as a duration.

@@ -1,7 +1,7 @@
 //! Cluster-wide rules in the reference model: [`ClusterRules`].
 //!
 //! Limits by label, pauses, calendars and the misfire policy. [`Model`](super::state::Model) asks
-//! here what the rules say about a run. `docs/runs.md` documents them.
+//! here what the rules say about a run. `docs/reference/runs.md` documents them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

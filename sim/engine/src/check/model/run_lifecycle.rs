@@ -1,5 +1,5 @@
 //! Life cycle of runs in the reference model: which start, which wait, which are cancelled, and
-//! what follows their end. `docs/runs.md` documents the rules.
+//! what follows their end. `docs/reference/runs.md` documents the rules.
 
 use std::sync::Arc;
 

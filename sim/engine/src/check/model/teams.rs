@@ -1,4 +1,4 @@
-//! Whose a name or a node is, by `docs/teams.md`.
+//! Whose a name or a node is, by `docs/guides/teams.md`.
 
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::nodes::KnownNode;

@@ -1,4 +1,5 @@
-//! The events of runs in a log entry, as `docs/notifications.md` defines them: [`Happenings`].
+//! The events of runs in a log entry, as `docs/guides/notifications.md` defines them:
+//! [`Happenings`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

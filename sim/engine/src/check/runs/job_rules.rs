@@ -2,8 +2,8 @@
 //! `cancelled runs` and `lost runs`; and `marks`.
 //!
 //! After each entry, the executions that the product created or changed are compared with those of
-//! the reference model, which follows `docs/runs.md`. The checker of the rule that applies to an
-//! execution reports a difference. In addition:
+//! the reference model, which follows `docs/reference/runs.md`. The checker of the rule that
+//! applies to an execution reports a difference. In addition:
 //!
 //! - An execution that can start does so, whoever leads: see [`JobRules::overdue`].
 //! - No leader claims a run in a pause that began before its term, nor one for a time in a pause.

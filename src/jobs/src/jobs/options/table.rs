@@ -1,5 +1,5 @@
 //! The table of job options. Reading, showing, the level of a job, the JSON Schema, the OpenAPI
-//! document and the rows in `docs/runs.md` follow from it.
+//! document and the rows in `docs/reference/runs.md` follow from it.
 //!
 //! An entry is its description, `NAME: STORED TYPE => TYPE IN THE API`, and these parts in this
 //! order. `value.rs` has the types. Answers have the options in the order of the entries.
@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `default` | what applies if the option is not set; a flag is off unless this is `true` |
 //! | `level` | the level that a cluster needs for a job that sets it |
-//! | `section` | the heading in `docs/runs.md` under which it is listed |
+//! | `section` | the heading in `docs/reference/runs.md` under which it is listed |
 //! | `field` | its place among the first fields of the struct; or else |
 //! | `stored` | the serde name of a field `NAME` that is appended to the struct |
 //! | `alias`, `see` | optional: see [`JobOption`] |
@@ -150,7 +150,7 @@ options! {
     /// `job apply --owner` sets it.
     managed_by: String => Option<&'a str>,
         default "none", level 7, section "Name and owner", stored "managed_by@2",
-        see "[owners](apply.md#owners-and-pruning)";
+        see "[owners](../guides/apply.md#owners-and-pruning)";
 
     ..misfire: Misfire => MisfireView;
 
@@ -179,12 +179,12 @@ options! {
     /// Typed parameters by name, up to 64. A run by hand can set them.
     params: Params => Option<Value>,
         default "none", level 9, section "What the job does", stored "params@2",
-        see "[parameters](workflows.md#parameters)";
+        see "[parameters](../guides/workflows.md#parameters)";
 
     /// The steps of a workflow, up to 256.
     steps: Steps => Option<Value>,
         default "none", level 9, section "What the job does", stored "steps@2",
-        see "[workflows](workflows.md)";
+        see "[workflows](../guides/workflows.md)";
 
     /// The most nodes on which a run is active at the same time. The others follow in turns.
     at_once: Option<u32> => Option<u32>,
@@ -193,28 +193,28 @@ options! {
     /// Lets another system start the job, with parameters from its request.
     hook: Option<Arc<Hook>> => Option<Value>,
         default "none", level 9, section "When it runs", stored "hook@2",
-        see "[hooks](workflows.md#hooks)";
+        see "[hooks](../guides/workflows.md#hooks)";
 
     /// The teams, up to 64, whose jobs can have this one as a parent.
     shared_with: Vec<String> => &'a [String],
         default "none", level 9, section "Name and owner", stored "shared_with@2",
-        see "[teams](teams.md#jobs-after-those-of-another-team)";
+        see "[teams](../guides/teams.md#jobs-after-those-of-another-team)";
 
     /// `true`: the job runs without the rights of its node, as all jobs of teams do. It is set when
     /// a restricted role changes a job.
     confined: bool => Option<bool>,
         default "`false`", level 9, section "What the job does", stored "confined@2",
-        see "[confined jobs](security.md#confined-jobs)";
+        see "[confined jobs](../guides/security.md#confined-jobs)";
 
     /// How many of its node's `max-runs` an execution takes.
     slots: Option<u32> => Option<u32>,
         default "`1`", level 9, section "Where it runs", stored "slots@2",
-        see "[slots](fleet.md#slots)";
+        see "[slots](../guides/fleet.md#slots)";
 
     /// From -1000 to 1000. Of the runs that wait for slots or a limit, the highest starts first.
     priority: i32 => Option<i32>,
         default "`0`", level 9, section "Where it runs", stored "priority@2",
-        see "[waiting runs](fleet.md#waiting-runs)";
+        see "[waiting runs](../guides/fleet.md#waiting-runs)";
 
     /// A job for a number of nodes gets those with these tags first, if they have room.
     prefer: StringMap => Option<Value>,
