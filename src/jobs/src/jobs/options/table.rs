@@ -112,7 +112,7 @@ options! {
     /// The job runs after these jobs, up to 64, and not by its schedule.
     parents: Vec<JobName> => Vec<&'a str>,
         default "none", level 3, section "When it runs", field parents, alias "parent_job",
-        see "[workflows](#workflows-run-a-job-after-other-jobs)";
+        see "[dependencies](#dependencies)";
 
     /// How the parent jobs have to end: `success`, `failure` or `completion` (either).
     run_on: RunOn => Option<&'static str>,
