@@ -387,8 +387,10 @@ fn crates_are_not_reached_by_path_of_this_machine() {
 }
 
 fn pages() -> Vec<PathBuf> {
-    let mut pages = vec![root().join("README.md"), root().join("CONTRIBUTING.md")];
-    for folder in ["docs", "docs/guides", "docs/reference", "docs/internals"] {
+    let folders = ". benches docs docs/guides docs/internals docs/reference fuzz packaging sim \
+                   sim/lab src/consensus src/rehearse tests/robustness";
+    let mut pages = Vec::new();
+    for folder in folders.split(' ') {
         pages.extend(fs::read_dir(root().join(folder)).unwrap().map(|it| it.unwrap().path()));
     }
     pages.retain(|page| page.extension().is_some_and(|extension| extension == "md"));

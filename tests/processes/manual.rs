@@ -92,6 +92,10 @@ fn search_finds_the_section_and_keeps_its_words_text() {
     for (query, section) in [
         ("quorum+lost", "docs/runbooks#quorum_lost"),
         ("CronclaveIsLate", "docs/runbooks#cronclaveislate"),
+        ("RBAC", "docs/security#roles"),
+        ("DST", "docs/schedules#when-the-clocks-change"),
+        ("retention", "docs/operating#history-retention"),
+        ("rolling+upgrade", "docs/upgrade#rolling-upgrade"),
         ("missed+night", "docs/missed-night#run-a-missed-night-again"),
     ] {
         let html = get(&format!("/docs?q={query}")).text;
