@@ -11,15 +11,14 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
 pub(crate) use self::versions::changes_since;
-use crate::cluster_client::{
-    ANSWER_TIMEOUT, ClusterClient, TeamFilter, plain, rows, table, text, warn, with_steps,
-};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, TeamFilter, plain, rows, text, warn};
 use crate::run_params::RunParams;
 use crate::terminal::{Goal, Progress, Tone, paint};
 use crate::{apply, backfill};
 
 mod edit;
 mod executions;
+mod lists;
 mod logs;
 mod versions;
 
@@ -185,7 +184,7 @@ pub(crate) fn run(
 ) -> Result<(), ExitError> {
     match command {
         JobCommand::List { query, label, status, team } => {
-            list(&team.on(asking), query, label, status)
+            lists::list(&team.on(asking), query, label, status)
         }
         JobCommand::Show { job } => {
             let stored = job_definition::bare(asking.get(&["v1", "jobs", job], &[])?);
@@ -221,7 +220,7 @@ pub(crate) fn run(
             Ok(())
         }
         JobCommand::History { job, execution, count, steps } => {
-            history(asking, job, execution.as_deref(), *count, *steps)
+            lists::history(asking, job, execution.as_deref(), *count, *steps)
         }
         JobCommand::ClearHistory { job } => {
             let answer =
@@ -242,43 +241,6 @@ pub(crate) fn run(
             explain(asking, job, row.as_ref().and_then(|row| row["due"].as_str()).or(at.as_deref()))
         }
     }
-}
-
-fn list(
-    asking: &ClusterClient,
-    query: &Option<String>,
-    labels: &[String],
-    status: &Option<String>,
-) -> Result<(), ExitError> {
-    let mut filters: Vec<(String, &str)> = Vec::new();
-    for label in labels {
-        let wrong =
-            || ExitError::Usage(format!("--label {label:?} is not valid: expected KEY=VALUE"));
-        let (key, value) = label.split_once('=').ok_or_else(wrong)?;
-        filters.push((format!("metadata[{key}]"), value));
-    }
-    filters.extend(query.as_deref().map(|query| ("q".to_owned(), query)));
-    filters.extend(status.as_deref().map(|status| ("status".to_owned(), status)));
-    let filters: Vec<(&str, &str)> =
-        filters.iter().map(|(key, value)| (key.as_str(), *value)).collect();
-    let jobs = asking.get(&["v1", "jobs"], &filters)?;
-    asking.show(&jobs, || {
-        let rows = jobs.as_array().into_iter().flatten().map(|job| {
-            let state = match (&job["disabled"], &job["paused"]) {
-                (Value::Bool(true), _) => "disabled".to_owned(),
-                (_, Value::Bool(true)) => "paused".to_owned(),
-                _ if job["missed"] == true => "missed".to_owned(),
-                _ if job["waiting"].is_string() => "late".to_owned(),
-                _ => text(job, "status"),
-            };
-            let after = job["parent_job"].as_str().filter(|parent| !parent.is_empty());
-            let when =
-                after.map_or_else(|| text(job, "schedule"), |parent| format!("after {parent}"));
-            vec![text(job, "name"), when, text(job, "next"), state]
-        });
-        table(&["NAME", "SCHEDULE", "NEXT", "STATUS"], rows)
-    });
-    Ok(())
 }
 
 /// Reads the values of `--set`. Those for a setting that is a list are joined.
@@ -360,23 +322,6 @@ fn check_version(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
         return Err(ExitError::Environment(text.to_owned()));
     }
     answer.good().map(drop)
-}
-
-fn history(
-    asking: &ClusterClient,
-    job: &str,
-    id: Option<&str>,
-    count: u32,
-    has_steps: bool,
-) -> Result<(), ExitError> {
-    let list = Value::Array(match id {
-        Some(id) => executions::named(asking, job, id)?.into_iter().rev().collect(),
-        None => executions::page(asking, job, (0, count as usize), has_steps)?,
-    });
-    let rows = rows(&list, &["id", "due", "node_name", "outcome", "exit_code", "reason"]);
-    let headings = ["ID", "DUE", "NODE", "OUTCOME", "EXIT", "REASON"];
-    asking.show(&list, || with_steps(&headings, rows, &list));
-    Ok(())
 }
 
 fn cancel(
