@@ -420,7 +420,7 @@ fn of_runs() -> Vec<Call> {
             .gives_with::<JobView<'static>>(202),
         get("/v1/busy", executions::busy, "List active executions")
             .asks(LISTS_BUSY)
-            .lists::<ExecutionView<'static>>(),
+            .lists::<executions::ActiveExecution<'static>>(),
         get("/v1/jobs/{job}/executions", executions::list, "List the executions of a job")
             .asks(LISTS_EXECUTIONS)
             .lists::<ExecutionView<'static>>(),

@@ -7,13 +7,17 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_core::dispatch::timing::time_zone_of;
 use cronclave_core::history::query::{Order, Select, Sort};
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::view::{ExecutionView, JobView};
 use cronclave_core::node::request::Write;
+use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_handle::dkron_metrics::DKRON;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use super::computing::compute;
 use super::error::{ApiError, refused, rejected};
@@ -124,6 +128,21 @@ pub(super) async fn cancel(
     Ok(asked.answer(StatusCode::ACCEPTED, &ExecutionView::from(&row)))
 }
 
+/// An execution that has not ended.
+#[derive(JsonSchema, Serialize)]
+pub(super) struct ActiveExecution<'a> {
+    #[serde(flatten)]
+    execution: ExecutionView<'a>,
+    /// Time zone of the job, or else of the cluster.
+    timezone: String,
+}
+
+/// Returns the name of the time zone of a job; for a deleted job, that of the cluster.
+pub(super) fn zone_name(state: &State, job: &JobName) -> String {
+    let zone = state.job(job).map(|job| time_zone_of(state, &job.spec));
+    zone.unwrap_or_else(|| state.default_zone()).name().to_owned()
+}
+
 /// `GET /v1/busy`: the running executions of the whole cluster, longest first. `?waiting` adds
 /// those that have not started, oldest first.
 pub(super) async fn busy(mut asked: ApiCall) -> Result<Response, ApiError> {
@@ -139,7 +158,10 @@ pub(super) async fn busy(mut asked: ApiCall) -> Result<Response, ApiError> {
     let work = compute(move || {
         rows.sort_by_key(|row| (row.outcome != Outcome::Running, row.started_at, row.id));
         waits::add_reasons(&view.state, &mut rows, asked.api.now());
-        let views: Vec<_> = rows.iter().map(|row| ExecutionView::from(&**row)).collect();
+        let views = Vec::from_iter(rows.iter().map(|row| ActiveExecution {
+            execution: ExecutionView::from(&**row),
+            timezone: zone_name(&view.state, &row.job),
+        }));
         with_total(asked.answer_read(&views), views.len())
     });
     Ok(work.await.expect("a list is only ever read"))

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use cronclave_core::node::job_problems;
+use cronclave_core::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::ApiCall;
 use super::cluster::fetch_members;
 use super::error::ApiError;
+use super::executions::zone_name;
 use super::openapi::Param;
 use super::run_filter::RunFilter;
 use super::run_search::{Found, error_lines, search};
@@ -70,6 +72,10 @@ struct EntryView {
     node: Option<String>,
     /// The scheduled time.
     due: String,
+    /// The scheduled time that the run is for. It is earlier than `due` in a backfill.
+    time: String,
+    /// Time zone of the job, or else of the cluster.
+    timezone: String,
     /// Its start; `null` if it has not started.
     started_at: Option<String>,
     /// Its end.
@@ -87,7 +93,7 @@ struct EntryView {
 }
 
 impl EntryView {
-    fn new(Entry { row, counts, .. }: &Entry, error_line: Option<String>) -> Self {
+    fn new(state: &State, Entry { row, counts, .. }: &Entry, error_line: Option<String>) -> Self {
         Self {
             job: row.job.to_string(),
             id: row.id.to_string(),
@@ -95,6 +101,8 @@ impl EntryView {
             attempt: row.attempt,
             node: row.node.as_ref().map(|node| node.name.to_string()),
             due: row.due.to_string(),
+            time: row.time().to_string(),
+            timezone: zone_name(state, &row.job),
             started_at: row.started_at.map(|at| at.to_string()),
             finished_at: end_of(row).to_string(),
             exit_code: row.exit_code,
@@ -127,7 +135,11 @@ pub(super) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
         warnings: warnings.clone(),
         outcomes: tally.outcomes.clone(),
         jobs_total: tally.jobs.len(),
-        executions: entries.iter().zip(lines).map(|(it, line)| EntryView::new(it, line)).collect(),
+        executions: entries
+            .iter()
+            .zip(lines)
+            .map(|(it, line)| EntryView::new(state, it, line))
+            .collect(),
         executions_total: if is_by_job { tally.jobs.len() } else { tally.records },
     }))
 }
