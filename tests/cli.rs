@@ -163,3 +163,75 @@ fn control_characters_in_an_error_are_shown_as_text() {
     let addr = serve("400 Bad Request\r\n\r\n{\"error\": \"a\\u001b[2J\\rb\"}");
     expect(home.path(), &["resume", &addr], 1, &["a\\u001b[2J\\u000db"]);
 }
+
+#[test]
+fn help_has_each_command_in_a_group() {
+    let home = tempfile::tempdir().unwrap();
+    for (args, first, others) in [
+        (&["--help"][..], "job", "completions man version help"),
+        (&["help", "job"], "create", "help"),
+    ] {
+        let help = text(&cronclave(home.path(), args).stdout);
+        assert!(help.contains(&format!("<COMMAND>\n\nCommon commands:\n  {first} ")), "{help}");
+        let lines = help.lines().skip_while(|line| *line != "Other commands:").skip(1);
+        let names = Vec::from_iter(lines.map_while(|line| line.split_whitespace().next()));
+        assert_eq!(names.join(" "), others, "add new commands to src/cli/src/help.rs");
+    }
+}
+
+#[test]
+fn unknown_command_gets_the_one_that_was_meant() {
+    let home = tempfile::tempdir().unwrap();
+    for (typed, meant) in [
+        ("log hello", "logs hello"),
+        ("log verfy", "log verify"),
+        ("run hello", "job run hello"),
+        ("runs hello", "runs --job hello"),
+        ("jobs", "job list"),
+        ("history hello", "job history"),
+        ("drain a", "node drain"),
+        ("job remove a", "job delete"),
+        ("job --json ADD a", "job create"),
+        ("job lsit", "job list"),
+        ("job pause a", "pause"),
+        ("secret create a", "secret set"),
+        ("token delete a", "token revoke"),
+    ] {
+        let tip = format!("did you mean 'cronclave {meant}'?");
+        expect(home.path(), &Vec::from_iter(typed.split(' ')), 2, &[&tip]);
+    }
+    assert!(!text(&cronclave(home.path(), &["job", "reload"]).stderr).contains("tip"));
+}
+
+#[test]
+fn create_rejects_a_command_that_would_not_run_as_it_reads() {
+    let home = tempfile::tempdir().unwrap();
+    let create = ["job", "create", "a", &serve("500 Error\r\n\r\n"), "--schedule", "@daily"];
+    for (rest, cause) in [
+        (&["echo", "a"][..], "-- before the command"),
+        (&["--"], "<COMMAND>"),
+        (&["--", "echo a | wc"], "add --shell"),
+        (&["--shell", "--", "echo", "a  b"], "one script"),
+        (&["--", "A=1", "env"], "use --env A="),
+        (&["--env", "A=b,c=d", "--", "env"], "has a comma"),
+        (&["--tag", "db", "--", "env"], "expected KEY=VALUE"),
+        (&["--tag", "a=1", "--tag", "a=2", "--", "env"], "given twice"),
+    ] {
+        expect(home.path(), &[&create, rest].concat(), 2, &[cause]);
+    }
+}
+
+#[test]
+fn disable_reads_the_current_state_and_corrects_a_concurrent_toggle() {
+    let home = tempfile::tempdir().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let addr = format!("--addr={}", listener.local_addr().unwrap());
+    let server = std::thread::spawn(move || {
+        let reply =
+            |it| answer(&listener, &format!("HTTP/1.1 200 OK\r\n\r\n{{\"disabled\":{it}}}"));
+        [false, false, false, true].map(reply)
+    });
+    expect(home.path(), &["job", "disable", "a", "--stale", &addr], 0, &["a is disabled"]);
+    let one_try = ["GET /v1/jobs/a HTTP/1.1", "POST /v1/jobs/a/toggle HTTP/1.1"];
+    assert_eq!(server.join().unwrap()[..], one_try.repeat(2));
+}

@@ -8,6 +8,8 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, wait};
 
+mod jobs;
+
 /// A shell of an operator who has named the servers once.
 struct Shell {
     addr: String,

@@ -1,11 +1,9 @@
 //! `cronclave running`, `forecast`, `stats`, `events` and `whoami`: commands that only read.
 
 use std::io::{self, Write as _};
-use std::time::Duration;
 
-use chrono::{DateTime, SecondsFormat, Utc};
+use chrono::{SecondsFormat, Utc};
 use clap::{Args, Subcommand};
-use cronclave_core::schedule::format_go_duration;
 use cronclave_formats::job_definition::yaml;
 use cronclave_process::exit::ExitError;
 use serde_json::Value;
@@ -14,6 +12,7 @@ use crate::cluster_client::{
     ClusterClient, Format, TeamFilter, list, plain, rows, table, text, with_steps,
 };
 use crate::complain;
+use crate::local_time::{elapsed, in_zone, scheduled_for};
 use crate::terminal::printable;
 
 /// The commands that show what a cluster does.
@@ -109,19 +108,16 @@ fn running(asking: &ClusterClient, has_all_waiting: bool) -> Result<(), ExitErro
     }
     let has_reasons = list(&all).iter().any(waits);
     let rows = list(&all).iter().map(|row| {
-        let [job, id, node, started] =
-            ["job_name", "id", "node_name", "started_at"].map(|field| text(row, field));
-        let elapsed = DateTime::parse_from_rfc3339(&started).map_or(String::new(), |at| {
-            let secs = (Utc::now() - at.to_utc()).num_seconds();
-            format_go_duration(Duration::from_secs(secs.try_into().unwrap_or(0)))
-        });
+        let [job, id, node, zone] =
+            ["job_name", "id", "node_name", "timezone"].map(|field| text(row, field));
+        let (started, time) = (in_zone(row, "started_at", &zone), scheduled_for(row, &zone));
         let mark = ["cancelled", "overdue"].into_iter().find(|mark| row[*mark] == true);
         let status = mark.unwrap_or(if waits(row) { "waiting" } else { "running" });
-        let mut cells = vec![job, id, node, started, elapsed, status.to_owned()];
+        let mut cells = vec![job, id, node, started, elapsed(row), status.to_owned(), time];
         cells.extend(has_reasons.then(|| text(row, "reason")));
         cells
     });
-    let mut headings = vec!["JOB", "ID", "NODE", "STARTED", "RUNNING FOR", "STATUS"];
+    let mut headings = vec!["JOB", "ID", "NODE", "STARTED", "DURATION", "STATUS", "SCHEDULED"];
     headings.extend(has_reasons.then_some("REASON"));
     asking.show(&all, || with_steps(&headings, rows.collect(), &all));
     Ok(())

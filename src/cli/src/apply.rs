@@ -44,6 +44,9 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum number of jobs to delete for which the last change is looked up.
 const LOOKED_UP_MAX: usize = 200;
 
+/// Default number of days for which a plan compares runs.
+const DAYS: u32 = 30;
+
 /// The exit code of a dry run that has found changes.
 const HAS_CHANGES: u8 = 2;
 
@@ -74,7 +77,7 @@ pub(crate) enum ApplyCommand {
         #[command(flatten)]
         asking: ClusterClient,
     },
-    /// Take back a change of jobs and settings
+    /// Undo a change of jobs and settings
     Undo {
         #[command(flatten)]
         args: UndoArgs,
@@ -90,7 +93,7 @@ pub(crate) struct Saving {
     #[arg(long)]
     dry_run: bool,
     /// Number of days for which the runs are compared; 0 for none
-    #[arg(long, default_value_t = 30)]
+    #[arg(long, default_value_t = DAYS)]
     days: u32,
     /// Check a dry run against the permissions of this role, so that a viewer's token is enough
     #[arg(long = "as", value_name = "ROLE", requires = "dry_run")]
@@ -142,7 +145,7 @@ pub(crate) struct UndoArgs {
 /// Returns whether exit code 2 means "changes" for this command line, so that no error may use it.
 pub(super) fn reserves_code_2(args: &[OsString]) -> bool {
     args.get(1).is_some_and(|command| command == "apply" || command == "undo")
-        || args.iter().any(|arg| arg == "--detailed-exitcode")
+        || args.iter().take_while(|arg| *arg != "--").any(|arg| arg == "--detailed-exitcode")
 }
 
 /// Runs a command, and returns the exit code.
@@ -183,6 +186,21 @@ pub(super) fn jobs(args: &ApplyArgs, asking: &ClusterClient) -> Result<u8, ExitE
     let code = applier.run(request(args, &files, &["jobs"])?)?;
     // Version 0.3.0 ended every successful dry run with 0.
     Ok(if args.detailed_exitcode { code } else { 0 })
+}
+
+/// Returns an error for a plan that must not be saved.
+type PlanCheck<'a> = &'a dyn Fn(&Value) -> Result<(), ExitError>;
+
+/// Saves one job without a confirmation, unless `accept` rejects the plan.
+pub(super) fn one_job(
+    job: &Value,
+    dry_run: bool,
+    asking: &ClusterClient,
+    accept: PlanCheck<'_>,
+) -> Result<(), ExitError> {
+    let saving = &Saving { dry_run, days: DAYS, role: None, yes: true };
+    let applier = Applier { asking, saving, files: &Files::default(), noun: "jobs" };
+    applier.run_if(json!({ "jobs": [job] }), accept).map(drop)
 }
 
 /// Runs `cronclave undo`, and returns the exit code.
@@ -262,7 +280,11 @@ struct Applier<'a> {
 }
 
 impl Applier<'_> {
-    fn run(&self, mut body: Value) -> Result<u8, ExitError> {
+    fn run(&self, body: Value) -> Result<u8, ExitError> {
+        self.run_if(body, &|_| Ok(()))
+    }
+
+    fn run_if(&self, mut body: Value, accept: PlanCheck<'_>) -> Result<u8, ExitError> {
         let Self { asking, saving, noun, .. } = self;
         let days = saving.days.to_string();
         let mut query = vec![("days", days.as_str())];
@@ -273,6 +295,7 @@ impl Applier<'_> {
         drop(progress);
         let is_old = answer.status == StatusCode::NOT_FOUND;
         let mut plan = if is_old { self.plan_here(&body)? } else { self.checked(answer)? };
+        accept(&plan)?;
         let of_server = list(&plan["warnings"]).iter().cloned();
         plan["warnings"] = self.files.warnings().chain(of_server).collect();
         complain(&plan_text::remarks(&plan["warnings"], "warning"));

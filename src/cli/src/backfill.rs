@@ -272,7 +272,7 @@ fn described(backfill: &Value) -> String {
         }
     }
     if let Some(count @ 1..) = backfill["left_out"].as_u64() {
-        all += &format!("left out because another run was active: {count}\n");
+        all += &format!("skipped because another run was active: {count}\n");
     }
     if status == "paused" {
         all += &format!("to continue: cronclave backfill resume {id}\n");

@@ -261,7 +261,7 @@ fn left_out(report: &Value) -> String {
     let mut said = String::new();
     for again in report["set_again"].as_array().into_iter().flatten() {
         let (setting, reason) = (text(again, "setting"), text(again, "reason"));
-        said.push_str(&format!("set again by hand: {}: {}\n", plain(&setting), plain(&reason)));
+        said.push_str(&format!("set again manually: {}: {}\n", plain(&setting), plain(&reason)));
     }
     for what in report["missing"].as_array().into_iter().flatten() {
         let what = plain(what.as_str().unwrap_or_default());

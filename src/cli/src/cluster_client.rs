@@ -160,11 +160,17 @@ impl ClusterClient {
         Ok(list(&api["paths"][path][method]["parameters"]).iter().any(|it| it["name"] == name))
     }
 
-    /// The chosen output format.
+    /// Returns whether reads may be outdated.
     pub(super) fn is_stale(&self) -> bool {
         self.stale
     }
 
+    /// Returns a copy whose reads are current, for those on which a change depends.
+    pub(super) fn without_stale(&self) -> Self {
+        Self { stale: false, ..self.clone() }
+    }
+
+    /// The chosen output format.
     pub(super) fn format(&self) -> Format {
         if self.json { Format::Json } else { self.output }
     }

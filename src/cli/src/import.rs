@@ -35,7 +35,7 @@ mod files;
 mod found;
 mod kubernetes;
 mod plan;
-mod shell_text;
+pub(crate) mod shell_text;
 mod systemd;
 
 /// The label of jobs that were imported with `--paused`. Its value identifies the import.

@@ -16,15 +16,19 @@ use crate::run_params::RunParams;
 use crate::terminal::{Goal, Progress, Tone, paint};
 use crate::{apply, backfill};
 
+mod create;
 mod edit;
+mod enable;
 mod executions;
 mod lists;
-mod logs;
+pub(crate) mod logs;
 mod versions;
 
 /// The subcommands of `cronclave job`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum JobCommand {
+    /// Create a job that runs a command
+    Create(Box<create::CreateArgs>),
     /// List jobs
     List {
         /// Only jobs with this text in their name or display name
@@ -58,7 +62,7 @@ pub(crate) enum JobCommand {
     Run(RunArgs),
     /// Run a job for each scheduled time of a past period, and show first which times these are
     Backfill(backfill::BackfillArgs),
-    /// Mark a scheduled time as done without a run; the child jobs that it has blocked follow
+    /// Mark a scheduled time as done without a run, so that its child jobs can run
     MarkDone {
         /// The name of the job
         job: String,
@@ -68,6 +72,16 @@ pub(crate) enum JobCommand {
         /// Why it counts as done, for the report and the audit log
         #[arg(long)]
         note: String,
+    },
+    /// Enable a job, so that it runs by its schedule again
+    Enable {
+        /// The name of the job
+        job: String,
+    },
+    /// Disable a job, so that it no longer runs by its schedule
+    Disable {
+        /// The name of the job
+        job: String,
     },
     /// Disable a job if it is enabled, else enable it
     Toggle {
@@ -183,6 +197,7 @@ pub(crate) fn run(
     code: &mut u8,
 ) -> Result<(), ExitError> {
     match command {
+        JobCommand::Create(args) => create::run(asking, args),
         JobCommand::List { query, label, status, team } => {
             lists::list(&team.on(asking), query, label, status)
         }
@@ -202,14 +217,9 @@ pub(crate) fn run(
             Ok(())
         }
         JobCommand::Backfill(args) => backfill::create(args, asking),
-        JobCommand::Toggle { job } => {
-            let path = ["v1", "jobs", job, "toggle"];
-            let answer = asking.call(&Method::POST, &path, &[], None, ANSWER_TIMEOUT)?.good()?;
-            let is_off = answer.body["disabled"] == true;
-            let state = if is_off { "disabled" } else { "enabled" };
-            asking.show(&answer.body, || format!("{job} is {state}\n"));
-            Ok(())
-        }
+        JobCommand::Enable { job } => enable::set_disabled(asking, job, false),
+        JobCommand::Disable { job } => enable::set_disabled(asking, job, true),
+        JobCommand::Toggle { job } => enable::toggle(asking, job),
         JobCommand::Rename { job, name, saving } => apply::rename(job, name, saving, asking),
         JobCommand::Delete { job, cascade } => {
             let query: &[(&str, &str)] = if *cascade { &[("cascade", "true")] } else { &[] };

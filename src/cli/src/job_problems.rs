@@ -78,7 +78,7 @@ impl fmt::Display for JobProblems {
             let is_recovered = problem["recovered_at"].is_string();
             let is_undone = problem["not_made_up_since"].is_string();
             let label = match problem["acknowledgement"].is_object() {
-                _ if is_recovered && is_undone => paint(Tone::Warning, "RECOVERED, NOT MADE UP"),
+                _ if is_recovered && is_undone => paint(Tone::Warning, "RECOVERED, NEEDS A RERUN"),
                 _ if is_recovered => paint(Tone::Good, "RECOVERED"),
                 true => paint(Tone::Strong, "ACKNOWLEDGED"),
                 false => paint(Tone::Warning, if count > 1 { "JOBS" } else { "JOB" }),

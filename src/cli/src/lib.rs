@@ -6,6 +6,8 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `help` | groups the commands in `--help` |
+//! | `suggestions` | suggests what was meant by an unknown command |
 //! | **the agent and its settings** | |
 //! | `agent` | `cronclave agent`: its flags, and the steps to a running agent |
 //! | `setting_sources` | reads settings from flags, environment variables, file and defaults |
@@ -20,6 +22,7 @@
 //! | `cluster_client` | flags for servers, token and output format; asks the servers in turn |
 //! | `server_choice` | finds the server that is ready among several |
 //! | `terminal` | colours and progress bars |
+//! | `local_time` | times and durations in tables |
 //! | `http_client` | sends requests to one server |
 //! | `stored_login` | the file that `login` writes |
 //! | `local_token` | finds the secret of a server that runs on this machine |
@@ -41,7 +44,7 @@
 //! | `demo` | `demo`: a cluster on this machine |
 //! | `import` | `import`: jobs from Dkron, a crontab, systemd or Kubernetes |
 //! | `init` | `init`, `keygen` |
-//! | `job` | `job`: shows, changes and runs jobs |
+//! | `job` | `job`, `logs`: creates, shows, changes and runs jobs |
 //! | `leave` | `leave` |
 //! | `log` | `log`: inspects, verifies and repairs a data directory |
 //! | `login` | `login`, `logout`, `ca` |
@@ -74,7 +77,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Parser, Subcommand};
+use clap::{FromArgMatches, Parser, Subcommand};
 #[cfg(target_os = "linux")]
 use cronclave_config::AgentConfig;
 use cronclave_core::executors::redact::without_password;
@@ -102,6 +105,7 @@ mod data_owner;
 #[cfg(target_os = "linux")]
 mod demo;
 pub mod fuzzing;
+mod help;
 mod http_client;
 mod import;
 #[cfg(target_os = "linux")]
@@ -112,6 +116,7 @@ mod job_problems;
 mod join_token;
 mod key;
 mod leave;
+mod local_time;
 #[cfg(target_os = "linux")]
 mod local_token;
 #[cfg(target_os = "linux")]
@@ -139,6 +144,7 @@ mod server_choice;
 #[cfg(target_os = "linux")]
 mod setting_sources;
 mod stored_login;
+mod suggestions;
 mod team;
 mod terminal;
 mod timezone;
@@ -177,7 +183,7 @@ enum Command {
     Keygen,
     /// Make a server leave its cluster: it hands over leadership, gives up its vote and stops
     Leave(leave::LeaveArgs),
-    /// Inspect, verify or repair the data directory of a node
+    /// Inspect, verify or repair the Raft log in the data directory of a node
     #[command(subcommand)]
     #[cfg(target_os = "linux")]
     Log(log::LogCommand),
@@ -189,14 +195,21 @@ enum Command {
     Demo(demo::DemoArgs),
     #[command(flatten)]
     Account(login::LoginCommand),
-    /// Show, change and run jobs
+    /// Create, list, change and run jobs
     Job {
         #[command(subcommand)]
         command: job::JobCommand,
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
-    /// Show, cancel or repeat one run of a job, and approve its steps
+    /// Print the output of a job, also while it runs
+    Logs {
+        #[command(flatten)]
+        args: job::logs::LogsArgs,
+        #[command(flatten)]
+        asking: cluster_client::ClusterClient,
+    },
+    /// Show, cancel or rerun one run of a job, and approve its steps
     Run {
         #[command(subcommand)]
         command: runs::RunCommand,
@@ -311,7 +324,7 @@ enum Command {
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
-    /// Define what the holders of tokens are allowed to do
+    /// Manage roles, which define the permissions of tokens (RBAC)
     Role {
         #[command(subcommand)]
         command: access::RoleCommand,
@@ -386,7 +399,7 @@ pub fn run(
 ) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
     let error_max = if apply::reserves_code_2(&args) { 1 } else { u8::MAX };
-    let cli = match Cli::try_parse_from(args) {
+    let cli = match parse(&args) {
         Ok(cli) => cli,
         Err(error) => {
             // Help and version are returned as errors too, with exit code 0. A closed pipe is not a
@@ -406,6 +419,15 @@ pub fn run(
             ExitCode::from(error.code().min(error_max))
         }
     }
+}
+
+fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+    let mut program = help::command_line();
+    let mut matches = program.try_get_matches_from_mut(args).map_err(|mut error| {
+        suggestions::improve(&mut error, &program, args);
+        error
+    })?;
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut program))
 }
 
 /// Runs a command. A dry run may set the exit `code` without an error.
@@ -433,6 +455,7 @@ fn carry_out(
         Command::Demo(args) => demo::run(&args),
         Command::Account(command) => login::run(&command),
         Command::Job { command, asking } => job::run(&command, &asking, code),
+        Command::Logs { args, asking } => job::logs::run(&asking, &args),
         Command::Run { command, asking } => runs::run(&command, &asking),
         Command::Rerun { args, asking } => rerun::run(&args, &asking),
         Command::Backfill { command, asking } => backfill::run(&command, &asking),

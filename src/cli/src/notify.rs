@@ -40,7 +40,7 @@ pub(crate) struct SetArgs {
     to: String,
     /// When to notify: start, success, failure, recovery, missed, late, overdue, lost, approval,
     /// paused; repeatable (default: failure, recovery, missed, lost, paused)
-    #[arg(long, value_name = "OCCASION")]
+    #[arg(long, value_name = "EVENT")]
     on: Vec<String>,
     /// Only for jobs with this name, in which * matches any text; repeatable
     #[arg(long = "job", value_name = "PATTERN")]

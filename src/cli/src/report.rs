@@ -198,7 +198,7 @@ fn details(report: &Report) -> String {
         ]
     };
     let rows = report.jobs.iter().flat_map(|job| job.times.iter().flatten().map(|it| row(job, it)));
-    table(&["JOB", "DUE", "RESULT", "DELAY", "ENDED", "RUN", "REASON"], rows)
+    table(&["JOB", "SCHEDULED", "RESULT", "DELAY", "ENDED", "RUN", "REASON"], rows)
 }
 
 fn name(job: &JobReport) -> String {

@@ -38,10 +38,10 @@ pub(crate) struct RerunArgs {
     /// End of the period, which is included; by default now
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Only jobs with one of these names or patterns, and the children that they have blocked
+    /// Only jobs with one of these names or patterns, and the child jobs that wait for them
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     job: Vec<String>,
-    /// Only jobs with all of these labels, and the children that they have blocked
+    /// Only jobs with all of these labels, and the child jobs that wait for them
     #[arg(long, value_name = "KEY=VALUE")]
     label: Vec<String>,
     /// Only the jobs of this team
@@ -101,7 +101,7 @@ pub(crate) fn run(args: &RerunArgs, asking: &ClusterClient) -> Result<(), ExitEr
         Some(RerunCommand::List) => {
             let all = asking.get(&PATH, &[])?;
             let fields = ["id", "status", "total", "succeeded", "failed", "left_out"];
-            let headings = ["ID", "STATUS", "RUNS", "SUCCEEDED", "FAILED", "LEFT OUT"];
+            let headings = ["ID", "STATUS", "RUNS", "SUCCEEDED", "FAILED", "SKIPPED"];
             asking.show(&all, || table(&headings, rows(&all, &fields)));
             return Ok(());
         }
@@ -227,12 +227,12 @@ fn described(rerun: &Value) -> String {
     let open = list(&rerun["jobs"]).iter().filter(|it| it["succeeded"] != it["total"]);
     let open = Value::from_iter(open.cloned());
     let fields = ["job", "status", "total", "succeeded", "failed", "left_out", "reason"];
-    let headings = ["JOB", "STATUS", "RUNS", "SUCCEEDED", "FAILED", "LEFT OUT", "REASON"];
+    let headings = ["JOB", "STATUS", "RUNS", "SUCCEEDED", "FAILED", "SKIPPED", "REASON"];
     let jobs =
         if list(&open).is_empty() { String::new() } else { table(&headings, rows(&open, &fields)) };
     let [id, status] = ["id", "status"].map(|field| plain(&text(rerun, field)));
     format!(
-        "{jobs}rerun {id} is {status}: {} of {} succeeded, {} failed, {} left out\n",
+        "{jobs}rerun {id} is {status}: {} of {} succeeded, {} failed, {} skipped\n",
         rerun["succeeded"],
         counted(&rerun["total"], "run", "runs"),
         rerun["failed"],

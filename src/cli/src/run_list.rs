@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::cluster_client::{ClusterClient, Format, TeamFilter, list, plain, table, text, warn};
 use crate::complain;
 use crate::job_problems::in_seconds;
-use crate::runs::elapsed;
+use crate::local_time::{elapsed, in_zone, scheduled_for};
 
 /// The outcomes of ended executions. The first three are failures.
 const OUTCOMES: [&str; 6] = ["failed", "lost", "missed", "cancelled", "skipped", "succeeded"];
@@ -64,7 +64,8 @@ pub(crate) fn run(args: &RunsArgs) -> Result<(), ExitError> {
     let found = args.team.on(&args.asking).get(&["v1", "executions"], &query)?;
     let entries = list(&found["executions"]);
     args.asking.show(&found, || {
-        let headings = ["JOB", "COUNT", "ENDED", "OUTCOME", "TIME", "NODE", "ID", "REASON"];
+        let headings =
+            ["JOB", "COUNT", "ENDED", "OUTCOME", "DURATION", "NODE", "ID", "SCHEDULED", "REASON"];
         let rows = if entries.is_empty() {
             String::new()
         } else {
@@ -105,6 +106,7 @@ fn row(entry: &Value) -> Vec<String> {
     let count = if is_mixed { format!("{failures} of {count}") } else { count };
     let reason = ["reason", "error_line"].map(|field| text(entry, field));
     let reason = Vec::from_iter(reason.into_iter().filter(|part| !part.is_empty())).join(": ");
-    let ended = in_seconds(&text(entry, "finished_at"));
-    vec![job, count, ended, outcome, elapsed(entry), node, id, reason]
+    let zone = text(entry, "timezone");
+    let (ended, time) = (in_zone(entry, "finished_at", &zone), scheduled_for(entry, &zone));
+    vec![job, count, ended, outcome, elapsed(entry), node, id, time, reason]
 }

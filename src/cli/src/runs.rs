@@ -1,16 +1,14 @@
 //! `cronclave run`: shows, cancels and repeats a run, and decides its approvals.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use chrono::{DateTime, Utc};
 use clap::{Args, Subcommand};
-use cronclave_core::schedule::format_go_duration;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list, plain, rows, table, text};
+use crate::local_time::elapsed;
 use crate::terminal::{Tone, paint};
 use crate::{complain, confirm, job};
 
@@ -33,14 +31,14 @@ pub(crate) enum RunCommand {
         #[arg(long)]
         reason: Option<String>,
     },
-    /// Continue a run of a workflow that has ended: by default with its failed and blocked steps
-    #[command(disable_version_flag = true)]
+    /// Rerun steps of a workflow: by default the failed ones and those that depend on them
+    #[command(visible_alias = "rerun", disable_version_flag = true)]
     Repeat(RepeatArgs),
     /// Approve a step that waits for a decision
     Approve(Decision),
     /// Reject a step that waits for a decision, so that it fails
     Reject(Decision),
-    /// Mark a failed step as done, and run the steps that it has blocked
+    /// Mark a failed step as done, and run the steps that depend on it
     MarkDone(MarkArgs),
 }
 
@@ -74,10 +72,10 @@ pub(crate) struct RunId {
 pub(crate) struct RepeatArgs {
     #[command(flatten)]
     run: RunId,
-    /// Repeat this step and all after it
+    /// Rerun this step and all after it
     #[arg(long, value_name = "STEP")]
     from: Option<String>,
-    /// Repeat all steps
+    /// Rerun all steps
     #[arg(long, conflicts_with = "from")]
     all: bool,
     /// The definition to use if the job has changed since the run
@@ -173,13 +171,13 @@ fn repeat(args: &RepeatArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     if answer.body["code"] == "changed" {
         let revision = run["revision"].as_u64().unwrap_or_default();
         complain(&job::changes_since(asking, &job, revision).unwrap_or_default());
-        let question = "The job has changed since this run. Repeat with which version? \
+        let question = "The job has changed since this run. Rerun with which version? \
                         [current/original] ";
         answer = match confirm::answer(question)?.as_deref() {
             Some("c" | "current") => send(Some("current"))?,
             Some("o" | "original") => send(Some("original"))?,
             Some(_) | None => {
-                let text = "nothing was repeated: the job has changed since this run; add \
+                let text = "nothing was rerun: the job has changed since this run; add \
                             --version current or --version original";
                 return Err(ExitError::Environment(text.to_owned()));
             }
@@ -233,7 +231,7 @@ fn described(run: &Value) -> String {
         let headings = ["ID", "NODE", "ATTEMPT", "OUTCOME", "EXIT", "REASON"];
         return all + &table(&headings, rows(&run["executions"], &fields));
     }
-    all += &table(&["STEP", "OUTCOME", "NODE", "TIME", "NOTE"], steps.iter().map(row_of));
+    all += &table(&["STEP", "OUTCOME", "NODE", "DURATION", "NOTE"], steps.iter().map(row_of));
     for step in steps.iter().filter(|step| step["approval"]["expires_at"].is_string()) {
         all += &format!("to decide: cronclave run approve run-{id} {}\n", text(step, "name"));
     }
@@ -303,12 +301,4 @@ fn note_of(step: &Value) -> String {
 fn pairs(values: &Value) -> String {
     let names = values.as_object().into_iter().flat_map(|all| all.keys());
     Vec::from_iter(names.map(|name| format!("{name}={}", text(values, name)))).join(" ")
-}
-
-/// Returns how long a run or a step has lasted; empty if it has not started.
-pub(super) fn elapsed(of: &Value) -> String {
-    let time = |field| DateTime::parse_from_rfc3339(&text(of, field)).ok().map(|it| it.to_utc());
-    let Some(start) = time("started_at") else { return String::new() };
-    let secs = (time("finished_at").unwrap_or_else(Utc::now) - start).num_seconds();
-    format_go_duration(Duration::from_secs(secs.try_into().unwrap_or(0)))
 }

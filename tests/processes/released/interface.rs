@@ -24,8 +24,10 @@ pub(super) fn commands(binary: &Path, offers: &mut BTreeSet<String>) {
         let words = help.split(|c: char| !(c.is_ascii_alphanumeric() || c == '-'));
         let flags = words.filter(|word| word.len() > 2 && word.starts_with("--"));
         offers.extend(flags.map(|flag| format!("flag {name} {flag}")));
-        let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-        let names = listed.take_while(|line| !line.is_empty()).filter_map(|line| {
+        let is_list = |part: &&str| {
+            part.lines().next().is_some_and(|it| it.to_lowercase().ends_with("commands:"))
+        };
+        let names = help.split("\n\n").filter(is_list).flat_map(str::lines).filter_map(|line| {
             // A description that is longer than its line goes on further to the right.
             let line = line.strip_prefix("  ").filter(|line| !line.starts_with(' '))?;
             line.split(' ').next().filter(|name| *name != "help")

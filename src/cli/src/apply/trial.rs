@@ -24,8 +24,8 @@ pub(crate) struct TrialArgs {
     /// The job, if the file has several with steps
     #[arg(long, value_name = "NAME")]
     job: Option<String>,
-    /// A step that fails, or one of its elements; repeatable
-    #[arg(long, value_name = "STEP[:ELEMENT]")]
+    /// A step that fails, or one of its items; repeatable
+    #[arg(long, value_name = "STEP[:ITEM]")]
     fail: Vec<String>,
     /// A result that a step gives; a list is JSON; repeatable
     #[arg(long, value_name = "STEP.NAME=VALUE")]
@@ -36,8 +36,8 @@ pub(crate) struct TrialArgs {
     /// Cancel the run while this step is active
     #[arg(long, value_name = "STEP")]
     cancel_in: Option<String>,
-    /// How a step has to end: succeeded, failed, left_out or blocked. Without a step, how the run
-    /// has to end: succeeded, failed or cancelled; repeatable
+    /// How a step has to end: succeeded, failed, left_out (skipped) or blocked (upstream failed).
+    /// Without a step, how the run has to end: succeeded, failed or cancelled; repeatable
     #[arg(long, value_name = "[STEP=]OUTCOME")]
     expect: Vec<String>,
 }

@@ -66,7 +66,7 @@ fn notes_of(job: &Value) -> Vec<String> {
         notes.push("uses the time zone of the cluster".to_owned());
     }
     if job["concurrency"] == "forbid" {
-        notes.push("forbid also applies to runs by hand".to_owned());
+        notes.push("forbid also applies to manual runs".to_owned());
     }
     notes
 }

@@ -1,10 +1,13 @@
 //! `cronclave job list` and `history`.
 
+use cronclave_core::id::JobName;
+use cronclave_core::schedule::{Schedule, Zones, is_default_zone};
 use cronclave_process::exit::ExitError;
 use serde_json::Value;
 
 use super::executions;
-use crate::cluster_client::{ClusterClient, rows, table, text, with_steps};
+use crate::cluster_client::{self, ClusterClient, table, text, with_steps};
+use crate::local_time::{elapsed, in_zone, scheduled_for};
 
 /// Prints the jobs that match the filters.
 pub(super) fn list(
@@ -26,6 +29,7 @@ pub(super) fn list(
         filters.iter().map(|(key, value)| (key.as_str(), *value)).collect();
     let jobs = asking.get(&["v1", "jobs"], &filters)?;
     asking.show(&jobs, || {
+        let default_zone = default_zone(asking);
         let rows = jobs.as_array().into_iter().flatten().map(|job| {
             let state = match (&job["disabled"], &job["paused"]) {
                 (Value::Bool(true), _) => "disabled".to_owned(),
@@ -37,9 +41,11 @@ pub(super) fn list(
             let after = job["parent_job"].as_str().filter(|parent| !parent.is_empty());
             let when =
                 after.map_or_else(|| text(job, "schedule"), |parent| format!("after {parent}"));
-            vec![text(job, "name"), when, text(job, "next"), state]
+            let zone = zone_of(job, &default_zone);
+            let next = in_zone(job, "next", &zone);
+            vec![text(job, "name"), when, zone, next, state]
         });
-        table(&["NAME", "SCHEDULE", "NEXT", "STATUS"], rows)
+        table(&["NAME", "SCHEDULE", "TIMEZONE", "NEXT", "STATUS"], rows)
     });
     Ok(())
 }
@@ -56,8 +62,37 @@ pub(super) fn history(
         Some(id) => executions::named(asking, job, id)?.into_iter().rev().collect(),
         None => executions::page(asking, job, (0, count as usize), has_steps)?,
     });
-    let rows = rows(&list, &["id", "due", "node_name", "outcome", "exit_code", "reason"]);
-    let headings = ["ID", "DUE", "NODE", "OUTCOME", "EXIT", "REASON"];
-    asking.show(&list, || with_steps(&headings, rows, &list));
+    asking.show(&list, || {
+        // The job may have been deleted since. Each time has its offset, so any zone is correct.
+        let job = asking.get(&["v1", "jobs", job], &[]).unwrap_or_default();
+        let zone = zone_of(&job, &default_zone(asking));
+        let rows = cluster_client::list(&list).iter().map(|row| {
+            let [id, node, outcome, code, reason] =
+                ["id", "node_name", "outcome", "exit_code", "reason"].map(|field| text(row, field));
+            let (time, started) = (scheduled_for(row, &zone), in_zone(row, "started_at", &zone));
+            vec![id, time, node, outcome, code, started, elapsed(row), reason]
+        });
+        let headings =
+            ["ID", "SCHEDULED", "NODE", "OUTCOME", "EXIT", "STARTED", "DURATION", "REASON"];
+        with_steps(&headings, rows.collect(), &list)
+    });
     Ok(())
+}
+
+/// Returns the time zone of the cluster; empty if it cannot be read.
+fn default_zone(asking: &ClusterClient) -> String {
+    text(&asking.get(&["v1", "timezone"], &[]).unwrap_or_default(), "timezone")
+}
+
+/// Returns the name of the time zone in which the days of a job are counted.
+fn zone_of(job: &Value, default_zone: &str) -> String {
+    let [name, schedule, own] = ["name", "schedule", "timezone"].map(|field| text(job, field));
+    let parsed = JobName::new(&name).ok().and_then(|name| {
+        Schedule::parse_in(&schedule, &own, (Zones::built_in(), default_zone), &name).ok()
+    });
+    match parsed.as_ref().and_then(Schedule::time_zone) {
+        Some(zone) if schedule.contains("TZ=") => zone.name().to_owned(),
+        Some(_) | None if is_default_zone(&own) => default_zone.to_owned(),
+        Some(_) | None => own,
+    }
 }

@@ -43,13 +43,13 @@ pub(crate) struct LogsArgs {
     /// Only this step of the run of a workflow (default: of its newest run)
     #[arg(long, value_name = "STEP", conflicts_with = "next")]
     step: Option<String>,
-    /// Only this element of the step's for_each
+    /// Only this item of the step's for_each
     #[arg(long, value_name = "ITEM", requires = "step")]
     item: Option<String>,
 }
 
 /// Prints the output that the arguments select.
-pub(super) fn run(asking: &ClusterClient, args: &LogsArgs) -> Result<(), ExitError> {
+pub(crate) fn run(asking: &ClusterClient, args: &LogsArgs) -> Result<(), ExitError> {
     let follows = args.follow || args.next;
     let logs = Logs { asking, job: &args.job, follows, is_closed: AtomicBool::new(false) };
     let result = match (args.execution.as_deref(), args.step.as_deref()) {
@@ -120,7 +120,7 @@ impl Logs<'_> {
         self.read(id, &mut |bytes| self.write(bytes))
     }
 
-    /// Prints the output of a step, or of one of its elements, in the run `id` or the newest one.
+    /// Prints the output of a step, or of one of its items, in the run `id` or the newest one.
     fn of_step(&self, id: Option<&str>, step: &str, item: Option<&str>) -> Result<(), ExitError> {
         let fail = |text: String| ExitError::Environment(plain(&text));
         let id = match id {
