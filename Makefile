@@ -1,52 +1,5 @@
-# What is done to Cronclave. `make ci` is the gate, and `make soak` has the checks that take hours. All else is a part
-# of these, or for people.
-#
-#   make demo                        three servers and an agent on this machine, and a table
-#   make check                       format, lint and unit tests of what changed since main (BASE=REV: since REV)
-#   make test-long                   stored plans, hundreds of kills
-#   make soak PARTS="hunt fuzz"      only these parts of it: `.ci/soak --list`
-#   make demo-kill                   the same, and its leader is killed now and then
-#   make lab-serve                   a cluster to break in the browser; make lab: only its files: docs/internals/lab.md
-#   make sim SEED=7 N=100            simulated clusters, N of them from SEED on
-#   make same BASE=REV               shows that simulated nodes produce the same bytes as at that commit
-#   make hunt MINUTES=30             a guided search for violations, under every fault; 2 runs at a time
-#   make robustness MINUTES=10       real servers in network namespaces, under faults: docs/internals/reliability.md
-#   make quorum                      verifies quorum size and failure tolerance of 1 to 7 servers, and prints the table
-#   make lattice                     every crash set, partition and lost disk: docs/internals/quorum.md
-#   make sweep                       a fault at every disk operation and packet of short runs
-#   make mutants                     plants known faults, each of which a checker has to find; FAULTS="a b": only these
-#   make mutants-check               type-checks the copy of the sources that has these faults
-#   make mutants-auto N=200          plants so many small changes by itself: which does no test find?
-#   make fuzz T=cluster S=60         one fuzz target for S seconds, and the code that it reaches
-#   make fuzz-mutants                the target cluster has to find each planted fault of consensus; FAULTS as above
-#   make transcripts                 writes the expected output of all examples anew
-#   make page                        the page of three servers, tried in Chromium; make test-lab: the lab
-#   make test-services               messages of jobs, to real servers: NATS, RabbitMQ, Kafka
-#   make test-containers             the executor docker, the images and compose.yaml, with Podman
-#   make test-dial-out               an agent without open ports, behind NAT, nginx and a forward proxy
-#   make test-half-broken            servers on IPv6 that lose files, hang and change their addresses
-#   make test-plugins                plugins of Dkron, with one that is written in Go
-#   make test-kubernetes             pods of jobs and the chart, with the API server of Kubernetes
-#   make test-systems                checks that the client commands compile for macOS and Windows
-#   make test-future                 the tests, with the clock three years ahead
-#   make test-rehearsal              a rehearsal, compared with the same faults of real servers
-#   make alerts                      the alerts for Prometheus, tried with its own tool
-#   make api                         requests made from the API's description, to three servers
-#   make dist                        packages with a unit for systemd, in target/dist (needs cargo-deb)
-#   make dist-arm64                  the Debian package for 64-bit ARM, on a machine of another kind
-#   make static                      an archive with a static binary, in target/dist (needs Docker)
-#   make lint-packaging              workflows, the chart and the role for Ansible
-#   make systemd                     the Debian package on an emulated machine with systemd
-#   make upgrade FROM=REV            three servers of that commit become those of this tree, under load
-#   make bench                       what a write costs; bench-peers: beside etcd; bench-failover
-#   make bench-change                one change of 100,000 jobs and its undo, also while leaders are killed
-#   make bench-fleet AGENTS=200      what real agents cost the leader; KIND=gossip for those with open ports
-#   make bench-fleet-sim AGENTS=1000 the same in the simulator
-#   make bench-turns                 how long each kind of request holds up the leader
-#   make bench-reads                 how many reads a server answers
-#   make bench-runs N_JOBS=1000000   what jobs at rest cost, and how late jobs start
-#   make bench-many N_JOBS=10000000  snapshots, restarts and changes of settings with that many jobs
-#   make bench-page MINUTES=60       what the page costs in Chromium with 100,000 jobs
+# Build, test and benchmark targets. `make help` lists them: a line `##@ TEXT` begins a group, and `## TEXT` after a
+# target describes it. It fails if a target has no description, and the gate runs it.
 
 CARGO ?= cargo
 SEED ?= 1
@@ -61,198 +14,234 @@ DEMO = $(CARGO) run --locked --profile quick -p cronclave --no-default-features 
 SIM = $(CARGO) run --locked --release -q -p cronclave-sim --features sim --
 AUTO = $(CARGO) run --locked -q -p cronclave-sim --features auto --bin mutants-auto --
 WASM := wasm32-unknown-unknown
+TEST = $(CARGO) test --locked --features sim
+# Builds target/debug/cronclave as `test` does. `cargo build` would choose other features of libraries, and build them again.
+BUILD = $(TEST) -q --no-run --test processes
 
-.PHONY: alerts api audit check dist dist-arm64 static page ci fmt lint lint-packaging core test test-release test-services test-kubernetes test-plugins transcripts sim systemd hunt lattice sweep mutants mutants-auto doc shipped upgrade fuzz fuzz-asan corpus demo demo-kill bench bench-failover bench-page bench-peers bench-reads bench-runs
+.PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile)
+
+help: ## List the targets
+	@awk '/^##@ / { printf "\n%s:\n", substr($$0, 5) } \
+	  /^[a-z][a-z0-9_ -]*:/ { \
+	    name = substr($$0, 1, index($$0, ":") - 1); \
+	    if (match($$0, /## /)) printf "  %-17s %s\n", name, substr($$0, RSTART + 3); \
+	    else if (!/=/) missing = missing " " name } \
+	  BEGIN { print "Usage: make TARGET [VARIABLE=VALUE]...\n" } \
+	  END { if (missing) { print "\nAdd a description to these targets:" missing; exit 1 } }' Makefile
+
+##@ Try it
+
+demo: ## Start three servers and an agent on this machine
+	$(DEMO)
+
+demo-kill: ## Start the demo, and kill its leader again and again
+	$(DEMO) --kill-leader
+
+lab-serve: lab ## Serve a simulated cluster that you can break in the browser
+	python3 -m http.server --directory "$(LAB_DIR)" --bind $(LAB_HOST) 8642
+
+quorum: ## Verify quorum size and failure tolerance of 1 to 7 servers
+	$(TEST) -q --no-run --test simulations
+	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim quorum
+
+##@ Develop
+
+check: ## Format, lint and unit tests of what changed since main (BASE=REV)
+	.ci/check
+
+test: ## Unit tests, real processes, the fuzz corpus and fixed simulation seeds
+	$(TEST) --no-fail-fast
+
+# The examples in tests/transcripts and sim/scenarios/examples. `git diff` shows what has changed.
+transcripts: export CRONCLAVE_TRANSCRIPTS = write
+transcripts: ## Write the expected output of all examples again
+	$(TEST) --test transcripts
+	$(TEST) --test simulations transcripts::
+
+# The options of sim/same.py go into WITH.
+same: ## Check that simulated nodes behave exactly as at a commit (BASE=REV)
+	sim/same.py $(BASE) --jobs $(JOBS) $(WITH)
 
 # Offline after `cargo fetch`. Warnings are denied by flags and never by RUSTFLAGS, which would
 # replace the flags of .cargo/config.toml. Cargo.lock is the one that ships: a build that would
 # change it fails.
-ci:
+ci: ## Run the gate: all checks that a change has to pass
 	.ci/all
 
-.PHONY: soak lint-go lint-scripts test-both-worlds test-containers test-stress test-long test-package test-plans
-soak:
+soak: ## Run the checks that take hours (PARTS="hunt fuzz"; .ci/soak --list)
 	.ci/soak $(PARTS)
 
-check:
-	.ci/check
+##@ Simulate and fuzz
 
-lint-go:
-	.ci/lint-go
+sim: ## Run simulated clusters (SEED=1 N=20)
+	CRONCLAVE_SIM_SEED=$(SEED) CRONCLAVE_SIM_COUNT=$(N) $(TEST) --test simulations seeds::
 
-.PHONY: lint-page
-lint-page:
-	.ci/lint-page
+# The first half runs what ships. The second one continues with assertions, and prints the branches that it has not reached.
+HUNT = hunt --minutes $(shell expr \( $(MINUTES) + 1 \) / 2) --jobs $(JOBS)
+hunt: ## Search for violations under all faults (MINUTES=30 JOBS=2)
+	$(SIM) $(HUNT)
+	program=$$($(AUTO) --build) && "$$program" $(HUNT)
 
-lint-scripts:
-	.ci/lint-scripts
+PAGE ?= docs/internals/quorum.md
+lattice: ## Try each set of crashes, partitions and lost disks, and write the page on quorums
+	$(SIM) lattice --jobs $(JOBS) --page $(PAGE)
 
-fmt:
+sweep: ## Inject a fault at each disk operation and packet of short runs
+	$(SIM) sweep --jobs $(JOBS)
+
+# The simulator of `test` builds an edited copy of the sources, with the same libraries.
+mutants: ## Check that the simulator finds each planted fault (FAULTS="a b")
+	$(TEST) -q --no-run --test simulations
+	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim mutants --jobs $(JOBS) $(FAULTS)
+
+mutants-check: ## Check that the planted faults compile
+	$(TEST) -q --no-run --test simulations
+	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim mutants --check
+
+# One build holds all changes, each behind a switch. The option `--all` tries every one.
+mutants-auto: N = 200
+mutants-auto: ## List generated code changes that no test finds (N=200)
+	$(AUTO) --count $(N) --jobs $(JOBS)
+
+# On the stable toolchain. What a fuzzer finds is written to fuzz/artifacts: copy it into
+# fuzz/corpus/$(T) under a name that says what it is, and the tests replay it.
+fuzz: ## Run one fuzz target (T=cluster S=60; WITH=--asan adds the address sanitizer)
+	fuzz/run.py $(T) --seconds $(S) $(WITH)
+
+fuzz-mutants: ## Check that the fuzzer finds each planted fault of consensus (FAULTS="a b")
+	fuzz/mutants.py --seed $(SEED) $(FAULTS)
+
+corpus: ## Delete the inputs in fuzz/found that add no coverage (T=cluster)
+	fuzz/run.py $(T) --minimize
+
+##@ Long tests
+
+test-long: test-plans test-stress ## Run test-plans and test-stress
+
+test-plans: ## Replay all stored simulation plans
+	$(TEST) --test simulations -- --include-ignored --skip soak::
+
+test-stress: ## Kill real servers hundreds of times
+	$(TEST) --test processes -- --ignored long::
+
+test-both-worlds: ## Replay all stored plans in both simulated worlds
+	CRONCLAVE_SIM_WORLDS=both $(TEST) --test simulations -- --include-ignored
+
+test-exhaustive: ## Check all workflows of four jobs over three nights
+	$(TEST) --test scheduler -- --ignored soak::
+
+FUTURE = $(TEST) --no-fail-fast --config 'target."cfg(unix)".runner = "$(CURDIR)/tests/future/run.sh"'
+test-future: ## Run the tests with the clock three years ahead (needs root)
+	$(FUTURE) --tests
+	TZDATA=new $(FUTURE) --test processes -- golden:: released:: status:: zone_rules::
+
+# With the programs of `test`. The options of tests/robustness/run.sh go into WITH.
+robustness: MINUTES = 10
+robustness: ## Inject faults into real servers in network namespaces (MINUTES=10)
+	$(BUILD) --test simulations
+	tests/robustness/run.sh --minutes $(MINUTES) $(WITH)
+
+# Each fault once, and the proof that the judge can fail. Where the system does not allow namespaces,
+# tests/skip.sh reports that.
+test-robustness: ## Inject each of these faults once
+	ROBUSTNESS_MAY_SKIP=1 $(MAKE) robustness MINUTES=1 WITH="--seed 1 --rate 5 --falsify"
+
+test-half-broken: ## Test servers that lose files, hang and change their addresses (needs root)
+	$(BUILD)
+	tests/half-broken/run.sh
+
+test-rehearsal: ## Compare a rehearsal with the same faults of real servers
+	$(BUILD) --test rehearsal
+	tests/rehearsal/reality.py
+
+# The commit gets a build directory of its own, or cargo could later take its crates for those of this tree.
+upgrade: ## Test a rolling upgrade from a commit to this tree, under load (FROM=REV)
+	@test -n "$(FROM)" || { echo "make upgrade FROM=REV: REV is the commit to begin with"; exit 2; }
+	set -e; tree=$$(mktemp -d); trap 'git worktree remove --force "$$tree"' EXIT; \
+	git worktree add --detach "$$tree" $(FROM); \
+	(cd "$$tree" && CARGO_TARGET_DIR=$(CURDIR)/target/upgrade $(CARGO) build --locked --bin cronclave)
+	CRONCLAVE_UPGRADE_FROM=$(CURDIR)/target/upgrade/debug/cronclave \
+	  $(TEST) --test processes upgrade -- --nocapture
+
+##@ Tests with other software
+
+# With SHOTS=DIR pictures of all screens are stored there: those in docs/page come from it.
+page: ## Test the web UI in Chromium
+	$(BUILD)
+	tests/page/run.sh
+
+# A module without optimisation, compared with the simulator that `test` has built.
+test-lab: ## Test the lab in Chromium
+	$(TEST) -q --no-run --test simulations
+	sim/lab/build.sh target/lab-test quick
+	tests/page/run.sh --test --test-concurrency=1 --test-reporter=spec lab/module.test.mjs lab/page.test.mjs
+
+api: ## Send requests that are generated from the OpenAPI description
+	$(BUILD)
+	tests/api.sh
+
+alerts: ## Test the alert rules with promtool
+	tests/alerts.sh
+
+test-services: ## Send messages to real servers such as NATS, RabbitMQ and Kafka
+	tests/services/run.sh --features sim
+
+test-containers: ## Test the executor docker, the images and compose.yaml with Podman
+	$(BUILD) --test rehearsal
+	tests/containers/run.sh
+
+# Pods of jobs and of nodes, with the API server of Kubernetes. Needs Go, and ten minutes for the
+# first time: that is why it is not a part of `ci`.
+test-kubernetes: ## Test pods and the Helm chart with the API server of Kubernetes
+	tests/kubernetes/run.sh --features sim
+
+test-dial-out: ## Test an agent behind NAT, nginx and a forward proxy (needs root)
+	$(BUILD)
+	tests/dial-out/run.sh
+
+test-plugins: ## Test a Dkron plugin that is written in Go
+	$(BUILD)
+	tests/plugins/run.sh
+
+##@ Lint
+
+fmt: ## Check the format of the Rust code
 	$(CARGO) fmt --all --check
 
-# Known faults, licences and origins of all libraries.
-audit:
-	tests/audit/run.sh
-
 # The gate has the same lints, in the pass that compiles the tests: .ci/lint-rustc.
-lint:
+lint: ## Run Clippy
 	$(CARGO) clippy --locked --all-targets --features sim -- -D warnings
+
+lint-go: ## Check the Go code
+	.ci/lint-go
+
+lint-page: ## Check the scripts of the web UI
+	.ci/lint-page
+
+lint-scripts: ## Check the shell and Python scripts
+	.ci/lint-scripts
+
+# Installs the tools into target/lint: from Python's package index, and one with Go.
+lint-packaging: ## Check the GitHub workflows, the Helm chart and the Ansible role
+	packaging/lint.sh
+
+audit: ## Check advisories, licences and origins of all libraries
+	tests/audit/run.sh
 
 # The pure half, alone and for wasm: the simulator's event heap runs in a browser too. Only with -p,
 # because features are unified over the workspace.
-core:
+core: ## Check that the pure crates compile alone and for WebAssembly
 	$(CARGO) check --locked -p cronclave-core --lib
 	@if rustup target list --installed 2>/dev/null | grep -q $(WASM); then \
 	  set -x; $(CARGO) check --locked -p cronclave-core --lib --target $(WASM) && \
 	  $(CARGO) check --locked -p cronclave-sim-engine --lib --target $(WASM); \
 	else tests/skip.sh wasm "Rust's target $(WASM) is not installed"; fi
 
-# The command that the README promises: units, real processes, the corpus of the fuzzers, the quorum table, and
-# simulated clusters on a fixed set of seeds. A test that fails keeps no others from running.
-TEST = $(CARGO) test --locked --features sim
-test:
-	$(TEST) --no-fail-fast
-
-test-plans:
-	$(TEST) --test simulations -- --include-ignored --skip soak::
-
-test-both-worlds:
-	CRONCLAVE_SIM_WORLDS=both $(TEST) --test simulations -- --include-ignored
-
-test-stress:
-	$(TEST) --test processes -- --ignored long::
-
-test-long: test-plans test-stress
-
-test-containers:
-	$(TEST) -q --no-run --test processes --test rehearsal
-	tests/containers/run.sh
-
-test-systems:
-	tests/systems.sh
-
-# Builds each crate from the package that would be published, which has no file from outside its folder.
-test-package:
-	$(CARGO) package --locked --workspace
-
-# Messages of jobs to real servers: NATS, RabbitMQ, Kafka. With the packages and features of `test`,
-# whose build it uses.
-test-services:
-	tests/services/run.sh --features sim
-
-# With the program of `test`. Needs root.
-.PHONY: test-dial-out
-test-dial-out:
-	$(TEST) -q --no-run --test processes
-	tests/dial-out/run.sh
-
-# With the program of `test`. Needs root. It takes two minutes, so it is a part of `soak`.
-.PHONY: test-half-broken
-test-half-broken:
-	$(TEST) -q --no-run --test processes
-	tests/half-broken/run.sh
-
-# Plugins of Dkron, with one that is built on HashiCorp's library. Needs Go, and the build of `test`.
-test-plugins:
-	tests/plugins/run.sh
-
-# Pods of jobs and of nodes, with the API server of Kubernetes. Needs Go, and ten minutes for the
-# first time: that is why it is not a part of `ci`.
-test-kubernetes:
-	tests/kubernetes/run.sh --features sim
-
-# The examples in tests/transcripts and sim/scenarios/examples. `git diff` shows what has changed.
-transcripts: export CRONCLAVE_TRANSCRIPTS = write
-transcripts:
-	$(TEST) --test transcripts
-	$(TEST) --test simulations transcripts::
-
-# With the programs of `test`. It takes four minutes, so it is a part of `soak`.
-.PHONY: test-rehearsal
-test-rehearsal:
-	$(TEST) -q --no-run --test processes --test rehearsal
-	tests/rehearsal/reality.py
-
-alerts:
-	tests/alerts.sh
-
-sim:
-	CRONCLAVE_SIM_SEED=$(SEED) CRONCLAVE_SIM_COUNT=$(N) $(TEST) --test simulations seeds::
-
-# The options of sim/same.py go into WITH.
-.PHONY: same
-same:
-	sim/same.py $(BASE) --jobs $(JOBS) $(WITH)
-
-# The first half runs what ships. The second one continues with assertions, and prints the branches that it has not reached.
-HUNT = hunt --minutes $(shell expr \( $(MINUTES) + 1 \) / 2) --jobs $(JOBS)
-hunt:
-	$(SIM) $(HUNT)
-	program=$$($(AUTO) --build) && "$$program" $(HUNT)
-
-# With the programs of `test`. The options of tests/robustness/run.sh go into WITH.
-.PHONY: robustness test-robustness
-robustness: MINUTES = 10
-robustness:
-	$(TEST) -q --no-run --test processes --test simulations
-	tests/robustness/run.sh --minutes $(MINUTES) $(WITH)
-
-# Each fault once, and the proof that the judge can fail. Where the system does not allow namespaces,
-# tests/skip.sh reports that.
-test-robustness:
-	ROBUSTNESS_MAY_SKIP=1 $(MAKE) robustness MINUTES=1 WITH="--seed 1 --rate 5 --falsify"
-
-# With the programs of `test`.
-.PHONY: quorum
-quorum:
-	$(TEST) -q --no-run --test simulations
-	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim quorum
-
-PAGE ?= docs/internals/quorum.md
-lattice:
-	$(SIM) lattice --jobs $(JOBS) --page $(PAGE)
-
-sweep:
-	$(SIM) sweep --jobs $(JOBS)
-
-# The simulator of `test` builds an edited copy of the sources, with the same libraries.
-.PHONY: mutants-check
-mutants:
-	$(TEST) -q --no-run --test simulations
-	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim mutants --jobs $(JOBS) $(FAULTS)
-
-mutants-check:
-	$(TEST) -q --no-run --test simulations
-	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim mutants --check
-
-# One build holds all changes, each behind a switch. The option `--all` tries every one.
-mutants-auto: N = 200
-mutants-auto:
-	$(AUTO) --count $(N) --jobs $(JOBS)
-
-# Cargo starts each test program with the clock three years ahead. Needs root.
-.PHONY: test-future
-FUTURE = $(TEST) --no-fail-fast --config 'target."cfg(unix)".runner = "$(CURDIR)/tests/future/run.sh"'
-test-future:
-	$(FUTURE) --tests
-	TZDATA=new $(FUTURE) --test processes -- golden:: released:: status:: zone_rules::
-
-# The tests of the scheduler that take minutes.
-.PHONY: test-exhaustive
-test-exhaustive:
-	$(TEST) --test scheduler -- --ignored soak::
-
-# Private items are documented too, so a link to one leads somewhere. There are no examples: the flag brings
-# the libraries of tests in, so that those are used which `lint` has checked already.
-doc:
-	RUSTDOCFLAGS="--cfg madsim -D warnings -A rustdoc::private-intra-doc-links" \
-	  $(CARGO) doc --locked --workspace --no-deps --document-private-items --lib --examples
-
 # What ships has neither madsim nor planted faults. Cargo unifies features over all packages of a
 # command, so the tree is that of the build in `dist`, which selects the simulator too. With
 # the simulator's features the same question has to find them, or it would find nothing at all.
 PLANTED = $(CARGO) tree --locked -e normal -i cronclave-base --depth 0 -f '{p} {f}'
-shipped:
+shipped: ## Check that the program contains neither madsim nor planted faults
 	@if $(CARGO) tree --locked -e normal --prefix none | grep -w madsim; then \
 	  echo "shipped: the binary depends on madsim, which only sim/ may"; exit 1; \
 	else echo "shipped: no madsim in the binary"; fi
@@ -262,27 +251,15 @@ shipped:
 	  echo "shipped: the binary is built with planted faults, which only sim/ may have"; exit 1; \
 	else echo "shipped: no planted faults in the binary"; fi
 
-# On the stable toolchain. What a fuzzer finds is written to fuzz/artifacts: copy it into
-# fuzz/corpus/$(T) under a name that says what it is, and the tests replay it.
-fuzz:
-	fuzz/run.py $(T) --seconds $(S) $(WITH)
+test-systems: ## Check that the client commands compile for macOS and Windows
+	tests/systems.sh
 
-.PHONY: fuzz-mutants
-fuzz-mutants:
-	fuzz/mutants.py --seed $(SEED) $(FAULTS)
-
-# The same with the address sanitizer, which the stable compiler has but does not show.
-fuzz-asan:
-	fuzz/run.py $(T) --seconds $(S) --asan
-
-# Deletes the inputs in fuzz/found/$(T) that reach nothing more than the others.
-corpus:
-	fuzz/run.py $(T) --minimize
+##@ Package
 
 # What ships is stripped; its symbols are in an archive beside the packages.
 PROGRAMS = --bin cronclave --bin cronclave-rehearse
 dist dist-arm64: export CARGO_PROFILE_RELEASE_DEBUG = line-tables-only
-dist:
+dist: ## Build the Debian and RPM packages in target/dist (needs cargo-deb)
 	$(CARGO) build --locked --release $(PROGRAMS)
 	packaging/files.sh target/release/cronclave target/dist/files
 	packaging/symbols.sh target/release/cronclave target/dist/binary
@@ -294,7 +271,7 @@ dist:
 # and libc6-dev-arm64-cross. Manual pages and completions come from a binary that runs here.
 dist-arm64: export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER = aarch64-linux-gnu-gcc
 dist-arm64: export OBJCOPY = aarch64-linux-gnu-objcopy
-dist-arm64:
+dist-arm64: ## Cross-compile the Debian package for 64-bit ARM
 	$(CARGO) build --locked --release --bin cronclave
 	packaging/files.sh target/release/cronclave target/dist/files
 	$(CARGO) build --locked --release $(PROGRAMS) --target aarch64-unknown-linux-gnu
@@ -302,119 +279,79 @@ dist-arm64:
 	$(CARGO) deb --locked --no-build --no-strip --target aarch64-unknown-linux-gnu -o target/dist
 
 # The binary of the images, which runs on every Linux with this processor.
-static:
+static: ## Build an archive with a static binary in target/dist (needs Docker)
 	rm -rf target/static
 	docker build --target files --output target/static .
 	packaging/files.sh target/static/*/cronclave target/dist/files
 	packaging/archive.sh "$$(dirname target/static/*/cronclave)" target/dist/files target/dist
 
-# Makes the files of a release of the binary that `test` has built, and installs from them.
-test-release:
-	tests/release.sh
-
-# Installs the tools into target/lint: from Python's package index, and one with Go.
-lint-packaging:
-	packaging/lint.sh
-
-systemd: dist
-	tests/systemd/run.sh target/dist/cronclave_*_amd64.deb
-
-demo:
-	$(DEMO)
-
-demo-kill:
-	$(DEMO) --kill-leader
-
-# What a write costs: three servers, real sockets, real syncs. On a machine with nothing else to do.
-# Builds the commit in a worktree of its own, and says how many writes were refused, and which runs
-# were missing or doubled.
-upgrade:
-	@test -n "$(FROM)" || { echo "make upgrade FROM=REV: REV is the commit to begin with"; exit 2; }
-	set -e; tree=$$(mktemp -d); trap 'git worktree remove --force "$$tree"' EXIT; \
-	git worktree add --detach "$$tree" $(FROM); \
-	(cd "$$tree" && CARGO_TARGET_DIR=$(CURDIR)/target $(CARGO) build --locked --bin cronclave); \
-	mkdir -p target/upgrade; cp target/debug/cronclave target/upgrade/
-	CRONCLAVE_UPGRADE_FROM=$(CURDIR)/target/upgrade/cronclave \
-	  $(TEST) --test processes upgrade -- --nocapture
-
-# With SHOTS=DIR pictures of all screens are stored there: those in docs/page come from it. The binary
-# is that of `test`: `cargo build` would choose other features of libraries, and build it once more.
-page:
-	$(TEST) -q --no-run --test processes
-	tests/page/run.sh
-
-.PHONY: lab lab-serve test-lab
 LAB_DIR ?= target/lab-site
 LAB_HOST ?= 127.0.0.1
-lab:
+lab: ## Build the files of the lab (LAB_DIR=target/lab-site)
 	sim/lab/build.sh "$(LAB_DIR)"
 
-lab-serve: lab
-	python3 -m http.server --directory "$(LAB_DIR)" --bind $(LAB_HOST) 8642
+# Private items are documented too, so a link to one leads somewhere. There are no examples: the flag brings
+# the libraries of tests in, so that those are used which `lint` has checked already.
+doc: ## Build the documentation of the Rust API
+	RUSTDOCFLAGS="--cfg madsim -D warnings -A rustdoc::private-intra-doc-links" \
+	  $(CARGO) doc --locked --workspace --no-deps --document-private-items --lib --examples
 
-# A module without optimisation, compared with the simulator that `test` has built.
-test-lab:
-	$(TEST) -q --no-run --test simulations
-	sim/lab/build.sh target/lab-test quick
-	tests/page/run.sh --test --test-concurrency=1 --test-reporter=spec lab/module.test.mjs lab/page.test.mjs
+test-release: ## Build the files of a release from the test binary, and install from them
+	$(BUILD)
+	tests/release.sh
 
-api:
-	$(CARGO) build --locked -q --bin cronclave
-	tests/api.sh
+test-package: ## Build each crate from the package that would be published
+	$(CARGO) package --locked --workspace
 
-bench:
+systemd: dist ## Test the Debian package on an emulated machine with systemd (needs root)
+	tests/systemd/run.sh "$$(ls -t target/dist/cronclave_*_amd64.deb | head -n 1)"
+
+##@ Benchmarks, for an idle machine
+
+bench: ## Cost of a write on three servers
 	$(CARGO) bench --locked -p cronclave --bench writes
 
-.PHONY: bench-change
-bench-change:
-	$(CARGO) build --locked --release --bin cronclave
-	benches/large_change.py target/release/cronclave $(N_JOBS)
-
-.PHONY: bench-fleet
-bench-fleet:
-	$(CARGO) build --locked --release --bin cronclave
-	benches/fleet.py target/release/cronclave $(or $(AGENTS),200) $(or $(KIND),connect)
-
-.PHONY: bench-fleet-sim
-bench-fleet-sim:
-	$(CARGO) run --locked --release -q -p cronclave-sim --features cost --bin fleet-cost -- $(or $(AGENTS),1000) \
-	  $(if $(filter gossip,$(KIND)),--gossip)
-
-# The same beside etcd, with minimal clients and with those of Go. Needs Go, which builds etcd too.
-bench-peers:
+bench-peers: ## Cost of a write, compared with etcd (needs Go)
 	cd benches/peers && go build -buildvcs=false -o ../../target/peers/peers . \
 	  && go build -buildvcs=false -o ../../target/peers/etcd go.etcd.io/etcd/server/v3
 	PATH=$(CURDIR)/target/peers:$$PATH $(CARGO) bench --locked -p cronclave --bench writes -- \
 	  --peers --go $(CURDIR)/target/peers/peers
 
-# The longest turn of a leader for each kind of request at its limits.
-.PHONY: bench-turns
-bench-turns:
-	$(CARGO) bench --locked -p cronclave --bench turns
-
-# How long no write is taken after a leader was killed.
-bench-failover:
+bench-failover: ## Time without writes after the leader is killed
 	$(CARGO) bench --locked -p cronclave --bench failover
 
 # How many reads a server answers, beside a handler that does nothing. Installs wrk from Debian if it is
 # not there.
-bench-reads:
+bench-reads: ## Reads per second of one server
 	command -v wrk >/dev/null || { as_root=$$([ "$$(id -u)" = 0 ] || echo sudo); \
 	  $$as_root apt-get update -q && $$as_root apt-get install -yq --no-install-recommends wrk; }
 	$(CARGO) bench --locked -p cronclave --bench reads
 
+bench-turns: ## Longest time for which each kind of request blocks the leader
+	$(CARGO) bench --locked -p cronclave --bench turns
+
 # How much memory jobs at rest take, how long none starts when the leader dies, and how late jobs
 # start that are due together: three servers, real processes. A million jobs need 3 GiB of memory.
-bench-runs:
+bench-runs: ## Memory of idle jobs, and start delays (N_JOBS=100000)
 	$(CARGO) bench --locked -p cronclave --bench runs -- --jobs $(N_JOBS)
 
 # What depends on the number of jobs, and how late other jobs are meanwhile. Ten million need 20 GiB.
-.PHONY: bench-many
-bench-many:
+bench-many: ## Snapshots, restarts and changes of settings with many jobs (N_JOBS=100000)
 	$(CARGO) bench --locked -p cronclave --bench runs -- --only jobs --jobs $(N_JOBS)
 
-# How soon the list of jobs is there, how it scrolls, and what a page takes that stays open.
-bench-page:
+bench-change: ## One large change and its undo, also while leaders are killed (N_JOBS=100000)
+	$(CARGO) build --locked --release --bin cronclave
+	benches/large_change.py target/release/cronclave $(N_JOBS)
+
+bench-fleet: ## Load of real agents on the leader (AGENTS=200 KIND=connect or gossip)
+	$(CARGO) build --locked --release --bin cronclave
+	benches/fleet.py target/release/cronclave $(or $(AGENTS),200) $(or $(KIND),connect)
+
+bench-fleet-sim: ## Load of simulated agents on the leader (AGENTS=1000 KIND=connect or gossip)
+	$(CARGO) run --locked --release -q -p cronclave-sim --features cost --bin fleet-cost -- $(or $(AGENTS),1000) \
+	  $(if $(filter gossip,$(KIND)),--gossip)
+
+bench-page: ## Load time, scrolling and memory of the web UI (N_JOBS=100000 MINUTES=30)
 	$(CARGO) build --locked --release -q --bin cronclave
 	N_JOBS=$(N_JOBS) MINUTES=$(MINUTES) CRONCLAVE=$(CURDIR)/target/release/cronclave \
 	  tests/page/run.sh many.mjs
