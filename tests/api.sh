@@ -4,8 +4,8 @@
 set -eu
 cd "$(dirname "$0")/.."
 binary=${CRONCLAVE:-target/debug/cronclave}
-venv=target/schemathesis
-[ -x $venv/bin/schemathesis ] || { python3 -m venv $venv && $venv/bin/pip install -q schemathesis; }
+venv=$PWD/target/schemathesis
+[ -x "$venv/bin/schemathesis" ] || { python3 -m venv "$venv" && "$venv/bin/pip" install -q schemathesis; }
 dir=$(mktemp -d)
 finish() { kill $servers 2>/dev/null || true; wait; rm -rf "$dir"; }
 servers=
@@ -16,11 +16,17 @@ for n in 1 2 3; do
     --retry-join 127.71.0.1 --retry-join 127.71.0.2 2>"$dir/s$n.log" &
   servers="$servers $!"
 done
-until "$binary" status --addr 127.71.0.1 >"$dir/status" 2>&1; do sleep 0.2; done
-curl -sS -o "$dir/job" -d '{"name":"example","schedule":"@manually","executor":"shell",
+end=$(($(date +%s) + 60))
+until "$binary" job list --addr 127.71.0.1 >"$dir/list.log" 2>&1; do
+  [ "$(date +%s)" -lt $end ] || { echo "api: no cluster after a minute"; tail -n 5 "$dir"/*.log; exit 1; } >&2
+  sleep 0.2
+done
+curl -fsS -o "$dir/job" -d '{"name":"example","schedule":"@manually","executor":"shell",
   "executor_config":{"command":"true"}}' http://127.71.0.1:8080/v1/jobs
+# Schemathesis leaves its caches in the working directory.
+cd "$dir"
 # What stops a server or never ends is left out.
-$venv/bin/schemathesis run http://127.71.0.1:8080/v1/openapi.json --url http://127.71.0.1:8080 \
+"$venv/bin/schemathesis" run http://127.71.0.1:8080/v1/openapi.json --url http://127.71.0.1:8080 \
   --workers 2 --max-examples "${EXAMPLES:-25}" --max-time "${SECONDS_MAX:-150}" --seed 1 --no-shrink \
   --request-timeout 40 --continue-on-failure \
   --checks not_a_server_error,status_code_conformance,content_type_conformance \
