@@ -1,14 +1,17 @@
 #!/usr/bin/env python3
 """Compares a rehearsal with reality. Takes four minutes.
 
-Three servers and an agent run 100 jobs. A backup is rehearsed with the leader killed and the agent stopped, and then the
-same is done to the real processes. Both have to name the same late, missed, lost, skipped and repeated runs.
+Three servers and an agent run 100 jobs. A backup is rehearsed with a power cut of the leader and a stop of the agent,
+and then the same is done to the real processes. Both have to name the same late, missed, lost, skipped and repeated runs.
 """
 
 import argparse
 import collections
+import contextlib
 import datetime
 import json
+import os
+import pathlib
 import signal
 import subprocess
 import sys
@@ -20,7 +23,7 @@ NODES = ["s1", "s2", "s3", "db"]
 # Jobs are due at multiples of 15 s. Faults and limits stay some seconds away from these, so a busy machine decides
 # nothing. Times count from the start of the period.
 INTERVAL, PERIOD, LATE_AFTER = 30, 162, 5
-KILLED, STOPPED = (21, 111), (36, 96)
+DOWN, STOPPED = (21, 111), (36, 96)
 # The duration of a job, and its options.
 KINDS = [
     (0.1, {}),
@@ -33,6 +36,18 @@ KINDS = [
     (10, {"retries": 1}),
 ]
 COMPARED = ["late", "missed", "lost", "skipped", "twice"]
+
+
+def freeze(pid):
+    """Stops a process and its descendants, so that none reports the end of another. Returns their ids."""
+    found, gone = [], contextlib.suppress(FileNotFoundError, ProcessLookupError)
+    with gone:
+        os.kill(pid, signal.SIGSTOP)
+        found.append(pid)
+        for thread in pathlib.Path(f"/proc/{pid}/task").iterdir():
+            with gone:
+                found += [it for child in (thread / "children").read_text().split() for it in freeze(int(child))]
+    return found
 
 
 class Cluster:
@@ -66,10 +81,18 @@ class Cluster:
                 pass
         sys.exit("the cluster has not formed within a minute")
 
+    def cut_power(self, name):
+        """Kills a node together with its supervisor and its jobs, which would survive the node alone."""
+        process = self.processes[name]
+        if process.poll() is None:
+            for pid in reversed(freeze(process.pid)):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+        process.wait()
+
     def end(self):
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
+        for name in self.processes:
+            self.cut_power(name)
 
 
 def job(number):
@@ -97,7 +120,7 @@ def rehearsed(binary, backup, start):
     """Returns the lateness of each affected run, by job, scheduled time and kind."""
     command = [binary, "rehearse", "-", "--json", f"--hours={PERIOD / 3600}", f"--late-after={LATE_AFTER}s"]
     command += ["--from", time.strftime("%FT%TZ", time.gmtime(start))]
-    command += ["--kill=leader@+%ds..+%ds" % KILLED, "--stop=db@+%ds..+%ds" % STOPPED]
+    command += ["--down=leader@+%ds..+%ds" % DOWN, "--stop=db@+%ds..+%ds" % STOPPED]
     done = subprocess.run(command, input=backup, stdout=subprocess.PIPE, check=False)
     if done.returncode != 1:
         sys.exit(f"the rehearsal has ended with {done.returncode}, and not with 1 for missed runs")
@@ -127,20 +150,20 @@ def play(cluster):
     expected = rehearsed(cluster.binary, backup, start)
     leader = next(node["name"] for node in lines(backup, "node") if node["leader"])
 
-    def kill_leader():
+    def cut_power_of_leader():
         if json.loads(cluster.call("leader"))["Name"] != leader:
             sys.exit("the leader has changed by itself, so this machine is too busy: try again")
-        cluster.processes[leader].kill()
+        cluster.cut_power(leader)
 
     def restart(name):
         cluster.processes[name].wait(timeout=1)
         cluster.start(name)
 
     for at, action in [
-        (KILLED[0], kill_leader),
+        (DOWN[0], cut_power_of_leader),
         (STOPPED[0], lambda: cluster.processes["db"].terminate()),
         (STOPPED[1], lambda: restart("db")),
-        (KILLED[1], lambda: restart(leader)),
+        (DOWN[1], lambda: restart(leader)),
         (PERIOD, lambda: None),
     ]:
         time.sleep(max(0, start + at - time.time()))
