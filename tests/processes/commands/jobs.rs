@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use super::Shell;
+use super::{HELLO, Shell, write};
 use crate::cluster::{Cluster, wait};
 
 fn words(line: &str) -> Vec<&str> {
@@ -90,6 +90,9 @@ fn enable_and_disable_can_be_repeated() {
         assert_eq!(shell.say(&["job", verb, "a"]), format!("a is already {verb}d\n"));
         assert_eq!(shell.say(&words("job list")).contains("disabled"), verb == "disable");
     }
+    write(&cluster.path("jobs"), "hello.yaml", HELLO);
+    shell.say(&["apply", "--owner", "git", &cluster.path("jobs").display().to_string()]);
+    assert!(shell.fail(&words("job disable hello"), 0).contains("managed by git"));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::{apply, complain};
 const EXAMPLES: &str = "\
 Examples:
   cronclave job create hello --schedule '@every 1m' -- echo hello
-  cronclave job create dump --schedule '30 2 * * *' --tag role=db:1 --shell -- 'pg_dump shop > /srv/shop.sql'
+  cronclave job create dump --schedule '30 2 * * *' --tag db=shop --shell -- 'pg_dump > /srv/dump'
 
 For all other options, use cronclave job edit or cronclave apply.";
 

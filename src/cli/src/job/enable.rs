@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::cluster_client::ClusterClient;
 use crate::complain;
+use crate::job_definitions::owner;
 
 /// Maximum number of tries while other clients toggle the same job.
 const TRIES_MAX: usize = 8;
@@ -37,6 +38,12 @@ pub(super) fn set_disabled(
             asking.show(&after, || format!("{job} is {already}{}\n", state(&after)));
             if is_paused && !disabled {
                 complain(&format!("warning: {job} is still paused: see cronclave pauses\n"));
+            }
+            let owner = owner(&after);
+            if !owner.is_empty() && already.is_empty() {
+                complain(&format!(
+                    "warning: {job} is managed by {owner}, whose next apply can undo this\n"
+                ));
             }
             return Ok(());
         }
