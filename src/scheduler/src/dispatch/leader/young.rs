@@ -1,7 +1,7 @@
 //! A leader whose node has just started waits for the other nodes to find it.
 //!
 //! Nodes that have lost all servers look for them only every few seconds. A run for a number of
-//! nodes would get too few, and one for all matching nodes would be late on some.
+//! nodes would get too few, or those that refuse it, and one for all nodes would be late on some.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::{Leader, NodeView, matching};
 use crate::id::NodeName;
 use crate::jobs::job::JobSpec;
+use crate::jobs::placement::Demand;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::{Mono, Now, Wall};
@@ -35,7 +36,9 @@ impl Leader {
             return None;
         }
         let (found, count) = matching(spec, nodes);
-        if found.is_empty() || count.is_some_and(|count| count <= found.len()) {
+        let demand = Demand::of(spec);
+        let willing = found.iter().filter(|node| demand.check(*node).is_ok()).count();
+        if found.is_empty() || count.is_some_and(|count| count <= willing) {
             return None;
         }
         let met: BTreeSet<&NodeName> = nodes.iter().map(|node| &node.name).collect();

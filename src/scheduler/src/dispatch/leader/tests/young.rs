@@ -4,6 +4,7 @@ use super::*;
 use crate::id::Boot;
 use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
 use crate::jobs::options::{CatchUp, Misfire, Rules};
+use crate::jobs::restrictions::Restrictions;
 use crate::state::command::Role;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -75,4 +76,14 @@ fn run_is_not_missed_for_the_wait() {
         spec
     });
     assert_eq!(first_run(&mut bench, |_, _| {}), (6, 1));
+}
+
+#[test]
+fn node_that_refuses_a_run_is_not_enough_for_it() {
+    let (mut bench, absent) = restarted();
+    let only_http = Arc::new(changed!(Restrictions::default(), executors = vec!["http".into()]));
+    bench.nodes[0].audience = bench.nodes[0].audience.clone().restricted(Some(&only_http));
+    bench.put("@every 2s", &[("role", "dkron:1")]);
+    let connects = |bench: &mut Bench, at| bench.nodes.extend((at == 5).then(|| absent.clone()));
+    assert_eq!(first_run(&mut bench, connects), (5, 1));
 }
