@@ -270,7 +270,7 @@ impl State {
         }
         self.await_lost_steps(&record);
         let end = record.finished_at.unwrap_or(turn.stamp);
-        turn.amended.push(Arc::new(book(Arc::new(record), &result, end)));
+        turn.amended.push(turn.for_history(book(Arc::new(record), &result, end)));
     }
 }
 

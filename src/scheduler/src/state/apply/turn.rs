@@ -125,7 +125,12 @@ impl Turn {
         if id.claim < self.index { Ok(()) } else { Err(Reject::ExecutionNotFound) }
     }
 
-    pub(super) fn put_row(&mut self, mut record: Execution) {
+    pub(super) fn put_row(&mut self, record: Execution) {
+        self.changes.push(Change::Put(self.for_history(record)));
+    }
+
+    /// Returns a record as the history keeps it.
+    pub(super) fn for_history(&self, mut record: Execution) -> Arc<Execution> {
         // The repeat of a workflow has to know the runs from which it descends.
         if let (Some(lineage), None) = (&mut record.course.lineage, &record.course.workflow) {
             *lineage = Arc::new(lineage.with_origins(Origins::new()));
@@ -134,7 +139,7 @@ impl Turn {
         let follows_rerun = record.course.lineage.as_ref().is_some_and(|it| it.purpose.is_rerun());
         record.course.is_kept_as_rerun =
             self.level >= Level::VERDICTS && (record.chosen_time().is_some() || follows_rerun);
-        self.changes.push(Change::Put(Arc::new(record)));
+        Arc::new(record)
     }
 
     /// Adds one record for scheduled times at which the job did not run.

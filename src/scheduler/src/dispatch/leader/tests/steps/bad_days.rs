@@ -86,6 +86,18 @@ fn late_success_beside_a_real_failure_does_not_count_the_run_again() {
 }
 
 #[test]
+fn rerun_stays_a_rerun_after_a_late_result() {
+    let steps = json!([{ "name": "a" }, { "name": "b" }]);
+    let mut cluster = Cluster::new(json!({ "schedule": "@daily", "steps": steps }));
+    let run = cluster.ask(&json!({ "for": "2026-12-20" })).first;
+    cluster.lose("a");
+    cluster.fail("b");
+    cluster.succeed("a");
+    assert_eq!(cluster.outcome(run), "failed: succeeded failed");
+    assert!(cluster.row(run).course.is_kept_as_rerun);
+}
+
+#[test]
 fn late_success_does_not_hide_a_rollback() {
     let refund =
         json!({ "name": "refund", "parents": "pay", "run_on": "failure", "undoes": "pay" });
