@@ -25,8 +25,12 @@ use crate::id::{Boot, ClusterId, NodeId, NodeName, RequestId};
 use crate::time::Mono;
 
 /// How long a stopping node waits for others: for another server to become the leader, and, if it
-/// leaves the cluster, for the leader to send its last orders and to record the results.
+/// leaves the cluster, for the leader to send its last orders.
 const OTHERS_MAX: Duration = Duration::from_secs(2);
+
+/// How long a node that has left waits for the leader to record its results. It does not come back
+/// with them, so this outlasts an election and one repeat of its reports.
+const RESULTS_MAX: Duration = Duration::from_secs(10);
 
 /// What the rest of the node has to do when its life changes.
 #[derive(Debug)]
@@ -327,7 +331,7 @@ impl Lifecycle {
         };
         // A time that has passed is no deadline. What the node waits for then arrives as an input.
         let drained = Some(drain_until).filter(|_| !killed);
-        let others = Some(since + OTHERS_MAX).filter(|&at| at > now);
+        let others = [since + OTHERS_MAX, since + RESULTS_MAX].into_iter().find(|&at| at > now);
         drained.into_iter().chain(others).min()
     }
 
@@ -390,8 +394,8 @@ impl Lifecycle {
         storage: &Storage,
     ) {
         let Stage::Stopping(Stop { since, has_left, .. }) = self.stage else { return };
-        let is_awaited = leads || (has_left && agent.has_unreported());
-        if is_awaited && now < since + OTHERS_MAX {
+        let has_results = has_left && agent.has_unreported();
+        if (leads && now < since + OTHERS_MAX) || (has_results && now < since + RESULTS_MAX) {
             return;
         }
         if ending == Ending::Hopeless || (agent.is_settled() && storage.is_idle()) {
