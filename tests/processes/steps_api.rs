@@ -185,3 +185,70 @@ fn backfill_runs_the_times_that_have_not_succeeded() {
     says(&cluster, &format!("backfill cancel {id}"), "is cancelled");
     fails(&cluster, &format!("backfill pause {id}"), "has ended");
 }
+
+/// Returns a manual job whose only step runs `other`, or waits for it.
+fn linked(name: &str, executor: &str, other: &str) -> Value {
+    let step = json!({ "name": "link", "executor": executor, "executor_config": { "job": other } });
+    json!({ "name": name, "schedule": "@manually", "executor": "steps", "steps": [step] })
+}
+
+#[test]
+fn step_runs_another_job_and_a_repeat_continues_it() {
+    let cluster = Cluster::start(1, 0);
+    let (ready, log) = (cluster.path("ready"), cluster.path("log"));
+    let note = |words: &str| shell(&format!("echo {words} >> {}", log.display()));
+    let count = shell(&format!("test -e {} && echo rows=7 > $CRONCLAVE_RESULT", ready.display()));
+    let inner = json!({
+        "name": "inner", "schedule": "@manually", "executor": "steps", "params": { "to": "none" },
+        "steps": [
+            { "name": "pay", "executor_config": note("${param:to} ${run:date}") },
+            { "name": "count", "parents": ["pay"], "results": ["rows"], "executor_config": count },
+        ],
+    });
+    let outer = json!({
+        "name": "outer", "schedule": "@manually", "executor": "steps",
+        "steps": [
+            { "name": "call", "executor": "job", "for_each": ["a\"b"], "results": ["rows"],
+              "executor_config": { "job": "inner", "params": { "to": "${run:item}" } } },
+            { "name": "use", "parents": ["call"], "executor_config": note("${result:call.rows}") },
+        ],
+    });
+    for job in [inner, outer, linked("after", "wait", "outer")] {
+        cluster.put_job(0, &job);
+    }
+    let [after, outer] = ["after", "outer"].map(|job| {
+        word_after(&says(&cluster, &format!("job run {job} --for 2024-01-01"), "(run-"), "(")
+            .to_owned()
+    });
+    soon_says(&cluster, &format!("run show {after} --json"), "has failed");
+    fs::write(ready, "").unwrap();
+    says(&cluster, &format!("run repeat {outer} --yes"), "");
+    soon_says(&cluster, &format!("run show {after}"), ": succeeded");
+    assert_eq!(lines(&log), ["a\"b 2024-01-01", "[\"7\"]"]);
+}
+
+#[test]
+fn steps_follow_a_rename_and_cannot_form_a_cycle_or_leave_their_team() {
+    let cluster = Cluster::start(1, 0);
+    let file = |jobs: &[Value]| fs::write(cluster.path("f.json"), json!(jobs).to_string()).unwrap();
+    file(&[linked("a", "job", "b"), linked("b", "job", "c")]);
+    says(&cluster, "job apply -f f.json", "there is no job c");
+    let answer = cluster.post(0, "/v1/jobs", &linked("c", "job", "a").to_string()).unwrap();
+    assert_eq!(answer.status, 409);
+    file(&[linked("c", "job", "a")]);
+    fails(&cluster, "job apply -f f.json", "c runs a runs b runs c");
+    fails(&cluster, "job rename a c", "would run itself");
+    says(&cluster, "job rename b z", "");
+    says(&cluster, "job export a", "job: z");
+    // Only the result of a change counts.
+    file(&[linked("c", "job", "a"), linked("z", "wait", "c")]);
+    says(&cluster, "job apply -f f.json", "");
+
+    says(&cluster, "token create root --role admin", "");
+    let editor = token(&cluster, "web", "--rank editor --job web-*");
+    file(&[linked("web-a", "job", "a")]);
+    fails(&cluster, &format!("job apply -f f.json {editor}"), "another team or role");
+    says(&cluster, "team set shop --prefix shop-", "");
+    file(&[linked("shop-a", "wait", "a")]);
+    says(&cluster, "job apply -f f.json", "no job a that this job may wait for");
+}

@@ -222,6 +222,9 @@ fn described(run: &Value) -> String {
             format!("round {number} {}: {}", text(round, "outcome"), text(round, "reason"));
         all += &format!("{}\n", plain(result.trim_end_matches(": ")));
     }
+    if let Some(caller) = run["called_by"].as_str() {
+        all += &format!("called by: run-{}\n", plain(caller));
+    }
     let params = pairs(&run["params"]);
     if !params.is_empty() {
         all += &format!("parameters: {}\n", plain(&params));
@@ -281,7 +284,8 @@ fn note_of(step: &Value) -> String {
         return format!("needs the role {role}. {}", text(approval, "question"));
     }
     let decision = list(&step["executions"]).last().filter(|it| it["round"] == step["round"]);
-    let mut parts = match decision.filter(|_| approval.is_object()) {
+    let names_run = step["job"].is_string() && step["status"] == "succeeded" && items.is_empty();
+    let mut parts = match decision.filter(|_| approval.is_object() || names_run) {
         Some(decision) => vec![text(decision, "reason")],
         None => vec![text(step, "reason")],
     };

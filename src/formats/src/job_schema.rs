@@ -158,7 +158,7 @@ fn step(job: &Value) -> Value {
     let elements = json!({ "anyOf": [{ "type": "array" }, object(&source)] });
     let run_on = choice(["success", "failure", "completion", "always"]);
     let results = json!({ "anyOf": [list(), map_of(&text())] });
-    let executors = [Executor::names(), vec![APPROVAL]].concat();
+    let executors = [Executor::names(), vec![APPROVAL, "job", "wait"]].concat();
     let mut fields = json!({
         "name": described(text(), "The name of the step, unique in its job."),
         "parents": described(list(), "The steps after which it is decided."),
@@ -180,13 +180,31 @@ fn step(job: &Value) -> Value {
         "question": described(text(), "The question for people."),
         "timeout": described(duration(), "The step fails after this time. Default: 24h."),
     }));
+    let values = json!({ "type": ["object", "string", "null"] });
     let mut step = object(&fields);
     step["required"] = json!(["name"]);
     step["allOf"] = json!([
         { "$ref": "#/definitions/executor_config" },
         { "if": has_executor(APPROVAL), "then": { "properties": { "executor_config": approval } } },
+        link("job", "params", described(values, "The parameters of its run."), "none"),
+        link("wait", "date", described(text(), "The day or time. Default: ${run:date}."), "24h"),
     ]);
     step
+}
+
+/// Returns the rule for a step that runs another job or waits for one. `own` is its third setting.
+fn link(executor: &str, own: &str, schema: Value, timeout: &str) -> Value {
+    let about = format!("The step fails after this time. Default: {timeout}.");
+    let mut config = object(&json!({
+        "job": described(text(), "The name of the other job."),
+        "timeout": described(duration(), &about),
+    }));
+    config["properties"][own] = schema;
+    config["required"] = json!(["job"]);
+    json!({
+        "if": has_executor(executor),
+        "then": { "properties": { "executor_config": config }, "required": ["executor_config"] },
+    })
 }
 
 /// Returns what a file can have for a field. `shown` is its schema in the answers of the API.

@@ -56,7 +56,7 @@ pub(super) fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
 
 /// Returns each step that runs on a node as a job of its own, with the start of its warnings.
 pub(super) fn steps_of(spec: &JobSpec) -> impl Iterator<Item = (String, JobSpec)> {
-    let steps = spec.rules().steps.all().iter().filter(|step| step.approval().is_none());
+    let steps = spec.rules().steps.all().iter().filter(|step| step.needs_node());
     steps.map(|step| (format!("step {}: ", step.name), spec.of_step(step)))
 }
 

@@ -245,6 +245,11 @@ pub(super) async fn put(
             true => asked.own_state(Consistency::Linearizable).await?,
             false => asked.view(until).await?.state.clone(),
         };
+        if reject == Reject::Circle
+            && let Some(way) = state.seen_by(&asked.caller.role).call_cycle(&spec)
+        {
+            return Err(ApiError::Conflict(way));
+        }
         return Err(unrelated(&state, &spec, reject));
     }
     let job = if let Applied::Put { job, .. } = &applied {
@@ -301,17 +306,21 @@ async fn about_teams(asked: &ApiCall, spec: &JobSpec) -> Result<Vec<String>, Api
     Ok(warnings)
 }
 
-/// Returns the warnings about the slots, the choice of nodes and the pause of a saved job. A job
+/// Returns the warnings about the slots, nodes, pause and linked jobs of a saved job. A job
 /// without these options is spared the read.
 async fn about_placement(asked: &ApiCall, spec: &JobSpec) -> Result<Vec<String>, ApiError> {
     let rules = spec.rules();
     let has_numbers = rules.slots.or(rules.pause_after_failures).is_some();
-    if !has_numbers && !rules.sticky && rules.prefer.is_empty() {
+    let has_links = rules.depends_on_past || rules.steps.links().next().is_some();
+    if !has_numbers && !has_links && !rules.sticky && rules.prefer.is_empty() {
         return Ok(Vec::new());
     }
     let state = asked.whole_state(Consistency::Stale).await?;
     let mut warnings = if spec.disabled { Vec::new() } else { state.placement_warnings(spec) };
     warnings.extend(failure_pauses::notice(&state, &spec.name));
+    if has_links {
+        warnings.extend(state.link_warnings(spec));
+    }
     Ok(warnings)
 }
 

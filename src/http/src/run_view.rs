@@ -55,6 +55,9 @@ pub(super) struct RunView<'a> {
     earlier_rounds: Vec<RoundView>,
     /// The backfill that has created the run.
     backfill: Option<String>,
+    /// The run of another job whose step has started this run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    called_by: Option<String>,
     /// The steps of a workflow, in the order of its file. Empty until the run begins.
     steps: Vec<StepView<'a>>,
     /// The executions that belong to no step, oldest first.
@@ -101,6 +104,12 @@ struct StepView<'a> {
     /// The settings of an approval.
     #[serde(skip_serializing_if = "Option::is_none")]
     approval: Option<ApprovalView<'a>>,
+    /// The job that the step runs or waits for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job: Option<String>,
+    /// The runs of that job that the step has started, in the order of its elements.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    called_runs: Vec<String>,
     /// Its executions of all rounds, oldest first, without output. Empty in a list of runs.
     executions: Vec<ExecutionView<'a>>,
 }
@@ -188,6 +197,7 @@ impl<'a> RunView<'a> {
                 })
                 .collect(),
             backfill: record.backfill().map(|id| id.to_string()),
+            called_by: record.caller().map(|it| it.run.to_string()),
             steps: workflow.map(|it| steps(it, run)).unwrap_or_default(),
             executions: own.into_iter().map(ExecutionView::from).collect(),
         }
@@ -223,6 +233,12 @@ fn steps<'a>(workflow: &'a WorkflowRun, run: &'a Run) -> Vec<StepView<'a>> {
             finished_at: text(progress.ended_at),
             results: as_json(&workflow.results_of(at)),
             items: items.collect(),
+            job: step.link().map(|it| it.job.to_string()),
+            called_runs: progress
+                .parts
+                .iter()
+                .filter_map(|it| Some(it.called?.to_string()))
+                .collect(),
             approval,
             executions: executions.into_iter().map(ExecutionView::from).collect(),
         }

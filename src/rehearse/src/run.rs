@@ -157,6 +157,10 @@ impl Run<'_> {
                 self.cluster.give_later(host, Input::HistoryKept { upto });
                 self.keep_history(upto, changes);
             }
+            // So `depends_on_past` waits for an active run, but not for a person.
+            Output::ReadHistory { id, .. } => {
+                self.cluster.give(host, Input::HistoryRead { id, page: Ok(Default::default()) });
+            }
             Output::Reply { id, reply } => self.on_reply(id, &reply)?,
             Output::Halt { reason } => self.tell(&[host], &format!("halts: {reason}")),
             _ => {}

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 /// Changes the steps in the JSON of a job so that they need nothing that a simulation lacks.
 /// `elements` returns how many elements a step had in its last run, and `tag` changes a tag.
 ///
-/// An `if` on a result holds, and an approval becomes a process on any node.
+/// An `if` on a result holds, and a step without a node becomes a process on any node.
 pub(super) fn simplify(
     job: &mut Value,
     elements: impl Fn(&str) -> usize,
@@ -15,7 +15,10 @@ pub(super) fn simplify(
 ) {
     let steps = job.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten();
     for step in steps.filter_map(Value::as_object_mut) {
-        if step.remove("executor").is_some_and(|name| name == "approval") {
+        if step
+            .remove("executor")
+            .is_some_and(|name| ["approval", "job", "wait"].iter().any(|it| name == *it))
+        {
             step.insert("tags".to_owned(), json!({}));
         }
         step.remove("results");

@@ -41,7 +41,8 @@ request_kinds! {
 
 /// The fields that jobs have in Dkron, and forms of their schedules and commands.
 const JOB_FIELDS: &str = "tags retries concurrency metadata ephemeral disabled starts_at \
-                          expires_at processors cron local-hours after uses-secret";
+                          expires_at processors cron local-hours after uses-secret job-step \
+                          wait-step";
 
 /// Habits of clients: their jobs belong to teams, they call with any token, create a job that they
 /// miss, give a pause an end, send requests that are planned on the same state, and name a wrong

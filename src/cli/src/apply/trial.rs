@@ -60,7 +60,9 @@ pub(crate) fn run(args: &TrialArgs, asking: &ClusterClient) -> Result<(), ExitEr
     let mut steps: Vec<_> = run.iter().collect();
     steps.sort_by_key(|(_, progress)| (progress.began_at, progress.ended_at));
     let rows = steps.iter().map(|(step, progress)| {
-        vec![step.name.clone(), progress.status.as_str().to_owned(), printable(&progress.reason)]
+        let link = step.link().filter(|_| progress.reason.is_empty()).map(|it| it.describe());
+        let note = link.unwrap_or_else(|| printable(&progress.reason));
+        vec![step.name.clone(), progress.status.as_str().to_owned(), note]
     });
     let rows: Vec<Vec<String>> = rows.collect();
     let shown =

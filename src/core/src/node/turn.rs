@@ -90,6 +90,9 @@ impl Node {
                 self.replica.with(|engine| engine.on_snapshot_done(id, done));
             }
             Input::HistoryKept { upto } => self.storage.history_mut().on_kept(upto),
+            Input::HistoryRead { id, page } if self.lead.is_reading(id) => {
+                self.lead.on_history_read(id, page);
+            }
             Input::HistoryRead { id, page } => self.clients.on_history_read(id, page),
             Input::DiskFailed { reason } => self.halt(format!("the disk has failed: {reason}")),
             Input::DiskFull { reason } => self.on_disk_full(reason),
@@ -557,6 +560,10 @@ impl Node {
                 self.replica.with(|engine| engine.propose(id, payload));
             }
             LeadEffect::ReadIndex(id) => self.replica.with(|engine| engine.read_index(id)),
+            LeadEffect::ReadHistory(id, query) => {
+                let applied = self.replica.applied();
+                self.outputs.extend(self.storage.history_mut().read(applied, id, query));
+            }
             LeadEffect::Transfer(to) => self.replica.transfer(to),
             LeadEffect::Change(step) => self.replica.change_voters(step),
             LeadEffect::Announce(term) => {

@@ -87,7 +87,7 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
     let others: Vec<&Member> = look.members.iter().filter(is_other).collect();
     let (mut shared, mut only) = (0, Vec::new());
     for job in state.jobs().filter(|job| !job.spec.disabled) {
-        let steps = job.spec.rules().steps.all().iter().filter(|step| step.approval().is_none());
+        let steps = job.spec.rules().steps.all().iter().filter(|step| step.needs_node());
         let steps: Vec<JobSpec> = steps.map(|step| job.spec.of_step(step)).collect();
         let all = steps.iter().chain((!job.spec.is_workflow()).then_some(&*job.spec));
         let here = all.filter(|spec| member.suits(spec));

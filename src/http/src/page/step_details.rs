@@ -69,6 +69,8 @@ pub(super) struct Row {
     pub(super) log: Option<Log>,
     pub(super) mark: Mark,
     pub(super) node: String,
+    /// The URL of the run of another job that it has called.
+    pub(super) called: Option<String>,
     pub(super) lasted: Option<Duration>,
     pub(super) reason: String,
     pub(super) results: Vec<String>,
@@ -76,13 +78,18 @@ pub(super) struct Row {
     pub(super) earlier: Vec<(String, Log)>,
 }
 
+fn called_link(step: &Step, run: Option<ExecutionId>) -> Option<String> {
+    Some(run_link(&step.link()?.job, run?))
+}
+
 impl Row {
-    fn of_execution(row: &Execution, now: Wall) -> Self {
+    fn of_execution(step: &Step, row: &Execution, now: Wall) -> Self {
         let round = row.course.step.as_ref().map_or(1, |step| step.round);
         let results = row.course.results.iter().flat_map(|it| assignments(it, VALUE_LEN));
         Self {
             title: format!("Round {round}, attempt {}", row.attempt),
             log: Log::of(row),
+            called: called_link(step, row.link().and_then(|it| it.called)),
             mark: Mark { class: row.outcome.as_str(), word: row.outcome.as_str() },
             node: row.node.as_ref().map(|node| node.name.to_string()).unwrap_or_default(),
             lasted: lasted(row, now),
@@ -98,15 +105,16 @@ impl Row {
             Some((last, earlier)) if part.execution == Some(last.group) => (Some(*last), earlier),
             Some(_) | None => (None, own),
         };
-        let log = last.map_or(Log::of_part(part), Log::of);
-        let last = last.map(|row| Self::of_execution(row, now));
+        let log = last.map_or(Log::of_part(part), Log::of).filter(|_| step.needs_node());
+        let last = last.map(|row| Self::of_execution(step, row, now));
         let earlier = earlier.iter().rev().take(EARLIER_MAX).rev();
-        let earlier = earlier.map(|row| Self::of_execution(row, now));
+        let earlier = earlier.map(|row| Self::of_execution(step, row, now));
         let results = part.results.iter().flat_map(|(_, it)| assignments(it, VALUE_LEN));
         let item = part.item.as_ref().map(Datum::text).filter(|text| !text.trim().is_empty());
         Self {
             title: clipped(item.as_deref().unwrap_or("(empty)"), VALUE_LEN),
             log,
+            called: called_link(step, part.called),
             mark: Mark::of(step, part.status).with(own),
             node: last.as_ref().map(|it| it.node.clone()).unwrap_or_default(),
             lasted: last.as_ref().and_then(|it| it.lasted),
@@ -150,7 +158,10 @@ impl Details {
             };
             parts[pager.range.clone()].iter().map(row).collect()
         } else {
-            executions[pager.range.clone()].iter().map(|row| Row::of_execution(row, now)).collect()
+            executions[pager.range.clone()]
+                .iter()
+                .map(|row| Row::of_execution(step, row, now))
+                .collect()
         };
         let of_rows = rows.iter().filter_map(|row| row.log);
         let mut all = executions.iter().filter_map(|row| Log::of(row));
@@ -162,7 +173,7 @@ impl Details {
             (false, false) => all.next_back(),
         });
         // The executions from the middle of a large run were not read.
-        let has_unread = executions.is_empty() && step.approval().is_none();
+        let has_unread = executions.is_empty() && step.needs_node();
         let log = log.or_else(|| Log::of_part(progress.parts.first()?).filter(|_| has_unread));
         let (run, start) = (run_link(&record.job, record.id), pager.range.start);
         let page = if start == 0 { String::new() } else { format!("&_start={start}") };

@@ -48,8 +48,11 @@ impl Mark {
     /// node or have another reason to wait.
     pub(super) fn with(self, executions: &[&Execution]) -> Self {
         let mut open = executions.iter().filter(|row| row.outcome.is_open()).peekable();
-        let waits =
-            open.peek().is_some() && open.all(|row| row.node.is_none() || !row.reason.is_empty());
+        let waits = open.peek().is_some()
+            && open.all(|row| {
+                row.link().is_none_or(|it| it.called.is_none())
+                    && (row.node.is_none() || !row.reason.is_empty())
+            });
         match waits && self.class == "running" {
             true => Self { class: "waiting", word: "waiting" },
             false => self,

@@ -128,7 +128,7 @@ impl<'a> Round<'a> {
         let (step, progress) = self.run.step(at)?;
         let (job, all) = (&self.record.job, self.of_step(step));
         let link = format!("{}?step={}#step", run_link(job, self.record.id), step.name);
-        let has_output = step.for_each.is_none() && step.approval().is_none();
+        let has_output = step.for_each.is_none() && step.needs_node();
         let first = progress.parts.first().filter(|_| has_output).and_then(|part| part.execution);
         let own = || all.iter().filter(|row| Some(row.group) == first);
         let last = own().next_back().filter(|_| own().filter(|it| it.attempt == 1).count() <= 1);

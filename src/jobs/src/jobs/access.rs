@@ -125,6 +125,9 @@ pub enum Denial {
     /// A member of a team would end or change a pause or a drain that is not the team's.
     #[error("an operator of the cluster has set the pause or drain: ask one to end it")]
     Locked,
+    /// A step runs or waits for a job that the client may not use.
+    #[error("a step names a job of another team or role: it can only wait for one that is shared")]
+    JobOfOthers,
 }
 
 /// The rights of the holders of a token.

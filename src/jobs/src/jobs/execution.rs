@@ -11,7 +11,7 @@ use crate::jobs::late_times::Span;
 use crate::jobs::lineage::Lineage;
 use crate::jobs::options::Expect;
 pub use crate::jobs::outcome::Outcome;
-use crate::jobs::run_details::{InTurn, RunRequest, StepExecution};
+use crate::jobs::run_details::{Caller, InTurn, LinkProgress, RunRequest, StepExecution};
 use crate::jobs::run_values::{Values, len_of};
 use crate::jobs::text_ends::{error_line, last_line};
 use crate::jobs::workflow_run::{Start, StepStatus, WorkflowRun};
@@ -270,6 +270,8 @@ pub enum ExecutionKind {
     Step,
     /// A step that a person decides.
     Approval,
+    /// A step that runs another job or waits for one.
+    Link,
 }
 
 /// How far an execution has come.
@@ -294,10 +296,31 @@ impl Execution {
     pub fn kind(&self) -> ExecutionKind {
         match (&self.course.step, &self.course.workflow) {
             (Some(step), _) if step.is_approval => ExecutionKind::Approval,
+            (Some(step), _) if step.link.is_some() => ExecutionKind::Link,
             (Some(_), _) => ExecutionKind::Step,
             (None, Some(_)) => ExecutionKind::Workflow,
             (None, None) => ExecutionKind::Job,
         }
+    }
+
+    /// Returns its progress if it is a step that runs another job or waits for one.
+    pub fn link(&self) -> Option<LinkProgress> {
+        self.course.step.as_ref()?.link
+    }
+
+    /// Returns whether it is a step that never gets a node.
+    pub fn is_nodeless_step(&self) -> bool {
+        matches!(self.kind(), ExecutionKind::Approval | ExecutionKind::Link)
+    }
+
+    /// Returns the step of another job that has started its run.
+    pub fn caller(&self) -> Option<&Arc<Caller>> {
+        self.course.request.as_ref()?.caller.as_ref()
+    }
+
+    /// Returns the labels in whose limits it shares the places of its callers.
+    pub fn lent_labels(&self) -> &[String] {
+        self.caller().map_or(&[], |it| &it.labels)
     }
 
     /// Returns how far it has come.

@@ -176,7 +176,7 @@ impl JobSpec {
     /// Returns what runs on nodes: the job itself, or its steps with their names.
     #[doc(hidden)]
     pub fn tasks(&self) -> impl Iterator<Item = (Option<&str>, Cow<'_, Self>)> {
-        let steps = self.rules().steps.all().iter().filter(|step| step.approval().is_none());
+        let steps = self.rules().steps.all().iter().filter(|step| step.needs_node());
         let steps = steps.map(|step| (Some(step.name.as_str()), Cow::Owned(self.of_step(step))));
         steps.chain((!self.is_workflow()).then_some((None, Cow::Borrowed(self))))
     }

@@ -1,5 +1,7 @@
 //! What an execution knows about its run: [`RunRequest`], [`RunTimes`], [`StepExecution`].
 
+use std::sync::Arc;
+
 use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
@@ -43,7 +45,27 @@ pub struct RunRequest {
     #[doc(hidden)]
     #[serde(default, rename = "rerun@2")]
     pub rerun: Option<ExecutionId>,
+    /// The step of another job that has started the run.
+    #[doc(hidden)]
+    #[serde(default, rename = "caller@2")]
+    pub caller: Option<Arc<Caller>>,
 }
+
+/// The step that has started a run of another job, and waits for it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Caller {
+    /// The execution of the step.
+    pub step: ExecutionId,
+    /// The run of the step.
+    pub run: ExecutionId,
+    /// The number of calls that lead to the called run.
+    pub depth: usize,
+    /// The labels for whose limits the calling runs count. The called run shares their places.
+    pub labels: Vec<String>,
+}
+
+constructor!(Caller { step: ExecutionId, run: ExecutionId, depth: usize, labels: Vec<String> });
 
 /// The decision of a person that a scheduled time is done.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +148,20 @@ pub struct StepExecution {
     pub nodes: Vec<NodeName>,
     /// Whether it waits for the decision of a person, and needs no node.
     pub is_approval: bool,
+    /// Its progress, if it runs another job or waits for one.
+    #[doc(hidden)]
+    #[serde(default, rename = "link@2")]
+    pub link: Option<LinkProgress>,
+}
+
+/// The progress of a step that runs another job or waits for one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LinkProgress {
+    /// The run that the step has called.
+    pub called: Option<ExecutionId>,
+    /// Whether the timeout of the step has cancelled that run.
+    pub is_timed_out: bool,
 }
 
 /// The place of an execution among those of a run that go through their nodes in turns.

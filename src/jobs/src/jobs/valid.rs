@@ -47,6 +47,12 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
             "parameter {name}: it needs a default, unless the schedule is @manually"
         ));
     }
+    if rules.depends_on_past && (spec.is_child() || is_by_hand()) {
+        return Err("depends_on_past needs a schedule, and no parents".to_owned());
+    }
+    if rules.steps.links().any(|it| it.job == spec.name && it.date == "${run:date}") {
+        return Err("a step cannot run its own job, or wait for its own run".to_owned());
+    }
     if let Some(hook) = &rules.hook {
         hook.check(&rules.params).map_err(|why| format!("hook: {why}"))?;
     }
@@ -73,6 +79,7 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
         let job = spec.of_step(step);
         let checked = check_fixed_options(&job, Kinds::ALL).and_then(|()| match step.approval() {
             Some(_) => check_fixed("an approval", &step.executor_config, Kinds::ALL),
+            None if step.link().is_some() => Ok(()),
             None => check_settings(&job, plugins, Kinds::ALL),
         });
         checked.map_err(|why| format!("step {}: {why}", step.name))

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, NodeName, Revision};
 use crate::jobs::options::steps::{Inherited, Source, Step, StepRunOn, Steps};
-use crate::jobs::run_details::{RunTimes, StepExecution};
+use crate::jobs::run_details::{LinkProgress, RunTimes, StepExecution};
 use crate::jobs::run_values::{self, Datum, Values};
 use crate::jobs::text_ends::head;
 use crate::time::Wall;
@@ -187,6 +187,10 @@ pub struct Part {
     /// The nodes on which it has failed in the last round.
     #[serde(default, rename = "only_on@2")]
     only_on: Vec<NodeName>,
+    /// The run of another job that it has called. A repeat of the failed part continues that run.
+    #[doc(hidden)]
+    #[serde(default, rename = "called@2")]
+    pub called: Option<ExecutionId>,
 }
 
 impl Part {
@@ -223,6 +227,7 @@ impl WorkflowRun {
             item: part.and_then(|part| progress.parts.get(part)?.item.clone()),
             nodes: if missing.is_empty() { self.nodes_for(step) } else { missing.to_vec() },
             is_approval: step.approval().is_some(),
+            link: step.link().map(|_| LinkProgress::default()),
         })
     }
 
@@ -379,6 +384,14 @@ impl WorkflowRun {
         if let Some(part) = self.part_mut(part) {
             part.execution = Some(execution);
             part.failures.clear();
+        }
+    }
+
+    /// Notes the run of another job that a part has called.
+    #[doc(hidden)]
+    pub fn on_called(&mut self, part: (usize, usize), run: ExecutionId) {
+        if let Some(part) = self.part_mut(part) {
+            part.called = Some(run);
         }
     }
 

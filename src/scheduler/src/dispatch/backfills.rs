@@ -85,6 +85,9 @@ pub fn plan(
     now: Wall,
 ) -> Result<BackfillPlan, String> {
     check(state, job, &options)?;
+    if options.is_newest_first && job.spec.rules().depends_on_past {
+        return Err("the job has depends_on_past: run the oldest time first".to_owned());
+    }
     options.params = job.spec.rules().params.of_run(&options.params)?;
     options.at_once = options.at_once.max(1);
     // Later times, and late ones, are the schedule's own work.

@@ -102,6 +102,9 @@ pub fn activity(
         lines.push(format!("further active executions: {more}"));
     }
     lines.extend(awaited_parents(state, job, None).map(|text| format!("now: {text}")));
+    if let Some(first) = job.late.first().filter(|_| job.spec.rules().depends_on_past) {
+        lines.push(format!("now, {first}: {}", without_rows(state, job, first, now).1));
+    }
     let last = rows.iter().find(|row| !row.outcome.is_open());
     lines.extend(last.map(|row| format!("last, {}: {}", row.time(), row_text(view, job, row))));
     lines
@@ -180,6 +183,9 @@ fn row_text(view: &mut AdmissionView<'_>, job: &Job, row: &Execution) -> String 
             format!("it is being cancelled on {node} (execution {id})")
         }
         Outcome::Claimed => format!("it is about to start on {node} (execution {id})"),
+        Outcome::Waiting if row.link().is_some() => {
+            format!("it waits for {reason} (execution {id})")
+        }
         Outcome::Waiting => format!("it is about to start (execution {id})"),
         Outcome::Failed => format!("it ran {on}{late}, and failed: {reason} (execution {id})"),
         Outcome::Lost => {

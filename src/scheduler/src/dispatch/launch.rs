@@ -95,6 +95,6 @@ pub struct RunContext {
     /// The results that the execution has to give, each with its JSON pointer or an empty text.
     /// `None` if nothing reads its results. Empty for a job with children, which may give any.
     pub results: Option<BTreeMap<String, String>>,
-    /// Whether the execution belongs to a step, of which only the declared results are kept.
+    /// Whether the execution belongs to a step or is called by one: only declared results are kept.
     pub is_step: bool,
 }

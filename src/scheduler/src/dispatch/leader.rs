@@ -20,6 +20,8 @@ mod confinement;
 mod due;
 mod entry_size;
 mod failed_starts;
+mod links;
+mod lookups;
 mod old_levels;
 mod orders;
 mod pass;
@@ -41,6 +43,7 @@ pub use self::backlog::UNSTARTED_MAX;
 use self::backlog::{Backlog, Sweep};
 use self::claim_pace::ClaimPace;
 pub use self::entry_size::in_entries;
+use self::lookups::Lookups;
 use self::orders::OrderScan;
 use self::room::Room;
 pub use self::tell::OutgoingMessage;
@@ -213,6 +216,9 @@ pub struct Leader {
     late_look_at: Mono,
     /// When to look next for runs that start or end later than expected.
     mark_look_at: Mono,
+    /// When to look next at the steps that run other jobs or wait for them.
+    link_look_at: Mono,
+    lookups: Lookups,
     /// Waiting executions for which no node fits, and since when.
     unplaced: BTreeMap<ExecutionId, Mono>,
     /// For further attempts of lost executions: the session in which the node of the lost attempt
@@ -262,6 +268,8 @@ impl Leader {
             place_next: Place::default(),
             late_look_at: since.mono,
             mark_look_at: since.mono,
+            link_look_at: since.mono,
+            lookups: Lookups::default(),
             unplaced: BTreeMap::new(),
             back: BTreeMap::new(),
             cancelled: BTreeMap::new(),
@@ -279,6 +287,7 @@ impl Leader {
     /// Returns the actions that are due at `now`, whose wall clock is the cluster's clock.
     pub fn step(&mut self, now: Now, state: &State, nodes: &[NodeView]) -> Step {
         let mut step = Step::default();
+        self.lookups.sweep(now.mono);
         self.settle_absences(now, state, nodes, &mut step);
         // Late starts get an entry of their own, because they change the room for other runs.
         self.is_placing |= !step.placements.is_empty();

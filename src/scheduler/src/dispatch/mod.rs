@@ -9,6 +9,7 @@
 //! missing. None of them does I/O or uses Raft.
 
 pub mod agent;
+mod awaited_runs;
 pub mod backfills;
 pub mod explain;
 pub mod forecast;

@@ -63,13 +63,17 @@ pub(super) fn of(
     }
     let results = match known.step() {
         Some((run, at)) => run.step(at).map(|(step, _)| step.results.clone()),
+        None if record.caller().is_some() => {
+            let call = record.caller().and_then(|it| state.open_execution(it.step));
+            call.and_then(|it| state.step_of(it)).map(|it| it.results.clone())
+        }
         None => state.children_of(&record.job).next().map(|_| BTreeMap::new()),
     };
     Ok(RunContext {
         variables: known.variables(state, config)?,
         values,
         results,
-        is_step: workflow.is_some(),
+        is_step: workflow.is_some() || record.caller().is_some(),
     })
 }
 

@@ -119,7 +119,7 @@ impl<'a> AdmissionView<'a> {
 
     fn admit_by_capacity(&self, spec: &JobSpec) -> Admission {
         let others_wait = || self.state.is_room_taken_by_queue(spec, self.now);
-        let hold = self.limit(spec, ExecutionId::default()).or_else(|| self.quota(spec));
+        let hold = self.limit(spec, ExecutionId::default(), &[]).or_else(|| self.quota(spec));
         let hold = hold.or_else(|| others_wait().then_some(Hold::QueuedBehindOthers));
         hold.map_or(Admission::Start, Admission::Wait)
     }
@@ -142,6 +142,10 @@ impl<'a> AdmissionView<'a> {
             _ if run.course.cancelled.is_some() => None,
             _ if run.kind() == ExecutionKind::Approval => {
                 Some(Hold::Approval { until: run.not_before })
+            }
+            // A called run shows its own hold.
+            _ if run.kind() == ExecutionKind::Link => {
+                run.link()?.called.is_none().then_some(Hold::OtherJob)
             }
             _ if run.is_retry() && run.not_before > self.now => {
                 Some(Hold::Backoff { until: run.not_before })
@@ -178,6 +182,11 @@ impl<'a> AdmissionView<'a> {
         match self.hold(run) {
             // Its record has the step and the question.
             Some(Hold::Approval { .. }) => Some(run.reason.clone()),
+            Some(Hold::OtherJob) => Some(run.reason.clone()),
+            None if run.outcome.is_open() => {
+                let called = self.state.open_execution(run.link()?.called?)?;
+                Some(format!("{}: {}", run.reason, self.reason(called)?))
+            }
             Some(Hold::Slots { node: Some(it) }) => {
                 Some(format!("it waits for free slots on {it}"))
             }
@@ -207,6 +216,9 @@ impl<'a> AdmissionView<'a> {
     /// Returns the first rule that keeps an execution from getting nodes. `job` is its
     /// [job](State::job_of).
     pub(crate) fn rule_hold(&mut self, job: &Job, run: &Execution) -> Option<Hold> {
+        if run.kind() == ExecutionKind::Link {
+            return None;
+        }
         let uses_quota = !run.is_retry() && run.kind() != ExecutionKind::Approval;
         if run.course.is_forced && self.state.found_before(run).is_none() {
             let counts = uses_quota && self.state.level() >= Level::FAIR_ORDER;
@@ -230,7 +242,9 @@ impl<'a> AdmissionView<'a> {
         if let Some(found) = self.found_beside(run) {
             return Some(found);
         }
-        let hold = self.earlier_run(job, run).or_else(|| self.limit(&job.spec, run.group));
+        let hold = self
+            .earlier_run(job, run)
+            .or_else(|| self.limit(&job.spec, run.group, run.lent_labels()));
         let hold = hold.or_else(|| self.deadlock(job, run));
         hold.or_else(|| if uses_quota { self.quota(&job.spec) } else { None })
     }
@@ -354,6 +368,14 @@ impl AdmissionView<'_> {
         }
         let comes_first = |other: &&Arc<Execution>| {
             let is_waiting = other.phase() == Phase::Waiting;
+            // That run may wait for a place that the caller of this one holds.
+            if is_waiting
+                && !other.is_retry()
+                && other.course.step.is_none()
+                && !run.lent_labels().is_empty()
+            {
+                return false;
+            }
             // A forced run and the runs beside it have all begun, so none waits for the others.
             if other.course.is_forced
                 && state.level() >= Level::STEP_DETAILS
@@ -373,10 +395,10 @@ impl AdmissionView<'_> {
         Some(Hold::EarlierRun { policy, execution })
     }
 
-    fn limit(&self, spec: &JobSpec, run: ExecutionId) -> Option<Hold> {
+    fn limit(&self, spec: &JobSpec, run: ExecutionId, lent: &[String]) -> Option<Hold> {
         // A retry runs the present definition of its job, so it needs the labels that this has got.
         let Reached { label, max } = match self.state.level() >= Level::FAIR_ORDER {
-            true => self.state.limits().lacking(spec, run)?,
+            true => self.state.limits().lacking(spec, run, lent)?,
             false => self.state.limits().reached(spec, run)?,
         };
         Some(Hold::Limit { label: label.to_owned(), max })

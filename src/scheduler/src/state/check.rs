@@ -49,6 +49,9 @@ impl State {
             it.active.iter().all(is_open)
         })?;
         each("joins have replaced unmatched ends", flows.met(), |_, _| self.level < Level::JOINS)?;
+        each("a step waits only for a called run that is open", runs.open(), |_, it| {
+            it.link().and_then(|it| it.called).as_ref().is_none_or(is_open)
+        })?;
         each("a problem has a job", alerts.problems(), |job, _| is_job(job))?;
         each("deliveries have a job", writes.deliveries(), |job, _| is_job(job))?;
         let pauses = self.pauses().open().map(|pause| (&pause.scope, ()));

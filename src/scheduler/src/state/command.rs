@@ -30,6 +30,7 @@ use crate::jobs::predecessors::Fork;
 use crate::jobs::recent::Acknowledge;
 use crate::jobs::run_details::RunTimes;
 pub use crate::jobs::run_status::Counts;
+use crate::jobs::run_values::Values;
 use crate::jobs::secrets::Secret;
 use crate::schedule::ZoneUpdate;
 use crate::state::claim::Claim;
@@ -37,7 +38,7 @@ use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
 use crate::state::moved_runs::MovedRuns;
 use crate::state::parts::Part;
-use crate::state::run_command::RunCommand;
+use crate::state::run_command::{Repeat, RunCommand};
 use crate::state::trust::TrustChange;
 use crate::time::Wall;
 
@@ -362,12 +363,29 @@ pub struct Placement {
     /// The times of a run of a workflow, which begins with this. It needs no targets.
     #[serde(default, rename = "begins@2")]
     pub begins: Option<Box<RunTimes>>,
+    /// How a step goes on that runs another job or waits for one. Without this it fails.
+    #[doc(hidden)]
+    #[serde(default, rename = "link@2")]
+    pub link: Option<Box<LinkDecision>>,
+}
+
+/// The leader's decision about a step that runs another job or waits for one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkDecision {
+    /// The step starts a run with these parameters.
+    Call(Values),
+    /// The step continues the run that it has called in an earlier round.
+    Continue(Repeat),
+    /// The step keeps waiting, for the reason of the placement.
+    Wait,
+    /// The step succeeds with these results.
+    Succeed(Values),
 }
 
 impl Placement {
     /// Returns the decision that an execution runs on these nodes.
     pub fn on(execution: ExecutionId, targets: Vec<Target>) -> Self {
-        Self { execution, targets, reason: String::new(), begins: None }
+        Self { execution, targets, reason: String::new(), begins: None, link: None }
     }
 
     /// Returns the decision that an execution will not run.

@@ -218,6 +218,10 @@ impl Level {
     /// The first level at which a new limit counts the runs that wait for a retry.
     pub(super) const LIMITS_OF_RETRIES: Self = Self(10);
 
+    /// The first level with steps that run other jobs or wait for them.
+    #[doc(hidden)]
+    pub const LINKS: Self = Self(10);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(10);
 }
@@ -242,6 +246,8 @@ impl Level {
         let level = if is_large { level.max(Self::LARGE_PATTERNS) } else { level };
         let tests_headers = spec.rules().hook.as_ref().is_some_and(|hook| hook.tests_headers());
         let level = if tests_headers { level.max(Self::HOOK_EVENTS) } else { level };
+        let has_links = spec.rules().steps.links().next().is_some();
+        let level = if has_links { level.max(Self::LINKS) } else { level };
         let level = if waits_for_pod(spec) { level.max(Self::WHOLE_POD) } else { level };
         let level = if spec.kill_grace().is_some() { level.max(Self::KILL_GRACE) } else { level };
         let level = if spec.uses_run_values() { level.max(Self::STEPS) } else { level };

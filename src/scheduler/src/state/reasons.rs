@@ -47,6 +47,8 @@ pub enum Hold {
     Drained(NodeName),
     /// No matching node is there, or not the `required` one.
     NoNode { required: Option<NodeName> },
+    /// The step waits for a run of another job.
+    OtherJob,
 }
 
 /// A quota of a team for which runs wait.
@@ -77,6 +79,7 @@ impl Hold {
             Self::TooLarge { .. } => ReasonKind::TooLarge,
             Self::Drained(_) => ReasonKind::Drained,
             Self::NoNode { .. } => ReasonKind::NoNode,
+            Self::OtherJob => ReasonKind::OtherJob,
         }
     }
 }
@@ -105,6 +108,7 @@ impl fmt::Display for Hold {
                 };
                 write!(f, "the team {team} has reached its quota of {what}: {max}")
             }
+            Self::OtherJob => f.write_str("it waits for another job"),
             Self::QueuedBehindOthers => f.write_str("other runs came first"),
             Self::ResultsFull => {
                 write!(f, "the active runs have over {} MiB of results", ALL_RESULTS_LEN_MAX >> 20)
@@ -218,11 +222,13 @@ pub enum ReasonKind {
     ParentFailed,
     /// The option `pause_after_failures` has begun a pause.
     FailurePause,
+    /// A step waits for a run of another job.
+    OtherJob,
 }
 
 impl ReasonKind {
     /// The kinds of holds, with their names in the API and the metrics.
-    pub const HOLDS: [(Self, &str); 14] = [
+    pub const HOLDS: [(Self, &str); 15] = [
         (Self::Backoff, "backoff"),
         (Self::Approval, "approval"),
         (Self::Paused, "paused"),
@@ -237,10 +243,11 @@ impl ReasonKind {
         (Self::TooLarge, "too_large"),
         (Self::Drained, "drained"),
         (Self::NoNode, "no_node"),
+        (Self::OtherJob, "other_job"),
     ];
 
     /// The form of each text. The first match counts, so those with words of users come first.
-    const FORMS: [(&str, Self); 22] = [
+    const FORMS: [(&str, Self); 23] = [
         ("the cluster was paused at *", Self::Paused),
         ("jobs with the label * were paused at *", Self::Paused),
         ("the job was paused at *", Self::Paused),
@@ -252,6 +259,7 @@ impl ReasonKind {
         ("execution * still runs on *", Self::LostAttempt),
         ("the team * has reached its quota of *", Self::Quota),
         ("other runs came first", Self::Queued),
+        ("it waits for another job", Self::OtherJob),
         ("the active runs have over * MiB of results", Self::ResultsFull),
         ("other nodes of its run come first (at_once)", Self::NodeTurn),
         ("its node* no free slots for it (max-runs)", Self::Slots),

@@ -85,6 +85,7 @@ impl Checkers {
             });
         }
         self.step_runs.on_entry(judge, (&self.model.actual, &made), entry);
+        self.step_runs.check_links(judge, &self.model.actual, self.setup.history);
         self.fleet.on_entry(judge, (&self.model, &made), self.setup.early_max);
         self.transactions.on_entry(judge, (before, &made), entry);
         self.requests.on_entry(judge, (&self.model.actual, &made), entry);

@@ -129,7 +129,9 @@ impl Model {
             let mut holders = limit.runs.iter().filter_map(|id| self.executions.get(*id));
             let is_held = holders.any(ExpectedExecution::runs_steps) || self.declined.is_in_entry;
             (is_held || spec.has_label(label))
-                && steps.iter().any(|it| spec.of_step(it).has_label(label))
+                && steps.iter().any(|it| {
+                    spec.of_step(it).has_label(label) || it.link().is_some_and(|it| it.is_call)
+                })
         })
     }
 

@@ -189,7 +189,10 @@ impl Model {
 
     fn put(&mut self, context: &mut EntryContext<'_>, spec: &Arc<JobSpec>, timing: Timing) -> bool {
         let has_calendar = |name: &String| self.rules.calendars.contains_key(name);
-        if !self.may_follow(spec) || !spec.rules().calendars.iter().all(has_calendar) {
+        if !self.may_follow(spec)
+            || (self.edited.is_none() && self.runs_itself(spec))
+            || !spec.rules().calendars.iter().all(has_calendar)
+        {
             return false;
         }
         let revision = Revision(context.index.0);

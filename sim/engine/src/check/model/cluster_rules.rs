@@ -35,6 +35,8 @@ const UNDER_WAY_MAX: Duration = Duration::from_secs(3);
 /// All rules, and what the checkers need to know about their past.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterRules {
+    /// The runs that share the place of a caller in the limit of a label. `steps` judges that.
+    pub(super) lent: BTreeSet<(ExecutionId, String)>,
     pub(crate) limits: BTreeMap<String, Limit>,
     /// The runs that count beyond their ends, because a lost execution of theirs is live.
     pub(super) kept: BTreeSet<ExecutionId>,
@@ -160,7 +162,9 @@ impl ClusterRules {
         let counts = run.is_some_and(|run| self.counts(run)) && !self.counts_new_labels;
         let is_reached = |(label, limit): (&String, &Limit)| {
             limit.is_reached()
-                && run.is_none_or(|run| !limit.runs.contains(&run))
+                && run.is_none_or(|run| {
+                    !limit.runs.contains(&run) && !self.lent.contains(&(run, label.clone()))
+                })
                 && is_under(&self.teams, spec, label)
         };
         !counts && self.limits.iter().any(is_reached)
@@ -176,7 +180,7 @@ impl ClusterRules {
             return;
         }
         for (label, limit) in &mut self.limits {
-            if is_under(&self.teams, spec, label) {
+            if is_under(&self.teams, spec, label) && !self.lent.contains(&(run, label.clone())) {
                 limit.runs.insert(run);
             }
         }

@@ -136,6 +136,10 @@ impl Model {
         let was_open = was.is_some_and(Outcome::is_open);
         if is_open && !was_open {
             context.steps.push(Step::Opened(id));
+            self.rules.lent.retain(|(run, _)| *run != record.group);
+            self.rules
+                .lent
+                .extend(record.lent_labels().iter().map(|it| (record.group, it.clone())));
         } else if !is_open && was.is_some_and(|it| it != record.outcome) {
             context.steps.push(Step::Closed { id, has_row: true, is_corrected: !was_open });
         }

@@ -9,14 +9,20 @@ use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::{Outcome, Trigger};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::options::RunOn;
+use cronclave_core::jobs::teams::Teams;
 
 use super::executions::{NotRun, alone};
 use super::run_counts::Group;
 use super::run_lifecycle::StartDecision;
 use super::state::Model;
 use super::steps::{EntryContext, Step};
+use super::teams::owner;
 
 impl Model {
+    pub(super) fn runs_itself(&self, spec: &JobSpec) -> bool {
+        runs_itself(spec, &self.rules.teams, |it| Some(&*self.jobs.get(it)?.spec))
+    }
+
     /// Returns the children of a job, sorted by name.
     pub(crate) fn children_of(&self, parent: &JobName) -> Vec<JobName> {
         self.children.get(parent).into_iter().flatten().cloned().collect()
@@ -164,4 +170,23 @@ impl Model {
         self.executions.set_cause(id, run);
         id
     }
+}
+
+/// Returns whether a job would run itself through steps, within its team. `saved` finds a job.
+pub(crate) fn runs_itself<'a>(
+    spec: &'a JobSpec,
+    teams: &Teams,
+    saved: impl Fn(&JobName) -> Option<&'a JobSpec>,
+) -> bool {
+    let (mut open, mut seen) = (vec![spec], BTreeSet::new());
+    while let Some(job) = open.pop() {
+        for link in job.rules().steps.links().filter(|it| it.is_call) {
+            if owner(teams, link.job.as_str()) == owner(teams, spec.name.as_str())
+                && seen.insert(link.job.clone())
+            {
+                open.extend(saved(&link.job));
+            }
+        }
+    }
+    seen.contains(&spec.name)
 }

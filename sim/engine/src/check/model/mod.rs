@@ -28,7 +28,7 @@ mod child_runs;
 mod claims;
 pub(crate) mod cluster_rules;
 mod declined;
-mod dependencies;
+pub(crate) mod dependencies;
 pub(crate) mod executions;
 pub(crate) mod history;
 pub(crate) mod job;

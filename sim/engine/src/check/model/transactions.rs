@@ -162,6 +162,10 @@ impl Model {
             .iter()
             .all(|(it, timing)| allows(&mut copy, it) && copy.edit(&mut trial, it, *timing))
             || (copy.edited.is_some() && copy.outgrows_quota(self))
+            || edits
+                .iter()
+                .filter_map(|(it, _)| copy.jobs.get(&it.after.job()?.name))
+                .any(|it| copy.runs_itself(&it.spec))
         {
             return false;
         }
@@ -252,7 +256,9 @@ impl Model {
         if job.spec.schedule.contains('~') && !job.spec.is_child() {
             ask_anew(context, &mut job);
         }
+        let shared = job.spec.rules().shared_with.clone();
         self.define(context, job);
+        self.relink(context, (from, to), &shared);
         for child in self.children_of(from) {
             let mut child =
                 Job { revision: Revision(context.index.0), ..self.jobs[&child].clone() };
@@ -270,6 +276,30 @@ impl Model {
         let secrets = self.rules.secrets.keys().cloned().map(RuleEffect::Secret);
         context.steps.extend(secrets.map(Step::RuleEffect));
         true
+    }
+
+    /// Renames a job in the steps of the jobs whose teams own it, or with which it is `shared`.
+    fn relink(
+        &mut self,
+        context: &mut EntryContext<'_>,
+        (from, to): (&JobName, &JobName),
+        shared: &[String],
+    ) {
+        let teams = self.rules.teams.clone();
+        let follows = |job: &&Job| {
+            owner(&teams, job.spec.name.as_str()).is_none_or(|team| {
+                owner(&teams, from.as_str()) == Some(team) || shared.iter().any(|it| it == team)
+            })
+        };
+        let relinked = |job: &Job| Some((job.spec.rules().steps.relinked(from, to)?, job.clone()));
+        for (steps, mut job) in
+            Vec::from_iter(self.jobs.values().filter(follows).filter_map(relinked))
+        {
+            let mut rules = job.spec.rules().clone();
+            (rules.steps, job.revision) = (steps, Revision(context.index.0));
+            Arc::make_mut(&mut job.spec).set_rules(rules);
+            self.define(context, job);
+        }
     }
 
     /// Returns whether a job or setting is as a client saw it, and has the same owner.

@@ -37,6 +37,7 @@ use cronclave_scheduler::state::trust::{Enrolment, Proof, TokenId, TrustChange, 
 
 use super::facts::Fact;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::dependencies::runs_itself;
 
 /// Refusals are compared without their values.
 const STALE: Reject = Reject::StaleRevision(Revision(0));
@@ -494,6 +495,10 @@ impl<'a> Promise<'a> {
         self.may_be_invalid = valid::check_schedule(spec).is_err();
         let is_new = self.job.is_none();
         self.refuse(Reject::ParentNotFound, rules.parents.iter().any(|it| state.job(it).is_none()));
+        self.refuse(
+            Reject::Circle,
+            runs_itself(spec, state.teams(), |it| Some(&*state.job(it)?.spec)),
+        );
         self.refuse(Reject::Circle, tree(state, name).iter().any(|it| rules.parents.contains(it)));
         self.refuse(
             Reject::RuleNotFound,

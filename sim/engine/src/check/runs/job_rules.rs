@@ -399,8 +399,23 @@ pub(crate) fn has_node(
         return false;
     }
     let spec = &*placed_as(spec, row.attempt);
-    let is_approval = row.copy.as_ref().is_some_and(|it| it.is_approval());
-    if is_approval || row.is_rerun() || (spec.is_workflow() && row.attempt == 1) {
+    if let Some(copy) = &row.copy
+        && let Some(link) = copy.link()
+    {
+        // It waits for a run, and the leader only has to stop that at the timeout.
+        let state = &model.actual.after;
+        let place = copy.course.step.as_ref();
+        let run = place
+            .and_then(|it| state.workflow_run(it.run)?.steps[it.position].parts[it.part].called);
+        let has_timeout = spec.executor_config.contains_key("timeout");
+        if (link.called.is_some() || run.is_some_and(|it| state.open_execution(it).is_some()))
+            && (!has_timeout || link.is_timed_out || row.cancelled.is_some())
+        {
+            return false;
+        }
+    }
+    let needs_no_node = row.copy.as_ref().is_some_and(|it| it.is_nodeless_step());
+    if needs_no_node || row.is_rerun() || (spec.is_workflow() && row.attempt == 1) {
         // The leader alone ends this wait.
         return availability.up().any(|(id, _)| is_well(id));
     }

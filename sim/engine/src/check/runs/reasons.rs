@@ -195,6 +195,9 @@ fn wrong_in(context: &DecisionContext<'_>, decision: &Decision) -> Option<&'stat
         Plan::Run(_) if gives_way => Some("a later one runs instead"),
         Plan::Run(_) => too_many.then_some("misfire_max is exceeded"),
         Plan::Wait { reason, .. } if reason.is_empty() => None,
+        Plan::Wait { reason, .. } if reason.starts_with("depends_on_past") => {
+            (!decision.spec.rules().depends_on_past).then_some("it does not depend on its past")
+        }
         Plan::Wait { reason, .. } => match Cause::of(reason) {
             Cause::NoNode => is_met(context, decision).then_some("a node matches"),
             Cause::TooLate

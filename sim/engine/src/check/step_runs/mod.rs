@@ -9,8 +9,10 @@
 //! | `rounds` | the records of each round of a run, by step and element |
 //! | `order` | when a step may be decided, and how its run may end |
 //! | `processes` | what a process gets, and how many run at the same time |
+//! | `links` | steps that run other jobs or wait for them, and `depends_on_past` |
 //! | `requests` | runs by hand, and backfills |
 
+mod links;
 mod order;
 mod processes;
 mod requests;
@@ -20,7 +22,7 @@ mod rounds;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cronclave_core::id::ExecutionId;
+use cronclave_core::id::{ExecutionId, LogIndex};
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::jobs::run_values::Values;
@@ -52,6 +54,8 @@ pub(crate) struct StepRuns {
     processes: Processes,
     requests: Requests,
     reruns: reruns::Reruns,
+    /// The jobs whose history a client has deleted, by the entries that created them.
+    forgotten: BTreeSet<LogIndex>,
 }
 
 /// What is known of a run.
@@ -77,6 +81,7 @@ impl StepRuns {
             processes: Processes::default(),
             requests: Requests::default(),
             reruns: reruns::Reruns::default(),
+            forgotten: BTreeSet::new(),
         }
     }
 
@@ -97,6 +102,7 @@ impl StepRuns {
         if let Command::SetClock { .. } = entry.command {
             self.moved.extend(&self.active);
         }
+        self.follow_renames(actual);
         for record in &runs {
             self.on_run(judge, actual, record);
         }

@@ -28,7 +28,7 @@ const NONE: &str = "none";
 pub(super) struct Processes {
     running: BTreeSet<ExecutionId>,
     /// The results of the processes that have succeeded.
-    given: BTreeMap<ExecutionId, Values>,
+    pub(super) given: BTreeMap<ExecutionId, Values>,
     /// The previous time that the first step of each run has got.
     previous: BTreeMap<ExecutionId, Option<String>>,
 }

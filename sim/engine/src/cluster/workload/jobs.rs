@@ -111,6 +111,11 @@ impl Client<'_> {
             }
         }
         self.add_times(&mut job);
+        if (job["schedule"] == "@manually" || !job["parents"].is_null())
+            && job["depends_on_past"].take() == true
+        {
+            self.used.retain(|it| *it != "depends_on_past");
+        }
         if job["steps"].is_null() {
             let mode = if job["params"].is_null() { "" } else { "${param:mode} " };
             let padding = "x".repeat(self.options.job_bytes as usize);

@@ -11,7 +11,7 @@ use cronclave_core::jobs::run_values::{Datum, Values};
 use cronclave_core::state::level::Level;
 use serde_json::{Value, json};
 
-use super::Client;
+use super::{Client, job_name};
 use crate::cluster::Sim;
 
 /// The values of the parameter `mode`.
@@ -25,7 +25,8 @@ const STEPS_MAX: u64 = 5;
 struct Drawn {
     /// The steps that have ended when it is decided.
     before: BTreeSet<usize>,
-    is_approval: bool,
+    has_no_results: bool,
+    is_link: bool,
     has_elements: bool,
     has_many_nodes: bool,
 }
@@ -65,11 +66,11 @@ impl Client<'_> {
                     step["run_on"] = json!(self.pick(&["failure", "completion", "completion"]));
                 }
             }
-            own.is_approval = self.happens(10);
-            if own.is_approval {
+            own.has_no_results = self.happens(10);
+            if own.has_no_results {
                 step["executor"] = json!("approval");
                 step["executor_config"] = json!({ "timeout": "3s" });
-            } else {
+            } else if self.add_link(&mut step, &mut own, name).is_none() {
                 self.add_work(&mut step, &mut own, &drawn);
                 self.add_options(&mut step, name, job);
             }
@@ -81,10 +82,51 @@ impl Client<'_> {
         Value::Array(steps)
     }
 
+    /// Perhaps lets a step run another job, or wait for one. Mostly that is an earlier job of its
+    /// team. Any other may be missing or foreign, or close a cycle.
+    fn add_link(&mut self, step: &mut Value, own: &mut Drawn, name: &JobName) -> Option<()> {
+        let is_call = self.uses("job-step", Level::LINKS);
+        if !is_call && !self.uses("wait-step", Level::LINKS) {
+            return None;
+        }
+        let (options, state, is_any) = (self.options, self.state, self.happens(10));
+        let team = |job: &JobName| state.teams().owner_of(job.as_str());
+        let all = (0..options.jobs).map(|number| job_name(options, number));
+        let fit = all.filter(|it| it != name && (is_any || (it < name && team(it) == team(name))));
+        let Some(other) = self.one_of(fit).filter(|_| self.happens(60)) else {
+            self.used.pop();
+            return None;
+        };
+        let (mut config, spec) =
+            (json!({ "job": other.as_str() }), state.job(&other).map(|it| &it.spec));
+        if !is_call || self.happens(40) {
+            config["timeout"] = json!(self.pick(&["1s", "4s", "12s"]));
+        }
+        if !is_call && self.happens(50) {
+            config["date"] = json!("${run:time}");
+        }
+        if is_call && spec.is_some_and(|it| !it.rules().params.is_empty()) {
+            config["params"] = json!({ "mode": "${param:mode}" });
+        }
+        (own.is_link, own.has_many_nodes) = (true, false);
+        own.has_no_results = !is_call || self.happens(40);
+        if !own.has_no_results {
+            let from = if spec.is_some_and(|it| it.is_workflow()) { "/s0" } else { "" };
+            step["results"] = json!({ "id": from, "count": from, "list": from });
+        }
+        own.has_elements = is_call && self.happens(15);
+        if own.has_elements {
+            step["for_each"] = json!(["eu", "us"]);
+        }
+        (step["executor"], step["executor_config"]) =
+            (json!(if is_call { "job" } else { "wait" }), config);
+        Some(())
+    }
+
     /// Gives a step its command, and perhaps a condition, elements or other nodes.
     fn add_work(&mut self, step: &mut Value, own: &mut Drawn, drawn: &[Drawn]) {
         let givers: Vec<usize> =
-            own.before.iter().copied().filter(|at| !drawn[*at].is_approval).collect();
+            own.before.iter().copied().filter(|at| !drawn[*at].has_no_results).collect();
         let mut command = self.command() + "${run:time} ${param:mode}";
         for giver in &givers {
             let default = if self.happens(90) { "|or=none" } else { "" };
@@ -115,7 +157,7 @@ impl Client<'_> {
                 let count = self.pick(&["", ":2"]);
                 step["tags"] = self.tags(count);
             }
-            (5 | 6, Some(at)) if !drawn[at].has_elements => {
+            (5 | 6, Some(at)) if !drawn[at].has_elements && !drawn[at].is_link => {
                 own.has_many_nodes = drawn[at].has_many_nodes;
                 step["same_node_as"] = json!(format!("s{at}"));
             }

@@ -67,7 +67,8 @@ use super::storage::Storage;
 use crate::consensus::Status;
 use crate::dispatch::leader::Leader;
 use crate::dispatch::message::Message as Dispatch;
-use crate::id::{CommandId, LogIndex, NodeId, Term};
+use crate::history::query::Query;
+use crate::id::{CommandId, LogIndex, NodeId, RequestId, Term};
 use crate::membership::autopilot::Step;
 use crate::state::State;
 use crate::state::delivery::DeliveryResult;
@@ -96,6 +97,8 @@ pub(super) enum LeadEffect {
     Propose { id: CommandId, payload: Bytes },
     /// Ask Raft for a ReadIndex. [`Lead::on_read_index_known`] gets the result.
     ReadIndex(u64),
+    /// Read the execution history. [`Lead::on_history_read`] gets the result.
+    ReadHistory(RequestId, Query),
     /// Hand over leadership to this server.
     Transfer(NodeId),
     /// Change the Raft configuration. [`Lead::on_voters_changed`] gets the result.

@@ -11,7 +11,8 @@ use super::proposals::Own;
 use super::{Context, Fresh, Lead, LeadEffect, Leading, Look};
 use crate::dispatch::leader::NodeView;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
-use crate::id::{ExecutionId, NodeId, SessionId};
+use crate::history::query::Page;
+use crate::id::{ExecutionId, NodeId, RequestId, SessionId};
 use crate::jobs::execution::Outcome;
 use crate::jobs::teams::Teams;
 use crate::node::ailment::Ailment;
@@ -107,6 +108,8 @@ impl Lead {
         let now = Now { mono: context.now.mono + self.skipped, wall };
         leader.set_claim_time(context.storage.claim_time());
         let mut step = leader.step(now, state, &nodes);
+        let queries = leader.take_queries().into_iter();
+        self.effects.extend(queries.map(|(id, query)| LeadEffect::ReadHistory(id, query)));
         let end_pauses = leader.end_pauses(now, state, &mut step);
         let pass = leader.continue_pass(now, state, &step);
         if !step.placements.is_empty() {
@@ -154,6 +157,19 @@ impl Lead {
         step.tellings.iter().for_each(|message| self.unanswered.on_sent(now.mono, message));
         let tellings = step.tellings.into_iter().map(|telling| Output::Tell(Box::new(telling)));
         self.effects.extend(tellings.map(LeadEffect::Output));
+    }
+
+    /// Returns whether a read of the execution history is the leader's own.
+    pub(in crate::node) fn is_reading(&self, id: RequestId) -> bool {
+        matches!(&self.leading, Some(Leading { stage: Fresh::Yes(it), .. }) if it.is_reading(id))
+    }
+
+    /// Takes the answer to a read of the execution history.
+    pub(in crate::node) fn on_history_read(&mut self, id: RequestId, page: Result<Page, String>) {
+        if let Some(Leading { stage: Fresh::Yes(leader), look, .. }) = &mut self.leading {
+            leader.on_history_read(id, page);
+            *look = Look::Jobs.max(*look);
+        }
     }
 
     fn send_dispatch(&mut self, to: NodeId, message: Dispatch) {

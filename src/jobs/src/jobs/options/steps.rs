@@ -1,7 +1,7 @@
 //! The steps of a workflow, as a job defines them: [`Steps`].
 //!
 //! `json` reads and shows them, `conditions` has the option `if`, and `check` finds steps that do
-//! not fit together.
+//! not fit together. `links` has the steps that run other jobs or wait for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,8 +18,10 @@ use crate::jobs::run_values::Datum;
 mod check;
 mod conditions;
 mod json;
+mod links;
 
 pub use conditions::{Condition, Source};
+pub use links::{CALL_DEPTH_MAX, JOB, Link, WAIT};
 
 /// The executor of a job with steps.
 pub const STEPS: &str = "steps";
@@ -197,7 +199,7 @@ impl Steps {
                 .is_none_or(|it| matches!(it, Elements::Written(all) if !all.is_empty()));
             has_work
                 && it.conditions.is_empty()
-                && it.approval().is_none()
+                && it.needs_node()
                 && !it.may_fail
                 && nodes(it) == nodes(first)
         };
@@ -210,7 +212,7 @@ impl Steps {
             let Some(step) = self.0.get(at) else { break };
             match step.same_node_as {
                 Some(other) => at = other,
-                None => return !is_one_node(&step.options(job).tags),
+                None => return step.link().is_none() && !is_one_node(&step.options(job).tags),
             }
         }
         false

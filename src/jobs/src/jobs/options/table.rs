@@ -227,4 +227,8 @@ options! {
     /// Pauses the job when this many runs in a row have failed, after their retries.
     pause_after_failures: Option<u32> => Option<u32>,
         default "never", level 9, section "Retries", stored "pause_after_failures@2";
+
+    /// `true`: a scheduled time waits until the one before it has succeeded or is made up.
+    depends_on_past: bool => Option<bool>,
+        default "`false`", level 10, section "When it runs", stored "depends_on_past@2";
 }

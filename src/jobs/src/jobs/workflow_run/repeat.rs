@@ -206,7 +206,7 @@ impl Part {
             return Some(self.clone());
         }
         let (item, failures) = (self.item.clone(), self.failures.clone());
-        let mut next = Self { item, failures, ..Self::default() };
+        let mut next = Self { item, failures, called: self.called, ..Self::default() };
         if self.item.is_none() {
             // An execution that got no node stands for all on which the part was to run.
             let nodes = self.failures.iter().map(|it| it.node.clone()).collect::<Option<_>>();

@@ -62,7 +62,9 @@ fn shared_files(state: &State, execution: &Execution) -> Option<SharedFiles> {
             false => is_done(progress.status),
         })
     });
-    let approvals = run.iter().filter_map(|(step, _)| Some(step.approval()?.timeout));
+    let approvals = run.iter().filter_map(|(step, _)| {
+        step.approval().map(|it| it.timeout).or_else(|| step.link()?.timeout)
+    });
     let keep = approvals.fold(FILES_KEPT_FOR, Duration::saturating_add);
     Some(SharedFiles { run: own.run, keep, is_last })
 }

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use super::backlog::{Gate, Sweep, Urgency};
 use super::entry_size::EntrySize;
+use super::lookups::AWAITS_PAST;
 use super::place::node_wait_expired;
 use super::{
     CLAIMS_MAX, Leader, NodeView, Step, matching, no_node_for, pause_after_scan, shown_at, wake_at,
@@ -242,6 +243,16 @@ impl Leader {
             claims.push(claim(job, first, next, Plan::MissAll { last, count, reason }));
             return Some(span);
         }
+        // Such a time runs as a late one, when the history has been read.
+        if job.spec.rules().depends_on_past {
+            let placed = &state.first_step_of(job).spec;
+            let reason = match !placed.is_workflow() && matching(placed, nodes).0.is_empty() {
+                true => no_node_for(placed, nodes),
+                false => AWAITS_PAST.to_owned(),
+            };
+            claims.push(claim(job, first, next, put_off(job, span, reason)));
+            return Some(span);
+        }
         // The times after this span may have run already (if the clock was set back), or be
         // skipped because of a pause. Then the newest due time follows in the next step.
         if !may_run
@@ -321,6 +332,9 @@ impl Leader {
             let (span, next) = self.part(state, job, oldest, now.wall - grace - TICK);
             let (reason, Span { last, count, .. }) = (too_late(now.wall, span, grace)?, span);
             let reason = with_absence(reason, &state.first_step_of(job), nodes);
+            let held = self.held_by_past((now, state), job, oldest.first, step);
+            let held = held.filter(|why| why != AWAITS_PAST);
+            let reason = reason + &held.map(|why| format!(": {why}")).unwrap_or_default();
             return Some(claim(job, oldest.first, next, Plan::MissAll { last, count, reason }));
         }
         // Only the newest scheduled time of all may still run, if it has waited for a node.
@@ -353,6 +367,9 @@ impl Leader {
         // A pause can divide the due times among steps. The newest one still runs first.
         let next = newer.get(&job.spec.name).copied().flatten();
         if state.runs_late(job) || next.is_some_and(|next| next <= now.wall) {
+            return None;
+        }
+        if self.held_by_past((now, state), job, oldest.first, step).is_some() {
             return None;
         }
         if gate.holds(&self.backlog, &job.spec, Urgency::Late) {
@@ -396,7 +413,8 @@ impl Leader {
         let placed = &state.first_step_of(job).spec;
         let wait = placed.rules().node_wait?;
         // If a node was available until now, the late times have not waited for one yet.
-        let since = if job.late.reason.is_empty() { now.mono } else { self.since };
+        let had_node = ["", AWAITS_PAST].contains(&job.late.reason.as_str());
+        let since = if had_node { now.mono } else { self.since };
         let since = *self.unmatched.entry(job.spec.name.clone()).or_insert(since);
         let patience = shown_at(now, since).max(oldest.first) + wait;
         if now.wall < patience {

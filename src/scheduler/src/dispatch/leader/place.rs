@@ -175,6 +175,7 @@ impl Leader {
             wake_at(step, now.mono + until_next_minute(now.wall));
         }
         self.give_up_late(now, state, &mut size, step);
+        self.decide_links(now, state, &mut size, step);
         self.is_placing = !step.placements.is_empty();
     }
 

@@ -82,6 +82,9 @@ impl Plan {
         let timed = [(Edit::new(old.into(), new.into()), Timing { anchor: self.now, next: None })];
         let (made, rejects) = self.after.try_edits((self.now, reader), &[], &timed);
         rejects.first().map_or(Ok(()), |(_, reject)| Err(reject.to_string()))?;
+        if self.after.call_cycles(made.iter()).next().is_some() {
+            return Err(format!("the job would run itself: its steps lead to the name {to}"));
+        }
         let mut made = made.into_iter();
         self.edits.extend(made.next());
         self.implied.extend(made);
@@ -134,6 +137,11 @@ impl Plan {
         let (made, rejects) = self.after.try_edits((self.now, reader), &self.edits, &timed);
         for (edit, reject) in self.after.jobs_beyond_quotas(self.edits.iter().chain(&made)) {
             rejected.insert(edit.after.key(), reject.to_string());
+        }
+        for (edit, way) in self.after.call_cycles(self.edits.iter().chain(&made)) {
+            // The way can lead through jobs that a role by names must not see.
+            let hides = reader.is_narrow() && !reader.is_of_teams();
+            rejected.insert(edit.after.key(), if hides { Reject::Circle.to_string() } else { way });
         }
         let own: BTreeSet<&JobName> =
             edits.iter().filter_map(|it| Some(&it.before.job()?.name)).collect();

@@ -210,12 +210,17 @@ impl Past {
         let mut unchanged = BTreeMap::new();
         for (new, old) in &self.renames {
             let _ = plan.rename(new, old, &self.role);
-            // A setting that had the new name before the rename must not follow the job back.
+            let linking = self.state.jobs_linking(new).filter(|it| self.role.covers(it));
+            unchanged.extend(linking.map(|it| Item::from(Arc::clone(it))).map(|it| (it.key(), it)));
+            // A step or setting with the new name before the rename must not follow the job back.
             unchanged.extend(self.state.settings_naming(new).into_iter().map(|it| (it.key(), it)));
         }
         unchanged.retain(|key, _| !self.items.contains_key(key) && !self.later.contains_key(key));
-        undo.wanted
-            .extend(unchanged.into_values().filter(|_| self.role == Role::whole(Rank::Admin)));
+        undo.wanted.extend(
+            unchanged
+                .into_values()
+                .filter(|it| it.job().is_some() || self.role == Role::whole(Rank::Admin)),
+        );
         for (key, (item, _)) in &self.items {
             let present = self.state.item(&item.definition);
             let later = self.later.get(key).filter(|(left, _)| ![left, item].contains(&&present));

@@ -17,6 +17,9 @@ pub fn losses(plan: &Plan, reader: &Role) -> Vec<(Key, String)> {
     let may_be_rename = plan.edits.iter().any(creates);
     let (mut warnings, mut gone) = (Vec::new(), BTreeMap::new());
     for edit in &plan.edits {
+        let saved = edit.after.job().and_then(|it| plan.after.job(&it.name));
+        let links = saved.into_iter().flat_map(|it| plan.after.link_warnings(&it.spec));
+        warnings.extend(links.map(|text| (edit.after.key(), text)));
         let (Some(old), key) = (edit.before.job(), edit.after.key()) else { continue };
         if let Some(new) = edit.after.job().filter(|_| edit.renames().is_some()) {
             warnings.extend(of_rename(plan, old, new, reader).map(|text| (key.clone(), text)));
@@ -33,6 +36,11 @@ pub fn losses(plan: &Plan, reader: &Role) -> Vec<(Key, String)> {
         }
         warnings.extend(of_sharing(plan, old, edit, reader).map(|text| (key.clone(), text)));
         if plan.after.job(&old.name).is_none() {
+            for user in plan.after.jobs_linking(&old.name).filter(|it| reader.covers(it)) {
+                let text =
+                    format!("a step of {} names {}, which is then no job", user.name, old.name);
+                warnings.push((key.clone(), text));
+            }
             gone.insert(old.name.as_str(), key);
         }
     }

@@ -117,7 +117,7 @@ impl AdmissionView<'_> {
         {
             Some(Hold::EarlierRun { policy, execution: other.id })
         } else {
-            self.limit(&job.spec, run.group).or_else(|| self.quota(&job.spec))
+            self.limit(&job.spec, run.group, run.lent_labels()).or_else(|| self.quota(&job.spec))
         }
     }
 
@@ -132,7 +132,7 @@ impl AdmissionView<'_> {
                 && (self.begun_by(run).is_some() || steps.is_none_or(|(a, b)| a.name == b.name))
         })?;
         let whole = self.state.open_execution(run.run()).map_or(run, |it| it);
-        let waits = !whole.course.is_forced && !run.is_approval();
+        let waits = !whole.course.is_forced && !run.is_nodeless_step();
         waits.then_some(Hold::EarlierRun { policy: job.spec.concurrency, execution: found.id })
     }
 

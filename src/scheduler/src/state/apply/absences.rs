@@ -79,7 +79,7 @@ impl State {
         } else if !was_found {
             for (run, spec) in self.limit_shares(&record) {
                 if !self.limits().held().contains_key(&run) {
-                    self.capacity.begin_run(&spec, run);
+                    self.capacity.begin_run(&spec, run, record.lent_labels());
                 }
             }
         }

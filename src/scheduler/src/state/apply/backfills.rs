@@ -223,6 +223,7 @@ impl State {
     /// Creates runs until the backfill has as many as it may, or stops it.
     fn open_next(&mut self, turn: &mut Turn, job: &Job, backfill: &mut Backfill, room: &mut usize) {
         let at_once = backfill.plan.options.at_once.clamp(1, AT_ONCE_MAX) as usize;
+        let at_once = if job.spec.rules().depends_on_past { 1 } else { at_once };
         let is_alone = job.spec.concurrency != Concurrency::Allow;
         while let (BackfillStatus::Running, Some(&time)) =
             (backfill.status, backfill.remaining().first())
@@ -257,6 +258,8 @@ impl State {
             Some("the job was changed".to_owned())
         } else if backfill.failed_in_row >= FAILURES_IN_ROW_MAX {
             Some(format!("{FAILURES_IN_ROW_MAX} runs in a row have failed"))
+        } else if backfill.failed_in_row > 0 && job.spec.rules().depends_on_past {
+            Some("a run has failed, and the job has depends_on_past".to_owned())
         } else if backfill.rerun.is_some() && self.pauses().of(&job.spec).is_some() {
             // Its run would wait, and take the room of the other jobs.
             Some("the job was paused".to_owned())

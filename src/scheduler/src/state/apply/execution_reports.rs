@@ -72,7 +72,8 @@ impl State {
         turn.check_claimed(id)?;
         let known = self.open_execution(id).or_else(|| self.runs.lost().get(&id));
         // Only its steps can end the run of a workflow.
-        if known.is_some_and(|record| record.course.workflow.is_some() || record.is_approval()) {
+        if known.is_some_and(|record| record.course.workflow.is_some() || record.is_nodeless_step())
+        {
             return Err(Reject::NotAnEnd);
         }
         let known = known.filter(|it| it.course.step.is_some() || !result.results.is_empty());

@@ -38,6 +38,9 @@ impl State {
             ParentError::NotFound(_) => Reject::ParentNotFound,
             ParentError::Circle(_) => Reject::Circle,
         })?;
+        if !turn.defers_quotas() && self.call_cycle(spec).is_some() {
+            return Err(Reject::Circle);
+        }
         if spec.rules().calendars.iter().any(|name| !self.catalog.calendars().contains_key(name)) {
             return Err(Reject::RuleNotFound);
         }

@@ -15,6 +15,7 @@
 //! | `run_ends`, `failing_jobs` | what follows the end of a run |
 //! | `child_runs`, [`step_runs`] | runs that follow from other runs |
 //! | `step_reports` | what the executions of steps mean for their run |
+//! | `links` | steps that run other jobs or wait for them |
 //! | `backfills`, `backfill_children`, `reruns`, `done_marks` | runs for past times |
 //! | `absences` | executions whose nodes are or were away |
 //! | `notifications`, `problem_updates` | what is reported about runs |
@@ -33,6 +34,7 @@ mod execution_reports;
 mod failing_jobs;
 mod job_changes;
 mod late_runs;
+mod links;
 mod new_runs;
 mod notifications;
 mod old_levels;

@@ -1,7 +1,7 @@
 //! The rename of a job. The job stays the same: it keeps its history, counters, scheduled times,
 //! pauses and open executions, and its place in the runs of workflows that are under way. Its
 //! children follow it, and so do the roles, secrets and notification rules that have its exact
-//! name. A job that leaves its team stays confined.
+//! name, and the steps that run it or wait for it. A job that leaves its team stays confined.
 
 use std::sync::Arc;
 
@@ -25,7 +25,12 @@ impl State {
         from: &JobName,
         to: &JobName,
     ) -> Result<(), Reject> {
-        let changed: Vec<JobName> = self.children_of(from).chain([from]).cloned().collect();
+        let changed: Vec<JobName> = self
+            .children_of(from)
+            .chain([from])
+            .chain(self.flows.linked_by(from))
+            .cloned()
+            .collect();
         changed.iter().for_each(|name| self.update_times(name));
         let old = self.job(from).cloned().ok_or(Reject::JobNotFound)?;
         if self.catalog.jobs().contains_key(to) || self.runs.open_by_job().len_of(to) > 0 {
@@ -42,6 +47,12 @@ impl State {
         others.extend([from, to].map(|job| self.item(&pause(job))));
         others.extend(children.iter().map(|child| Item::from(Arc::clone(&child.spec))));
 
+        let linking = self.jobs_that_follow_rename(from);
+        let further =
+            linking.iter().filter(|it| it.name != *from && !it.rules().parents.contains(from));
+        others.extend(further.cloned().map(Item::from));
+        self.relink_runs(rename);
+
         for job in self.flows.parents_first(std::iter::once(from)) {
             self.rewrite_executions(turn, &job, |execution| {
                 execution.course.lineage.as_mut().is_some_and(|lineage| rename.lineage(lineage))
@@ -57,7 +68,7 @@ impl State {
         self.alerts.rename(rename);
         // The graph keeps its shape, so no join is decided anew.
         let rewired = turn.rewired.iter().map(|job| rename.of(job)).collect();
-        let spec = JobSpec { name: to.clone(), ..JobSpec::clone(&old.spec) };
+        let spec = JobSpec { name: to.clone(), ..relinked(&old.spec, rename) };
         let gains_rights = self.is_confined(&old.spec) && !self.is_confined(&spec);
         let stays_confined = gains_rights && self.level >= Level::WHOLE_CHANGES;
         let spec = Arc::new(if stays_confined { spec.confined() } else { spec });
@@ -71,6 +82,7 @@ impl State {
             Arc::make_mut(&mut child.spec).set_rules(rules);
             self.store_job(turn, Arc::new(child));
         }
+        self.relink_jobs(turn, &linking, rename);
         turn.rewired = rewired;
         let is_its = |execution: &Execution| execution.job_created == old.created;
         self.rewrite_executions(turn, from, |it| {
@@ -86,6 +98,32 @@ impl State {
         turn.edits
             .extend(edits.filter(|(new, old)| new != old).map(|(new, it)| Edit::new(it, new)));
         Ok(())
+    }
+
+    /// Renames a job in the steps of these other jobs.
+    fn relink_jobs(&mut self, turn: &mut Turn, linking: &[Arc<JobSpec>], rename: Rename<'_>) {
+        for linking in linking {
+            if let Some(job) = self.job(&linking.name) {
+                let spec = Arc::new(relinked(&job.spec, rename));
+                self.store_job(
+                    turn,
+                    Arc::new(Job { spec, revision: turn.revision(), ..Job::clone(job) }),
+                );
+            }
+        }
+    }
+
+    /// Renames a job in the steps of the active runs that run it or wait for it.
+    fn relink_runs(&mut self, Rename { from, to }: Rename<'_>) {
+        let runs = self.open().filter_map(|it| {
+            let steps = it.course.workflow.as_ref()?.definition.relinked(from, to)?;
+            self.is_visible_to(from, &it.job).then_some((it.id, steps))
+        });
+        for (id, steps) in runs.collect::<Vec<_>>() {
+            self.runs.edit(id, |it| {
+                it.course.workflow.as_mut().map(|run| Arc::make_mut(run).definition = steps)
+            });
+        }
     }
 
     /// Changes the open and the lost executions of a job. `change` returns whether it has.
@@ -126,4 +164,15 @@ impl State {
             self.security.edit_patterns(definition, replace);
         }
     }
+}
+
+/// Returns a job whose steps have the new name of a renamed job.
+fn relinked(spec: &JobSpec, Rename { from, to }: Rename<'_>) -> JobSpec {
+    let mut spec = spec.clone();
+    if let Some(steps) = spec.rules().steps.relinked(from, to) {
+        let mut rules = spec.rules().clone();
+        rules.steps = steps;
+        spec.set_rules(rules);
+    }
+    spec
 }

@@ -49,6 +49,8 @@ impl State {
         };
         turn.put_row(record.clone());
         let mut end = RunEnd::new(job.status, group.status(), self.book_run(turn, &record));
+        let outcome = if end.is_done { Outcome::Succeeded } else { end.outcome };
+        turn.note_called_end(&record, outcome, group.succeeded > 1);
         let (mut sets_status, mut for_children) = (true, group);
         if self.rerun_time(&record).is_some() {
             let falls_short = end.is_done && self.is_left_undone(&record);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::execution_reports::book;
 use super::step_runs::result_of;
 use super::turn::Turn;
-use crate::id::ExecutionId;
+use crate::id::{ExecutionId, NodeName};
 use crate::jobs::execution::{Execution, ExecutionKind, Outcome, RunResult};
 use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::run_values::{self, Values};
@@ -133,7 +133,8 @@ impl State {
                 }
                 if let Some(group) = ended {
                     run.on_ended(part, group.status() == JobStatus::Success);
-                    let had_nodes = record.node.is_some() || record.is_retry();
+                    let had_nodes =
+                        record.node.is_some() || record.is_retry() || record.link().is_some();
                     if had_nodes && run.edition == Edition::Level10 {
                         run.progressed_at = Some(now);
                     }
@@ -151,10 +152,19 @@ impl State {
         outcome: Outcome,
         reason: &str,
     ) {
+        self.end_without_node(turn, record, &RunResult::new(outcome, reason.to_owned()));
+    }
+
+    /// As [`Self::end_waiting_step`], with a whole result.
+    pub(super) fn end_without_node(
+        &mut self,
+        turn: &mut Turn,
+        record: &Execution,
+        result: &RunResult,
+    ) {
         self.remove_open(turn, record.id);
-        let mut record =
-            book(Arc::new(record.clone()), &RunResult::new(outcome, reason.to_owned()), turn.stamp);
-        if record.is_approval() {
+        let mut record = book(Arc::new(record.clone()), result, turn.stamp);
+        if record.is_nodeless_step() {
             record.started_at = Some(record.due.min(turn.stamp));
         }
         let ended = self.leave_group(&record);
@@ -282,9 +292,12 @@ fn lacking_part(run: &WorkflowRun, lost: &Execution) -> Option<(usize, usize)> {
 /// Stores the results of a success. Of linked attempts, the first that succeeds gives them.
 fn note_results(run: &mut WorkflowRun, part: (usize, usize), record: &Execution) {
     let is_first = !record.is_spare();
-    if let (Some(node), Outcome::Succeeded, true) = (&record.node, record.outcome, is_first) {
+    // Results are stored by node, and a step that has called a job has none.
+    let node = record.node.as_ref().map(|it| it.name.clone());
+    let node = node.or_else(|| record.link().and_then(|_| NodeName::new("-").ok()));
+    if let (Some(node), Outcome::Succeeded, true) = (node, record.outcome, is_first) {
         let results = record.course.results.as_deref().cloned().unwrap_or_default();
-        run.on_success(part, &node.name, &results);
+        run.on_success(part, &node, &results);
     }
 }
 

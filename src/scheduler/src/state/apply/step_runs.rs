@@ -17,7 +17,7 @@ use crate::jobs::execution::{Execution, Outcome, RunResult, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::notifications::Occasion;
 use crate::jobs::options::Expect;
-use crate::jobs::run_details::{Mark, RunRequest, RunTimes, StepExecution};
+use crate::jobs::run_details::{Caller, Mark, RunRequest, RunTimes, StepExecution};
 use crate::jobs::run_values::Precision;
 use crate::jobs::workflow_run::{DoneMark, Edition, Event, FailureKind, Start, WorkflowRun};
 use crate::state::State;
@@ -53,7 +53,7 @@ impl State {
         (record.outcome, record.started_at) = (Outcome::Running, Some(turn.stamp));
         let before = record.course.marks;
         record.course.marks = before.and(record.course.expect.marks(&record, turn.stamp));
-        self.capacity.begin_run(&job.spec, id);
+        self.capacity.begin_run(&job.spec, id, record.lent_labels());
         let record = Arc::new(record);
         self.store_open(Arc::clone(&record));
         match starts_later {
@@ -80,6 +80,7 @@ impl State {
 
     /// Advances the runs that this entry has touched, and the backfills.
     pub(super) fn advance_runs(&mut self, turn: &mut Turn) {
+        self.end_calls(turn);
         while let Some(id) = turn.runs.first().copied() {
             let now = turn.stamp;
             let is_exact = self.level() >= Level::EXACT_NUMBERS;
@@ -95,6 +96,7 @@ impl State {
                 let result = result_of(&record);
                 self.close(turn, record, &result);
             }
+            self.end_calls(turn);
         }
         self.advance_backfills(turn);
     }
@@ -123,6 +125,16 @@ impl State {
         turn: &mut Turn,
         repeat: &Repeat,
     ) -> Result<Applied, Reject> {
+        self.repeat_for(turn, repeat, None)
+    }
+
+    /// As [`Self::repeat_run`]. The round of a `caller` is never skipped, and replaces no run.
+    pub(super) fn repeat_for(
+        &mut self,
+        turn: &mut Turn,
+        repeat: &Repeat,
+        caller: Option<Arc<Caller>>,
+    ) -> Result<Applied, Reject> {
         let Repeat { record, round, revision, read_at, .. } = repeat;
         let id = record.id;
         turn.check_claimed(id)?;
@@ -138,7 +150,9 @@ impl State {
         if *self.flows.repeat_ended() > *read_at {
             return Err(Reject::Changed);
         }
-        if let Admission::Skip(hold) = self.admit_run(turn, &job, Some(record.time())) {
+        if caller.is_none()
+            && let Admission::Skip(hold) = self.admit_run(turn, &job, Some(record.time()))
+        {
             let is_paused = matches!(hold, Hold::Paused(_));
             return Err(if is_paused { Reject::JobIsPaused } else { Reject::RunIsActive });
         }
@@ -151,6 +165,7 @@ impl State {
         next.course.lineage.clone_from(&record.course.lineage);
         let mut request = record.course.request.as_deref().cloned().unwrap_or_default();
         (request.params, request.backfill) = (round.params.clone(), None);
+        request.caller = caller;
         let mark =
             |it: &DoneMark| Mark::new(it.by.clone(), format!("step {}: {}", it.step, it.note));
         (request.rerun, request.mark) = (None, round.marks().last().map(mark));
@@ -212,8 +227,13 @@ impl State {
             self.notice(turn.stamp, &job.spec, &record, &[Occasion::Approval]);
             record.reason = format!("step {name} waits for an approval{question}");
         }
+        if let Some(link) = step.link() {
+            // The leader gives it up at this time, if it has a timeout.
+            record.not_before = turn.stamp + link.timeout.unwrap_or_default();
+            record.reason = format!("it {}", link.describe());
+        }
         drop(run);
-        if record.is_approval() {
+        if record.is_nodeless_step() {
             self.start_in_step(turn.stamp, &record, turn.stamp);
         }
         let first = record.id;
@@ -238,6 +258,7 @@ impl State {
         let backfill = of_run.backfill();
         let mut request = RunRequest::default();
         (request.time, request.backfill) = (Some(of_run.time()), backfill);
+        request.caller = of_run.caller().cloned();
         record.course.request = Some(Arc::new(request));
         record.course.step = run.step_execution(id, position, part).map(Arc::new);
         Some(record)

@@ -89,6 +89,7 @@ impl State {
     ) -> Option<Arc<Execution>> {
         self.take_open(id).inspect(|record| {
             self.stir(turn, &record.job);
+            turn.calls.extend(record.caller().map(|it| it.step));
             turn.stirred.extend(self.backfill_awaiting(record).map(|it| it.plan.job.clone()));
         })
     }

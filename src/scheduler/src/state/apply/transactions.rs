@@ -49,6 +49,9 @@ impl State {
         debug_assert!(turn.changes.is_empty(), "a rollback would drop earlier changes");
         let before = self.clone();
         let result = edit(self, turn).and_then(|()| {
+            if self.call_cycles(turn.edits.iter()).next().is_some() {
+                return Err(Reject::Circle);
+            }
             self.jobs_beyond_quotas(turn.edits.iter()).pop().map_or(Ok(()), |(_, it)| Err(it))
         });
         if result.is_err() {

@@ -46,6 +46,10 @@ pub(crate) struct Turn {
     pub(super) by: Option<Arc<Author>>,
     /// The runs of workflows that have to advance.
     pub(super) runs: BTreeSet<ExecutionId>,
+    /// The steps whose called runs may have ended.
+    pub(super) calls: BTreeSet<ExecutionId>,
+    /// The called runs that have ended, each as one record with the outcome on all its nodes.
+    pub(super) called_ends: BTreeMap<ExecutionId, Execution>,
     /// The jobs whose parents have changed, until their first jobs are updated.
     pub(super) rewired: BTreeSet<JobName>,
     /// The jobs whose backfills have to look whether they can go on.
@@ -123,6 +127,20 @@ impl Turn {
     /// ones do not exist yet.
     pub(super) fn check_claimed(&self, id: ExecutionId) -> Result<(), Reject> {
         if id.claim < self.index { Ok(()) } else { Err(Reject::ExecutionNotFound) }
+    }
+
+    /// Keeps the end of a run for its caller, if it has one. A run on several nodes has no results.
+    pub(super) fn note_called_end(
+        &mut self,
+        last: &Execution,
+        outcome: Outcome,
+        has_many_nodes: bool,
+    ) {
+        if last.caller().is_some() {
+            let mut end = Execution { outcome, ..last.clone() };
+            end.course.results.take_if(|_| has_many_nodes);
+            self.called_ends.insert(last.group, end);
+        }
     }
 
     pub(super) fn put_row(&mut self, record: Execution) {

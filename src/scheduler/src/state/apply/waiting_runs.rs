@@ -96,6 +96,9 @@ impl State {
             return self.start_late(turn, Execution::clone(record), &placement.targets);
         }
         let Some(record) = self.open_execution(placement.execution).cloned() else { return };
+        if record.kind() == ExecutionKind::Link {
+            return self.decide_link(turn, &record, placement);
+        }
         let position = ExecutionId { claim: turn.index, slot: at };
         if record.phase() == Phase::WaitingForSlots && !placement.targets.is_empty() {
             return self.give_slots(turn, record, position);
@@ -131,7 +134,7 @@ impl State {
         let targets = absent.after(&placement.targets);
         let Some((first, others)) = targets.split_first() else { return };
         if self.level >= Level::FAIR_ORDER || !self.limits().held().contains_key(&record.group) {
-            self.capacity.begin_run(&job.spec, record.group);
+            self.capacity.begin_run(&job.spec, record.group, record.lent_labels());
         }
         let mut record = Arc::unwrap_or_clone(record);
         record.not_before = record.not_before.max(turn.stamp);
@@ -160,7 +163,7 @@ impl State {
             return;
         }
         match record.kind() {
-            ExecutionKind::Approval => {
+            ExecutionKind::Approval | ExecutionKind::Link => {
                 self.end_waiting_step(turn, &record, Outcome::Failed, reason)
             }
             ExecutionKind::Step => self.end_waiting_step(turn, &record, Outcome::Missed, reason),
@@ -187,6 +190,9 @@ impl State {
         record.course.marks =
             record.course.marks.and(record.course.expect.marks(&record, turn.stamp));
         let ended = self.leave_group(&record);
+        if ended.is_some() {
+            turn.note_called_end(&record, outcome, false);
+        }
         turn.put_row(record);
         ended
     }
@@ -217,6 +223,9 @@ impl State {
                 record.course.cancelled = Some(reason.to_owned());
                 return self.give_up(turn, Arc::new(record), reason);
             }
+            if let Some(called) = record.link().and_then(|it| it.called) {
+                return self.cancel_call(turn, record, called, reason);
+            }
             if record.course.step.is_some() {
                 return self.end_waiting_step(turn, record, Outcome::Cancelled, reason);
             }
@@ -244,7 +253,7 @@ impl State {
         let is_one = |it: &&Arc<Execution>| match it.kind() {
             ExecutionKind::Job => it.backfill().is_none(),
             ExecutionKind::Workflow => it.backfill().is_none() && it.course.cancelled.is_none(),
-            ExecutionKind::Step | ExecutionKind::Approval => false,
+            ExecutionKind::Step | ExecutionKind::Approval | ExecutionKind::Link => false,
         };
         let rows: Vec<Arc<Execution>> = self.open_of(job).filter(is_one).cloned().collect();
         let found: BTreeSet<ExecutionId> = self.found_of(job).map(|it| it.id).collect();

@@ -109,13 +109,19 @@ impl Limits {
     /// Returns the first limit that keeps `run` of this job from starting. A run that counts
     /// already is not held back.
     pub fn reached(&self, spec: &JobSpec, run: ExecutionId) -> Option<Reached<'_>> {
-        if self.held.contains_key(&run) { None } else { self.lacking(spec, run) }
+        if self.held.contains_key(&run) { None } else { self.lacking(spec, run, &[]) }
     }
 
     /// Returns the first limit of this job that is reached, and in which `run` has no place.
-    pub(crate) fn lacking(&self, spec: &JobSpec, run: ExecutionId) -> Option<Reached<'_>> {
+    /// Its callers have places for the labels in `lent`.
+    pub(crate) fn lacking(
+        &self,
+        spec: &JobSpec,
+        run: ExecutionId,
+        lent: &[String],
+    ) -> Option<Reached<'_>> {
         self.new_for(spec, run)
-            .find(|(label, max)| self.count(label) >= *max)
+            .find(|(label, max)| self.count(label) >= *max && !lent.iter().any(|it| it == label))
             .map(|(label, max)| Reached { label, max })
     }
 
@@ -166,9 +172,13 @@ impl Limits {
         !self.of(spec).is_empty()
     }
 
-    /// Starts to count `run` of this job.
-    pub(super) fn take(&mut self, spec: &JobSpec, run: ExecutionId) {
-        let labels: Vec<String> = self.new_for(spec, run).map(|it| it.0.to_owned()).collect();
+    /// Starts to count `run` of this job, except for the labels in `lent`.
+    pub(super) fn take(&mut self, spec: &JobSpec, run: ExecutionId, lent: &[String]) {
+        let labels: Vec<String> = self
+            .new_for(spec, run)
+            .map(|it| it.0.to_owned())
+            .filter(|it| !lent.contains(it))
+            .collect();
         if !labels.is_empty() {
             self.relabel(run, |own| own.extend(labels));
         }

@@ -104,7 +104,7 @@ impl Capacity {
     /// Puts a waiting execution into its queue. For a step, `job` has the step's settings.
     pub(crate) fn enqueue(&mut self, record: &Execution, job: Option<&Arc<Job>>, place: Place) {
         debug_assert!(is_queued(record), "{} does not wait", record.id);
-        let rule = || Rule::new(job, &self.limits);
+        let rule = || Rule::new(job, &self.limits).without_labels(record.lent_labels());
         if let Some(node) = record.node.as_ref().filter(|_| record.course.awaits_slots) {
             let mut rule = rule().without_limits();
             rule.lane.need = Need::Node(node.id);
@@ -120,6 +120,8 @@ impl Capacity {
             let mut rule = rule().without_limits();
             rule.lane.uses_quota = !rule.lane.team.is_empty() && rule.lane.need != Need::Nothing;
             self.queues.insert_apart(record, rule, place);
+        } else if !record.lent_labels().is_empty() {
+            self.queues.insert_apart(record, rule(), place);
         } else {
             self.queues.insert(record, rule);
         }
@@ -131,8 +133,8 @@ impl Capacity {
     }
 
     /// Counts a run toward the limits of its job in which it has no place yet.
-    pub(crate) fn begin_run(&mut self, spec: &JobSpec, run: ExecutionId) {
-        self.limits.take(spec, run);
+    pub(crate) fn begin_run(&mut self, spec: &JobSpec, run: ExecutionId, lent: &[String]) {
+        self.limits.take(spec, run, lent);
     }
 
     pub(crate) fn end_run(&mut self, run: ExecutionId) {
@@ -179,5 +181,6 @@ impl Capacity {
 
 /// Returns whether an open execution belongs in a queue: it waits for a node, or for slots on one.
 pub(crate) fn is_queued(record: &Execution) -> bool {
-    record.outcome == Outcome::Waiting || (record.course.awaits_slots && !record.awaits_node())
+    (record.outcome == Outcome::Waiting && record.link().is_none())
+        || (record.course.awaits_slots && !record.awaits_node())
 }

@@ -106,6 +106,15 @@ impl Rule {
         }
     }
 
+    /// Returns the rule for an execution that needs no places for these labels.
+    pub(super) fn without_labels(mut self, lent: &[String]) -> Self {
+        if !lent.is_empty() {
+            self.lane.labels =
+                self.lane.labels.iter().filter(|it| !lent.contains(it)).cloned().collect();
+        }
+        self
+    }
+
     /// Returns the rule for an execution to which limits and quotas do not apply any more.
     pub(super) fn without_limits(self) -> Self {
         let lane = Lane { labels: Labels::default(), uses_quota: false, ..self.lane };

@@ -248,7 +248,7 @@ impl Capacity {
     pub(super) fn hold_execution(&mut self, record: &Execution, is_open: bool) {
         let Some(team) = self.limits.teams.owner_of(record.job.as_str()) else { return };
         let has_begun = record.node.is_some() || record.is_retry();
-        let waits = !has_begun && record.outcome == Outcome::Waiting && !record.is_approval();
+        let waits = !has_begun && record.outcome == Outcome::Waiting && !record.is_nodeless_step();
         self.accounts.change_held(team, |held| {
             match is_open && waits {
                 true => held.waiting.insert(record.id),

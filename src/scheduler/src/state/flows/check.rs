@@ -19,6 +19,7 @@ impl Flows {
             children.contains(job) == rebuilt.firsts.contains_key(job)
         })?;
         same("flows.children", &self.children, &rebuilt.children)?;
+        same("flows.linked_by", &self.linked_by, &rebuilt.linked_by)?;
         same("flows.firsts", &self.firsts, &rebuilt.firsts)?;
         each("a join has a job, and is not empty", &self.joins, |job, join| {
             jobs.contains_key(job) && !join.is_empty()

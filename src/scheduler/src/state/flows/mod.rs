@@ -37,6 +37,8 @@ pub(crate) struct Flows {
     /// The last entry that has given a past time of each job another result.
     amended: OrdMap<JobName, LogIndex>,
     // The rest is derived from the jobs.
+    /// For each name, the jobs with steps that run that job or wait for it.
+    linked_by: OrdMap<JobName, OrdSet<JobName>>,
     children: OrdMap<JobName, OrdSet<JobName>>,
     firsts: OrdMap<JobName, Arc<[JobName]>>,
 }
@@ -70,7 +72,11 @@ impl Flows {
         self.children.get(job).into_iter().flatten()
     }
 
-    /// Updates `children` after a job was saved or deleted. Returns whether it has other parents
+    pub(crate) fn linked_by(&self, job: &JobName) -> impl Iterator<Item = &JobName> {
+        self.linked_by.get(job).into_iter().flatten()
+    }
+
+    /// Updates the graph after a job was saved or deleted. Returns whether it has other parents
     /// now, so that [`Self::update_firsts`] has to follow.
     pub(crate) fn relate(&mut self, old: Option<&JobSpec>, new: Option<&JobSpec>) -> bool {
         fn of(spec: Option<&JobSpec>) -> &[JobName] {
@@ -87,6 +93,13 @@ impl Flows {
         }
         for parent in of(new).iter().filter(|parent| !of(old).contains(parent)) {
             self.children.entry(parent.clone()).or_default().insert(name.clone());
+        }
+        for link in old.iter().flat_map(|it| it.rules().steps.links()) {
+            let rest = self.linked_by.remove(&link.job).unwrap_or_default().without(name);
+            self.linked_by.extend((!rest.is_empty()).then_some((link.job, rest)));
+        }
+        for link in new.iter().flat_map(|it| it.rules().steps.links()) {
+            self.linked_by.entry(link.job).or_default().insert(name.clone());
         }
         if of(old) != of(new) {
             self.met.remove(name);
@@ -226,6 +239,7 @@ impl Flows {
             backfills: only(&self.backfills, shows),
             amended: OrdMap::new(),
             children: own.children.clone(),
+            linked_by: own.linked_by.clone(),
             ..self.clone()
         }
     }
@@ -240,6 +254,7 @@ impl Flows {
             repeat_ended: self.repeat_ended,
             amended: OrdMap::new(),
             children: own.children.clone(),
+            linked_by: own.linked_by.clone(),
             firsts: under(&self.firsts, prefixes),
         }
     }

@@ -11,7 +11,6 @@ use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::node_tags::node_count;
 use crate::jobs::nodes::KnownNode;
 use crate::jobs::options::steps::Step;
-use crate::jobs::workflow_run::WorkflowRun;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::limits::Reached;
@@ -98,9 +97,10 @@ impl State {
             return false;
         }
         let has_worked_there = || run.steps.iter().any(|it| it.nodes().any(|it| it == name));
-        let mut open = run.iter().enumerate().filter(|(at, (step, it))| {
-            chosen(*at) && !it.status.has_ended() && step.approval().is_none()
-        });
+        let mut open = run
+            .iter()
+            .enumerate()
+            .filter(|(at, (step, it))| chosen(*at) && !it.status.has_ended() && step.needs_node());
         open.any(|(_, (step, progress))| {
             let missing = progress.parts.first().map(|it| it.missing_nodes()).unwrap_or_default();
             if step.same_node_as.is_some() || !missing.is_empty() {
@@ -149,17 +149,18 @@ impl State {
     /// workflow holds, and then its own places are free for the next.
     pub(crate) fn deadlocking_limit(&self, job: &Job, record: &Execution) -> Option<Reached<'_>> {
         let limits = self.limits();
-        let holds: Vec<&str> = limits.of(&job.spec).into_keys().collect();
+        let mut holds: Vec<&str> = limits.of(&job.spec).into_keys().collect();
+        holds.retain(|label| !record.lent_labels().iter().any(|it| it == label));
         if holds.is_empty() || self.level < Level::STEP_DETAILS {
             return None;
         }
-        let new =
-            Holder { holds, needs: self.limits_of_steps(job, record.course.workflow.as_ref()) };
+        let new = Holder { holds, needs: self.limits_of_steps(job, record) };
         new.needs.first()?;
         let holders = limits.held().iter().filter_map(|(id, labels)| {
-            let (job, run) = (self.job(&self.open_execution(*id)?.job)?, self.workflow_run(*id)?);
+            let run = self.open_execution(*id).filter(|it| it.course.workflow.is_some())?;
+            let job = self.job(&run.job)?;
             let holds = labels.iter().map(String::as_str).collect();
-            Some(Holder { holds, needs: self.limits_of_steps(job, Some(run)) })
+            Some(Holder { holds, needs: self.limits_of_steps(job, run) })
         });
         let others: Vec<Holder<'_>> = holders.collect();
         let label = self.unreachable_label(&new, &others)?;
@@ -188,12 +189,24 @@ impl State {
     }
 
     /// Returns the limited labels of the unfinished steps of a run, or of all steps of its job.
-    fn limits_of_steps(&self, job: &Job, run: Option<&Arc<WorkflowRun>>) -> BTreeSet<&str> {
-        let steps: Vec<&Step> = match run {
+    /// Those of the jobs that they run are included, unless these share the places of the run.
+    fn limits_of_steps(&self, job: &Job, record: &Execution) -> BTreeSet<&str> {
+        let steps: Vec<&Step> = match &record.course.workflow {
             Some(run) => run.iter().filter(|it| !it.1.status.has_ended()).map(|it| it.0).collect(),
             None => job.spec.rules().steps.all().iter().collect(),
         };
+        let mut needs = BTreeSet::new();
+        let called = self.called_by(&job.spec.name, steps.iter().copied());
+        for spec in called.keys().filter_map(|it| Some(&self.job(it)?.spec)) {
+            needs.extend(self.limits().of(spec).into_keys());
+            needs.extend(spec.tasks().flat_map(|(_, it)| self.limits().of(&it).into_keys()));
+        }
+        needs.retain(|label| !job.spec.has_label(label));
         let labelled = steps.into_iter().filter(|step| !step.metadata.is_empty());
-        labelled.flat_map(|step| self.limits().of(&job.spec.of_step(step)).into_keys()).collect()
+        needs.extend(
+            labelled.flat_map(|step| self.limits().of(&job.spec.of_step(step)).into_keys()),
+        );
+        needs.retain(|label| !record.lent_labels().iter().any(|it| it == label));
+        needs
     }
 }

@@ -6,6 +6,7 @@
 //! | `runs`, [`workflows`] | open executions and backfills; the graph of the jobs |
 //! | [`placement_order`], [`quotas`] | which waiting run is next, and what its team may use |
 //! | `begun_runs` | what a workflow needs to finish: drained nodes, time, places in limits |
+//! | `links` | which jobs a step may run or wait for, and what it gets from them |
 //! | `known_nodes`, `node_slots` | the nodes that the cluster remembers, their drains and slots |
 //! | `absences` | lost executions that may still run; the nodes that a run waits for |
 //! | [`permissions`], `restricted_roles`, `teams` | who may change what |
@@ -18,6 +19,7 @@ mod begun_runs;
 mod due_jobs;
 mod edits;
 mod known_nodes;
+mod links;
 mod node_slots;
 pub mod notifications;
 pub mod permissions;

@@ -11,6 +11,7 @@ use crate::jobs::calendars::CALENDARS_MAX;
 use crate::jobs::definitions::DefinitionKind;
 use crate::jobs::job::JobSpec;
 use crate::jobs::notifications::Notify;
+use crate::jobs::options::steps::Link;
 use crate::jobs::wildcard::matches;
 use crate::state::State;
 use crate::state::alerts::RULES_MAX;
@@ -48,6 +49,14 @@ impl State {
         let mut new = spec.rules().parents.iter().filter(|parent| !known.contains(parent));
         if new.any(|parent| !self.may_follow(role, &spec.name, parent)) {
             return Err(Denial::ParentNotShared);
+        }
+        let may_name = |link: Link<'_>| match role.is_of_teams() {
+            true if link.is_call => self.is_same_team(&spec.name, &link.job),
+            true => self.is_visible_to(&link.job, &spec.name),
+            false => !self.hides(role, &link.job),
+        };
+        if !spec.rules().steps.links().all(may_name) {
+            return Err(Denial::JobOfOthers);
         }
         let stored = self.job(&spec.name).map_or(&[][..], |job| &job.spec.rules().calendars);
         let mut new = spec.rules().calendars.iter().filter(|name| !stored.contains(name));

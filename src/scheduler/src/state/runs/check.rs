@@ -37,6 +37,7 @@ impl Runs {
         same("runs.found_by_job", &self.found_by_job, &rebuilt.found_by_job)?;
         same("runs.unsettled", &self.unsettled, &rebuilt.unsettled)?;
         same("runs.delayed", &self.delayed, &rebuilt.delayed)?;
+        same("runs.links", &self.links, &rebuilt.links)?;
         same("runs.waiting", &self.waiting, &rebuilt.waiting)?;
         same("runs.assigned", &self.assigned, &rebuilt.assigned)?;
         same("runs.expecting", &self.expecting, &rebuilt.expecting)?;

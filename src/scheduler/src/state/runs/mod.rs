@@ -47,6 +47,8 @@ pub(crate) struct Runs {
     assigned: OrdSet<ExecutionId>,
     /// The open executions that should start or end by a certain time.
     expecting: OrdSet<ExecutionId>,
+    /// The open steps that run other jobs or wait for them.
+    links: OrdSet<ExecutionId>,
     /// The bytes of results in all open runs of workflows. No log entry can make it overflow.
     results_len: u128,
 }
@@ -64,6 +66,7 @@ impl Runs {
         delayed: OrdSet<ExecutionId>,
         assigned: OrdSet<ExecutionId>,
         expecting: OrdSet<ExecutionId>,
+        links: OrdSet<ExecutionId>,
     }
 
     pub(crate) fn results_len(&self) -> usize {
@@ -87,6 +90,7 @@ impl Runs {
         if !record.course.expect.is_nothing() {
             self.expecting.insert(record.id);
         }
+        self.links.extend(record.link().map(|_| record.id));
         self.delayed.extend(record.course.absence.map(|_| record.id));
         self.results_len += results_len(&record);
         self.open.insert(record.id, record).inspect(|old| self.results_len -= results_len(old))
@@ -102,6 +106,9 @@ impl Runs {
         };
         if !record.course.expect.is_nothing() {
             self.expecting.remove(&id);
+        }
+        if record.link().is_some() {
+            self.links.remove(&id);
         }
         if record.course.absence.is_some() {
             self.delayed.remove(&id);

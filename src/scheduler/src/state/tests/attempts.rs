@@ -18,7 +18,13 @@ impl Bench {
 
     fn place_on(&mut self, execution: ExecutionId, node: &str) {
         let (targets, reason) = (vec![target(node)], String::new());
-        self.run(Command::Place(vec![Placement { execution, targets, reason, begins: None }]));
+        self.run(Command::Place(vec![Placement {
+            execution,
+            targets,
+            reason,
+            begins: None,
+            link: None,
+        }]));
     }
 
     fn starts(&mut self, execution: ExecutionId) {
@@ -66,6 +72,7 @@ fn an_attempt_without_a_node_is_the_last() {
         targets: Vec::new(),
         reason,
         begins: None,
+        link: None,
     }]));
     assert_eq!((bench.state.open_count(), bench.job("a").status), (0, JobStatus::Failed));
 }

@@ -104,7 +104,7 @@ fn parts_that_disagree_are_found() {
     finds("without a node has a job", |it| drop(it.take_job(&name("t-a"))));
     finds("lost execution has a job", |it| it.catalog.edit(a, |job| job.created = LogIndex(0)));
     finds("counts for a limit", |it| {
-        it.capacity.begin_run(&it.catalog.jobs()[a].spec, ExecutionId::default());
+        it.capacity.begin_run(&it.catalog.jobs()[a].spec, ExecutionId::default(), &[]);
     });
     finds("runs of a backfill", |it| {
         let mut backfill = it.backfills().next().unwrap().clone();

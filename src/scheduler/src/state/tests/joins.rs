@@ -177,6 +177,7 @@ fn child_that_is_missed_or_cancelled_while_it_waits_counts_as_failed() {
         targets: Vec::new(),
         reason,
         begins: None,
+        link: None,
     }]));
     bench.run(Command::Cancel { execution: bench.open_in("slow", 1), reason: String::new() });
     assert_eq!(bench.nights("fast"), [(1, Missed)]);

@@ -71,6 +71,7 @@ impl Bench {
                     targets: targets.clone(),
                     reason: String::new(),
                     begins: None,
+                    link: None,
                 };
                 let next = self.next_to_place().into_iter().take(usize::from(variant % 4));
                 self.run(Command::Place(next.map(placement).collect()));

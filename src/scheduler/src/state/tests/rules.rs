@@ -55,6 +55,7 @@ impl Bench {
             targets: targets.clone(),
             reason: String::new(),
             begins: None,
+            link: None,
         };
         let waiting = self.state.waiting().map(|record| placement(record.id)).collect();
         self.run(Command::Place(waiting));
@@ -241,6 +242,7 @@ fn an_attempt_that_gets_no_node_has_failed() {
         targets: Vec::new(),
         reason,
         begins: None,
+        link: None,
     }]));
     assert_eq!(bench.newest("a"), (Outcome::Failed, "no node answers"));
     assert_eq!((bench.state.open_count(), bench.job("a").status), (0, JobStatus::Failed));

@@ -97,7 +97,13 @@ impl Log {
 
     fn place(&mut self, execution: ExecutionId, host: usize) {
         let (targets, reason) = (vec![target(host)], String::new());
-        self.apply(Command::Place(vec![Placement { execution, targets, reason, begins: None }]));
+        self.apply(Command::Place(vec![Placement {
+            execution,
+            targets,
+            reason,
+            begins: None,
+            link: None,
+        }]));
     }
 
     fn rule(&mut self, rule: ClusterRule) {
@@ -237,8 +243,13 @@ fn workflows_follow_the_rules_through_edits_manual_runs_late_results_and_an_upgr
                 (6..=9, _) | (_, None) => drop(log.run(&job)),
                 (10, Some(execution)) => drop(log.apply(Command::Cancel { execution, reason })),
                 (11, Some(execution)) => {
-                    let placement =
-                        Placement { execution, targets: Vec::new(), reason, begins: None };
+                    let placement = Placement {
+                        execution,
+                        targets: Vec::new(),
+                        reason,
+                        begins: None,
+                        link: None,
+                    };
                     log.apply(Command::Place(vec![placement]));
                 }
                 (12 | 13, _) => drop(lost.pop().map(|id| log.end(id, Outcome::Succeeded))),

@@ -97,6 +97,8 @@ impl StepView<'_> {
             "the elements of that step run on different nodes"
         } else if other.approval().is_some() {
             "an approval has no node"
+        } else if !other.needs_node() {
+            "that step has no node"
         } else if self.step.for_each.is_some() && self.steps.has_many_nodes(at, self.job) {
             "that step can run on several nodes, and each element needs one"
         } else {
@@ -171,6 +173,9 @@ impl Step {
         }
         if self.approval().is_some() {
             return self.check_approval();
+        }
+        if self.has_link_executor() {
+            return self.check_link();
         }
         let has_response = matches!(self.executor.as_str(), "http" | "grpc");
         let is_process =

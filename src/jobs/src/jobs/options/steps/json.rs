@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{
-    Condition, ELEMENTS_MAX, Elements, Own, STEPS_MAX, Source, Step, StepRunOn, Steps, find,
+    Condition, ELEMENTS_MAX, Elements, JOB, Own, STEPS_MAX, Source, Step, StepRunOn, Steps, find,
 };
 use crate::collections::string_map::StringMap;
 use crate::executors::references::NAME_LEN_MAX;
@@ -96,6 +96,13 @@ fn step(name: &str, mut fields: Fields, names: &[String]) -> Result<Step, SpecEr
     };
     let conditions: Result<_, _> = conditions.into_iter().map(Condition::read).collect();
     let executor = fields.text("executor")?.trim().to_owned();
+    if executor == JOB {
+        let configs = fields.0.iter_mut().filter(|(key, _)| key == "executor_config");
+        for params in configs.filter_map(|(_, it)| it.get_mut("params")).filter(|it| it.is_object())
+        {
+            *params = Value::String(params.to_string());
+        }
+    }
     let step = Step {
         name: name.to_owned(),
         parents,
@@ -192,6 +199,12 @@ impl Steps {
             true => json!(step.results.keys().collect::<Vec<_>>()),
             false => json!(step.results),
         };
+        let mut config = texts(&step.executor_config);
+        if let Some(params) = step.link().and_then(|it| it.params()).map(Value::Object)
+            && config["params"].as_str() == Some(&params.to_string())
+        {
+            config["params"] = params;
+        }
         let own = &step.own;
         value::object([
             ("name", Some(json!(step.name))),
@@ -205,10 +218,7 @@ impl Steps {
             ("undoes", names(&step.undoes)),
             ("results", (!step.results.is_empty()).then_some(results)),
             ("executor", (step.executor != "shell").then(|| json!(step.executor))),
-            (
-                "executor_config",
-                (!step.executor_config.is_empty()).then(|| texts(&step.executor_config)),
-            ),
+            ("executor_config", (!step.executor_config.is_empty()).then_some(config)),
             ("metadata", (!step.metadata.is_empty()).then(|| texts(&step.metadata))),
             ("max_runtime", time(step.max_runtime)),
             ("tags", own.tags.as_ref().map(texts)),

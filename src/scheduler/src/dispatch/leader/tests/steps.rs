@@ -2,6 +2,7 @@
 
 mod backfills;
 mod bad_days;
+mod links;
 mod repeats;
 mod reruns;
 mod runs;
@@ -158,7 +159,11 @@ impl Cluster {
             }
             self.bench.leader.on_claimed();
             self.bench.leader.on_placed();
-            if self.bench.index == before {
+            let queries = self.bench.leader.take_queries();
+            for (id, query) in &queries {
+                self.bench.leader.on_history_read(*id, Ok(self.store.page(query).unwrap()));
+            }
+            if self.bench.index == before && queries.is_empty() {
                 return;
             }
         }

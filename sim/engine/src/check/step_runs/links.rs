@@ -1,0 +1,267 @@
+//! What users expect of steps that run another job or wait for one, and of `depends_on_past`.
+//! Each method states its rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_core::history::change::Change;
+use cronclave_core::history::retention::Limits;
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::job::Job;
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
+
+use super::StepRuns;
+use crate::check::model::actual::Actual;
+use crate::check::violations::Judge;
+
+/// A leader's decision may not know of a result that is this new.
+const NOTICED_WITHIN: Duration = Duration::from_secs(3);
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// Returns the text of the first rule that is broken.
+fn broken<const N: usize>(rules: [(bool, &str); N]) -> Option<String> {
+    rules.into_iter().find(|it| it.0).map(|it| it.1.to_owned())
+}
+
+/// Returns whether an execution has succeeded, in any round.
+fn has_succeeded(record: &Execution) -> bool {
+    record
+        .earlier_rounds()
+        .iter()
+        .map(|it| it.outcome)
+        .chain([record.outcome])
+        .any(|it| it == Outcome::Succeeded)
+}
+
+impl StepRuns {
+    /// An active run keeps its steps, but these may get the new name of a job.
+    pub(super) fn follow_renames(&mut self, actual: &Actual) {
+        let renames = actual.changes.iter().filter_map(|it| {
+            if let Change::Rename { from, to } = it { Some((from, to)) } else { None }
+        });
+        for (from, to) in renames {
+            for (id, run) in self.runs.iter_mut().filter(|it| actual.records.contains_key(it.0)) {
+                let shown = actual.records[id].course.workflow.as_ref();
+                if let Some((round, shown)) = run.rounds.values_mut().last().zip(shown)
+                    && shown.definition != round.definition
+                    && let Some(steps) = round.definition.relinked(from, to)
+                {
+                    round.definition = steps;
+                }
+            }
+        }
+    }
+
+    /// Judges an entry whose records are known. `history` has the limits of the servers.
+    pub(crate) fn check_links(&mut self, judge: &mut Judge, actual: &Actual, history: Limits) {
+        for change in &actual.changes {
+            if let Change::Forget(job) = change {
+                self.forgotten.extend(actual.before.job(job).map(|it| it.created));
+            }
+        }
+        let keeps_all = history == Limits::default();
+        for record in actual.records.values() {
+            let wrong = if record.link().is_some() {
+                self.wrong_link(actual, record, keeps_all)
+            } else if record.caller().is_some() && record.course.step.is_none() {
+                self.wrong_called(actual, record, keeps_all)
+            } else if let Some(job) = actual.before.job(&record.job)
+                && job.spec.rules().depends_on_past
+            {
+                self.wrong_after_past(actual, job, record, keeps_all)
+            } else {
+                continue;
+            };
+            self.report(judge, record, wrong);
+        }
+    }
+
+    fn of_run(&self, run: ExecutionId) -> impl Iterator<Item = &Arc<Execution>> + Clone {
+        self.records.range(run..).map(|it| it.1).filter(move |it| it.group == run)
+    }
+
+    /// Returns the records of a job under all its names, without those of steps.
+    fn of_job<'a>(
+        &'a self,
+        state: &'a State,
+        job: &'a Job,
+    ) -> impl Iterator<Item = &'a Arc<Execution>> + Clone {
+        let is_its = |name| {
+            name == &job.spec.name || state.job(name).is_none_or(|it| it.created != job.created)
+        };
+        self.records.values().filter(move |it| {
+            it.job_created == job.created && it.course.step.is_none() && is_its(&it.job)
+        })
+    }
+
+    /// Returns whether the scheduled run for `time` has succeeded on all nodes a while ago.
+    fn has_long_succeeded(&self, state: &State, job: &Job, time: Wall) -> bool {
+        let by = Some(state.last_stamp() - NOTICED_WITHIN);
+        let mut own = self.of_job(state, job).filter(|it| it.time() == time);
+        !self.forgotten.contains(&job.created)
+            && own.clone().any(|it| it.trigger == Trigger::Schedule && it.job == job.spec.name)
+            && own.all(|it| it.outcome == Outcome::Succeeded && it.finished_at < by)
+    }
+
+    /// A called run has the time and the parameters of its step, which waits for it. It gives its
+    /// caller no rights, shares only the places of its callers, and never waits for those. A rerun
+    /// continues a called workflow.
+    fn wrong_called(&self, actual: &Actual, record: &Execution, keeps_all: bool) -> Option<String> {
+        let (before, after, caller) = (&actual.before, &actual.after, record.caller()?);
+        let step = after
+            .open_execution(caller.step)
+            .filter(|it| it.link().and_then(|it| it.called) == Some(record.group));
+        if !record.outcome.is_open() {
+            let (run, own) = before
+                .open_execution(caller.run)
+                .and_then(|it| Some((it, before.job(&it.job)?)))?;
+            let is_own = |label| record.reason.contains(&format!("label {label} is reached"));
+            let is_behind = record.outcome == Outcome::Missed
+                && run.revision == own.revision
+                && own.spec.labels().any(is_own);
+            return broken([(is_behind, "is missed at a limit that its caller holds")]);
+        }
+        let Some(step) = step else { return Some("runs, but no step waits for it".to_owned()) };
+        if record.id != record.group || before.open_execution(record.id).is_some() {
+            return None;
+        }
+        let (own, job) = after.job(&step.job).zip(after.job(&record.job))?;
+        let (place, run) = (step.course.step.as_ref()?, before.workflow_run(caller.run)?);
+        let link = after.step_of(step)?.link()?;
+        let params = &record.course.request.as_ref()?.params;
+        let has_mode = link.params()?.is_empty() || params.get("mode") == run.params.get("mode");
+        let team = |job: &Job| after.teams().owner_of(job.spec.name.as_str());
+        let is_held = |it: &String| {
+            run.revision != own.revision
+                || place.round > 1
+                || own.spec.has_label(it)
+                || step.lent_labels().contains(it)
+        };
+        let earlier =
+            run.steps[place.position].parts[place.part].called.and_then(|it| self.records.get(&it));
+        let starts_anew = earlier.is_some_and(|it| {
+            (&it.job, it.revision) == (&record.job, record.revision)
+                && it.id != record.id
+                && it.course.workflow.as_ref().is_some_and(|it| it.params == *params)
+        });
+        broken([
+            (link.job != record.job || !link.is_call, "is not the job that its step runs"),
+            (record.time() != step.time() || !has_mode, "lacks the time or a value of its step"),
+            (team(own) != team(job), "is called by another team"),
+            (
+                after.is_confined(&own.spec) && !after.is_confined(&job.spec),
+                "has more rights than its caller",
+            ),
+            (job.spec.disabled, "is called although its job is disabled"),
+            (!caller.labels.iter().all(is_held), "passes a limit that no caller counts for"),
+            (
+                starts_anew && keeps_all && !self.forgotten.contains(&job.created),
+                "begins anew in a rerun",
+            ),
+        ])
+    }
+
+    /// Such a step takes no node, and does not time out early. A call ends with its run and like
+    /// it, has its results, and passes on a cancel or a timeout. A wait succeeds only after a
+    /// success on that day, and does not time out after one.
+    fn wrong_link(&self, actual: &Actual, record: &Execution, keeps_all: bool) -> Option<String> {
+        let (state, progress) = (&actual.before, record.link()?);
+        let link = state.step_of(state.open_execution(record.id)?)?.link()?;
+        let (is_good, is_over) =
+            (record.outcome == Outcome::Succeeded, record.reason.starts_with("timeout"));
+        let waited = actual.after.last_stamp().saturating_since(record.due);
+        let is_early = is_over
+            && link.timeout.is_none_or(|it| waited < it)
+            && !self.moved.contains(&record.run());
+        if is_early || record.node.is_some() {
+            return Some("times out early, or has a node".to_owned());
+        }
+        if let Some(run) = progress.called {
+            let mut open = actual.after.open().filter(|it| it.group == run).peekable();
+            let is_stopped = is_over || record.course.cancelled.is_some();
+            let mut good = self.of_run(run).map(|it| it.outcome == Outcome::Succeeded);
+            let has_excuse = ["result", "another team"].iter().any(|it| record.reason.contains(it));
+            let id = record.course.results.as_ref().and_then(|it| it.get("id"));
+            let plain = self.of_run(run).filter(|it| it.node.is_some());
+            let mut given = plain.map(|it| self.processes.given.get(&it.id)?.get("id")).peekable();
+            return broken([
+                (open.peek().is_some() != record.outcome.is_open(), "does not end with its run"),
+                (
+                    is_stopped && open.any(|it| it.course.cancelled.is_none()),
+                    "is stopped, but its run is not",
+                ),
+                (is_good && !good.clone().any(|it| it), "succeeds although its run has not"),
+                (
+                    !is_good && !has_excuse && good.all(|it| it),
+                    "fails although its run has succeeded",
+                ),
+                (
+                    id.is_some() && given.peek().is_some() && given.all(|it| it != id),
+                    "has a result that its run has not given",
+                ),
+            ]);
+        }
+        let (job, time) = (state.job(&link.job).filter(|_| !link.is_call)?, record.time());
+        // Two time zones can be a day apart.
+        let near =
+            if link.date == "${run:time}" { time..=time } else { time - DAY * 2..=time + DAY * 2 };
+        let mut all = self.of_job(state, job).filter(|it| it.times().any(|it| near.contains(&it)));
+        let has_success = all.any(|it| has_succeeded(it));
+        let team = |name: &str| state.teams().owner_of(name);
+        let is_foreign = team(record.job.as_str()).is_some_and(|own| {
+            team(link.job.as_str()) != Some(own)
+                && job.spec.rules().shared_with.iter().all(|it| it != own)
+        });
+        let is_in_vain = is_over
+            && keeps_all
+            && near == (time..=time)
+            && self.has_long_succeeded(state, job, time);
+        broken([
+            (is_good && !has_success, "ends its wait before the job has succeeded"),
+            (is_good && is_foreign, "learns the result of a job that is not shared"),
+            (is_in_vain, "times out although the job has succeeded"),
+        ])
+    }
+
+    /// With `depends_on_past`, a scheduled run begins only after a success for the last time that
+    /// was not skipped, and is not missed because of a time that has succeeded.
+    fn wrong_after_past(
+        &self,
+        actual: &Actual,
+        job: &Job,
+        record: &Execution,
+        keeps_all: bool,
+    ) -> Option<String> {
+        let state = &actual.before;
+        let is_new = Some(record.group.claim) == actual.after.applied();
+        if !is_new || record.trigger != Trigger::Schedule || self.forgotten.contains(&job.created) {
+            return None;
+        }
+        let own = self.of_job(state, job);
+        let scheduled = own.clone().filter(|it| {
+            it.trigger == Trigger::Schedule || it.course.lineage.is_some() && !it.is_manual()
+        });
+        let times = scheduled
+            .filter(|it| it.outcome != Outcome::Skipped)
+            .map(|it| (it.span.map_or(it.time(), |it| it.last), &it.job));
+        let (last, _) =
+            times.filter(|it| it.0 < record.due).max().filter(|it| *it.1 == record.job)?;
+        let mut own = own.filter(|it| it.times().any(|it| it == last));
+        let is_known = keeps_all || own.clone().any(|it| it.outcome.is_open() && !it.is_rerun());
+        let has_success = own.any(|it| has_succeeded(it));
+        let is_held = keeps_all && record.reason.contains("depends_on_past");
+        broken([
+            (
+                record.outcome.is_open() && is_known && !has_success,
+                "begins before its previous time has succeeded",
+            ),
+            (
+                is_held && self.has_long_succeeded(state, job, last),
+                "is missed behind a time that has succeeded",
+            ),
+        ])
+    }
+}

@@ -1,0 +1,123 @@
+//! Whether the run is done that `depends_on_past` or a step with the executor `wait` waits for.
+//!
+//! Both take the [verdict](crate::verdict) of one scheduled time, from the execution history.
+
+use std::collections::BTreeSet;
+
+use super::timing::{Schedules, local_text};
+use crate::history::query::Page;
+use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::job::Job;
+use crate::jobs::lineage::Purpose;
+use crate::jobs::run_status::JobStatus;
+use crate::jobs::run_values::Values;
+use crate::state::State;
+use crate::time::{TICK, Wall};
+use crate::verdict::{Accounts, Verdict, decisive_execution};
+
+/// A time of a job, and what has become of it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Awaited {
+    time: Wall,
+    pub(super) verdict: Verdict,
+}
+
+impl Awaited {
+    /// Returns a text such as `run for 2026-12-24T02:00:00+01:00 has failed`.
+    pub(super) fn describe(self, state: &State, job: &Job) -> String {
+        let what = match self.verdict {
+            Verdict::OnTime | Verdict::Late => "has succeeded",
+            Verdict::MadeUp => "was made up",
+            Verdict::Failed => "has failed",
+            Verdict::Lost => "was lost",
+            Verdict::Cancelled => "was cancelled",
+            Verdict::Missed => "was missed",
+            Verdict::Skipped | Verdict::Disabled => "was skipped",
+            Verdict::Pending => "has not ended",
+            Verdict::Unknown if self.time > job.cursor => "has not started",
+            Verdict::Unknown => "has no recorded result",
+        };
+        format!("run for {} {what}", local_text(state, &job.spec, self.time))
+    }
+}
+
+fn accounts_of(state: &State, job: &Job, pages: &[Page]) -> Accounts {
+    Accounts::of(pages, state.open_of(job), job.spec.rules().params.with_defaults(Values::new()))
+}
+
+fn last_time(record: &Execution) -> Wall {
+    record.span.map_or(record.time(), |span| span.last)
+}
+
+/// Returns the last scheduled time of a period that was not skipped. `pages` cover the period.
+pub(super) fn last_unskipped(
+    state: &State,
+    job: &Job,
+    pages: &[Page],
+    (from, to): (Wall, Wall),
+) -> Option<Awaited> {
+    let accounts = accounts_of(state, job, pages);
+    let regular = accounts.runs.iter().filter(|it| it.results.is_regular);
+    let times = BTreeSet::from_iter(regular.map(|it| last_time(&it.records[0])));
+    let times = times.into_iter().rev().filter(|it| (from..=to).contains(it));
+    let mut all = times.map(|time| Awaited { time, verdict: accounts.at(time).verdict() });
+    // The status of the job stands for records that the history has deleted.
+    let by_status = match job.status {
+        JobStatus::Success | JobStatus::Untriggered => Verdict::OnTime,
+        JobStatus::Failed | JobStatus::PartiallyFailed => Verdict::Failed,
+    };
+    let time = job.status_time;
+    let is_deleted = pages.iter().any(|it| it.scan.complete_from > Some(time));
+    match all.find(|it| it.verdict != Verdict::Skipped) {
+        Some(it) if it.verdict != Verdict::Unknown || it.time != time => Some(it),
+        None if !(is_deleted && (from..=to).contains(&time)) => None,
+        Some(_) | None => Some(Awaited { time, verdict: by_status }),
+    }
+}
+
+/// Returns the time of `job` in a period that a run for the time `own` waits for: the last one up
+/// to `own`, or else the first one after it. Of a job without a schedule it is the newest run.
+pub(super) fn in_period(
+    (state, schedules): (&State, &mut Schedules),
+    job: &Job,
+    pages: &[Page],
+    (from, to): (Wall, Wall),
+    own: Wall,
+) -> Option<Awaited> {
+    let roots = state.firsts_of(&job.spec.name);
+    let roots = Vec::from_iter(roots.iter().filter_map(|it| state.job(it)));
+    if roots.iter().all(|it| schedules.unbounded(state, it).is_none()) {
+        let all = state.open_of(job).chain(pages.iter().flat_map(|it| &it.rows)).map(|it| &**it);
+        return newest(all.filter(|it| (from..=to).contains(&it.time())).collect());
+    }
+    let accounts = accounts_of(state, job, pages);
+    let firsts = accounts.runs.iter().map(|it| &it.records[0]);
+    // A called run has the time of its caller, which need not be one of this job.
+    let scheduled = firsts.filter(|it| it.purpose() != Purpose::Manual && it.caller().is_none());
+    let mut times = BTreeSet::from_iter(scheduled.flat_map(|it| [it.time(), last_time(it)]));
+    // A child of several root jobs has only the times of its records.
+    if let [root] = roots[..] {
+        let pivot = own.min(to).max(from - TICK);
+        let last = schedules.before(state, root, pivot + TICK);
+        let last = last.filter(|it| schedules.late_after(state, root, *it - TICK) == Some(*it));
+        times.extend(last.filter(|it| *it > root.anchor));
+        times.extend(schedules.late_after(state, root, pivot.max(root.anchor)));
+    }
+    times.retain(|it| (from..=to).contains(it));
+    let time = *times.range(..=own).next_back().or(times.first())?;
+    Some(Awaited { time, verdict: accounts.at(time).verdict() })
+}
+
+/// Returns the result of the newest run among these executions that was not skipped.
+fn newest(mut all: Vec<&Execution>) -> Option<Awaited> {
+    all.retain(|it| it.course.step.is_none() && it.outcome != Outcome::Skipped);
+    let run = all.iter().map(|it| it.group).max()?;
+    all.retain(|it| it.group == run);
+    let record = decisive_execution(&all)?;
+    let verdict = match record.outcome {
+        outcome if outcome.is_open() => Verdict::Pending,
+        outcome if outcome == Outcome::Succeeded || record.is_spare() => Verdict::OnTime,
+        outcome => outcome.as_str().parse().unwrap_or(Verdict::Unknown),
+    };
+    Some(Awaited { time: record.time(), verdict })
+}

@@ -1,0 +1,193 @@
+//! Decides about the steps that run another job or wait for one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::entry_size::EntrySize;
+use super::lookups::{Answer, Question};
+use super::{Leader, Step, pause_after_scan, wake_at};
+use crate::dispatch::repeats::{self, Version};
+use crate::dispatch::run_context;
+use crate::dispatch::run_times::period;
+use crate::dispatch::timing::time_zone_of;
+use crate::executors::references::{self, Kinds};
+use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::job::Job;
+use crate::jobs::options::steps::Link;
+use crate::jobs::run_values::{Datum, Values};
+use crate::jobs::workflow_run::RepeatFrom;
+use crate::schedule::format_go_duration;
+use crate::state::State;
+use crate::state::command::{LinkDecision, Placement};
+use crate::time::Now;
+
+/// How long a timeout waits for a read of the history, if the awaited job keeps changing.
+const LAST_READ_WITHIN: Duration = Duration::from_secs(1);
+
+/// A decision with its reason, or why the step fails. `Ok(None)` while the history is read.
+type Decided = Result<Option<(LinkDecision, String)>, String>;
+
+impl Leader {
+    /// Adds a placement for each of these steps that can go on, or has another reason to wait.
+    pub(super) fn decide_links(
+        &mut self,
+        now: Now,
+        state: &State,
+        size: &mut EntrySize,
+        step: &mut Step,
+    ) {
+        if now.mono < self.link_look_at {
+            return wake_at(step, self.link_look_at);
+        }
+        let mut looks = 0;
+        for record in state.open_links().filter(|it| it.course.cancelled.is_none()) {
+            if size.is_full(&step.placements) {
+                break;
+            }
+            looks += 1;
+            let placement = self.decide_link((now, state), record, step);
+            step.placements.extend(placement);
+        }
+        self.link_look_at = now.mono + pause_after_scan(looks);
+    }
+
+    fn decide_link(
+        &mut self,
+        at @ (now, state): (Now, &State),
+        record: &Execution,
+        step: &mut Step,
+    ) -> Option<Placement> {
+        let (link, progress) = (state.step_of(record)?.link()?, record.link()?);
+        let is_over = link.timeout.is_some() && now.wall >= record.not_before;
+        if link.timeout.is_some() && !is_over {
+            wake_at(step, now.mono + record.not_before.saturating_since(now.wall));
+        }
+        let decided = match progress.called {
+            _ if progress.is_timed_out => return None,
+            None if !link.is_call => self.await_job(at, record, (&link, is_over), step),
+            None if !is_over => self.call_job(at, record, &link, step),
+            Some(_) | None => Ok(Some((LinkDecision::Wait, record.reason.clone()))),
+        };
+        let (link, reason) = match decided.transpose()? {
+            Ok((LinkDecision::Wait, why)) if is_over => {
+                (None, format!("timeout after {}: {why}", format_go_duration(link.timeout?)))
+            }
+            Ok((LinkDecision::Wait, why)) if why == record.reason => return None,
+            Ok((decision, reason)) => (Some(Box::new(decision)), reason),
+            Err(reason) => (None, reason),
+        };
+        Some(Placement { link, ..Placement::given_up(record.id, reason) })
+    }
+
+    /// A failed run does not end the wait, because a rerun can still make up for it.
+    fn await_job(
+        &mut self,
+        at @ (now, state): (Now, &State),
+        record: &Execution,
+        (link, is_over): (&Link<'_>, bool),
+        step: &mut Step,
+    ) -> Decided {
+        let (job, name) = (state.linked_job(record)?, &link.job);
+        let date = filled(state, record, link.date)?;
+        let period = period(&date, &time_zone_of(state, &job.spec), now.wall)?;
+        let why = match self.look_up(at, job, Question::Period(period, record.time()), step) {
+            Some((Answer::Time(it), _)) if it.verdict.is_success() => {
+                let reason = format!("job {name}: its {}", it.describe(state, job));
+                return Ok(Some((LinkDecision::Succeed(Values::new()), reason)));
+            }
+            // The run may have succeeded just before the timeout.
+            Some((_, false)) if is_over && now.wall < record.not_before + LAST_READ_WITHIN => {
+                return Ok(None);
+            }
+            None => return Ok(None),
+            Some((Answer::Time(it), _)) => format!("its {}", it.describe(state, job)),
+            Some((Answer::Error(why), _)) => why,
+            Some((Answer::Nothing | Answer::Run(_), _)) => format!("it has no run for {date}"),
+        };
+        Ok(Some((LinkDecision::Wait, format!("it waits for job {name}: {why}"))))
+    }
+
+    /// In a further round, a step continues the workflow that it has called with the same
+    /// parameters. So steps that have succeeded there do not run twice.
+    fn call_job(
+        &mut self,
+        at @ (_, state): (Now, &State),
+        record: &Execution,
+        link: &Link<'_>,
+        step: &mut Step,
+    ) -> Decided {
+        let job = state.linked_job(record)?;
+        let params = params_of(state, record, link, job)?;
+        let earlier = record.course.step.as_ref().and_then(|it| {
+            state.workflow_run(it.run)?.step(it.position)?.1.parts.get(it.part)?.called
+        });
+        let call = Ok(Some((LinkDecision::Call(params.clone()), String::new())));
+        let Some(id) = earlier.filter(|_| job.spec.is_workflow()) else { return call };
+        if state.open_execution(id).is_some() {
+            let reason = format!("it waits for run {id} of job {}, which runs again", link.job);
+            return Ok(Some((LinkDecision::Wait, reason)));
+        }
+        let earlier = match self.look_up(
+            at,
+            job,
+            Question::Run(id, state.last_change_of_ended_run()),
+            step,
+        ) {
+            None => return Ok(None),
+            Some((Answer::Run(it), _)) => it,
+            Some((Answer::Error(why), _)) => return Err(why),
+            Some((Answer::Nothing | Answer::Time(_), _)) => return call,
+        };
+        let Some(run) = &earlier.course.workflow else { return call };
+        let old = job.spec.rules().params.with_defaults(run.params.clone());
+        if params.iter().any(|(name, new)| old.get(name) != Some(new)) {
+            return call;
+        }
+        if earlier.outcome == Outcome::Succeeded {
+            let result = state.result_of_call(record, &earlier);
+            return match result.outcome == Outcome::Succeeded {
+                true => Ok(Some((LinkDecision::Succeed(result.results), result.reason))),
+                false => Err(result.reason),
+            };
+        }
+        match repeats::plan(state, &earlier, &RepeatFrom::Failures, Some(Version::Current)) {
+            Ok(repeat) => Ok(Some((LinkDecision::Continue(repeat), String::new()))),
+            Err(why) => Err(format!("run {id} of job {} cannot continue: {why}", link.job)),
+        }
+    }
+}
+
+/// Returns the parameters of the run of `job` that a step calls.
+fn params_of(
+    state: &State,
+    record: &Execution,
+    link: &Link<'_>,
+    job: &Job,
+) -> Result<Values, String> {
+    let mut given = Values::new();
+    for (name, mut value) in link.params().unwrap_or_default() {
+        let elements = if let Value::Array(all) = &mut value {
+            &mut all[..]
+        } else {
+            std::slice::from_mut(&mut value)
+        };
+        for element in elements {
+            if let Value::String(text) = element {
+                *text = filled(state, record, text)?;
+            }
+        }
+        given.insert(name, Datum::from(&value));
+    }
+    job.spec.rules().params.of_run(&given).map_err(|why| format!("job {}: {why}", link.job))
+}
+
+/// Returns a setting of a step with the values of its references.
+fn filled(state: &State, record: &Execution, text: &str) -> Result<String, String> {
+    let found = state.job(&record.job).zip(state.workflow_run(record.run()));
+    let (job, run) = found.ok_or("its run has ended")?;
+    let config = BTreeMap::from([(String::new(), text.to_owned())]);
+    let values = run_context::of(state, (&job.spec, record), &run.times, &config)?.values;
+    Ok(references::replace(text, Kinds::ALL, |it| values.get(it.text).cloned()))
+}

@@ -1,0 +1,197 @@
+//! The leader's reads of its own execution history: [`Lookups`].
+//!
+//! An answer is about the state in which its read began, and is read again when its job changes.
+//! An outdated answer does no harm, because a scheduled time that is done stays done.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Leader, Step, wake_at};
+use crate::dispatch::awaited_runs::{Awaited, in_period, last_unskipped};
+use crate::history::query::{Page, Query, Select};
+use crate::id::{ExecutionId, JobName, LogIndex, RequestId};
+use crate::jobs::execution::Execution;
+use crate::jobs::job::Job;
+use crate::state::State;
+use crate::time::{Mono, Now, TICK, Wall};
+
+/// The most reads at the same time. Writes of the history and reads of clients wait behind them.
+const READS_AT_ONCE: usize = 32;
+
+/// The shortest time between two reads for one question.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// An answer is read again after this time, since it also depends on root jobs and calendars.
+const VALID_FOR: Duration = Duration::from_secs(30);
+
+/// This bit tells the ids of these reads from those of requests, which drivers count from 1.
+const OWN_ID: u64 = 1 << 63;
+
+/// What the leader wants to know about a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Question {
+    /// Its last scheduled time in this period that was not skipped.
+    Last((Wall, Wall)),
+    /// Its time in this period that a run for the other time waits for.
+    Period((Wall, Wall), Wall),
+    /// The record of this run, after the last entry that has changed an ended run.
+    Run(ExecutionId, LogIndex),
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Answer {
+    Nothing,
+    Time(Awaited),
+    Run(Arc<Execution>),
+    /// The history could not be read, for this reason.
+    Error(String),
+}
+
+type Key = (JobName, LogIndex, Question);
+
+#[derive(Debug)]
+struct Read {
+    key: Key,
+    state: State,
+    job: Arc<Job>,
+    at: Mono,
+    pages: Vec<Page>,
+}
+
+/// The reads in progress, and the answers with the job and the time at which each was read.
+#[derive(Debug, Default)]
+pub(super) struct Lookups {
+    reads: BTreeMap<RequestId, Read>,
+    answers: BTreeMap<Key, (Answer, Arc<Job>, Mono)>,
+    queries: Vec<(RequestId, Query)>,
+    count: u32,
+    swept_at: Mono,
+}
+
+impl Lookups {
+    fn request(&mut self, id: RequestId, read: Read) {
+        let after = read.pages.last().and_then(|it| it.scan.next);
+        let select = match read.key.2 {
+            Question::Last((from, to)) | Question::Period((from, to), _) => {
+                Select::Scheduled { from, to, after }
+            }
+            Question::Run(run, _) => Select::One(run),
+        };
+        self.queries.push((id, Query { job: read.key.0.clone(), open: Vec::new(), select }));
+        self.reads.insert(id, read);
+    }
+
+    /// Drops the answers that nothing has needed for a while, and reads that got no answer.
+    pub(super) fn sweep(&mut self, now: Mono) {
+        if now >= self.swept_at + VALID_FOR {
+            self.swept_at = now;
+            self.answers.retain(|_, (.., at)| now < *at + VALID_FOR * 2);
+            self.reads.retain(|_, it| now < it.at + VALID_FOR * 2);
+        }
+    }
+}
+
+impl Leader {
+    /// Returns the last answer to a question, and whether `job` is unchanged since. Begins a read
+    /// if a newer answer is needed.
+    pub(super) fn look_up(
+        &mut self,
+        (now, state): (Now, &State),
+        job: &Job,
+        question: Question,
+        step: &mut Step,
+    ) -> Option<(Answer, bool)> {
+        let (lookups, job) = (&mut self.lookups, state.job(&job.spec.name)?);
+        let key = (job.spec.name.clone(), job.created, question);
+        let known = lookups.answers.get(&key);
+        let is_current = known.is_some_and(|(_, then, _)| then == job);
+        let again = known.map(|(.., at)| *at + if is_current { VALID_FOR } else { PAUSE });
+        let (answer, again) =
+            (known.map(|it| (it.0.clone(), is_current)), again.filter(|at| now.mono < *at));
+        wake_at(step, again.unwrap_or(now.mono + VALID_FOR));
+        if again.is_none()
+            && lookups.reads.len() < READS_AT_ONCE
+            && lookups.reads.values().all(|it| it.key != key)
+        {
+            lookups.count = lookups.count.wrapping_add(1);
+            let id = RequestId(OWN_ID | self.term.0 << 32 | u64::from(lookups.count));
+            let (state, job) = (state.clone(), Arc::clone(job));
+            lookups.request(id, Read { key, state, job, at: now.mono, pages: Vec::new() });
+        }
+        answer
+    }
+
+    /// Returns the queries for the store of this node, each followed by [`Self::on_history_read`].
+    #[doc(hidden)]
+    pub fn take_queries(&mut self) -> Vec<(RequestId, Query)> {
+        std::mem::take(&mut self.lookups.queries)
+    }
+
+    /// Returns whether the leader waits for the read with this id.
+    #[doc(hidden)]
+    pub fn is_reading(&self, id: RequestId) -> bool {
+        self.lookups.reads.contains_key(&id)
+    }
+
+    /// Takes the answer of the store. The next step uses it.
+    #[doc(hidden)]
+    pub fn on_history_read(&mut self, id: RequestId, page: Result<Page, String>) {
+        let Some(mut read) = self.lookups.reads.remove(&id) else { return };
+        let answer = match page {
+            Err(reason) => Answer::Error(format!("the history cannot be read: {reason}")),
+            Ok(mut page) => {
+                // Of a run that began after the state, some nodes could be missing.
+                page.rows.retain(|it| {
+                    it.job_created == read.job.created && Some(it.id.claim) <= read.state.applied()
+                });
+                let has_more = page.scan.next.is_some();
+                read.pages.push(page);
+                if has_more {
+                    return self.lookups.request(id, read);
+                }
+                self.answer(&read).unwrap_or(Answer::Nothing)
+            }
+        };
+        self.lookups.answers.insert(read.key, (answer, read.job, read.at));
+    }
+
+    fn answer(&mut self, Read { key, state, job, pages, .. }: &Read) -> Option<Answer> {
+        match key.2 {
+            Question::Last(period) => last_unskipped(state, job, pages, period).map(Answer::Time),
+            Question::Period(period, own) => {
+                in_period((state, &mut self.schedules), job, pages, period, own).map(Answer::Time)
+            }
+            Question::Run(..) => pages.first()?.rows.first().cloned().map(Answer::Run),
+        }
+    }
+
+    /// Returns why `depends_on_past` holds a scheduled time back, if it does.
+    pub(super) fn held_by_past(
+        &mut self,
+        at @ (_, state): (Now, &State),
+        job: &Job,
+        time: Wall,
+        step: &mut Step,
+    ) -> Option<String> {
+        if !job.spec.rules().depends_on_past {
+            return None;
+        }
+        // Mostly the previous time decides, and older records need not be decoded.
+        for from in self.schedules.before(state, job, time).into_iter().chain([Wall::EPOCH]) {
+            let why = match self.look_up(at, job, Question::Last((from, time - TICK)), step) {
+                Some((Answer::Nothing | Answer::Run(_), _)) => continue,
+                Some((Answer::Time(it), _)) if it.verdict.is_success() => return None,
+                Some((Answer::Time(it), true)) => format!("its {}", it.describe(state, job)),
+                Some((Answer::Error(why), true)) => why,
+                Some((_, false)) | None => return Some(AWAITS_PAST.to_owned()),
+            };
+            return Some(format!("depends_on_past: {why}"));
+        }
+        None
+    }
+}
+
+/// The reason with which each scheduled time of a job with `depends_on_past` waits at first.
+pub(super) const AWAITS_PAST: &str =
+    "depends_on_past: the previous scheduled time has to succeed or be made up";

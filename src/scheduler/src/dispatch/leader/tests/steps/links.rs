@@ -1,0 +1,172 @@
+//! Steps that run other jobs or wait for them, and `depends_on_past`.
+
+use super::*;
+use crate::dispatch::backfills;
+use crate::jobs::backfill::{BackfillOptions, BackfillStatus};
+use crate::jobs::options::steps::CALL_DEPTH_MAX;
+
+fn call(job: &str) -> Value {
+    json!({ "name": "call", "executor": "job", "executor_config": { "job": job } })
+}
+
+impl Cluster {
+    fn limit_label(&mut self, label: &str) {
+        self.apply(Command::Rule(ClusterRule::Limit { label: label.into(), max: Some(1) }));
+    }
+
+    fn pass_until(&mut self, text: &str) {
+        self.pass(time(text).saturating_since(self.bench.now.wall));
+    }
+
+    #[track_caller]
+    fn has_reason(&self, run: ExecutionId, part: &str) {
+        let reason = &self.row(run).reason;
+        assert!(reason.contains(part), "{reason}");
+    }
+}
+
+#[test]
+fn called_run_shares_the_place_of_its_caller_and_passes_a_run_that_waits_for_it() {
+    let mut step = call("load");
+    (step["parents"], step["for_each"]) = (json!(["first"]), json!([1, 2]));
+    let labels = json!({ "db": "a" });
+    let mut cluster =
+        Cluster::new(json!({ "metadata": labels, "steps": [{ "name": "first" }, step] }));
+    cluster.put(json!({ "name": "load", "metadata": labels, "tags": { "dc": "1:1" },
+                        "schedule": "1 12 * * *", "concurrency": "forbid" }));
+    cluster.limit_label("db");
+    let run = cluster.run();
+    cluster.pass(MINUTE);
+    cluster.succeed("first");
+    for _ in 0..2 {
+        assert_eq!(cluster.active(), "load");
+        cluster.succeed("load");
+    }
+    assert_eq!(cluster.outcome(run), "succeeded: succeeded succeeded");
+    assert_eq!(cluster.active(), "load", "its scheduled run follows");
+}
+
+#[test]
+fn callers_do_not_begin_if_each_needs_the_limit_of_the_other() {
+    let caller = |name: &str, label: &str, callee: &str| {
+        json!({ "name": name, "schedule": "1 12 * * *", "metadata": { label: "" },
+                "steps": [call(callee)] })
+    };
+    let mut cluster = Cluster::new(caller("job", "a", "b"));
+    cluster.put(caller("other", "b", "a"));
+    for name in ["a", "b"] {
+        cluster.put(json!({ "name": name, "metadata": { name: "" }, "tags": { "dc": "1:1" } }));
+        cluster.limit_label(name);
+    }
+    cluster.pass(MINUTE);
+    cluster.succeed("b a");
+    assert_eq!(cluster.bench.state.open_count(), 0);
+}
+
+#[test]
+fn cancel_and_timeout_let_the_called_run_clean_up_first() {
+    let mut step = call("inner");
+    step["executor_config"]["timeout"] = json!("1m");
+    let cleanup = |name: &str| json!({ "name": name, "run_on": "always" });
+    let mut cluster = Cluster::new(json!({ "steps": [step, cleanup("outer")] }));
+    cluster.put(json!({ "name": "inner", "steps": [{ "name": "work" }, cleanup("inner")] }));
+    let run = cluster.run();
+    cluster.pass(MINUTE);
+    assert_eq!(cluster.active(), "inner");
+    cluster.succeed("inner outer");
+    cluster.has_reason(run, "step call has failed: timeout after 1m");
+    let run = cluster.run();
+    cluster.cancel(run);
+    assert_eq!(cluster.active(), "inner");
+    cluster.cancel(run);
+    assert_eq!(cluster.outcome(run), "cancelled: failed blocked");
+}
+
+#[test]
+fn call_fails_for_a_job_that_is_missing_disabled_more_trusted_deleted_or_too_deep() {
+    let mut cluster = Cluster::new(json!({ "confined": true, "steps": [call("j0")] }));
+    let others = [
+        (json!({ "name": "other" }), "there is no job j0"),
+        (json!({ "name": "j0" }), "there is no job j0 that this job may run"),
+        (json!({ "name": "j0", "confined": true, "disabled": true }), "is disabled"),
+    ];
+    for (job, reason) in others {
+        cluster.put(job);
+        let run = cluster.run();
+        cluster.has_reason(run, reason);
+    }
+    cluster.put(json!({ "name": "j0", "confined": true, "tags": { "dc": "none" } }));
+    let run = cluster.run();
+    cluster.apply(Command::DeleteJob { name: job_name("j0") });
+    cluster.has_reason(run, "the job was deleted");
+    for at in 0..=CALL_DEPTH_MAX {
+        let steps = [call(&format!("j{}", at + 1))];
+        cluster.put(json!({ "name": format!("j{at}"), "confined": true, "steps": steps }));
+    }
+    let (state, job) = (&cluster.bench.state, cluster.job());
+    assert!(state.link_warnings(&job.spec).concat().contains("depth"));
+    cluster.run();
+    let failures = |at| cluster.bench.state.job(&job_name(&format!("j{at}"))).unwrap().error_count;
+    assert_eq!([CALL_DEPTH_MAX - 1, CALL_DEPTH_MAX].map(failures), [1, 0]);
+}
+
+#[test]
+fn wait_takes_the_run_of_its_own_day_and_outlasts_a_failure() {
+    let mut cluster = Cluster::new(json!({ "schedule": "0 5 * * *", "tags": { "dc": "1:1" } }));
+    cluster.put(json!({ "name": "report", "schedule": "0 4 * * *", "steps": [
+        { "name": "wait", "executor": "wait",
+          "executor_config": { "job": "job", "timeout": "3h" } },
+        { "name": "send", "parents": ["wait"] },
+    ] }));
+    cluster.pass_until("2026-12-25T04:00:00Z");
+    cluster.pass_until("2026-12-25T05:00:00Z");
+    cluster.fail("job");
+    cluster.pass(MINUTE);
+    cluster.run();
+    cluster.succeed("job");
+    cluster.pass(MINUTE);
+    let reason = &cluster.bench.state.waiting().next().unwrap().reason;
+    assert_eq!(reason, "it waits for job job: its run for 2026-12-25T05:00:00Z has failed");
+    cluster.ask(&json!({ "for": "2026-12-25" }));
+    cluster.succeed("job");
+    cluster.pass(MINUTE);
+    cluster.succeed("send");
+    for at in ["04", "05", "07"] {
+        cluster.pass_until(&format!("2026-12-26T{at}:00:00Z"));
+    }
+    let (_, reason) = cluster.notices().pop().unwrap();
+    assert!(reason.contains("timeout after 3h") && reason.ends_with("has not ended"), "{reason}");
+}
+
+#[test]
+fn depends_on_past_holds_times_back_until_the_earlier_ones_are_made_up() {
+    let mut cluster = Cluster::new(json!({
+        "schedule": "0 5 * * *", "tags": { "dc": "1:1" }, "concurrency": "forbid",
+        "depends_on_past": true, "misfire_grace": "30h",
+    }));
+    cluster.pass_until("2026-12-25T05:00:00Z");
+    cluster.fail("job");
+    // `forbid` skips the first of these, which must not let the second one run.
+    cluster.pass_until("2026-12-26T05:00:00Z");
+    cluster.pass_until("2026-12-27T05:00:00Z");
+    assert_eq!(cluster.bench.state.open_count(), 0);
+    cluster.ask(&json!({ "for": "2026-12-25" }));
+    cluster.succeed("job");
+    cluster.pass(MINUTE);
+    assert_eq!(cluster.variable("job", "DATE"), "2026-12-27");
+}
+
+#[test]
+fn backfill_with_depends_on_past_runs_in_order_and_stops_at_a_failure() {
+    let mut cluster = Cluster::new(
+        json!({ "schedule": "0 5 * * *", "tags": { "dc": "1:1" }, "depends_on_past": true }),
+    );
+    let (from, to) = (time("2026-12-01T00:00:00Z"), time("2026-12-09T00:00:00Z"));
+    let options = changed!(BackfillOptions::default(), from = from, to = to, at_once = 3);
+    let plan =
+        backfills::plan(&cluster.bench.state, &cluster.job(), options, &[], cluster.bench.now.wall);
+    cluster.command(RunCommand::Backfill(plan.unwrap().runs)).unwrap();
+    cluster.fail("job");
+    let status = cluster.bench.state.backfills().next().unwrap().status;
+    assert_eq!((cluster.active().as_str(), status), ("", BackfillStatus::Paused));
+}

@@ -1,0 +1,162 @@
+//! Steps that run another job or wait for one.
+//!
+//! Such a step is an execution that waits until its end, and is in no queue. The leader decides
+//! what needs references, schedules or the history. A called run is a manual run for the time of
+//! its caller, without child jobs.
+//!
+//! **Invariants**
+//! - A step calls at most one run, and ends in the same log entry as that run. So the cleanup of a
+//!   cancelled caller runs after the called run has stopped.
+
+use std::sync::Arc;
+
+use super::turn::{Cause, Turn};
+use crate::id::ExecutionId;
+use crate::jobs::execution::{Execution, Outcome, RunResult, Trigger};
+use crate::jobs::job::Job;
+use crate::jobs::options::steps::CALL_DEPTH_MAX;
+use crate::jobs::run_details::{Caller, LinkProgress, RunRequest};
+use crate::jobs::run_values::Values;
+use crate::state::State;
+use crate::state::command::{LinkDecision, Placement};
+use crate::state::command_result::Fate;
+
+impl State {
+    /// Carries out the leader's decision about `step`.
+    pub(super) fn decide_link(&mut self, turn: &mut Turn, step: &Execution, placement: &Placement) {
+        let reason = &placement.reason;
+        if let Some(called) = step.link().and_then(|it| it.called) {
+            if placement.link.is_none() && step.course.cancelled.is_none() {
+                self.edit_link(step.id, reason, |it| it.is_timed_out = true);
+                self.cancel_called(turn, called, false, "the step that called it has timed out");
+            }
+            return;
+        }
+        let done = match placement.link.as_deref() {
+            None => Err(reason.clone()),
+            Some(LinkDecision::Wait) => return self.edit_link(step.id, reason, |_| {}),
+            Some(LinkDecision::Call(params)) => self.call(turn, step, params),
+            Some(LinkDecision::Continue(repeat)) => self.callee_of(step).map(|(job, caller)| {
+                // The leader prepares an outdated round again.
+                if self.repeat_for(turn, repeat, Some(caller)).is_ok() {
+                    self.note_call(turn, step, &job, repeat.record.id);
+                }
+            }),
+            Some(LinkDecision::Succeed(results)) => self.linked_job(step).map(drop).map(|()| {
+                let result = RunResult::new(Outcome::Succeeded, reason.clone());
+                self.end_link(turn, step, &RunResult { results: results.clone(), ..result });
+            }),
+        };
+        if let Err(reason) = done {
+            self.end_waiting_step(turn, step, Outcome::Failed, &reason);
+        }
+    }
+
+    /// Returns the job that a step may start now, and what that run has to know of the step.
+    fn callee_of(&mut self, step: &Execution) -> Result<(Arc<Job>, Arc<Caller>), String> {
+        let name = self.linked_job(step)?.spec.name.clone();
+        self.update_times(&name);
+        let job = self.linked_job(step)?;
+        if job.spec.disabled {
+            return Err(format!("job {name} is disabled"));
+        }
+        let depth = step.caller().map_or(0, |it| it.depth).saturating_add(1);
+        if depth > CALL_DEPTH_MAX {
+            return Err(format!("jobs can run each other at most {CALL_DEPTH_MAX} levels deep"));
+        }
+        // Active runs keep their steps, so they can form a cycle that the saved jobs lack.
+        let above = |it: &&Execution| self.open_execution(it.caller()?.step).map(|it| &**it);
+        if std::iter::successors(Some(step), above).take(depth).any(|it| it.job == name) {
+            return Err(format!("job {name} would run itself"));
+        }
+        // A limit that is set later will count the caller too.
+        let own = self.job(&step.job).into_iter().flat_map(|it| it.spec.labels());
+        let mut labels = Vec::from_iter(own.filter(|it| self.limits().max_of(it).is_none()));
+        labels.extend(self.limits().held().get(&step.run()).into_iter().flat_map(|it| it.to_vec()));
+        labels.extend_from_slice(step.lent_labels());
+        Ok((Arc::clone(job), Arc::new(Caller::new(step.id, step.run(), depth, labels))))
+    }
+
+    /// Creates the run that a step calls. It waits for pauses, limits and other runs of its job.
+    fn call(&mut self, turn: &mut Turn, step: &Execution, params: &Values) -> Result<(), String> {
+        let (job, caller) = self.callee_of(step)?;
+        let name = &job.spec.name;
+        let params = job.spec.rules().params.of_run(params);
+        let params = params.map_err(|why| format!("job {name}: {why}"))?;
+        let mut request = RunRequest::new(params, Values::new());
+        (request.time, request.caller) = (Some(step.time()), Some(caller));
+        request.is_without_children = true;
+        let cause = Cause { request: Some(Arc::new(request)), ..Cause::default() };
+        let rows = self.open_waiting(turn, &job, Trigger::Manual, turn.stamp, cause);
+        if rows.fate == Fate::Ends {
+            return Err(format!("run {} of job {name} was skipped: too many are open", rows.first));
+        }
+        self.note_call(turn, step, &job, rows.first);
+        Ok(())
+    }
+
+    fn note_call(&mut self, turn: &mut Turn, step: &Execution, job: &Job, run: ExecutionId) {
+        let reason = format!("run {run} of job {}", job.spec.name);
+        self.edit_link(step.id, &reason, |it| it.called = Some(run));
+        if let Some(place) = &step.course.step {
+            self.edit_run(turn, place.run, |it| it.on_called((place.position, place.part), run));
+        }
+    }
+
+    fn edit_link(&mut self, id: ExecutionId, reason: &str, edit: impl FnOnce(&mut LinkProgress)) {
+        self.runs.edit(id, |record| {
+            reason.clone_into(&mut record.reason);
+            record.course.step.as_mut().and_then(|it| Arc::make_mut(it).link.as_mut()).map(edit)
+        });
+    }
+
+    /// Cancels a step that has `called` a run. Only a second cancel ends the cleanup of that run.
+    pub(super) fn cancel_call(
+        &mut self,
+        turn: &mut Turn,
+        step: &Execution,
+        called: ExecutionId,
+        reason: &str,
+    ) {
+        self.runs.edit(step.id, |it| {
+            it.course.cancelled.get_or_insert_with(|| reason.to_owned());
+        });
+        let is_second = self.workflow_run(step.run()).is_some_and(|it| it.cancels > 1);
+        let reason = format!("run {}, which called it, was stopped: {reason}", step.run());
+        self.cancel_called(turn, called, is_second, &reason);
+    }
+
+    fn cancel_called(&mut self, turn: &mut Turn, run: ExecutionId, is_second: bool, reason: &str) {
+        let rows = self.runs.open().range(run..).map(|(_, it)| it).filter(|it| it.group == run);
+        let count = self.runs.groups().get(&run).map_or(0, |it| it.open as usize);
+        let rows = rows.take(count).filter(|it| is_second || it.course.cancelled.is_none());
+        let rows: Vec<_> = rows.cloned().collect();
+        if let Some(job) = rows.first().and_then(|it| self.job_of(it)) {
+            self.cancel_lost_of(&job, |it| it.group == run, reason);
+        }
+        rows.iter().for_each(|row| self.cancel_row(turn, row, reason));
+    }
+
+    /// Ends the steps whose called runs have ended in this entry.
+    pub(super) fn end_calls(&mut self, turn: &mut Turn) {
+        while let Some(id) = turn.calls.pop_first() {
+            if let Some(step) = self.open_execution(id).cloned()
+                && let Some(called) = step.link().and_then(|it| it.called)
+                && !self.runs.groups().contains_key(&called)
+            {
+                let result = match turn.called_ends.remove(&called) {
+                    Some(end) => self.result_of_call(&step, &end),
+                    None => RunResult::new(
+                        Outcome::Failed,
+                        format!("{}: the job was deleted", step.reason),
+                    ),
+                };
+                self.end_link(turn, &step, &result);
+            }
+        }
+    }
+
+    fn end_link(&mut self, turn: &mut Turn, step: &Execution, result: &RunResult) {
+        self.end_without_node(turn, step, &self.with_kept_results(step, result));
+    }
+}
