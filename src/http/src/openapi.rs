@@ -6,6 +6,7 @@ use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter};
 use cronclave_core::jobs::access::Rank;
 use cronclave_core::jobs::view::JobView;
+use cronclave_formats::cluster_file::ClusterFile;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
@@ -154,7 +155,7 @@ impl Call {
         self
     }
 
-    fn describe(&self, generator: &mut SchemaGenerator) -> Value {
+    fn describe(&self, generator: &mut SchemaGenerator, requests: &mut SchemaGenerator) -> Value {
         let parts =
             self.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
         let in_path = parts.map(|name| {
@@ -190,7 +191,7 @@ impl Call {
             described["security"] = json!([]);
         }
         if let Some(body) = self.body {
-            described["requestBody"] = body.describe(generator);
+            described["requestBody"] = body.describe(generator, requests);
         }
         described
     }
@@ -201,9 +202,9 @@ fn json_content(schema: &Value) -> Value {
 }
 
 impl Body {
-    fn describe(self, generator: &mut SchemaGenerator) -> Value {
+    fn describe(self, generator: &mut SchemaGenerator, requests: &mut SchemaGenerator) -> Value {
         let content = match self {
-            Self::Json(schema) | Self::Optional(schema) => json_content(&schema(generator)),
+            Self::Json(schema) | Self::Optional(schema) => json_content(&schema(requests)),
             Self::Job => json_content(&written_job(generator)),
             Self::File => {
                 let jobs = json!({ "type": "array", "items": written_job(generator) });
@@ -368,13 +369,23 @@ pub(super) async fn document(asked: ApiCall) -> Response {
 
 fn openapi(calls: Vec<Call>, version: &str) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|it| it.definitions_path = SCHEMAS.into());
+    // A request may leave out optional fields, which an answer has as `null`.
+    let mut requests = settings.clone().for_deserialize().into_generator();
+    // An export has the form of a request.
+    schema::<ClusterFile>(&mut requests);
     let mut generator = settings.for_serialize().into_generator();
     let mut paths = Map::new();
     for call in calls {
         let method = call.method.as_str().to_ascii_lowercase();
-        let described = call.describe(&mut generator);
+        let described = call.describe(&mut generator, &mut requests);
         let path = paths.entry(call.path).or_insert_with(|| json!({}));
         path[method] = described;
+    }
+    let mut schemas = generator.take_definitions(true);
+    for (name, schema) in requests.take_definitions(true) {
+        let is_same_type = |other: &Value| other["description"] == schema["description"];
+        debug_assert!(schemas.get(&name).is_none_or(is_same_type), "two types are named {name}");
+        schemas.insert(name, schema);
     }
     json!({
         "openapi": "3.1.0",
@@ -389,7 +400,7 @@ fn openapi(calls: Vec<Call>, version: &str) -> Value {
         "paths": paths,
         "security": [{ "token": [] }],
         "components": {
-            "schemas": generator.take_definitions(true),
+            "schemas": schemas,
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
         },
     })

@@ -51,6 +51,9 @@ async fn schemas_have_the_fields_that_answers_have() {
             needed.iter().filter(|key| !shown.contains_key(key.as_str().unwrap())).collect();
         assert!(missing.is_empty(), "{path} lacks {missing:?}");
     }
+    let required = |schema: &str| api["components"]["schemas"][schema]["required"].clone();
+    assert_eq!(required("ClusterFile"), Value::Null);
+    assert_eq!(required("LimitEntry"), json!(["label", "max"]));
     // `calendar` is an alias of `calendars`, and only the latter is in answers.
     let written: BTreeSet<String> = FIELDS
         .iter()
