@@ -5,7 +5,7 @@ set -eu
 cd "$(dirname "$0")/.."
 binary=${CRONCLAVE:-target/debug/cronclave}
 venv=$PWD/target/schemathesis
-[ -x "$venv/bin/schemathesis" ] || { python3 -m venv "$venv" && "$venv/bin/pip" install -q schemathesis; }
+[ -x "$venv/bin/schemathesis" ] || { python3 -m venv "$venv" && "$venv/bin/pip" install -q schemathesis==4.32.5; }
 dir=$(mktemp -d)
 finish() { kill $servers 2>/dev/null || true; wait; rm -rf "$dir"; }
 servers=
@@ -25,9 +25,11 @@ curl -fsS -o "$dir/job" -d '{"name":"example","schedule":"@manually","executor":
   "executor_config":{"command":"true"}}' http://127.71.0.1:8080/v1/jobs
 # Schemathesis leaves its caches in the working directory.
 cd "$dir"
-# What stops a server or never ends is left out.
+# What stops a server or never ends is left out. One of the requests creates a token, after which all need one.
+# Several workers would parse Python code in several threads, which fails in Python 3.11.
 "$venv/bin/schemathesis" run http://127.71.0.1:8080/v1/openapi.json --url http://127.71.0.1:8080 \
-  --workers 2 --max-examples "${EXAMPLES:-25}" --max-time "${SECONDS_MAX:-150}" --seed 1 --no-shrink \
+  --header "Authorization: Bearer $(cat s1/local-token)" \
+  --workers 1 --max-examples "${EXAMPLES:-25}" --max-time "${SECONDS_MAX:-150}" --seed 1 --no-shrink \
   --request-timeout 40 --continue-on-failure \
   --checks not_a_server_error,status_code_conformance,content_type_conformance \
   --checks response_schema_conformance,response_headers_conformance \
