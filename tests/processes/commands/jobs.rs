@@ -78,6 +78,13 @@ fn create_replaces_a_job_only_on_request() {
     for part in ["command: date", "retries: 2", "db:1", "app: shop"] {
         assert!(has(part), "{part}");
     }
+
+    shell.say(&words("team set web --prefix web-"));
+    let admin = shell.say(&words("token create root --role admin"));
+    let token =
+        shell.say(&words(&format!("token create ci --role web:editor --token {}", admin.trim())));
+    let line = create(&format!("--token {} --replace -- true", token.trim()));
+    assert!(shell.fail(&words(&line), 1).contains("must start with web-"));
 }
 
 #[test]

@@ -227,7 +227,16 @@ impl Draft<'_> {
     fn want(&mut self, item: Item, owner: Option<Owner<'_>>) {
         let (state, reader, key) = (&self.plan.after, &self.context.reader, item.key());
         if !state.shows(reader, &item) {
-            let text = format!("the role {reader} of the caller does not cover it");
+            let text = if key.kind == DefinitionKind::Job
+                && reader.is_of_teams()
+                && reader.rank_for_name(&key.name).is_none()
+            {
+                let prefixes = reader.teams.iter().flat_map(|team| team.prefixes.clone());
+                let prefixes = Vec::from_iter(prefixes).join(" or ");
+                format!("job names of the role {reader} must start with {prefixes}")
+            } else {
+                format!("the role {reader} of the caller does not cover it")
+            };
             return self.remark(&key, "forbidden", text);
         }
         match owner.map_or(Ok(item.clone()), |owner| owner.claim(state, item)) {
