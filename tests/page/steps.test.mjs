@@ -71,7 +71,7 @@ test("a run with parameters fails, is repeated, and is approved on the overview"
 
   writeFileSync(cluster.file("mended"), "");
   await page.locator("#repeat").click();
-  await shows(page, "#again", "transform: 2 of 3 elements");
+  await shows(page, "#again", "transform: 2 of 3 items");
   await inspectBoth(page, "steps-repeat");
   await button(page, "Repeat 5 steps").click();
   await shows(page, "#approvals", HOSTILE);

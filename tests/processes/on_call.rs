@@ -72,7 +72,7 @@ fn a_run_that_hangs_on_two_nodes_is_read_explained_and_cancelled() {
     }
     assert_eq!(run(&cluster, "job logs a").unwrap(), "connecting\n", "not the skipped run");
     says(&cluster, "job logs a --json", "connecting");
-    for part in ["only by hand", "s0 by hand", "usual duration", "no timeout", "are skipped"] {
+    for part in ["only manually", "s0 manually", "usual duration", "no timeout", "are skipped"] {
         says(&cluster, "job explain a", part);
     }
     let due = &cluster.rows(0, "a").unwrap()[0].due;

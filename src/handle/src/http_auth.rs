@@ -386,7 +386,7 @@ impl Guard {
         if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
             *warned = Some(Instant::now());
             tracing::warn!(
-                "this cluster needs no tokens, because it was founded by an older version: \
+                "this cluster needs no tokens, because it was created by an older version: \
                  everybody who can reach its HTTP port can run any command. To require tokens: \
                  cronclave token create NAME --role admin"
             );

@@ -349,5 +349,5 @@ pub(super) fn never_due(job: &Job) -> Option<String> {
     let is_meant =
         || Schedule::parse_form(schedule, &job.spec.name).is_ok_and(|it| !it.is_manual());
     let is_never = job.next.is_none() && !job.spec.disabled && !job.spec.is_child() && is_meant();
-    is_never.then(|| format!("schedule {schedule:?} is never due: the job runs only by hand"))
+    is_never.then(|| format!("schedule {schedule:?} is never due: the job runs only manually"))
 }

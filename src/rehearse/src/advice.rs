@@ -216,7 +216,7 @@ impl Case<'_> {
         let spec = &self.job.spec;
         let text = match (self.kind, self.cause) {
             (Kind::Lost, _) if spec.rules().retry.never_lost => {
-                "Check the result by hand after such a failure: retry_lost is false."
+                "Check the result manually after such a failure: retry_lost is false."
             }
             (Kind::Lost, _) if spec.retries == 0 => {
                 "Set retries: 1 if a second start does no harm."

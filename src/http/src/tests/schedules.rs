@@ -11,7 +11,7 @@ async fn a_job_tells_why_it_ran_or_did_not() {
     let at = row["due"].as_str().unwrap();
     let ran = bench.get(&format!("/v1/jobs/a/explain?at={at}")).await.json();
     let said = ran["answer"].as_str().unwrap();
-    assert!(said.starts_with("it ran on alpha by hand, and failed"), "{ran}");
+    assert!(said.starts_with("it ran on alpha manually, and failed"), "{ran}");
     assert_eq!(ran["executions"][0]["id"], row["id"]);
     let answer = async |at: &str| {
         let explained = bench.get(&format!("/v1/jobs/a/explain?at={at}")).await.json();

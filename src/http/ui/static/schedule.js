@@ -57,7 +57,7 @@ const explain = async () => {
     return make("li", {}, `${there} `, make("span.quiet", {}, remarks.filter(Boolean).join("; ")));
   };
   const notices = warnings.map((text) => make("p.notice", {}, `Warning: ${text}`));
-  return [make("strong", {}, description || "Runs only by hand."), ...notices, make("ol", {}, ...next.slice(0, NEXT).map(line))];
+  return [make("strong", {}, description || "Runs only manually."), ...notices, make("ol", {}, ...next.slice(0, NEXT).map(line))];
 };
 
 const showNext = debounced(async (isLatest) => {

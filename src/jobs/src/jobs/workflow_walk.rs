@@ -84,7 +84,7 @@ pub fn walk(spec: &JobSpec, script: &Script) -> Result<WorkflowRun, String> {
     let never = unused.pop_first().or(cancel_in.filter(|_| run.cancels == 0).map(|at| (at, None)));
     match never.map(|(at, item)| (&steps.all()[at].name, item, &run.steps[at].reason)) {
         Some((name, Some(item), why)) if why.is_empty() => {
-            Err(format!("the step {name} has no element {item:?}"))
+            Err(format!("the step {name} has no item {item:?}"))
         }
         Some((name, _, why)) => Err(format!("the step {name} does not start in this run ({why})")),
         None => Ok(run),

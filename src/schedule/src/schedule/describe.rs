@@ -35,7 +35,7 @@ fn describe_rule(rule: &Rule) -> String {
             let grace = length_text(*grace_secs);
             format!("once, at {at}, or immediately if it is saved up to {grace} late")
         }
-        Rule::Manually => "only by hand".to_owned(),
+        Rule::Manually => "only manually".to_owned(),
     }
 }
 

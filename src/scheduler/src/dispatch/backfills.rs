@@ -143,7 +143,7 @@ pub fn plan_rest(
 fn check(state: &State, job: &Job, options: &BackfillOptions) -> Result<(), String> {
     let schedule = parse_in(state, &job.spec).ok();
     let why = if job.spec.is_child() {
-        "the job runs after its parents: backfill its first job, with its children".to_owned()
+        "the job runs after its parents: backfill its root job, with its children".to_owned()
     } else if schedule.as_ref().is_none_or(|it| it.is_manual() || it.has_interval()) {
         "a backfill needs a schedule with fixed times, which @every and @manually do not have"
             .to_owned()

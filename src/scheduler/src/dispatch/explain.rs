@@ -172,7 +172,7 @@ fn row_text(view: &mut AdmissionView<'_>, job: &Job, row: &Execution) -> String 
         if row.course.workflow.is_some() { "its steps".to_owned() } else { format!("on {node}") };
     let late = row.lateness().filter(|late| *late > LATENESS_SHOWN);
     let late = late.map_or_else(String::new, |late| format!(", {} s late", late.as_secs()));
-    let late = if row.trigger == Trigger::Manual { format!(" by hand{late}") } else { late };
+    let late = if row.trigger == Trigger::Manual { format!(" manually{late}") } else { late };
     match row.outcome {
         Outcome::Succeeded if row.mark().is_some() && row.course.workflow.is_none() => {
             format!("it was {reason} (execution {id})")
@@ -212,7 +212,7 @@ fn without_rows(state: &State, job: &Job, at: Wall, now: Wall) -> (bool, String)
         return (false, "its schedule is not valid".to_owned());
     };
     if schedule.is_manual() {
-        return (false, "it has no schedule: it runs only by hand".to_owned());
+        return (false, "it has no schedule: it runs only manually".to_owned());
     }
     let named = schedule.next_after(at - TICK, job.anchor);
     if named != Some(at) {

@@ -32,14 +32,14 @@ impl Formation {
             Some(lowest) if lowest.id != self.me.id => {
                 format!("found {names}, waiting for {} to propose the cluster", lowest.name)
             }
-            _ if count == 1 => "founding a cluster of one server".to_owned(),
+            _ if count == 1 => "bootstrapping a cluster of one server".to_owned(),
             Some(_) | None => format!("found {names}, proposing the cluster"),
         }
     }
 
     fn describe_own(&self, own: &Proposal) -> String {
         if own.members.keys().all(|id| self.pledged.contains(id)) {
-            return "all servers have agreed, founding the cluster".to_owned();
+            return "all servers have agreed, bootstrapping the cluster".to_owned();
         }
         let missing = own.members.iter().filter(|(id, _)| !self.pledged.contains(id));
         let each = missing.map(|(id, (name, _))| match self.refused.get(id) {

@@ -140,7 +140,7 @@ fn walk_takes_the_branch_that_its_script_chooses() {
     let cancelled = of(Script { cancel_in: Some("many".to_owned()), ..script(&[]) });
     assert_eq!(cancelled.unwrap(), "succeeded failed blocked blocked succeeded");
     assert!(of(Script::default()).unwrap_err().contains("depends on the result count.files"));
-    assert!(of(script(&[("many", Some("c"))])).unwrap_err().contains("no element \"c\""));
+    assert!(of(script(&[("many", Some("c"))])).unwrap_err().contains("no item \"c\""));
     assert!(of(script(&[("alarm", None)])).unwrap_err().contains("does not start in this run"));
     assert_eq!(blocked_by(spec.rules().steps.all(), 0), ["many", "load"]);
 }

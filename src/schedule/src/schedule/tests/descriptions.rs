@@ -57,7 +57,7 @@ fn schedules_are_described_in_plain_english() {
         ("@every 1h", "every hour"),
         ("@every 45s", "every 45 seconds"),
         ("@every 1d", "every day"),
-        ("@manually", "only by hand"),
+        ("@manually", "only manually"),
         ("@at 2026-11-23T02:00:00Z", "once, at 2026-11-23T02:00:00Z"),
         (
             "@after 2026-11-23T02:00:00Z <PT2H",

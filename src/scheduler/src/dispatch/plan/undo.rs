@@ -329,7 +329,7 @@ fn undo_credential(undo: &mut Undo, earlier: &Item, present: Item, was_set_again
             return undo.wanted.push(Definition::Secret(name.clone(), Some(secret)).into());
         }
         (Definition::Expelled(..), _) => Some("it stays expelled"),
-        _ => Some("its earlier value is not kept: set it again by hand"),
+        _ => Some("its earlier value is not kept: set it again manually"),
     };
     match reason {
         Some(reason) => undo.kept.push((present.key(), reason.to_owned())),

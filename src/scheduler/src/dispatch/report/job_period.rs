@@ -244,7 +244,7 @@ impl<'a> JobPeriod<'a> {
                 && *end <= Some(first.claimed_at)
             {
                 let what = if *verdict == Verdict::Late { "late" } else { "run again" };
-                (finding.verdict, finding.reason) = (*verdict, format!("its first job was {what}"));
+                (finding.verdict, finding.reason) = (*verdict, format!("its root job was {what}"));
             }
             let (last, count) = first.span.map_or((time, 1), |span| (span.last, span.count));
             self.findings.set((time, last), Some(count), finding);
@@ -313,7 +313,7 @@ impl<'a> JobPeriod<'a> {
                 | Verdict::Cancelled
                 | Verdict::Unknown => continue,
             };
-            let finding = Finding::new(verdict, format!("its first job {name} {what}"));
+            let finding = Finding::new(verdict, format!("its root job {name} {what}"));
             inherited.push(((*first, piece.last), piece.count, finding));
         }
         for time in self.active_times() {

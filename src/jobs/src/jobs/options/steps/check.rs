@@ -94,13 +94,13 @@ impl StepView<'_> {
         let why = if self.step.own.tags.is_some() {
             "it has tags too"
         } else if other.for_each.is_some() {
-            "the elements of that step run on different nodes"
+            "the items of that step run on different nodes"
         } else if other.approval().is_some() {
             "an approval has no node"
         } else if !other.needs_node() {
             "that step has no node"
         } else if self.step.for_each.is_some() && self.steps.has_many_nodes(at, self.job) {
-            "that step can run on several nodes, and each element needs one"
+            "that step can run on several nodes, and each item needs one"
         } else {
             return Ok(());
         };

@@ -152,7 +152,7 @@ fn elements(value: Value) -> Result<Elements, SpecError> {
         return fields.check_rest("param, result").map(|()| Elements::Of(source));
     };
     if all.len() > ELEMENTS_MAX {
-        let text = format!("it has {} elements: at most {ELEMENTS_MAX} are allowed", all.len());
+        let text = format!("it has {} items: at most {ELEMENTS_MAX} are allowed", all.len());
         return Err(SpecError::Invalid(text));
     }
     Ok(Elements::Written(all.iter().filter(|it| !it.is_null()).map(Datum::from).collect()))
