@@ -224,8 +224,10 @@ impl Leader {
         let may_be_ordered = Some(id.claim) <= self.inherited
             || self.sent.contains_key(&id)
             || execution.course.absence == Some(Absence::Silent);
-        match may_be_ordered && old_levels::can_withdraw(node) {
-            true => self.withdraw(now, (node, id), result, step),
+        match may_be_ordered {
+            true if old_levels::can_withdraw(node) => self.withdraw(now, (node, id), result, step),
+            // An older node cannot say whether it has started it. Its result corrects a loss.
+            true => self.end(id, RunResult { outcome: Outcome::Lost, ..result }, step),
             false => self.end(id, result, step),
         }
     }
