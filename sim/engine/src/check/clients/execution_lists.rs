@@ -159,8 +159,10 @@ impl ExecutionLists {
         for index in at.into_iter().rev() {
             let Some(created) = created(index) else { continue };
             let there = |row: &&ExpectedExecution| {
-                let is_kept = row.forgotten_by.is_none_or(|by| index < by)
-                    && !model.history.is_deleted(row.id, index);
+                // One that ended after the deletion of its job never had a record.
+                let gone_by = row.forgotten_by.or(row.closed_by.filter(|_| !row.has_row));
+                let is_kept =
+                    gone_by.is_none_or(|by| index < by) && !model.history.is_deleted(row.id, index);
                 row.job_created == created && row.outcome_at(index).is_some() && is_kept
             };
             let rows: Vec<&ExpectedExecution> = model.executions.named(job).filter(there).collect();
