@@ -173,3 +173,20 @@ fn a_job_begins_and_ends_at_the_very_instants_of_its_bounds() {
     assert_eq!(runs, [1_020, 1_030, 1_040]);
     assert_eq!(bench.job().next, None);
 }
+
+#[test]
+fn order_that_an_older_node_may_have_started_keeps_its_result() {
+    let mut bench = Bench::new(&[("alpha", &[])]);
+    bench.nodes[0].level = Level(9);
+    bench.put("@every 10m", &[]);
+    bench.pass(MINUTE * 10);
+    bench.claim();
+    assert_eq!(bench.step().orders.len(), 1);
+    bench.nodes[0].audience = Audience::new(bench.state.teams(), &bench.nodes[0].name, None, false);
+    bench.pass(ORDER_REPEAT);
+    let (execution, refusal) = bench.step().lost.remove(0);
+    for result in [refusal, RunResult::new(Outcome::Succeeded, String::new())] {
+        bench.apply(Command::Finished { execution, result });
+    }
+    assert_eq!(bench.job().success_count, 1);
+}
