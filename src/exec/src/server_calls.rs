@@ -5,7 +5,7 @@ use std::future::{Future, pending};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use cronclave_core::executors::{SettingsError, secret_refs};
+use cronclave_core::executors::{Executor, SettingsError, secret_refs};
 use cronclave_core::jobs::execution::RunResult;
 use cronclave_core::schedule::format_go_duration;
 use ring::digest::{SHA256, digest};
@@ -100,7 +100,13 @@ pub(super) fn filled<T>(
 ) -> Result<(T, Marked<'_>), String> {
     let marked = Marked::new(task);
     let fill = |text: &String| secret_refs::fill(text, |name| task.secrets.get(name));
-    let filled = marked.config.iter().map(|(key, text)| (key.clone(), fill(text))).collect();
+    let mut filled: BTreeMap<_, _> =
+        marked.config.iter().map(|(key, text)| (key.clone(), fill(text))).collect();
+    let executor = Executor::of(&task.spec.executor);
+    if let Some(all) = marked.config.get("env").and_then(|env| executor.env_object(env)) {
+        let all: serde_json::Value = all.iter().map(|(name, it)| (name, fill(it))).collect();
+        filled.insert("env".to_owned(), all.to_string());
+    }
     let settings = parse(&filled).map_err(|_| match parse(&marked.config) {
         Err(error) => error.to_string(),
         // The first error would quote the value, which is a secret.

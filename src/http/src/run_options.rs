@@ -229,6 +229,9 @@ fn keep_values(
 /// Returns the settings in the field `executor_config`, if it has any.
 fn settings(mut field: Value) -> Result<Option<Arc<StringMap>>, ApiError> {
     values::as_texts(&mut field);
+    if let Some(env) = field.get_mut("env").filter(|env| env.is_object()) {
+        *env = env.to_string().into();
+    }
     let settings: BTreeMap<String, String> = serde_json::from_value(field)
         .map_err(|error| ApiError::Payload(format!("executor_config: {error}")))?;
     Ok((!settings.is_empty()).then(|| Arc::new(settings.into())))
@@ -246,5 +249,11 @@ fn stored(job: &JobSpec, settings: &StringMap, replaces: bool) -> Result<Arc<Str
         let text = executor.merged_setting(key, saved, text);
         (key.to_owned(), executor.stored_setting(key, &text).unwrap_or(text))
     });
-    Ok(Arc::new(stored.collect()))
+    let stored: StringMap = stored.collect();
+    // A list cannot always be merged with a map.
+    let merged = stored.get("env").filter(|env| env.starts_with('{'));
+    match merged.and_then(|env| executor.env_ambiguity(env)) {
+        Some(text) => Err(ApiError::BadRequest(text)),
+        None => Ok(Arc::new(stored)),
+    }
 }

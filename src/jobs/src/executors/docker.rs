@@ -10,9 +10,8 @@ use std::time::Duration;
 use super::command_words::{self, Words};
 use super::info::{ENVIRONMENT, ExecutorInfo, Field, MEMORY, PROCESSORS, Starts, TIMEOUT};
 use super::kill_grace;
-use super::values::{
-    Quoted, SettingsError, environment, memory, processors, setting, timeout, wrong,
-};
+use super::values::{Quoted, SettingsError, memory, processors, setting, timeout, wrong};
+use super::variables::environment;
 
 pub(super) static INFO: ExecutorInfo = ExecutorInfo {
     name: "docker",

@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use super::command_words::{self, Words};
 use super::info::{ENVIRONMENT, ExecutorInfo, Field, Starts, TIMEOUT};
-use super::values::{Quoted, SettingsError, environment, setting, timeout, wrong};
+use super::values::{Quoted, SettingsError, setting, timeout, wrong};
+use super::variables::environment;
 use crate::schedule::format_go_duration;
 
 pub(super) static INFO: ExecutorInfo = ExecutorInfo {

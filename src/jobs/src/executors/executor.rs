@@ -118,6 +118,11 @@ impl Executor {
         self.has_own_settings() || self.fields().iter().any(|field| field.name == key)
     }
 
+    /// Returns whether this is a built-in executor that declares a setting.
+    pub(crate) fn has_field(self, key: &str) -> bool {
+        self != Self::Plugin && self.fields().iter().any(|field| field.name == key)
+    }
+
     /// Returns the names of all built-in executors.
     pub fn names() -> Vec<&'static str> {
         Self::ALL.iter().map(|executor| executor.name()).collect()

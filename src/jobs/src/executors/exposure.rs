@@ -13,7 +13,8 @@ use super::script::flow::{self, Danger};
 use super::script::parser::parse;
 use super::script::syntax::{Command, Part, Script, Word, leading_name};
 use super::secret_refs;
-use super::values::{Config, Quoted, environment};
+use super::values::{Config, Quoted};
+use super::variables::{self, environment};
 
 /// The characters besides letters and digits that mean nothing to a shell.
 const PLAIN: &str = "_-.,/:@+=%";
@@ -136,8 +137,8 @@ impl Executor {
     /// Returns the command and the variables in `config` as a script. `sources` is sorted.
     fn script(self, config: &Config, kinds: Kinds, sources: &[&str]) -> Script {
         let text = |key: &str| config.get(key).map_or("", String::as_str);
-        let marked = |key: &str| {
-            references::replace(&text(key).replace(MARK, ""), kinds, |found| {
+        let marked = |text: &str| {
+            references::replace(&text.replace(MARK, ""), kinds, |found| {
                 let at = sources.binary_search(&found.text);
                 Some(at.map_or_else(|_| "0".to_owned(), |at| format!("{MARK}{at}{MARK}")))
             })
@@ -149,7 +150,7 @@ impl Executor {
                 None => secret_refs::len_at_start(rest),
             });
         } else {
-            words = self.words(marked(self.command_key()).trim());
+            words = self.words(marked(text(self.command_key())).trim());
         }
         if self == Self::Kubernetes && words.is_empty() {
             words = words_of_pod(config).unwrap_or_default();
@@ -159,7 +160,11 @@ impl Executor {
             words.splice(..1, ["eval".to_owned()]);
             words.truncate(2);
         }
-        let variables = environment(&marked("env")).into_iter();
+        let variables = match variables::object(text("env")) {
+            Some(all) => all.into_iter().map(|(name, it)| (name, marked(&it))).collect(),
+            None => environment(&marked(text("env"))),
+        };
+        let variables = variables.into_iter();
         script.body.push(vec![Command {
             assignments: variables.map(|(name, it)| (name, self.word(&it, sources))).collect(),
             words: words.iter().map(|it| self.word(it, sources)).collect(),

@@ -7,9 +7,8 @@ use serde_json::{Value, json};
 
 use super::command_words::{self, Words};
 use super::info::{ENVIRONMENT, ExecutorInfo, Field, MEMORY, PROCESSORS, Starts, TIMEOUT};
-use super::values::{
-    Quoted, SettingsError, environment, memory, processors, setting, timeout, wrong,
-};
+use super::values::{Quoted, SettingsError, memory, processors, setting, timeout, wrong};
+use super::variables::environment;
 use super::{kill_grace, pod_expansion, secret_refs};
 
 pub(super) static INFO: ExecutorInfo = ExecutorInfo {

@@ -10,6 +10,7 @@
 //! any executor. [`plugins`] of Dkron add executors and processors.
 
 pub mod command_words;
+mod date_filters;
 mod docker;
 mod ecs;
 mod exec;
@@ -18,6 +19,7 @@ mod exposure;
 mod gcppubsub;
 mod grpc;
 mod http;
+mod image_tags;
 mod info;
 mod kafka;
 pub mod kill_grace;
@@ -39,6 +41,7 @@ pub mod secret_refs;
 mod shell;
 mod spelling;
 mod values;
+mod variables;
 
 pub use self::docker::{ContainerSettings, Pull};
 pub use self::ecs::{Definition, TaskSettings};

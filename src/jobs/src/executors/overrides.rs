@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::executor::Executor;
 use super::http::headers;
+use super::variables::{entries, merged_objects};
 
 impl Executor {
     /// Returns the setting `key` for a run that has `given` for it, while the job has `saved`.
@@ -14,12 +15,14 @@ impl Executor {
     /// the same name or the same path in the container. Any other setting replaces that of the job,
     /// and so does an empty one.
     pub fn merged_setting(self, key: &str, saved: &str, given: &str) -> String {
-        let is_known = self != Self::Plugin && self.fields().iter().any(|it| it.name == key);
+        let is_known = self.has_field(key);
         let merged = match key {
             _ if !is_known || given.trim().is_empty() || saved.trim().is_empty() => None,
             "env" => {
                 let saved = self.trimmed_env(saved);
-                Some(merged_list(saved, given, |variable| variable.split('=').next()))
+                merged_objects(saved, given).or_else(|| {
+                    Some(merged_list(saved, given, |variable| variable.split('=').next()))
+                })
             }
             "volumes" => Some(merged_list(saved, given, |volume| volume.split(':').nth(1))),
             "headers" => merged_headers(saved, given),
@@ -31,9 +34,9 @@ impl Executor {
 
 /// Combines two lists with commas, whose entries are identified by `name`.
 fn merged_list(saved: &str, given: &str, name: fn(&str) -> Option<&str>) -> String {
-    let names: BTreeSet<_> = given.split(',').filter_map(name).map(str::trim).collect();
+    let names: BTreeSet<_> = entries(given).into_iter().filter_map(name).map(str::trim).collect();
     let is_kept = |entry: &&str| name(entry).is_none_or(|name| !names.contains(name.trim()));
-    saved.split(',').filter(is_kept).chain([given]).collect::<Vec<_>>().join(",")
+    entries(saved).into_iter().filter(is_kept).chain([given]).collect::<Vec<_>>().join(",")
 }
 
 /// Combines two lists of headers; `None` if one is not valid, which the check of the run reports.
@@ -55,6 +58,8 @@ mod tests {
             ("shell", "env", "DAY=today, TARGET=a", "DAY=1", " TARGET=a,DAY=1"),
             ("docker", "env", "A=1, B=2\n", "B=,C=3", "A=1,B=,C=3"),
             ("shell", "env", "A=1", "", ""),
+            ("shell", "env", "A=${param:a|or=1,2},B=2", "A=1", "B=2,A=1"),
+            ("shell", "env", r#"{"A":"1,2","B":"2"}"#, "B=3", r#"{"A":"1,2","B":"3"}"#),
             ("shell", "env", "", "A=1", "A=1"),
             ("docker", "volumes", "a:/in:ro,b:/out", "c:/in", "b:/out,c:/in"),
             ("http", "headers", "Key: k\nDay: 1", r#"{"day":"2"}"#, r#"["Key: k","day: 2"]"#),

@@ -5,7 +5,8 @@ use super::command_words::{Within, split_and_watch};
 use super::executor::Executor;
 use super::references::{self, Kinds};
 use super::secret_refs;
-use super::values::{Quoted, environment, flag};
+use super::values::{Quoted, flag};
+use super::variables::{self, environment};
 use crate::collections::string_map::StringMap;
 
 /// Programs that pass their arguments to a shell.
@@ -150,7 +151,8 @@ fn script(script: &str) -> Option<String> {
 /// Warns of the first variable in the setting `env` that is written as in a shell.
 fn variables(env: &str) -> Option<String> {
     let first = env.split(',').find(|part| !part.trim().is_empty())?;
-    if !first.contains('=') && secret_refs::names(first).next().is_none() {
+    let is_list = variables::object(env).is_none();
+    if is_list && !first.contains('=') && secret_refs::names(first).next().is_none() {
         return Some("the first entry of env is ignored: expected NAME=VALUE".to_owned());
     }
     environment(env).into_iter().find_map(|(name, value)| {
@@ -158,11 +160,11 @@ fn variables(env: &str) -> Option<String> {
         let is_assignment =
             |word: &str| is_upper(word) && word.trim_start_matches(is_in_name).starts_with('=');
         let is_quoted = |mark| value.len() > 1 && value.starts_with(mark) && value.ends_with(mark);
-        let effect = if value.split_whitespace().skip(1).any(is_assignment) {
+        let effect = if is_list && value.split_whitespace().skip(1).any(is_assignment) {
             "includes the next variable: separate variables by commas"
-        } else if value.ends_with('\n') {
+        } else if is_list && value.ends_with('\n') {
             "ends with a line break: write env on one line"
-        } else if is_quoted('"') || is_quoted('\'') {
+        } else if is_list && (is_quoted('"') || is_quoted('\'')) {
             "includes its quotes: leave them out"
         } else if value.split('$').skip(1).any(|rest| is_upper(rest.trim_start_matches('{'))) {
             "has a variable with $, which is not replaced: set it in the command"

@@ -8,9 +8,11 @@ use super::docker::ContainerSettings;
 use super::ecs::TaskSettings;
 use super::executor::{Executor, Service};
 use super::http::headers;
+use super::image_tags;
 use super::references::{self, Format, Kinds, Reference};
 use super::script_references::{self, IN_PROGRAM};
-use super::values::{Config, environment, flag, setting};
+use super::values::{Config, flag, setting};
+use super::variables::{self, environment};
 
 /// Settings that say what runs, and with which permissions. Plugins may have them too.
 const FIXED: [&str; 5] = ["su", "cwd", "image", "volumes", "pod"];
@@ -21,6 +23,7 @@ enum Place {
     Command,
     Variables,
     Url,
+    Image,
     Headers,
     /// A JSON object of texts.
     Attributes,
@@ -39,6 +42,7 @@ impl Executor {
             (Self::Shell | Self::Exec | Self::Docker | Self::Kubernetes | Self::Ecs, "env") => {
                 Place::Variables
             }
+            (Self::Docker | Self::Kubernetes, "image") => Place::Image,
             (Self::Exec, _) if is_own => Place::Text,
             (Self::Plugin, _) if !FIXED.contains(&key) => Place::Body,
             (Self::Http, "url") => Place::Url,
@@ -70,13 +74,15 @@ impl Executor {
                     script_references::rewrite(text, kinds, |_| Some(String::new())).map(drop)
                 }
                 Some(Place::Command) => check_words(&self.words(&short), kinds),
-                Some(Place::Variables) => check_pairs(&short, &environment(&short), kinds),
+                Some(Place::Variables) => variables::check_references(text, kinds)
+                    .and_then(|()| check_pairs(&short, &environment(&short), kinds)),
                 // A list that is not valid has an error of its own.
                 Some(Place::Headers) => {
                     headers(&short).map_or(Ok(()), |all| check_pairs(&short, &all, kinds))
                 }
                 Some(Place::Attributes) => serde_json::from_str::<Config>(&short)
                     .map_or(Ok(()), |all| check_pairs(&short, &Vec::from_iter(all), kinds)),
+                Some(Place::Image) => image_tags::split(text, kinds).map(drop),
                 Some(Place::Url) => check_url(text.trim(), kinds),
                 Some(Place::Body) => check_body(text, kinds),
                 Some(Place::Text) => Ok(()),
@@ -84,6 +90,22 @@ impl Executor {
             checked.map_err(|why| format!("{key}: {why}"))?;
         }
         Ok(())
+    }
+
+    /// Returns whether only nodes of version 0.6.0 or later read this setting as it is meant.
+    #[doc(hidden)]
+    pub fn needs_new_node(self, (key, text): (&str, &str), kinds: Kinds) -> bool {
+        (key == "env" && self.env_object(text).is_some())
+            || references::valid(text, kinds).any(|it| it.has_date_filters())
+    }
+
+    /// As [`Self::needs_new_node`], for the servers.
+    #[doc(hidden)]
+    pub fn needs_new_leader(self, (key, text): (&str, &str), kinds: Kinds) -> bool {
+        self.needs_new_node((key, text), kinds)
+            || (key == "image"
+                && self.is_container()
+                && references::valid(text, kinds).next().is_some())
     }
 
     /// Says where references can be, for one that is in another setting.
@@ -140,6 +162,9 @@ fn check_url(url: &str, kinds: Kinds) -> Result<(), String> {
         let rest = rest.or_else(|| before.strip_prefix("${secret:")).unwrap_or_default();
         if !rest.trim_start_matches(['/', '\\']).contains(['/', '?', '#']) {
             return refuse(Some(found), "the scheme, host or port: use it in the path or query");
+        }
+        if !rest.contains(['?', '#']) && found.dates.format.is_some_and(|it| it.contains('/')) {
+            return refuse(Some(found), "a path, where / is encoded: use one for each segment");
         }
         if found.format == Format::Raw {
             return refuse(Some(found), "a URL, where values are percent-encoded: remove |raw");

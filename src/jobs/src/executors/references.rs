@@ -2,10 +2,13 @@
 //! and `${result:extract.rows}`.
 //!
 //! Filters follow the name: `|json` inserts the value as JSON, `|raw` as it is, and `|or=TEXT`,
-//! which comes last, is the value if there is none. There is no other language. The leader looks
-//! the values up, and the node that runs the job inserts them.
+//! which comes last, is the value if there is none. `|offset=`, `|utc` and `|format=` change a
+//! date. There is no other language. The leader looks the values up, and the node that runs the
+//! job inserts them.
 
+use super::date_filters::DateFilters;
 use super::script::syntax::is_in_name;
+use crate::schedule::Zone;
 
 /// The most bytes of the name of a parameter, a result or a step.
 pub const NAME_LEN_MAX: usize = 64;
@@ -84,9 +87,40 @@ pub struct Reference<'a> {
     pub format: Format,
     /// The text to insert if there is no such value.
     pub default: Option<&'a str>,
+    pub(super) dates: DateFilters<'a>,
 }
 
-impl Reference<'_> {
+impl<'a> Reference<'a> {
+    fn add_filter(&mut self, filter: &'a str) -> Result<(), String> {
+        match filter.trim().to_ascii_lowercase().as_str() {
+            "" => {}
+            "json" | "raw" if self.format != Format::Plain => {
+                return Err("has |json or |raw twice".to_owned());
+            }
+            "json" => self.format = Format::Json,
+            "raw" => self.format = Format::Raw,
+            _ => self.dates.add(filter)?,
+        }
+        let is_wrong = self.has_date_filters() && self.subject == Subject::Run(RunFact::Id);
+        if is_wrong { Err("is no date: remove its filter".to_owned()) } else { Ok(()) }
+    }
+
+    /// Returns whether it has `|offset=`, `|utc` or `|format=`.
+    #[doc(hidden)]
+    pub fn has_date_filters(&self) -> bool {
+        self.dates != DateFilters::default()
+    }
+
+    /// Applies these filters in a time zone. For the date of a run, `text` is its whole time.
+    ///
+    /// # Errors
+    /// If `text` is neither a date nor a time.
+    #[doc(hidden)]
+    pub fn filtered(&self, text: &str, zone: &Zone) -> Result<String, String> {
+        let is_date = matches!(self.subject, Subject::Run(RunFact::Date | RunFact::PreviousDate));
+        self.dates.apply(text, is_date, zone).map_err(|why| format!("{}: {why}", self.text))
+    }
+
     /// Returns whether the value is a time, a date or an id, which is harmless in any text.
     pub(super) fn is_time_or_id(&self) -> bool {
         matches!(self.subject, Subject::Run(fact) if fact != RunFact::Item)
@@ -153,13 +187,10 @@ pub fn at_start(text: &str, kinds: Kinds) -> Option<Result<Reference<'_>, String
             return Some(Err(format!("{text} lacks its step: write ${{result:STEP.NAME}}")));
         }
     };
-    let format = match filter.trim().to_ascii_lowercase().as_str() {
-        "" => Format::Plain,
-        "json" => Format::Json,
-        "raw" => Format::Raw,
-        _ => return Some(Err(format!("{text} has an unknown filter: use |json, |raw or |or="))),
-    };
-    Some(Ok(Reference { text, subject, format, default }))
+    let (format, dates) = (Format::Plain, DateFilters::default());
+    let mut reference = Reference { text, subject, format, default, dates };
+    let added = filter.split('|').try_for_each(|filter| reference.add_filter(filter));
+    Some(added.map(|()| reference).map_err(|why| format!("{text} {why}")))
 }
 
 /// Returns whether `text` begins with the name of a step and a dot.

@@ -14,8 +14,9 @@ use super::command_words::{self, Words};
 use super::info::{ENVIRONMENT, ExecutorInfo, Field, MEMORY, PROCESSORS, Starts, TIMEOUT};
 use super::kill_grace;
 use super::values::{
-    BASE64, Quoted, SettingsError, environment, flag, memory, processors, setting, timeout, wrong,
+    BASE64, Quoted, SettingsError, flag, memory, processors, setting, timeout, wrong,
 };
+use super::variables::environment;
 
 pub(super) static INFO: ExecutorInfo = ExecutorInfo {
     name: "shell",

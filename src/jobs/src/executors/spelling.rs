@@ -5,7 +5,8 @@
 
 use super::executor::Executor;
 use super::info::FieldKind;
-use super::values::{Quoted, flag};
+use super::values::flag;
+use super::variables;
 use crate::schedule::{format_go_duration, parse_go_duration};
 use crate::values;
 
@@ -15,6 +16,7 @@ impl Executor {
         let field = self.fields().iter().find(|field| field.name == key && self != Self::Plugin)?;
         let text = text.trim();
         match key {
+            "env" => variables::object(text).as_ref().map(variables::stored),
             "timeout" | "kill_grace" => {
                 let is_seconds = !self.outlives_agent() && text.parse::<u64>().is_ok();
                 let is_new = !is_seconds && parse_go_duration(text).is_err();
@@ -31,19 +33,6 @@ impl Executor {
             _ if field.kind == FieldKind::Flag || key == "debug" => stored_flag(text),
             _ => None,
         }
-    }
-
-    /// Returns how the setting `env` differs from what it seems to say: every comma ends a
-    /// variable, and a part without `=` is dropped.
-    pub fn env_ambiguity(self, env: &str) -> Option<String> {
-        self.fields().iter().find(|field| field.name == "env" && self != Self::Plugin)?;
-        let parts: Vec<&str> = env.split(',').filter(|part| !part.trim().is_empty()).collect();
-        let cut = parts.windows(2).find(|pair| pair[0].contains('=') && !pair[1].contains('='))?;
-        let name = Quoted::new(cut[0].split_once('=')?.0.trim());
-        Some(format!(
-            "the value of {name} in env is cut off at its comma, because commas separate the \
-             variables: set this variable in the command instead"
-        ))
     }
 }
 

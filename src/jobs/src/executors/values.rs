@@ -110,14 +110,6 @@ pub fn is_on(text: &str) -> bool {
     values::boolean(text) == Ok(true)
 }
 
-/// Reads environment variables. As in Dkron, every comma separates, and a part without `=` is
-/// ignored.
-pub(super) fn environment(text: &str) -> Vec<(String, String)> {
-    let pairs = text.split(',').filter_map(|piece| piece.split_once('='));
-    let pairs = pairs.map(|(key, value)| (key.trim().to_owned(), value.to_owned()));
-    pairs.filter(|(key, _)| !key.is_empty()).collect()
-}
-
 /// Reads a duration in Go's syntax; 0 means no timeout.
 pub(super) fn timeout(text: &str) -> Result<Option<(Duration, String)>, SettingsError> {
     match parse_go_duration(text) {

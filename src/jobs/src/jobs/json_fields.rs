@@ -114,6 +114,10 @@ impl Fields {
     /// As `texts`, but settings that hold JSON may be given as JSON instead of a string.
     pub(super) fn settings(&mut self, field: &str) -> Result<StringMap, SpecError> {
         let Some(mut value) = self.take(field) else { return Ok(StringMap::default()) };
+        // A map of variables is a text by now, unless one of its values is wrong.
+        if let Some(env) = value.get("env").filter(|env| env.is_object()) {
+            texts("env", env.clone())?;
+        }
         for key in object_settings() {
             if let Some(part) = value.get_mut(key).filter(|part| part.is_object()) {
                 *part = Value::String(part.to_string());

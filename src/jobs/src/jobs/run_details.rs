@@ -122,9 +122,18 @@ pub struct RunTimes {
     pub time: String,
     /// The scheduled time before it; `None` if the schedule has none.
     pub previous: Option<String>,
+    /// The name of the time zone with which a workflow began; empty for the present one of the job.
+    #[doc(hidden)]
+    #[serde(default, rename = "zone@2")]
+    pub zone: String,
 }
 
-constructor!(RunTimes { time: String, previous: Option<String> });
+impl RunTimes {
+    #[doc(hidden)]
+    pub fn new(time: String, previous: Option<String>) -> Self {
+        Self { time, previous, zone: String::new() }
+    }
+}
 
 /// The place of an execution in the run of a workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

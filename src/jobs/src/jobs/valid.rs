@@ -64,7 +64,8 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
             return Err("the executor steps needs the field steps".to_owned());
         }
         check_references(spec)?;
-        return check_settings(spec, plugins, spec.reference_kinds());
+        check_settings(spec, plugins, spec.reference_kinds())?;
+        return check_defaults(spec, spec);
     }
     if spec.executor != STEPS || !spec.executor_config.is_empty() || rules.at_once.is_some() {
         return Err("a job with steps has the executor steps: give executor, executor_config and \
@@ -82,6 +83,7 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
             None if step.link().is_some() => Ok(()),
             None => check_settings(&job, plugins, Kinds::ALL),
         });
+        let checked = checked.and_then(|()| check_defaults(spec, &job));
         checked.map_err(|why| format!("step {}: {why}", step.name))
     })
 }
@@ -113,6 +115,35 @@ fn check_references(spec: &JobSpec) -> Result<(), String> {
             Subject::Run(_) | Subject::Result { .. } => Ok(()),
         },
     )
+}
+
+/// Checks the dates and the image of `task`, which is `job` or one of its steps, with the defaults
+/// of the parameters.
+fn check_defaults(job: &JobSpec, task: &JobSpec) -> Result<(), String> {
+    let (kinds, config) = (job.reference_kinds(), &task.executor_config);
+    let example = |found: &references::Reference<'_>| {
+        let param = if let Subject::Param(name) = &found.subject {
+            job.rules().params.get(name).ok()
+        } else {
+            None
+        };
+        // A step can have a condition against an empty default.
+        let default =
+            param.and_then(|it| Some(it.default.as_ref()?.text())).filter(|it| !it.is_empty());
+        let text = default.unwrap_or_else(|| match found.subject {
+            Subject::Run(RunFact::Time | RunFact::PreviousTime) => "2026-12-24T02:30:00Z".into(),
+            Subject::Run(_) | Subject::Param(_) | Subject::Result { .. } => "2026-12-24".into(),
+        });
+        match found.has_date_filters() {
+            true => found.filtered(&text, &Zones::built_in().get_or_utc("UTC")),
+            false => Ok(text),
+        }
+    };
+    let all = config.iter().flat_map(|(_, text)| references::valid(text, kinds));
+    all.filter(references::Reference::has_date_filters)
+        .try_for_each(|it| example(&it).map(drop))?;
+    let Some(image) = config.get("image") else { return Ok(()) };
+    Executor::of(&task.executor).image_with(image, kinds, |it| example(it).ok()).map(drop)
 }
 
 /// Checks the executor and the processors of a job without steps, or of one step.

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::launch::RunContext;
-use crate::executors::references::{self, Format, RunFact, Subject};
+use super::timing::time_zone_of;
+use crate::executors::Executor;
+use crate::executors::references::{self, Format, Reference, RunFact, Subject};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::JobSpec;
 use crate::jobs::options::steps::{Source, StepRunOn};
@@ -30,7 +32,8 @@ struct Known<'a> {
     workflow: Option<&'a WorkflowRun>,
 }
 
-/// Returns the variables of an execution, and the values of the references in its settings.
+/// Returns the variables of an execution, and the values of the references in its settings. Those
+/// in the tag of an image are inserted at once.
 ///
 /// # Errors
 /// If a reference has no value, or the values are too large.
@@ -38,7 +41,7 @@ pub(super) fn of(
     state: &State,
     (spec, record): (&JobSpec, &Execution),
     times: &RunTimes,
-    config: &BTreeMap<String, String>,
+    config: &mut BTreeMap<String, String>,
 ) -> Result<RunContext, String> {
     let workflow = record.course.step.as_ref().and_then(|step| state.workflow_run(step.run));
     let given = || record.course.request.as_ref().map(|it| it.params.clone()).unwrap_or_default();
@@ -46,13 +49,22 @@ pub(super) fn of(
         .map_or_else(|| spec.rules().params.with_defaults(given()), |run| run.params.clone());
     let known = Known { record, times, params, workflow: workflow.map(|run| &**run) };
     let kinds = if workflow.is_some() { references::Kinds::ALL } else { spec.reference_kinds() };
-    let (mut values, mut len) = (BTreeMap::new(), 0);
+    let (mut values, mut len, mut zone) = (BTreeMap::new(), 0, None);
     for reference in config.values().flat_map(|text| references::valid(text, kinds)) {
         if values.contains_key(reference.text) {
             continue;
         }
-        let datum = known.value(reference.subject);
-        let datum = datum.or_else(|why| reference.default.map(default).ok_or(why))?;
+        let datum = match known.value(subject_of(&reference)) {
+            Ok(datum) if reference.has_date_filters() => {
+                let zone = zone.get_or_insert_with(|| match times.zone.as_str() {
+                    "" => time_zone_of(state, spec),
+                    name => state.zones().get_or_utc(name),
+                });
+                reference.filtered(&datum.text(), zone)?.as_str().into()
+            }
+            Ok(datum) => datum,
+            Err(why) => reference.default.map(default).ok_or(why)?,
+        };
         let text =
             if reference.format == Format::Json { datum.json().to_owned() } else { datum.text() };
         len += text.len();
@@ -60,6 +72,12 @@ pub(super) fn of(
             return Err(format!("its references have more than {} MiB", VALUES_LEN_MAX >> 20));
         }
         values.insert(reference.text.to_owned(), text);
+    }
+    if let Some(image) = config.get_mut("image") {
+        let value = |it: &Reference<'_>| values.get(it.text).cloned();
+        if let Some(fixed) = Executor::of(&spec.executor).image_with(image, kinds, value)? {
+            *image = fixed;
+        }
     }
     let results = match known.step() {
         Some((run, at)) => run.step(at).map(|(step, _)| step.results.clone()),
@@ -75,6 +93,15 @@ pub(super) fn of(
         results,
         is_step: workflow.is_some() || record.caller().is_some(),
     })
+}
+
+/// Returns the value that a reference needs. The filters for dates work on the whole time.
+fn subject_of(reference: &Reference<'_>) -> Subject {
+    match (&reference.subject, reference.has_date_filters()) {
+        (Subject::Run(RunFact::Date), true) => Subject::Run(RunFact::Time),
+        (Subject::Run(RunFact::PreviousDate), true) => Subject::Run(RunFact::PreviousTime),
+        (subject, _) => subject.clone(),
+    }
 }
 
 /// The default `0` is a number in JSON, and `none` is a text.

@@ -42,7 +42,11 @@ impl Schedules {
             }
         };
         let text = |time| local_text(state, &job.spec, time);
-        RunTimes::new(text(time), previous.map(text))
+        let mut times = RunTimes::new(text(time), previous.map(text));
+        if job.spec.is_workflow() && state.level() >= Level::FILTERS {
+            time_zone_of(state, &job.spec).name().clone_into(&mut times.zone);
+        }
+        times
     }
 
     /// Returns the scheduled time before `time`, by the schedules that the job had then. A time

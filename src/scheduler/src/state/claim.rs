@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::collections::string_map::StringMap;
 use crate::executors::references::{self, Kinds};
-use crate::executors::{kill_grace, secret_refs};
+use crate::executors::{Executor, kill_grace, secret_refs};
 use crate::id::{JobName, Revision};
 use crate::jobs::execution::{Target, Trigger};
 use crate::jobs::late_times::Span;
@@ -118,6 +118,8 @@ impl Plan {
             Self::Run(_) | Self::Skip(_) | Self::Miss(_) => Level::FIRST,
             Self::Wait { .. } | Self::SkipAll { .. } | Self::MissAll { .. } => Level::LATE,
             Self::Force(_) => Level::RULES,
+            Self::Asked(it) if it.settings.as_deref().is_some_and(has_filters) => Level::FILTERS,
+            Self::With { settings, .. } if has_filters(settings) => Level::FILTERS,
             Self::Asked(_) => Level::STEPS,
             Self::With { settings, .. } if refers_to_run(settings) => Level::STEPS,
             Self::With { settings, .. } if settings.contains_key(kill_grace::KEY) => {
@@ -127,6 +129,11 @@ impl Plan {
             Self::With { .. } => Level::ACCESS,
         }
     }
+}
+
+/// A plan does not know its executor, so this asks one that has all the settings in question.
+fn has_filters(settings: &StringMap) -> bool {
+    settings.iter().any(|setting| Executor::Docker.needs_new_leader(setting, Kinds::ALL))
 }
 
 fn refers_to_run(settings: &StringMap) -> bool {

@@ -148,6 +148,9 @@ impl Level {
     /// The first level at which the pattern of a parameter can have many repetitions.
     const LARGE_PATTERNS: Self = Self(10);
 
+    /// The first level with filters for dates, references in images, and `env` as an object.
+    pub(crate) const FILTERS: Self = Self(10);
+
     /// The first level at which a hook can test headers, and remembers its deliveries for a week.
     pub(super) const HOOK_EVENTS: Self = Self(10);
 
@@ -248,6 +251,7 @@ impl Level {
         let level = if tests_headers { level.max(Self::HOOK_EVENTS) } else { level };
         let has_links = spec.rules().steps.links().next().is_some();
         let level = if has_links { level.max(Self::LINKS) } else { level };
+        let level = if needs_new_leader(spec) { level.max(Self::FILTERS) } else { level };
         let level = if waits_for_pod(spec) { level.max(Self::WHOLE_POD) } else { level };
         let level = if spec.kill_grace().is_some() { level.max(Self::KILL_GRACE) } else { level };
         let level = if spec.uses_run_values() { level.max(Self::STEPS) } else { level };
@@ -279,6 +283,15 @@ fn needs_new_runner(spec: &JobSpec) -> bool {
     };
     (executor == Executor::Shell && spec.executor_config.contains_key("allowed_exitcodes"))
         || !spec.rules().processors.iter().all(is_old)
+}
+
+/// Returns whether a job or one of its steps has a setting from [`Level::FILTERS`].
+fn needs_new_leader(spec: &JobSpec) -> bool {
+    let steps = spec.rules().steps.all().iter().map(|it| (&it.executor, &it.executor_config));
+    steps.chain([(&spec.executor, &spec.executor_config)]).any(|(executor, config)| {
+        let executor = Executor::of(executor);
+        config.iter().any(|setting| executor.needs_new_leader(setting, spec.reference_kinds()))
+    })
 }
 
 /// Whether a job waits for all containers of its pod, which older nodes would not do.
@@ -330,6 +343,10 @@ mod tests {
             (r#""hook":{"token":{"secret":"a"},"only":{"/a":1}}"#, Level::STEPS),
             (r#""hook":{"token":{"secret":"a"},"only":{"X-Event":1}}"#, Level::HOOK_EVENTS),
             (r#""executor":"own""#, Level::LOST),
+            (r#""executor_config":{"command":"a","env":{"A":1}}"#, Level::FIRST),
+            (r#""executor_config":{"command":"a","env":{"A":"1,2"}}"#, Level::FILTERS),
+            (r#""executor_config":{"command":"a ${run:date|utc}"}"#, Level::FILTERS),
+            (r#""executor":"docker","executor_config":{"image":"a:${run:date}"}"#, Level::FILTERS),
             (
                 r#""executor":"kubernetes","executor_config":{"image":"a","wait_for":"pod"}"#,
                 Level::WHOLE_POD,

@@ -10,6 +10,7 @@
 //! | `order` | when a step may be decided, and how its run may end |
 //! | `processes` | what a process gets, and how many run at the same time |
 //! | `links` | steps that run other jobs or wait for them, and `depends_on_past` |
+//! | `settings` | its dates, image and variables |
 //! | `requests` | runs by hand, and backfills |
 
 mod links;
@@ -18,6 +19,7 @@ mod processes;
 mod requests;
 mod reruns;
 mod rounds;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -18,6 +18,7 @@ use cronclave_core::time::Wall;
 
 use super::order::awaited;
 use super::rounds::{Round, StepRecords, texts};
+use super::settings::wrong_settings;
 use super::{Run, StepRuns};
 use crate::check::violations::Judge;
 
@@ -52,7 +53,9 @@ impl StepRuns {
             let first = self.processes.previous.entry(place.run).or_insert(previous.clone());
             let differs = || format!("gets the previous time {previous:?}, and others {first:?}");
             wrong = wrong.or_else(|| (*first != previous).then(differs));
-            wrong = wrong.or_else(|| wrong_for_step(round, place, spec));
+            wrong = wrong
+                .or_else(|| wrong_for_step(round, place, spec))
+                .or_else(|| wrong_settings(spec));
             most = round.named(&place.name).and_then(|(step, _)| step.at_once);
         }
         let step = |it: &Execution| it.course.step.as_ref().map(|it| (it.round, it.name.clone()));

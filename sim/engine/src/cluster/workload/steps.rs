@@ -132,7 +132,18 @@ impl Client<'_> {
             let default = if self.happens(90) { "|or=none" } else { "" };
             command += &format!(" ${{result:s{giver}.id{default}}}");
         }
+        if self.uses("date-filters", Level(10)) {
+            command += " ${run:date|offset=-1d} ${run:time|offset=+90min|format=%s}";
+        }
         step["executor_config"] = json!({ "command": command, "shell": "true" });
+        if self.uses("image-tag", Level(10)) {
+            // A step with items or several nodes gives a list, which is no tag.
+            let tag = givers
+                .first()
+                .map_or("${param:mode}".to_owned(), |at| format!("${{result:s{at}.id|or=none}}"));
+            step["executor"] = json!("docker");
+            step["executor_config"] = json!({ "command": command, "image": format!("app:{tag}") });
+        }
         step["results"] = json!(["id", "count", "list"]);
         let giver = self.one_of(givers);
         let single = giver.filter(|at| !drawn[*at].has_elements && !drawn[*at].has_many_nodes);

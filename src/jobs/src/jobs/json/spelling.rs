@@ -78,6 +78,9 @@ impl Context {
             "timezone" | "concurrency" => replace(value, |text| Some(text.trim().to_owned())),
             "executor_config" => {
                 for (key, value) in value.as_object_mut().into_iter().flatten() {
+                    if key == "env" && self.executor.has_env() {
+                        env_as_text(value);
+                    }
                     let stored = |text: &str| self.executor.stored_setting(key, text);
                     replace(value, |text| stored(text).or_else(|| Some(text.to_owned())));
                 }
@@ -101,6 +104,17 @@ impl Context {
                 }
             }
         }
+    }
+}
+
+/// Replaces a map of variables by its JSON. A variable without a value is empty.
+fn env_as_text(env: &mut Value) {
+    let Value::Object(all) = env else { return };
+    let text = |it: &Value| text_of(it).or_else(|| it.is_null().then(String::new));
+    let texts: Option<Value> = all.iter().map(|(name, it)| Some((name, text(it)?))).collect();
+    match texts {
+        Some(texts) => *env = texts.to_string().into(),
+        None => as_texts(env),
     }
 }
 

@@ -187,7 +187,7 @@ fn params_of(
 fn filled(state: &State, record: &Execution, text: &str) -> Result<String, String> {
     let found = state.job(&record.job).zip(state.workflow_run(record.run()));
     let (job, run) = found.ok_or("its run has ended")?;
-    let config = BTreeMap::from([(String::new(), text.to_owned())]);
-    let values = run_context::of(state, (&job.spec, record), &run.times, &config)?.values;
+    let mut config = BTreeMap::from([(String::new(), text.to_owned())]);
+    let values = run_context::of(state, (&job.spec, record), &run.times, &mut config)?.values;
     Ok(references::replace(text, Kinds::ALL, |it| values.get(it.text).cloned()))
 }

@@ -8,6 +8,8 @@ use rand::seq::IndexedRandom;
 
 use super::due::{Batch, claim};
 use super::{CLAIMS_MAX, Leader, NodeView, Step, no_match, shown_at, wake_at};
+use crate::executors::Executor;
+use crate::executors::references::Kinds;
 use crate::executors::secret_refs::names;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::node_tags::node_count;
@@ -125,9 +127,12 @@ pub(super) fn able_nodes<'a>(
     is_step: bool,
     nodes: &'a [NodeView],
 ) -> Cow<'a, [NodeView]> {
-    let is_new = |node: &NodeView| node.level >= Level::STEPS;
     let needs_new = || is_step || spec.uses_run_values() || spec.rules().confined;
-    if nodes.iter().all(is_new) || node_count(&spec.tags).is_none() || !needs_new() {
+    let is_new = |node: &NodeView| {
+        (node.level >= Level::STEPS || !needs_new())
+            && check_settings(node, spec, spec.executor_config.iter()).is_ok()
+    };
+    if nodes.iter().all(is_new) || node_count(&spec.tags).is_none() {
         return Cow::Borrowed(nodes);
     }
     nodes.iter().filter(|node| is_new(node)).cloned().collect()
@@ -135,9 +140,12 @@ pub(super) fn able_nodes<'a>(
 
 /// Returns why a job has got none of its matching nodes, if one of them has an older version.
 pub(super) fn too_old_among(spec: &JobSpec, nodes: &[&NodeView]) -> Option<String> {
-    nodes.iter().find_map(|node| match spec.rules().confined {
-        true => check_confinement(node).err(),
-        false => check_steps(node, || true).err(),
+    nodes.iter().find_map(|node| {
+        let checked = match spec.rules().confined {
+            true => check_confinement(node),
+            false => check_steps(node, || true),
+        };
+        checked.and_then(|()| check_settings(node, spec, spec.executor_config.iter())).err()
     })
 }
 
@@ -161,6 +169,20 @@ pub(super) fn check_secrets(node: &NodeView, of: &BTreeMap<String, String>) -> R
 /// Checks that a node knows steps and parameters, if they `are_used`.
 pub(super) fn check_steps(node: &NodeView, are_used: impl Fn() -> bool) -> Result<(), String> {
     refuse(node, node.level < Level::STEPS && are_used(), "without steps and parameters")
+}
+
+/// Checks that a node reads the date filters and the `env` in these settings of a job.
+pub(super) fn check_settings<'a>(
+    node: &NodeView,
+    spec: &JobSpec,
+    mut settings: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Result<(), String> {
+    let is_new = |setting| Executor::of(&spec.executor).needs_new_node(setting, Kinds::ALL);
+    refuse(
+        node,
+        node.level < Level::FILTERS && settings.any(is_new),
+        "without filters for dates and env as a map",
+    )
 }
 
 /// Checks that a node can confine a job.

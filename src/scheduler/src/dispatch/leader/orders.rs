@@ -253,7 +253,12 @@ impl Leader {
             Some(run) => run.times.clone(),
             None => self.schedules.run_times(state, job, execution),
         };
-        let run = run_context::of(state, (&job.spec, execution), &times, &config)?;
+        let run = run_context::of(state, (&job.spec, execution), &times, &mut config)?;
+        old_levels::check_settings(
+            view,
+            &job.spec,
+            config.iter().map(|(key, it)| (&**key, &**it)),
+        )?;
         old_levels::check_steps(view, || {
             run.is_step || !run.values.is_empty() || job.spec.uses_run_values()
         })?;
