@@ -36,6 +36,9 @@ pub(crate) struct TrialArgs {
     /// Cancel the run while this step is active
     #[arg(long, value_name = "STEP")]
     cancel_in: Option<String>,
+    /// Let the run reach its timeout while this step is active
+    #[arg(long, value_name = "STEP")]
+    timeout_in: Option<String>,
     /// How a step has to end: succeeded, failed, left_out (skipped) or blocked (upstream failed).
     /// Without a step, how the run has to end: succeeded, failed or cancelled; repeatable
     #[arg(long, value_name = "[STEP=]OUTCOME")]
@@ -54,6 +57,7 @@ pub(crate) fn run(args: &TrialArgs, asking: &ClusterClient) -> Result<(), ExitEr
     (script.params, script.results) =
         (pairs("param", &args.param)?, pairs("result", &args.result)?);
     script.cancel_in.clone_from(&args.cancel_in);
+    script.timeout_in.clone_from(&args.timeout_in);
     let run = walk(&spec, &script).map_err(ExitError::Usage)?;
     let unmet = args.expect.iter().map(|text| unmet(&run, text));
     let unmet: Vec<Option<String>> = unmet.collect::<Result<_, _>>().map_err(ExitError::Usage)?;

@@ -340,6 +340,11 @@ impl Execution {
         self.course.workflow.as_ref()?.start.as_ref()
     }
 
+    /// Returns when the `timeout` of its job stops it, if it is the active run of a workflow.
+    pub fn times_out_at(&self) -> Option<Wall> {
+        self.course.workflow.as_ref()?.times_out_at(self.started_at?)
+    }
+
     /// Returns when its process started; for a workflow, the last process of its first step.
     fn fully_started_at(&self) -> Option<Wall> {
         self.work_start().map_or(self.started_at, Start::completed_at)

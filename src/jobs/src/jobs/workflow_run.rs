@@ -9,9 +9,11 @@
 //! |---|---|
 //! | `decisions` | when steps begin, end, and do not run |
 //! | `start`, `failures` | how late a run is, how it ends, and late results |
+//! | `timeout` | the time limit of a round |
 //! | `selection`, `repeat` | which steps run in another round, and what it keeps of the others |
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +32,7 @@ mod selection;
 mod start;
 #[cfg(test)]
 mod tests;
+mod timeout;
 
 pub use decisions::Event;
 pub use error::WorkflowError;
@@ -84,6 +87,14 @@ pub struct WorkflowRun {
     /// A handler that has undone steps because of a lost one, which then turned out a success.
     #[serde(default, rename = "rolled_back_by@2")]
     rolled_back_by: Option<usize>,
+    /// The `timeout` that the job had when the round began.
+    #[doc(hidden)]
+    #[serde(default, rename = "timeout@2")]
+    pub timeout: Option<Duration>,
+    /// Whether the timeout has stopped the steps of this round.
+    #[doc(hidden)]
+    #[serde(default, rename = "has_timed_out@2")]
+    pub has_timed_out: bool,
 }
 
 /// The rules of a round: those of the cluster's level when it began.
@@ -254,6 +265,8 @@ impl WorkflowRun {
             start: None,
             progressed_at: None,
             rolled_back_by: None,
+            timeout: None,
+            has_timed_out: false,
         }
     }
 
@@ -339,7 +352,13 @@ impl WorkflowRun {
             && (self.rolled_back_by.is_some()
                 || self.steps.iter().any(|it| it.status == StepStatus::Blocked));
         match is_incomplete || self.failures().any(|(step, _)| step.run_on != StepRunOn::Always) {
-            _ if self.is_cut_short(|step| step.run_on != StepRunOn::Always) => "cancelled",
+            _ if self.is_cut_short(|step| step.run_on != StepRunOn::Always) => {
+                if self.has_timed_out {
+                    "failed"
+                } else {
+                    "cancelled"
+                }
+            }
             true => "failed",
             false => "succeeded",
         }

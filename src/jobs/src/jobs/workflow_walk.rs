@@ -23,6 +23,8 @@ pub struct Script {
     pub results: Values,
     /// The step during which the run is cancelled.
     pub cancel_in: Option<String>,
+    /// The step during which the `timeout` of the job is over.
+    pub timeout_in: Option<String>,
 }
 
 /// Returns the run of a workflow at its end. Each step takes one second from the year 1970 on, so
@@ -43,6 +45,11 @@ pub fn walk(spec: &JobSpec, script: &Script) -> Result<WorkflowRun, String> {
     let failures = script.failures.iter().map(|(name, item)| Ok((steps.find(name)?, item.clone())));
     let failures: BTreeSet<(usize, Option<String>)> = failures.collect::<Result<_, String>>()?;
     let cancel_in = script.cancel_in.as_ref().map(|name| steps.find(name)).transpose()?;
+    let timeout_in = script.timeout_in.as_ref().map(|name| steps.find(name)).transpose()?;
+    run.timeout = spec.rules().timeout;
+    if timeout_in.is_some() && run.timeout.is_none() {
+        return Err(format!("the job {} has no timeout", spec.name));
+    }
     let (given, mut unused) = (given_results(&run, script)?, failures.clone());
     let node = NodeName::new("any").map_err(|error| error.to_string())?;
     let mut now = Wall::EPOCH;
@@ -54,12 +61,15 @@ pub fn walk(spec: &JobSpec, script: &Script) -> Result<WorkflowRun, String> {
             });
         let begun: Vec<(usize, usize)> = begun.collect();
         run.cancels += u32::from(begun.iter().any(|(at, _)| Some(*at) == cancel_in));
+        run.has_timed_out |=
+            begun.iter().any(|(at, _)| Some(*at) == timeout_in) && run.times_out_at(now).is_some();
         for (at, part) in begun {
             let item = run.steps[at].parts[part].item.as_ref().map(Datum::text);
             let keys = [(at, None), (at, item)];
             let fails = keys.iter().any(|key| failures.contains(key));
             unused.retain(|key| !keys.contains(key));
             let results = match &steps.all()[at] {
+                step if run.is_cancelled(step) && run.has_timed_out => Err(run.stop_reason()),
                 step if run.is_cancelled(step) => Err("cancelled".to_owned()),
                 _ if fails => Err("invented failure".to_owned()),
                 step => {
@@ -82,6 +92,8 @@ pub fn walk(spec: &JobSpec, script: &Script) -> Result<WorkflowRun, String> {
         now = now + Duration::from_secs(1);
     }
     let never = unused.pop_first().or(cancel_in.filter(|_| run.cancels == 0).map(|at| (at, None)));
+    let never =
+        never.or(timeout_in.filter(|at| run.steps[*at].parts.is_empty()).map(|at| (at, None)));
     match never.map(|(at, item)| (&steps.all()[at].name, item, &run.steps[at].reason)) {
         Some((name, Some(item), why)) if why.is_empty() => {
             Err(format!("the step {name} has no item {item:?}"))

@@ -143,11 +143,16 @@ fn running_for(
         parts.push("it is overdue".to_owned());
     }
     let own = row.course.with.as_ref().and_then(|settings| settings.get("timeout"));
-    parts.push(match own.or_else(|| job.spec.executor_config.get("timeout")) {
-        _ if row.course.cancelled.is_some() => "it is being cancelled".to_owned(),
-        Some(timeout) => format!("timeout {timeout}"),
-        None => "the job sets no timeout".to_owned(),
-    });
+    let run = row.course.workflow.as_ref();
+    let of_run = run.and_then(|run| run.timeout).map(format_go_duration);
+    parts.push(
+        match of_run.as_deref().or(own).or_else(|| job.spec.executor_config.get("timeout")) {
+            _ if run.is_some_and(|run| run.has_timed_out) => "it has timed out".to_owned(),
+            _ if row.course.cancelled.is_some() => "it is being cancelled".to_owned(),
+            Some(timeout) => format!("timeout {timeout}"),
+            None => "the job sets no timeout".to_owned(),
+        },
+    );
     let own = row.course.with.as_ref().and_then(|settings| settings.get(kill_grace::KEY));
     let grace = match own {
         Some(text) => Executor::of(&job.spec.executor).kill_grace(text),

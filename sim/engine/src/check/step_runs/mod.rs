@@ -11,6 +11,7 @@
 //! | `processes` | what a process gets, and how many run at the same time |
 //! | `links` | steps that run other jobs or wait for them, and `depends_on_past` |
 //! | `settings` | its dates, image and variables |
+//! | `timeouts` | the time limit of a run |
 //! | `requests` | runs by hand, and backfills |
 
 mod links;
@@ -20,6 +21,7 @@ mod requests;
 mod reruns;
 mod rounds;
 mod settings;
+mod timeouts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -112,6 +114,7 @@ impl StepRuns {
             self.count_late_success(record);
         }
         self.on_steps(judge, &steps, &entry.command);
+        self.check_timeouts(judge, actual, entry);
         runs.iter().for_each(|record| self.check_start(judge, record));
         for record in runs.iter().filter(|it| !it.outcome.is_open()) {
             if self.active.remove(&record.id) {

@@ -178,7 +178,10 @@ impl StepRuns {
         let is_cut = round.is_cancelled
             && (!round.has_details
                 || (outcome == Outcome::Cancelled && round.iter().any(|it| it.1.has_failed())));
-        let is_good = bad.is_none() && !is_cut;
+        let is_late = round.has_timed_out
+            && outcome == Outcome::Failed
+            && round.iter().any(|it| it.1.has_failed());
+        let is_good = bad.is_none() && !is_cut && !is_late;
         let mut own = self.records.range(record.id..).filter(|it| it.1.run() == record.id).skip(1);
         let is_unfounded = outcome == Outcome::Lost && own.all(|it| it.1.outcome != Outcome::Lost);
         let wrong = wrong.or(is_unfounded.then(|| "is lost, but none of its steps".to_owned()));
@@ -218,7 +221,7 @@ fn wrong_decision(round: &Round, step: &Step, records: &StepRecords) -> Option<S
         || (parents().any(|(_, it)| it.is_kept) && round.iter().any(holds_back));
     let is_cancelled = match step.run_on == StepRunOn::Always {
         true => round.is_cancelled_twice,
-        false => round.is_cancelled,
+        false => round.is_cancelled || round.has_timed_out,
     };
     let all_skipped = !step.parents.is_empty() && parents().all(|(_, it)| it.is_skipped());
     let (may_run, has_to_run) = if step.run_on == StepRunOn::Success {

@@ -9,6 +9,8 @@ use cronclave_core::jobs::options::steps::{Step, Steps};
 use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
 use serde_json::Value;
 
+use super::timeouts::Timeout;
+
 #[derive(Debug)]
 pub(super) struct Round {
     /// The version with which it began.
@@ -18,6 +20,8 @@ pub(super) struct Round {
     pub(super) steps: BTreeMap<String, StepRecords>,
     pub(super) is_cancelled: bool,
     pub(super) is_cancelled_twice: bool,
+    pub(super) has_timed_out: bool,
+    pub(super) timeout: Timeout,
     /// Whether it has begun at level 10.
     pub(super) has_details: bool,
     pub(super) has_ended: bool,
@@ -69,6 +73,8 @@ impl Round {
             revision,
             is_cancelled: false,
             is_cancelled_twice: false,
+            has_timed_out: false,
+            timeout: Timeout::default(),
             has_details: false,
             has_ended: false,
         }
@@ -109,6 +115,7 @@ impl Round {
     /// The record of the run has changed.
     pub(super) fn on_progress(&mut self, record: &Execution, progress: &WorkflowRun) {
         self.is_cancelled = record.course.cancelled.is_some();
+        self.has_timed_out = progress.has_timed_out;
         self.has_ended = !record.outcome.is_open();
         self.has_details = progress.start.is_some();
         for (step, progress) in progress.iter() {

@@ -185,6 +185,7 @@ impl Client<'_> {
         let secs = |secs: u32| json!(format!("{secs}s"));
         match (option.name, option.kind) {
             ("at_once" | "sticky", _) if !job["steps"].is_null() => Value::Null,
+            ("timeout", _) if job["steps"].is_null() => Value::Null,
             ("parents", _) => json!(self.parents(name)),
             ("calendars", _) => json!(self.one_of(self.state.calendars()).map(|it| [it.0])),
             ("shared_with", _) => json!([format!("t{}", self.draws.index(teams(self.options)))]),

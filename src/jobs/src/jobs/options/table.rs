@@ -27,7 +27,7 @@ use super::hook::Hook;
 use super::macros::{first, options};
 use super::parameters::Params;
 use super::steps::Steps;
-use super::value::{OptionValue, is_unset, pause};
+use super::value::{OptionValue, is_unset, limit, pause};
 use super::{CatchUp, Expect, JobOption, Keeps, Retry, RetryOn, RunOn};
 use crate::collections::string_map::StringMap;
 use crate::executors::Named;
@@ -231,4 +231,9 @@ options! {
     /// `true`: a scheduled time waits until the one before it has succeeded or is made up.
     depends_on_past: bool => Option<bool>,
         default "`false`", level 10, section "When it runs", stored "depends_on_past@2";
+
+    /// Stops a workflow that has run this long. Its cleanup runs, and it fails. In a job without
+    /// steps it is short for the `timeout` of the executor.
+    timeout: Option<Duration> => Option<String>,
+        default "no limit", level 10, section "What the job does", stored "timeout@2", read limit;
 }

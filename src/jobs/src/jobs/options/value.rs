@@ -133,6 +133,11 @@ pub(super) fn duration(fields: &mut Fields, name: &str) -> Result<Option<Duratio
     })
 }
 
+/// Reads a time limit; 0 means none.
+pub(super) fn limit(fields: &mut Fields, it: &JobOption) -> Result<Option<Duration>, SpecError> {
+    Ok(duration(fields, it.name)?.filter(|limit| !limit.is_zero()))
+}
+
 /// Reads a pause between two attempts.
 pub(super) fn pause(fields: &mut Fields, it: &JobOption) -> Result<Option<Duration>, SpecError> {
     pause_of(fields, it.name)

@@ -12,9 +12,6 @@ use crate::jobs::run_values::Precision;
 use crate::jobs::text_ends::head;
 use crate::time::Wall;
 
-/// The reason of steps and elements that a cancel keeps from running.
-const CANCELLED: &str = "the run was cancelled";
-
 /// What follows from a decision, for the caller to carry out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
@@ -61,11 +58,11 @@ impl WorkflowRun {
         }
     }
 
-    /// Returns whether a cancel of the run applies to a step.
+    /// Returns whether a cancel or the timeout of the run applies to a step.
     #[doc(hidden)]
     pub fn is_cancelled(&self, step: &Step) -> bool {
         let is_spared = step.run_on == StepRunOn::Always;
-        self.cancels > u32::from(is_spared)
+        if is_spared { self.cancels > 1 } else { self.is_stopped() }
     }
 
     /// Returns the steps on which the decision about a step depends, with their positions.
@@ -110,7 +107,8 @@ impl WorkflowRun {
             Ok(Verdict::LeftOut(why)) => (StepStatus::LeftOut, format!("left out: {why}"), None),
             Ok(Verdict::Blocked(by)) => {
                 let failed = by.and_then(|by| self.step(by)).map(|(it, _)| &it.name);
-                let why = failed.map_or(CANCELLED.to_owned(), |name| format!("{name} has failed"));
+                let why =
+                    failed.map_or_else(|| self.stop_reason(), |name| format!("{name} has failed"));
                 (StepStatus::Blocked, format!("blocked: {why}"), by)
             }
             Err(why) => (StepStatus::Failed, why, None),
@@ -221,11 +219,12 @@ impl WorkflowRun {
         if room == 0 && active > 0 {
             return;
         }
+        let stop_reason = is_cancelled.then(|| self.stop_reason());
         let progress = Arc::make_mut(&mut self.steps[at]);
         let waiting = progress.parts.iter_mut().enumerate();
         for (place, part) in waiting.filter(|(_, it)| it.status == StepStatus::Pending).take(room) {
-            if is_cancelled {
-                (part.status, part.reason) = (StepStatus::Failed, CANCELLED.to_owned());
+            if let Some(reason) = &stop_reason {
+                (part.status, part.reason) = (StepStatus::Failed, reason.clone());
             } else {
                 part.status = StepStatus::Active;
                 events.push(Event::Begins(at, place));

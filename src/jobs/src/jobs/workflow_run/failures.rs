@@ -103,6 +103,11 @@ impl WorkflowRun {
     /// Returns how and why a run whose steps have ended has not succeeded.
     #[doc(hidden)]
     pub fn failure(&self) -> Option<(FailureKind, String)> {
+        let failure = self.failure_of_steps()?;
+        Some(if self.has_timed_out { self.after_timeout(failure) } else { failure })
+    }
+
+    fn failure_of_steps(&self) -> Option<(FailureKind, String)> {
         let kinds = self.failures().map(|(step, it)| (self.kind_of(it), &step.name, &it.reason));
         if let Some((kind, name, why)) = kinds.min_by_key(|(kind, ..)| *kind) {
             let what = match (kind, self.failures().count() - 1) {
@@ -126,19 +131,19 @@ impl WorkflowRun {
         Some((FailureKind::Failed, why))
     }
 
-    /// Returns whether the run was cancelled before all of these steps had done their work.
+    /// Returns whether the run was stopped before all of these steps had done their work.
     pub(super) fn is_cut_short(&self, counts: impl Fn(&Step) -> bool) -> bool {
         let is_cut = |(step, it): (&Step, &StepProgress)| {
             let is_stopped =
                 it.status == StepStatus::Failed && self.kind_of(it) == FailureKind::Cancelled;
             counts(step) && (is_stopped || it.status == StepStatus::Blocked)
         };
-        self.cancels > 0 && (self.edition == Edition::Level9 || self.iter().any(is_cut))
+        self.is_stopped() && (self.edition == Edition::Level9 || self.iter().any(is_cut))
     }
 
     /// Returns how a step has failed. Without an execution, it is a victim of the cancel, if any.
     fn kind_of(&self, progress: &StepProgress) -> FailureKind {
-        let unrun = if self.cancels > 0 { FailureKind::Cancelled } else { FailureKind::Failed };
+        let unrun = if self.is_stopped() { FailureKind::Cancelled } else { FailureKind::Failed };
         let failures = progress.parts.iter().flat_map(|part| &part.failures);
         failures.map(|it| it.kind).min().unwrap_or(unrun)
     }

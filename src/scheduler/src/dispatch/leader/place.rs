@@ -505,7 +505,8 @@ impl Leader {
         step.cancels.push((target.id, execution.id, reason.clone()));
     }
 
-    /// Marks executions that have not started or ended as early as their jobs expect.
+    /// Marks executions that have not started or ended as early as their jobs expect, and runs
+    /// whose timeout is over.
     pub(super) fn mark_overdue(&mut self, now: Now, state: &State, step: &mut Step) {
         if self.is_marking || state.level() < Level::RULES {
             return;
@@ -518,9 +519,13 @@ impl Leader {
             looks += 1;
             let (expect, marked) = (&record.course.expect, record.course.marks);
             let marks = marked.and(expect.marks(record, now.wall));
-            if marks != marked && step.marks.len() < limit(Limit::Claims, CLAIMS_MAX) {
+            let timeout = record.times_out_at();
+            let is_news = marks != marked || timeout.is_some_and(|at| at <= now.wall);
+            if is_news && step.marks.len() < limit(Limit::Claims, CLAIMS_MAX) {
                 step.marks.push((record.id, marks));
-            } else if let Some(at) = expect.next_look(record, now.wall) {
+            } else if let Some(at) =
+                expect.next_look(record, now.wall).into_iter().chain(timeout).min()
+            {
                 wake_at(step, now.mono + at.saturating_since(now.wall));
             }
         }

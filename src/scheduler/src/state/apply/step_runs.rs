@@ -49,6 +49,7 @@ impl State {
         let starts_later = self.level >= Level::STEP_DETAILS;
         if starts_later && let Some(run) = record.course.workflow.as_mut().map(Arc::make_mut) {
             (run.edition, run.start) = (Edition::Level10, Some(Start::default()));
+            run.timeout = job.spec.rules().timeout;
         }
         (record.outcome, record.started_at) = (Outcome::Running, Some(turn.stamp));
         let before = record.course.marks;
@@ -82,6 +83,7 @@ impl State {
     pub(super) fn advance_runs(&mut self, turn: &mut Turn) {
         self.end_calls(turn);
         while let Some(id) = turn.runs.first().copied() {
+            self.time_out(turn, id);
             let now = turn.stamp;
             let is_exact = self.level() >= Level::EXACT_NUMBERS;
             let precision = if is_exact { Precision::Exact } else { Precision::Rounded };
@@ -105,6 +107,25 @@ impl State {
     /// always` follow. The second time it ends these too.
     pub(super) fn cancel_run(&mut self, turn: &mut Turn, record: &Execution, reason: &str) {
         self.edit_run(turn, record.id, |run| run.cancels = run.cancels.saturating_add(1));
+        self.stop_steps(turn, record, reason);
+    }
+
+    /// Stops the steps of a run whose timeout is over, so that only its cleanup follows.
+    fn time_out(&mut self, turn: &mut Turn, id: ExecutionId) -> Option<()> {
+        let is_over = |it: &&Arc<Execution>| it.times_out_at().is_some_and(|at| at <= turn.stamp);
+        let record = Arc::clone(self.open_execution(id).filter(is_over)?);
+        let job = self.job_of(&record)?;
+        let reason = self.edit_run(turn, id, |run| {
+            run.has_timed_out = true;
+            run.stop_reason()
+        })?;
+        self.cancel_lost_of(&job, |it| it.run() == id, &reason);
+        self.stop_steps(turn, &record, &reason);
+        Some(())
+    }
+
+    /// Cancels the executions of those steps to which a cancel or the timeout applies.
+    fn stop_steps(&mut self, turn: &mut Turn, record: &Execution, reason: &str) {
         let (Some(run), Some(job)) = (self.workflow_run(record.id), self.job_of(record)) else {
             return;
         };

@@ -265,10 +265,12 @@ impl State {
 
     /// Marks executions that are late or overdue, and returns those with new marks. The leader has
     /// chosen them, but each is checked again, because it may have started in time meanwhile.
-    pub(super) fn mark_all(&mut self, turn: &Turn, marked: &[(ExecutionId, Marks)]) -> Applied {
+    pub(super) fn mark_all(&mut self, turn: &mut Turn, marked: &[(ExecutionId, Marks)]) -> Applied {
         let mut changed = Vec::new();
         for (id, _) in marked {
             let Some(record) = self.open_execution(*id) else { continue };
+            // A run notices its timeout when it advances.
+            turn.runs.extend(record.times_out_at().map(|_| *id));
             let before = record.course.marks;
             let after = before.and(record.course.expect.marks(record, turn.stamp));
             if after != before {

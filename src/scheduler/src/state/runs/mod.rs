@@ -87,7 +87,7 @@ impl Runs {
             self.waiting.remove(&record.id);
             self.assigned.extend(record.node.is_some().then_some(record.id));
         }
-        if !record.course.expect.is_nothing() {
+        if has_time_limit(&record) {
             self.expecting.insert(record.id);
         }
         self.links.extend(record.link().map(|_| record.id));
@@ -104,7 +104,7 @@ impl Runs {
             true => self.waiting.remove(&id),
             false => self.assigned.remove(&id),
         };
-        if !record.course.expect.is_nothing() {
+        if has_time_limit(&record) {
             self.expecting.remove(&id);
         }
         if record.link().is_some() {
@@ -266,6 +266,11 @@ fn indexed(record: &Execution) -> impl PartialEq + use<> {
     let waits =
         (*outcome == Outcome::Waiting, course.awaits_slots, course.is_forced, course.absence);
     (*id, *group, job.clone(), node.clone(), *attempt, waits, course.slots, course.expect)
+}
+
+fn has_time_limit(record: &Execution) -> bool {
+    !record.course.expect.is_nothing()
+        || record.course.workflow.as_ref().is_some_and(|run| run.timeout.is_some())
 }
 
 fn results_len(record: &Execution) -> u128 {

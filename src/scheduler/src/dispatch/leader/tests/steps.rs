@@ -6,6 +6,7 @@ mod links;
 mod repeats;
 mod reruns;
 mod runs;
+mod timeouts;
 
 use cronclave_history::memory_backend::MemoryBackend;
 use cronclave_history::store::Store;
@@ -138,6 +139,10 @@ impl Cluster {
             }
             if !step.placements.is_empty() {
                 self.record(Command::Place(step.placements));
+            }
+            if !step.marks.is_empty() {
+                self.record(Command::Mark(step.marks));
+                self.bench.leader.on_marked();
             }
             let cancelled = step
                 .cancels
