@@ -1,6 +1,6 @@
 //! Converts a job from the API into the definition that people keep in a file.
 
-use cronclave_core::executors::object_settings;
+use cronclave_core::executors::{Executor, object_settings};
 use cronclave_core::jobs::json::normalize;
 use cronclave_core::jobs::options::JobOption;
 use serde::{Serialize, Serializer};
@@ -48,22 +48,31 @@ pub fn bare(mut job: Value) -> Value {
     };
     let mut bare: Map<String, Value> =
         fields.into_iter().filter(|field| !is_left_out(field)).collect();
-    bare.get_mut("executor_config").into_iter().for_each(expand_objects);
+    expand_objects(&mut bare, Executor::Shell);
+    let defaults = bare.get_mut("step_defaults").and_then(Value::as_object_mut);
+    let usual = defaults.map_or(Executor::Shell, |it| expand_objects(it, Executor::Shell));
     let steps = bare.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten();
-    steps.filter_map(|step| step.get_mut("executor_config")).for_each(expand_objects);
+    for step in steps.filter_map(Value::as_object_mut) {
+        expand_objects(step, usual);
+    }
     if let (Some(parent), false) = (parent, is_in_list) {
         bare.insert("parents".to_owned(), Value::Array(vec![parent]));
     }
     Value::Object(bare)
 }
 
-/// Replaces the settings of an executor that are objects in a text by these objects.
-fn expand_objects(settings: &mut Value) {
-    for key in object_settings() {
+/// Replaces the settings of a job or step that are objects in a text by these objects. Returns its
+/// executor, which is `usual` if it names none.
+fn expand_objects(fields: &mut Map<String, Value>, usual: Executor) -> Executor {
+    let executor = fields.get("executor").and_then(Value::as_str).map_or(usual, Executor::of);
+    let Some(settings) = fields.get_mut("executor_config") else { return executor };
+    let env = settings["env"].as_str().and_then(|env| executor.env_object(env));
+    for key in object_settings().chain(env.map(|_| "env")) {
         let Some(text) = settings.get_mut(key) else { continue };
         let told = text.as_str().and_then(|text| serde_json::from_str(text).ok());
         *text = told.filter(Value::is_object).unwrap_or_else(|| text.take());
     }
+    executor
 }
 
 /// Returns a value as YAML.

@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 
+use cronclave_core::jobs::options::JobOption;
 use serde_json::Value;
 
 use crate::job_parts::{self, canonical};
@@ -58,8 +59,10 @@ fn collect(node: &Node, remark: &str, found: &mut Vec<(u8, usize)>) {
     for member in members(node) {
         let (key, value, name) = (&member[0], &member[1], canonical(&member[0].text));
         let mut words = remark.split(|c: char| !c.is_alphanumeric() && c != '_');
-        let is_named = words.any(|word| word == name)
-            || SYNONYMS.iter().any(|(field, words)| *field == name && remark.contains(words));
+        let synonym = JobOption::SYNONYMS.iter().find(|(other, _)| *other == name);
+        let own = synonym.map_or(name.as_str(), |(_, own)| own);
+        let is_named = words.any(|word| word == name || word == own)
+            || SYNONYMS.iter().any(|(field, words)| *field == own && remark.contains(words));
         let items = value.children.iter().filter(|_| value.is_list);
         let quoted = [key, value].into_iter().chain(items).find(|it| is_quoted(it));
         let weight = u8::from(is_named) + 2 * u8::from(quoted.is_some());

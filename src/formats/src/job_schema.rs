@@ -16,23 +16,6 @@ use crate::value_schemas::{
     DRAFT, boolean, choice, described, duration, list, map_of, number, object, text, zone,
 };
 
-/// The fields that a step has in common with a job.
-const AS_IN_JOBS: [&str; 13] = [
-    "executor_config",
-    "tags",
-    "metadata",
-    "retries",
-    "retry_backoff",
-    "retry_max_interval",
-    "retry_jitter",
-    "retry_on",
-    "retry_lost",
-    "node_wait",
-    "max_runtime",
-    "output",
-    "processors",
-];
-
 /// Returns the schemas of the fields of a type, by name.
 fn fields_of<T: JsonSchema>() -> Value {
     let settings = SchemaSettings::draft07().with(|it| it.inline_subschemas = true);
@@ -45,11 +28,16 @@ pub fn job_file() -> Value {
     let list = json!({ "type": "array", "items": one });
     let mut sections = fields_of::<ClusterFile>();
     sections["jobs"] = list.clone();
+    let named = Value::from_iter(Executor::ALL.iter().copied().map(settings_of));
+    let mut unnamed = settings_of(Executor::Shell);
+    unnamed["if"]["required"] = json!([]);
     json!({
         "$schema": DRAFT,
         "title": "Cronclave jobs",
         "anyOf": [one, list, object(&sections)],
-        "definitions": { "job": job(), "executor_config": settings_by_executor() },
+        "definitions": {
+            "job": job(), "executor_config": { "allOf": named }, "shell_config": unnamed,
+        },
     })
 }
 
@@ -70,14 +58,54 @@ fn job() -> Value {
     fields["params"] = described(map_of(&param()), about_of(&fields["params"]));
     fields["hook"] = described(hook(), about_of(&fields["hook"]));
     let steps = json!({ "type": ["array", "null"], "items": step(&fields) });
+    let defaults = step_defaults(&steps["items"]["properties"]);
+    fields["step_defaults"] = described(defaults, about_of(&fields["step_defaults"]));
+    add_short_forms(&mut fields);
     fields["steps"] = described(steps, about_of(&fields["steps"]));
     let mut job = object(&fields);
-    job["required"] = json!(["name", "executor"]);
+    job["required"] = json!(["name"]);
+    let actions = ["executor_config", "steps", "command", "image"];
+    let needs_one = Value::from_iter(actions.map(|name| json!({ "required": [name] })));
+    let is_built_in = json!({ "properties": { "executor": { "enum": Executor::names() } } });
+    // Steps without an executor have the settings of shell, unless the defaults name another.
+    let mut is_shell = json!({ "properties": { "step_defaults": has_executor("shell") } });
+    is_shell["properties"]["step_defaults"]["required"] = json!([]);
+    let shell = json!({ "$ref": "#/definitions/shell_config" });
     job["allOf"] = json!([
         { "$ref": "#/definitions/executor_config" },
         { "if": has_executor(STEPS), "then": { "required": ["steps"] } },
+        { "if": is_built_in, "then": { "anyOf": needs_one } },
+        { "if": is_shell, "then": { "properties": { "steps": { "items": shell } } } },
+        shell,
     ]);
     job
+}
+
+/// Adds the synonyms of these fields, and the settings that need no `executor_config`.
+fn add_short_forms(fields: &mut Value) {
+    for (other, own) in JobOption::SYNONYMS {
+        if let Some(schema) = fields.get(own).cloned() {
+            fields[other] = described(schema, &format!("Another name for {own}."));
+        }
+    }
+    for field in [Executor::Shell, Executor::Docker].into_iter().flat_map(Executor::fields) {
+        if JobOption::SHORT_SETTINGS.contains(&field.name) && fields.get(field.name).is_none() {
+            fields[field.name] = executor_setting(field);
+        }
+    }
+}
+
+/// Returns the schema of `step_defaults`. `step` has those of the fields of a step.
+fn step_defaults(step: &Value) -> Value {
+    let names = ["executor", "executor_config"].into_iter().chain(JobOption::SHORT_SETTINGS);
+    let mut all =
+        object(&names.chain(JobOption::INHERITED).map(|it| (it, step[it].clone())).collect());
+    all["type"] = json!(["object", "null"]);
+    all["allOf"] = json!([
+        { "$ref": "#/definitions/executor_config" },
+        { "$ref": "#/definitions/shell_config" },
+    ]);
+    all
 }
 
 fn about_of(schema: &Value) -> &str {
@@ -88,25 +116,13 @@ fn has_executor(name: &str) -> Value {
     json!({ "properties": { "executor": { "const": name } }, "required": ["executor"] })
 }
 
-/// Returns the rules for the `executor_config` of a job or step. A step's default is `shell`.
-fn settings_by_executor() -> Value {
-    let rules = Executor::ALL.iter().map(|executor| {
-        let all = executor.fields().iter();
-        let mut config = object(&all.map(|it| (it.name, executor_setting(it))).collect());
-        config["additionalProperties"] = executor.has_own_settings().into();
-        let mut is_this = has_executor(executor.name());
-        if *executor == Executor::Shell {
-            is_this["required"] = json!([]);
-        }
-        json!({
-            "if": is_this,
-            "then": {
-                "properties": { "executor_config": config },
-                "required": ["executor_config"],
-            },
-        })
-    });
-    json!({ "allOf": rules.collect::<Value>() })
+/// Returns the rule for the `executor_config` of a job or step that names this executor.
+fn settings_of(executor: Executor) -> Value {
+    let all = executor.fields().iter();
+    let mut config = object(&all.map(|it| (it.name, executor_setting(it))).collect());
+    config["additionalProperties"] = executor.has_own_settings().into();
+    let then = json!({ "properties": { "executor_config": config } });
+    json!({ "if": has_executor(executor.name()), "then": then })
 }
 
 /// Returns the schema of a parameter: a declaration, or only its default.
@@ -172,9 +188,12 @@ fn step(job: &Value) -> Value {
         "results": described(results, "The names of its results, or a JSON pointer for each."),
         "executor": { "type": "string", "examples": executors, "default": "shell" },
     });
-    for name in AS_IN_JOBS {
+    for name in
+        JobOption::INHERITED.into_iter().chain(["executor_config", "metadata", "max_runtime"])
+    {
         fields[name] = job[name].clone();
     }
+    add_short_forms(&mut fields);
     let approval = object(&json!({
         "role": described(text(), "The role that decides. By default any operator."),
         "question": described(text(), "The question for people."),
@@ -252,6 +271,9 @@ fn job_option(option: &JobOption) -> Value {
 fn executor_setting(field: &Field) -> Value {
     let mut schema = match field.kind {
         _ if matches!(field.name, "timeout" | "kill_grace") => duration(),
+        _ if field.name == "env" => {
+            json!({ "type": ["object", "string", "null"], "additionalProperties": text() })
+        }
         FieldKind::Line | FieldKind::Text(_) | FieldKind::Ignored => text(),
         FieldKind::Flag => boolean(),
         // Some executors take more words than their forms offer, such as other methods of HTTP.

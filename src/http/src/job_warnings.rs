@@ -2,7 +2,8 @@
 
 use cronclave_core::executors::{Executor, Named, Quoted};
 use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::json::FIELDS;
+use cronclave_core::jobs::json::{FIELDS, normalize};
+use cronclave_core::jobs::options::JobOption;
 use cronclave_core::schedule::Schedule;
 use cronclave_formats::{json, yaml};
 use serde_json::Value;
@@ -26,7 +27,13 @@ pub(super) fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     let fields = unknown.iter().map(|field| {
         let hint = match executor.fields().iter().any(|setting| setting.name == field) {
             true => "; it belongs in executor_config".to_owned(),
-            false => hint(field, &FIELDS),
+            false if ["allow_failure", "may_fail"].contains(&&**field) => {
+                "; it belongs in a step".to_owned()
+            }
+            false => {
+                let synonyms = JobOption::SYNONYMS.map(|(other, _)| other);
+                hint(field, &[&FIELDS[..], &JobOption::SHORT_SETTINGS, &synonyms].concat())
+            }
         };
         format!("unknown field {} is ignored{hint}", Quoted::new(field))
     });
@@ -93,6 +100,8 @@ pub(super) fn of_yaml(text: &[u8]) -> Vec<String> {
 
 /// Returns the warning for a `PATCH` whose `body` lacks parts of the job as it was `written`.
 pub(super) fn of_patch(written: &Value, body: &Value) -> Option<String> {
+    let mut body = body.clone();
+    normalize(&mut body);
     let given = |key: &str| {
         let is_it = |name: &str| {
             name.eq_ignore_ascii_case(key)

@@ -13,6 +13,7 @@ pub(super) fn simplify(
     elements: impl Fn(&str) -> usize,
     tag: impl Fn(&str, &str) -> (String, String),
 ) {
+    job.as_object_mut().and_then(|fields| fields.remove("step_defaults"));
     let steps = job.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten();
     for step in steps.filter_map(Value::as_object_mut) {
         if step

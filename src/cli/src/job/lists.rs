@@ -30,7 +30,9 @@ pub(super) fn list(
     let jobs = asking.get(&["v1", "jobs"], &filters)?;
     asking.show(&jobs, || {
         let default_zone = default_zone(asking);
-        let rows = jobs.as_array().into_iter().flatten().map(|job| {
+        let all = jobs.as_array().into_iter().flatten();
+        let is_described = all.clone().any(|job| job["description"].is_string());
+        let rows = all.map(|job| {
             let state = match (&job["disabled"], &job["paused"]) {
                 (Value::Bool(true), _) => "disabled".to_owned(),
                 (_, Value::Bool(true)) => "paused".to_owned(),
@@ -43,11 +45,21 @@ pub(super) fn list(
                 after.map_or_else(|| text(job, "schedule"), |parent| format!("after {parent}"));
             let zone = zone_of(job, &default_zone);
             let next = in_zone(job, "next", &zone);
-            vec![text(job, "name"), when, zone, next, state]
+            let mut row = vec![text(job, "name"), when, zone, next, state];
+            row.extend(is_described.then(|| summary(job["description"].as_str().unwrap_or(""))));
+            row
         });
-        table(&["NAME", "SCHEDULE", "TIMEZONE", "NEXT", "STATUS"], rows)
+        let mut headings = vec!["NAME", "SCHEDULE", "TIMEZONE", "NEXT", "STATUS"];
+        headings.extend(is_described.then_some("DESCRIPTION"));
+        table(&headings, rows)
     });
     Ok(())
+}
+
+/// Returns the beginning of a description, for a table.
+fn summary(description: &str) -> String {
+    let start: String = description.chars().take_while(|c| *c != '\n').take(60).collect();
+    if start == description { start } else { start + " ..." }
 }
 
 /// Prints the newest executions of a job, or those that `id` stands for.

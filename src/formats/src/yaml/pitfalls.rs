@@ -13,13 +13,14 @@ const WARNINGS_MAX: usize = 16;
 const OTHER_TAGS: [&str; 2] = ["merge", "timestamp"];
 
 /// The ends of keys whose values are free text, in which a `#` is more likely text than a comment.
-const FREE_TEXTS: [&str; 10] = [
+const FREE_TEXTS: [&str; 11] = [
     "command",
     "overrides",
     "env",
     "body",
     "message",
     "displayname",
+    "description",
     "reason",
     "subject",
     "prefix",

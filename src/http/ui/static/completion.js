@@ -19,7 +19,7 @@ import { yamlLanguage } from "./codemirror.min.js";
 const CURSOR = "cronclave_cursor";
 
 /** The keys of a step whose values are names of other steps. */
-const STEP_KEYS = ["parents", "undoes", "same_node_as"];
+const STEP_KEYS = ["parents", "depends_on", "undoes", "same_node_as"];
 
 /** Reads as much of a text as is valid. @param {string} source */
 const read = (source) => {
@@ -62,7 +62,11 @@ const namesIn = (value) => value?.children.map((it) => it.key ?? it.text) ?? [];
 const schemasAt = ({ definitions = {} }, [job, ...path]) => {
   /** @type {(condition: Schema, value: Value) => boolean} */
   const holds = ({ properties = {}, required = [] }, value) => Object.entries(properties)
-    .every(([key, it]) => (field(value, key) ? field(value, key)?.text === it.const : !required.includes(key)));
+    .every(([key, it]) => {
+      const inner = field(value, key);
+      if (!inner) return !required.includes(key);
+      return it.properties ? holds(it, inner) : inner.text === it.const;
+    });
   /** @type {(schema: Schema | boolean | undefined, value: Value) => Schema[]} */
   const expand = (schema, value) => {
     if (typeof schema !== "object") return [];

@@ -20,7 +20,7 @@ const MAP = [
   (text, before) => ({ ...only(before, hasLines), ...pairs(lines(text)) }),
 ];
 const FIELDS = {
-  name: TEXT, owner: TEXT, schedule: TEXT, timezone: TEXT, concurrency: TEXT, tags: MAP, metadata: MAP,
+  name: TEXT, owner: TEXT, description: TEXT, schedule: TEXT, timezone: TEXT, concurrency: TEXT, tags: MAP, metadata: MAP,
   parents: [textOf, (text) => entries(text)],
   retries: [(count) => textOf(count ?? 0), Number],
   slots: NUMBER, priority: NUMBER, pause_after_failures: NUMBER, prefer: MAP, sticky: [(is) => textOf(is || ""), Boolean],

@@ -22,6 +22,7 @@ use crate::jobs::valid;
 use crate::time::Wall;
 use crate::values;
 
+mod short_forms;
 mod spelling;
 
 use spelling::{Context, time_of_dkron};
@@ -110,7 +111,7 @@ pub fn parse_job_with_plugins(
     let mut fields = match body {
         None => return Err(SpecError::Payload("the body is empty".to_owned())),
         Some(Err(error)) => return Err(SpecError::Payload(error.to_string())),
-        Some(Ok(Body::Object(fields))) => Fields::new(fields),
+        Some(Ok(Body::Object(fields))) => Fields::new(expanded(fields)?),
         Some(Ok(Body::Other(other))) => return Err(expected("the body", "an object", &other)),
     };
     let spec = read(&mut fields)?;
@@ -138,6 +139,16 @@ pub fn parse_misfire(bytes: &[u8]) -> Result<Misfire, SpecError> {
         Ok(Body::Other(other)) => Err(expected("the body", "an object", &other)),
         Err(error) => Err(SpecError::Payload(error.to_string())),
     }
+}
+
+/// Returns the fields of a job without short forms.
+fn expanded(fields: Vec<(String, Value)>) -> Result<Vec<(String, Value)>, SpecError> {
+    if !fields.iter().any(|(name, _)| short_forms::concerns(name)) {
+        return Ok(fields);
+    }
+    let mut job = fields.into_iter().collect();
+    short_forms::expand(&mut job)?;
+    Ok(job.into_iter().collect())
 }
 
 fn read(fields: &mut Fields) -> Result<JobSpec, SpecError> {
@@ -240,7 +251,8 @@ impl Fields {
     /// Returns the fields with their values in the spellings that the other methods read.
     fn new(fields: Vec<(String, Value)>) -> Self {
         let Self(mut fields) = Self::in_lower_case(fields);
-        let context = Context::new(|name| fields.iter().rfind(|(key, _)| key == name)?.1.as_str());
+        let context =
+            Context::new("", |name| Some(&fields.iter().rfind(|(key, _)| key == name)?.1));
         for (key, value) in &mut fields {
             context.rewrite(key, value);
         }

@@ -66,6 +66,34 @@ pub struct JobOption {
 }
 
 impl JobOption {
+    /// The names that other schedulers have for fields of jobs and steps, each with ours.
+    #[doc(hidden)]
+    pub const SYNONYMS: [(&str, &str); 4] = [
+        ("labels", "metadata"),
+        ("depends_on", "parents"),
+        ("max_parallel", "at_once"),
+        ("allow_failure", "may_fail"),
+    ];
+
+    /// The settings of executors that a job or a step can have without `executor_config`.
+    #[doc(hidden)]
+    pub const SHORT_SETTINGS: [&str; 5] = ["command", "env", "cwd", "image", "timeout"];
+
+    /// The fields that steps inherit from their job. They can be in `step_defaults` too.
+    #[doc(hidden)]
+    pub const INHERITED: [&str; 10] = [
+        "tags",
+        "retries",
+        "retry_backoff",
+        "retry_max_interval",
+        "retry_jitter",
+        "retry_on",
+        "retry_lost",
+        "node_wait",
+        "output",
+        "processors",
+    ];
+
     /// Returns all options.
     pub fn all() -> impl Iterator<Item = &'static Self> {
         Misfire::OPTIONS.iter().chain(Rules::OPTIONS)

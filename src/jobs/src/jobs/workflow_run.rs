@@ -353,11 +353,7 @@ impl WorkflowRun {
                 || self.steps.iter().any(|it| it.status == StepStatus::Blocked));
         match is_incomplete || self.failures().any(|(step, _)| step.run_on != StepRunOn::Always) {
             _ if self.is_cut_short(|step| step.run_on != StepRunOn::Always) => {
-                if self.has_timed_out {
-                    "failed"
-                } else {
-                    "cancelled"
-                }
+                if self.has_timed_out { "failed" } else { "cancelled" }
             }
             true => "failed",
             false => "succeeded",

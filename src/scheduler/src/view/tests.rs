@@ -8,9 +8,17 @@ use crate::jobs::json::{normalize, parse_job_and_rest};
 use crate::jobs::options::{JobOption, OptionKind, Rules};
 use crate::view::{JobView, RulesView};
 
+/// Returns steps for the options that need some.
+fn steps() -> Value {
+    json!([{ "name": "a", "executor_config": { "command": "a" } }])
+}
+
 /// Reads a job with these fields, all of which have to be known.
 fn read(mut job: Value) -> Result<JobSpec, String> {
     job["name"] = json!("a");
+    if !job["timeout"].is_null() || !job["step_defaults"].is_null() {
+        job["steps"] = steps();
+    }
     if job["steps"].is_null() {
         job["executor"] = json!("shell");
         job["executor_config"] = json!({ "command": "date" });
@@ -38,6 +46,9 @@ fn example(option: &JobOption) -> (Value, Value) {
             let shown = json!({ "header": "Authorization", "secret": "a" });
             (json!({ "Token": { "secret": "a" } }), json!({ "token": shown }))
         }
+        OptionKind::Object if option.name == "step_defaults" => {
+            (json!({ "Env": { "A": 1 } }), json!({ "executor_config": { "env": "A=1" } }))
+        }
         OptionKind::Object => {
             (json!({ "Days": 3 }), json!({ "days": { "type": "integer", "default": 3 } }))
         }
@@ -60,6 +71,9 @@ fn every_option_is_read_shown_and_read_back() {
         let mut job = json!({ "parents": ["p"] });
         let mut all_shown = json!({ "parents": ["p"], "run_on": "success" });
         (job[name], all_shown[name]) = (written, shown);
+        if ["timeout", "step_defaults"].contains(&name) {
+            (job["steps"], all_shown["steps"]) = (steps(), steps());
+        }
         let spec = read(job.clone()).unwrap();
         assert_eq!(json!(RulesView::from(spec.rules())), all_shown);
         assert_eq!(read(json!(JobView::of_spec(&spec))).as_ref(), Ok(&spec), "{name}");
@@ -95,7 +109,7 @@ fn flags_and_choices_are_described_with_their_real_default_and_words() {
 #[test]
 fn wrong_type_is_rejected_with_the_name_of_its_option_or_alias() {
     for name in JobOption::all().flat_map(|it| [Some(it.name), it.alias]).flatten() {
-        let is_object = ["params", "hook", "prefer"].contains(&name);
+        let is_object = ["params", "hook", "prefer", "step_defaults"].contains(&name);
         let error =
             read(json!({ name: if is_object { json!(1) } else { json!({}) } })).unwrap_err();
         assert!(error.starts_with(&format!("Unable to parse payload: {name} must be ")), "{error}");

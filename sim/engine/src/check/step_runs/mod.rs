@@ -184,10 +184,12 @@ impl StepRuns {
             // The job may have got more parameters since the run was created.
             run.params = job.spec.rules().params.with_defaults(std::mem::take(&mut run.params));
             run.params.retain(|name, _| progress.round == 1 || progress.params.contains_key(name));
-            let round = match run.rounds.values().last() {
+            let mut round = match run.rounds.values().last() {
                 None => Round::first(job.spec.rules().steps.clone(), job.revision),
                 Some(earlier) => earlier.repeated(progress),
             };
+            round.has_defaults = round.revision == job.revision
+                && job.spec.rules().step_defaults != Default::default();
             run.rounds.insert(progress.round, round);
         }
         let is_last = run.rounds.keys().last() == Some(&progress.round);

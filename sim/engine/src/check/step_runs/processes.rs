@@ -55,7 +55,7 @@ impl StepRuns {
             wrong = wrong.or_else(|| (*first != previous).then(differs));
             wrong = wrong
                 .or_else(|| wrong_for_step(round, place, spec))
-                .or_else(|| wrong_settings(spec));
+                .or_else(|| wrong_settings(spec, round.has_defaults));
             most = round.named(&place.name).and_then(|(step, _)| step.at_once);
         }
         let step = |it: &Execution| it.course.step.as_ref().map(|it| (it.round, it.name.clone()));

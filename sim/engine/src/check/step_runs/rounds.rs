@@ -20,6 +20,8 @@ pub(super) struct Round {
     pub(super) steps: BTreeMap<String, StepRecords>,
     pub(super) is_cancelled: bool,
     pub(super) is_cancelled_twice: bool,
+    /// Whether its version is known to have `step_defaults`.
+    pub(super) has_defaults: bool,
     pub(super) has_timed_out: bool,
     pub(super) timeout: Timeout,
     /// Whether it has begun at level 10.
@@ -73,6 +75,7 @@ impl Round {
             revision,
             is_cancelled: false,
             is_cancelled_twice: false,
+            has_defaults: false,
             has_timed_out: false,
             timeout: Timeout::default(),
             has_details: false,

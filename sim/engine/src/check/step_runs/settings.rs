@@ -2,12 +2,20 @@
 //!
 //! - An offset of a day gives the day before in the calendar, and one of minutes elapsed time.
 //! - Whatever a value is, the image stays in the repository that the job names.
+//! - The `step_defaults` are those of the version with which the round began.
 
 use chrono::DateTime;
 use cronclave_core::dispatch::launch::LaunchSpec;
 
-pub(super) fn wrong_settings(spec: &LaunchSpec) -> Option<String> {
-    wrong_date(spec).or_else(|| wrong_image(spec))
+pub(super) fn wrong_settings(spec: &LaunchSpec, has_defaults: bool) -> Option<String> {
+    wrong_date(spec).or_else(|| wrong_image(spec)).or_else(|| wrong_defaults(spec, has_defaults))
+}
+
+/// The command and the default variable both name the write that has saved them.
+fn wrong_defaults(spec: &LaunchSpec, has_defaults: bool) -> Option<String> {
+    let (write, env) = (spec.config.get("command")?.split(' ').next()?, spec.config.get("env"));
+    (has_defaults && env != Some(&format!("WRITE={write}")))
+        .then(|| format!("gets the variables {env:?}, and not the defaults of {write}"))
 }
 
 fn wrong_date(spec: &LaunchSpec) -> Option<String> {

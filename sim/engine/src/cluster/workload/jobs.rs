@@ -186,6 +186,14 @@ impl Client<'_> {
         match (option.name, option.kind) {
             ("at_once" | "sticky", _) if !job["steps"].is_null() => Value::Null,
             ("timeout", _) if job["steps"].is_null() => Value::Null,
+            ("step_defaults", _) => {
+                let mut steps = job["steps"].as_array().into_iter().flatten();
+                let has_process = steps.any(|step| step["executor_config"]["command"].is_string());
+                json!(
+                    has_process.then(|| json!({ "env": { "WRITE": format!("op-{}", self.op.0) } }))
+                )
+            }
+            ("description", _) => json!("One line,\nand another."),
             ("parents", _) => json!(self.parents(name)),
             ("calendars", _) => json!(self.one_of(self.state.calendars()).map(|it| [it.0])),
             ("shared_with", _) => json!([format!("t{}", self.draws.index(teams(self.options)))]),

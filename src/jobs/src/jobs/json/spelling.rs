@@ -6,6 +6,7 @@ use chrono::{DateTime, NaiveDateTime};
 use chrono_tz::Tz;
 use serde_json::Value;
 
+use super::short_forms;
 use crate::executors::{Executor, Named, stored_flag};
 use crate::jobs::options::{JobOption, OptionKind};
 use crate::schedule::{format_go_duration, parse_go_duration};
@@ -18,15 +19,21 @@ const TIMES: [&str; 2] = ["starts_at", "expires_at"];
 /// Rewrites a job as people write it, with `timeout: 5min` or `disabled: yes`, into one with the
 /// same meaning that a server of version 0.3.0 accepts.
 pub fn normalize(job: &mut Value) {
+    let fields = job.as_object().filter(|it| it.keys().any(|name| short_forms::concerns(name)));
+    if let Some(mut fields) = fields.cloned()
+        && short_forms::expand(&mut fields).is_ok()
+    {
+        *job = fields.into();
+    }
     rewrite_all(job, "");
 }
 
 /// Rewrites a job or a step, whose executor is `usual` if it names none.
 fn rewrite_all(job: &mut Value, usual: &str) {
     let Value::Object(fields) = job else { return };
-    let context = Context::new(|name| {
+    let context = Context::new(usual, |name| {
         let field = fields.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(name));
-        field.and_then(|(_, value)| value.as_str()).or((name == "executor").then_some(usual))
+        field.map(|(_, value)| value)
     });
     for (key, value) in fields {
         context.rewrite(&key.to_ascii_lowercase(), value);
@@ -54,22 +61,32 @@ pub(super) fn time_of_dkron(text: &str) -> Option<Wall> {
 /// The fields of a job on which the meaning of others depends.
 pub(super) struct Context {
     executor: Executor,
+    /// The executor of the steps that name none.
+    of_steps: Executor,
     zone: Option<Tz>,
 }
 
 impl Context {
-    /// Reads the context. `field` returns the text of a field by its name.
-    pub(super) fn new<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Self {
-        let zone = field("timezone").and_then(|name| name.trim().parse().ok());
-        Self { executor: Executor::of(field("executor").unwrap_or_default()), zone }
+    /// Reads the context. `field` returns a field by its name, and `usual` is the default executor.
+    pub(super) fn new<'a>(usual: &'a str, field: impl Fn(&str) -> Option<&'a Value>) -> Self {
+        let text = |it: Option<&'a Value>| Some(it?.as_str()?.trim()).filter(|it| !it.is_empty());
+        let of_steps = text(field("step_defaults").map(|it| &it["executor"]));
+        Self {
+            executor: Executor::of(text(field("executor")).unwrap_or(usual)),
+            of_steps: Executor::of(of_steps.unwrap_or("shell")),
+            zone: text(field("timezone")).and_then(|name| name.parse().ok()),
+        }
     }
 
     /// Rewrites one field, whose name is in lower case.
     pub(super) fn rewrite(&self, field: &str, value: &mut Value) {
         match field {
-            "steps" => {
-                value.as_array_mut().into_iter().flatten().for_each(|it| rewrite_all(it, "shell"))
-            }
+            "steps" => value
+                .as_array_mut()
+                .into_iter()
+                .flatten()
+                .for_each(|it| rewrite_all(it, self.of_steps.name())),
+            "step_defaults" => rewrite_all(value, "shell"),
             "disabled" | "ephemeral" | "may_fail" => rewrite_as(OptionKind::Flag, value),
             "retries" => rewrite_as(OptionKind::Count, value),
             "name" | "displayname" | "owner" | "tags" | "metadata" | "undoes" | "same_node_as" => {

@@ -2,6 +2,7 @@
 //!
 //! `json` reads and shows them, `conditions` has the option `if`, and `check` finds steps that do
 //! not fit together. `links` has the steps that run other jobs or wait for them.
+//! `defaults` has the option `step_defaults`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,10 +18,12 @@ use crate::jobs::run_values::Datum;
 
 mod check;
 mod conditions;
+mod defaults;
 mod json;
 mod links;
 
 pub use conditions::{Condition, Source};
+pub use defaults::StepDefaults;
 pub use links::{CALL_DEPTH_MAX, JOB, Link, WAIT};
 
 /// The executor of a job with steps.
@@ -98,6 +101,8 @@ pub struct Step {
     pub max_runtime: Option<Duration>,
     /// Its own values for options that it would inherit from the job.
     pub(crate) own: Own,
+    #[serde(default, rename = "written@2")]
+    written: defaults::Written,
 }
 
 /// The list of a `for_each`.

@@ -26,8 +26,8 @@ use serde_json::Value;
 use super::hook::Hook;
 use super::macros::{first, options};
 use super::parameters::Params;
-use super::steps::Steps;
-use super::value::{OptionValue, is_unset, limit, pause};
+use super::steps::{StepDefaults, Steps};
+use super::value::{OptionValue, is_unset, limit, pause, prose};
 use super::{CatchUp, Expect, JobOption, Keeps, Retry, RetryOn, RunOn};
 use crate::collections::string_map::StringMap;
 use crate::executors::Named;
@@ -236,4 +236,13 @@ options! {
     /// steps it is short for the `timeout` of the executor.
     timeout: Option<Duration> => Option<String>,
         default "no limit", level 10, section "What the job does", stored "timeout@2", read limit;
+
+    /// The executor, and settings such as `env` and `cwd`, of the steps that have none of their
+    /// own.
+    step_defaults: StepDefaults => Option<Value>,
+        default "none", level 10, section "What the job does", stored "step_defaults@2";
+
+    /// What the job is for, as plain text of up to 4,096 characters.
+    description: String => Option<&'a str>,
+        default "none", level 10, section "Name and owner", stored "description@2", read prose;
 }

@@ -16,6 +16,9 @@ const DURATION_MAX: Duration = Duration::from_secs(10 * 366 * 86_400);
 /// The shortest pause before a retry that a job can set.
 const BACKOFF_MIN: Duration = Duration::from_millis(1);
 
+/// The most characters of a description, which every list of jobs carries.
+const DESCRIPTION_LEN_MAX: usize = 4_096;
+
 /// The stored type of an option. Its default value means that the option is not set.
 pub(super) trait OptionValue: Default + 'static {
     /// The type in the API. Its default value is left out of answers.
@@ -152,6 +155,22 @@ pub(super) fn pause_of(fields: &mut Fields, name: &str) -> Result<Option<Duratio
 pub(super) fn object<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
     let given = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
     Value::Object(given.collect())
+}
+
+/// Reads a text that can have several lines.
+pub(super) fn prose(
+    fields: &mut Fields,
+    &JobOption { name, .. }: &JobOption,
+) -> Result<String, SpecError> {
+    let text = fields.text(name)?.trim().replace("\r\n", "\n");
+    let invalid = |why: &str| Err(SpecError::Invalid(format!("{name} {why}")));
+    if text.chars().count() > DESCRIPTION_LEN_MAX {
+        return invalid(&format!("is longer than {DESCRIPTION_LEN_MAX} characters"));
+    }
+    if text.contains(|c: char| c.is_control() && c != '\n' && c != '\t') {
+        return invalid("has a control character other than a line break or a tab");
+    }
+    Ok(text)
 }
 
 /// One short line.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{
-    Condition, ELEMENTS_MAX, Elements, JOB, Own, STEPS_MAX, Source, Step, StepRunOn, Steps, find,
+    Condition, ELEMENTS_MAX, Elements, JOB, Own, STEPS_MAX, Source, Step, StepDefaults, StepRunOn,
+    Steps, find,
 };
 use crate::collections::string_map::StringMap;
 use crate::executors::references::NAME_LEN_MAX;
@@ -22,7 +23,8 @@ use crate::schedule::format_go_duration;
 const FIELDS: &str = "name, parents, run_on, if, may_fail, for_each, at_once, same_node_as, \
                       undoes, results, executor, executor_config, tags, metadata, retries, \
                       retry_backoff, retry_max_interval, retry_jitter, retry_on, retry_lost, \
-                      node_wait, max_runtime, output, processors";
+                      node_wait, max_runtime, output, processors, command, env, cwd, image, \
+                      timeout";
 
 impl OptionValue for Steps {
     type Shown<'a> = Option<Value>;
@@ -30,10 +32,14 @@ impl OptionValue for Steps {
 
     fn read(fields: &mut Fields, option: &JobOption) -> Result<Self, SpecError> {
         let all = match fields.take(option.name) {
-            None => return Ok(Self::default()),
+            None => Vec::new(),
             Some(Value::Array(all)) => all,
             Some(other) => return Err(expected(option.name, "a list", &other)),
         };
+        if all.is_empty() {
+            return StepDefaults::check_unset(fields).map(|()| Self::default());
+        }
+        let defaults = StepDefaults::of_job(fields)?;
         if all.len() > STEPS_MAX {
             let text = format!("the job has {} steps: at most {STEPS_MAX} are allowed", all.len());
             return Err(SpecError::Invalid(text));
@@ -50,9 +56,11 @@ impl OptionValue for Steps {
             rest.push(fields);
         }
         let read = |(name, fields): (&String, Fields)| {
-            step(name, fields, &names).map_err(|error| error.of(&format!("step {name}")))
+            step(name, fields, &names, &defaults).map_err(|error| error.of(&format!("step {name}")))
         };
-        Ok(Self(Arc::new(names.iter().zip(rest).map(read).collect::<Result<_, _>>()?)))
+        let mut steps: Vec<Step> = names.iter().zip(rest).map(read).collect::<Result<_, _>>()?;
+        defaults.apply(&mut steps)?;
+        Ok(Self(Arc::new(steps)))
     }
 
     fn show(&self, _: &JobOption) -> Option<Value> {
@@ -75,7 +83,12 @@ fn name(fields: &mut Fields) -> Result<String, SpecError> {
 }
 
 /// Reads the step `name`. `names` are those of all steps.
-fn step(name: &str, mut fields: Fields, names: &[String]) -> Result<Step, SpecError> {
+fn step(
+    name: &str,
+    mut fields: Fields,
+    names: &[String],
+    defaults: &StepDefaults,
+) -> Result<Step, SpecError> {
     let mut steps = |field: &str| {
         let position = |name: &String| find(names.iter().map(String::as_str), name);
         let found: Result<Vec<usize>, _> = list(&mut fields, field)?.iter().map(position).collect();
@@ -118,7 +131,8 @@ fn step(name: &str, mut fields: Fields, names: &[String]) -> Result<Step, SpecEr
         same_node_as: same_node.first().copied(),
         undoes,
         results: results(&mut fields).map_err(|error| error.of("results"))?,
-        executor: if executor.is_empty() { "shell".to_owned() } else { executor },
+        written: defaults.written(&executor),
+        executor: if executor.is_empty() { defaults.executor().to_owned() } else { executor },
         executor_config: fields.settings("executor_config")?,
         metadata: fields.texts("metadata")?,
         max_runtime: duration(&mut fields, "max_runtime")?,
@@ -199,7 +213,7 @@ impl Steps {
             true => json!(step.results.keys().collect::<Vec<_>>()),
             false => json!(step.results),
         };
-        let mut config = texts(&step.executor_config);
+        let mut config = step.written_settings();
         if let Some(params) = step.link().and_then(|it| it.params()).map(Value::Object)
             && config["params"].as_str() == Some(&params.to_string())
         {
@@ -217,8 +231,8 @@ impl Steps {
             ("same_node_as", step.same_node_as.as_ref().and_then(name)),
             ("undoes", names(&step.undoes)),
             ("results", (!step.results.is_empty()).then_some(results)),
-            ("executor", (step.executor != "shell").then(|| json!(step.executor))),
-            ("executor_config", (!step.executor_config.is_empty()).then_some(config)),
+            ("executor", step.written_executor()),
+            ("executor_config", (config != json!({})).then_some(config)),
             ("metadata", (!step.metadata.is_empty()).then(|| texts(&step.metadata))),
             ("max_runtime", time(step.max_runtime)),
             ("tags", own.tags.as_ref().map(texts)),
