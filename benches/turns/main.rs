@@ -252,6 +252,7 @@ fn access(leader: &mut Leader) {
         channel: "webhook".to_owned(),
         settings: [("template".to_owned(), "x".repeat(1_000_000))].into_iter().collect(),
         gap: Duration::ZERO,
+        after_failures: None,
     };
     let rule = ClusterRule::Notify { name: name(), rule: Some(Arc::new(rule)) };
     leader.write("save a notification rule", Write::Rule(rule));

@@ -79,7 +79,14 @@ pub(crate) fn sleep_of(command: &str) -> Option<Duration> {
 /// Returns a notification rule for all events of all jobs.
 pub(crate) fn notify(name: &str) -> ClusterRule {
     let (on, channel, gap) = (Occasion::ALL.to_vec(), "webhook".to_owned(), Duration::from_secs(1));
-    let rule =
-        Notify { on, jobs: vec![], labels: vec![], channel, settings: StringMap::default(), gap };
+    let rule = Notify {
+        on,
+        jobs: vec![],
+        labels: vec![],
+        channel,
+        settings: StringMap::default(),
+        gap,
+        after_failures: None,
+    };
     ClusterRule::Notify { name: name.to_owned(), rule: Some(Arc::new(rule)) }
 }

@@ -51,6 +51,9 @@ pub(crate) struct SetArgs {
     /// Minimum time between two messages; notifications in between are sent together (default: 1m)
     #[arg(long, value_name = "DURATION")]
     gap: Option<String>,
+    /// Send failures only once this many runs of a job have failed in a row (default: 1)
+    #[arg(long, value_name = "N")]
+    after_failures: Option<u32>,
     /// Another setting of the channel, as KEY=VALUE; repeatable
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
@@ -77,10 +80,13 @@ pub(crate) fn run(command: &NotifyCommand, asking: &ClusterClient) -> Result<(),
             let settings = settings.ok_or_else(|| {
                 ExitError::Usage("--set is not valid: expected KEY=VALUE".to_owned())
             })?;
-            let body = json!({
+            let mut body = json!({
                 "channel": args.by, "to": args.to, "settings": settings, "on": args.on,
                 "jobs": args.jobs, "labels": args.labels, "gap": args.gap,
             });
+            if let Some(count) = args.after_failures {
+                body["after_failures"] = count.into();
+            }
             let said = format!(
                 "rule {} is saved; cronclave notify test sends a test message\n",
                 args.name
@@ -94,8 +100,12 @@ pub(crate) fn run(command: &NotifyCommand, asking: &ClusterClient) -> Result<(),
                 let rows = items.map(|rule| {
                     let on = rule["on"].as_array().into_iter().flatten();
                     let on: Vec<&str> = on.filter_map(Value::as_str).collect();
+                    let count = rule["after_failures"].as_u64();
+                    let after =
+                        count.map(|it| format!(" (after {it} failures)")).unwrap_or_default();
                     let fields = ["waiting", "told", "dropped", "trouble"];
-                    let mut row = vec![text(rule, "name"), text(rule, "channel"), on.join(", ")];
+                    let mut row =
+                        vec![text(rule, "name"), text(rule, "channel"), on.join(", ") + &after];
                     row.extend(fields.map(|field| text(rule, field)));
                     row
                 });

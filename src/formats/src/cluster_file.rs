@@ -178,6 +178,9 @@ pub struct NotificationEntry {
     pub labels: Vec<String>,
     /// Minimum time between two messages; the default is `1m`.
     pub gap: Option<String>,
+    /// Failed and lost runs are sent only once this many runs of a job have failed in a row.
+    #[schemars(with = "Option<u32>")]
+    pub after_failures: Option<String>,
     /// The owner, such as a repository.
     pub managed_by: Option<String>,
 }

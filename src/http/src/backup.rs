@@ -118,6 +118,8 @@ enum Line<'a> {
         jobs: &'a [String],
         labels: &'a [String],
         gap: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        after_failures: Option<u32>,
     },
     Role(RoleView),
     /// A token with the hash of its secret, so it still works for those who know the secret.
@@ -184,6 +186,7 @@ impl<'a> Line<'a> {
             jobs: &rule.jobs,
             labels: &rule.labels,
             gap: format_go_duration(rule.gap),
+            after_failures: rule.after_failures,
         }
     }
 

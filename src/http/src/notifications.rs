@@ -22,6 +22,7 @@ use cronclave_core::values;
 use cronclave_notify as notify;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::cluster::Done;
 use super::error::ApiError;
@@ -42,6 +43,9 @@ const GAP: Duration = Duration::from_secs(60);
 
 /// Maximum time between two messages.
 const GAP_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// The highest `after_failures`. A rule with more would hardly ever send a failure.
+const FAILURES_MAX: u32 = 1_000;
 
 /// A notification rule to create or change.
 #[derive(Deserialize, JsonSchema)]
@@ -70,6 +74,10 @@ pub(super) struct NotifyBody {
     /// notification is sent in a message of its own.
     #[serde(default)]
     gap: Option<String>,
+    /// Failed and lost runs are sent only once this many runs of a job have failed in a row.
+    #[serde(default)]
+    #[schemars(with = "Option<u32>")]
+    after_failures: Option<Value>,
 }
 
 /// A notification rule, and the state of its deliveries.
@@ -90,6 +98,9 @@ pub(super) struct NotifyView<'a> {
     pub(super) labels: &'a [String],
     /// Minimum time between two messages.
     pub(super) gap: String,
+    /// Failed and lost runs are sent only once this many runs of a job have failed in a row.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) after_failures: Option<u32>,
     /// Number of notifications that are waiting to be sent, also to a deferred recipient.
     pub(super) waiting: usize,
     /// Number of notifications that were delivered.
@@ -117,6 +128,7 @@ impl<'a> NotifyView<'a> {
             jobs: &rule.jobs,
             labels: &rule.labels,
             gap: format_go_duration(rule.gap),
+            after_failures: rule.after_failures,
             waiting: outlet.waiting.len() + outlet.deferred_count(),
             told: outlet.told,
             dropped: outlet.dropped,
@@ -147,15 +159,15 @@ pub(super) async fn put(
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
     let body: NotifyBody = selection::read(&asked, body, &selection::LISTS).await?;
-    let (has_events, has_gap) = (!body.on.is_empty(), body.gap.is_some());
+    let given @ [has_events, ..] =
+        [!body.on.is_empty(), body.gap.is_some(), body.after_failures.is_some()];
     let mut rule = rule(body)?;
     let view = asked.view(ApiCall::deadline()).await?;
     if !has_events {
         rule.on = usual_events(&view.state, &name);
     }
     let rule = Arc::new(rule);
-    let warning =
-        view.state.outlet(&name).and_then(|it| loss(&it.rule, &rule, has_events, has_gap));
+    let warning = view.state.outlet(&name).and_then(|it| loss(&it.rule, &rule, given));
     let selector = Selector::of(&Definition::Notification(name.clone(), Some(Arc::clone(&rule))));
     set(&asked, ClusterRule::Notify { name: name.clone(), rule: Some(rule) }).await?;
     let answer = asked.matched(Saved { name, warning }, selector).await;
@@ -174,12 +186,13 @@ pub(super) struct Saved {
 }
 
 /// Returns the warning for parts of a rule that are lost because its successor does not name them.
-fn loss(old: &Notify, new: &Notify, has_events: bool, has_gap: bool) -> Option<String> {
+fn loss(old: &Notify, new: &Notify, [has_events, has_gap, has_count]: [bool; 3]) -> Option<String> {
     let parts = [
         ("on", !has_events && old.on != new.on),
         ("jobs", new.jobs.is_empty() && !old.jobs.is_empty()),
         ("labels", new.labels.is_empty() && !old.labels.is_empty()),
         ("gap", !has_gap && old.gap != new.gap),
+        ("after_failures", !has_count && old.after_failures.is_some()),
     ];
     let settings = old.settings.iter().filter(|_| old.channel == new.channel);
     let settings = settings.map(|(key, _)| (key, !new.settings.contains_key(key)));
@@ -252,7 +265,7 @@ pub(super) fn usual_events(state: &State, name: &str) -> Vec<Occasion> {
 }
 
 pub(super) fn rule(body: NotifyBody) -> Result<Notify, ApiError> {
-    let NotifyBody { channel, to, mut settings, on, jobs, labels, gap } = body;
+    let NotifyBody { channel, to, mut settings, on, jobs, labels, gap, after_failures } = body;
     let channel = channel.trim().to_ascii_lowercase();
     if let (Some(main), false) = (notify::main_setting(&channel), to.trim().is_empty()) {
         settings.insert(main.to_owned(), to.trim().to_owned());
@@ -283,6 +296,7 @@ pub(super) fn rule(body: NotifyBody) -> Result<Notify, ApiError> {
         };
         gap.ok_or_else(wrong)
     })?;
+    let after_failures = after_failures.map(|it| failure_count(&it, &on)).transpose()?.flatten();
     Ok(Notify {
         on,
         jobs: all_checked("jobs", jobs)?,
@@ -290,5 +304,18 @@ pub(super) fn rule(body: NotifyBody) -> Result<Notify, ApiError> {
         channel,
         settings: settings.into(),
         gap,
+        after_failures,
     })
+}
+
+/// Reads the field `after_failures` of a rule for these events.
+fn failure_count(value: &Value, on: &[Occasion]) -> Result<Option<u32>, ApiError> {
+    let wrong = |why: &str| Err(ApiError::BadRequest(format!("after_failures {value} {why}")));
+    let has_failures = on.contains(&Occasion::Failure) || on.contains(&Occasion::Lost);
+    match values::text_of(value).and_then(|text| text.trim().parse().ok()) {
+        Some(1) => Ok(None),
+        Some(count @ 2..=FAILURES_MAX) if has_failures => Ok(Some(count)),
+        Some(2..=FAILURES_MAX) => wrong("has no effect: add failure or lost to the events"),
+        Some(_) | None => wrong(&format!("is not valid: expected 1 to {FAILURES_MAX}")),
+    }
 }

@@ -205,6 +205,7 @@ async fn a_message_is_sent_with_its_secrets_and_the_node_hears_what_came_of_it()
             channel: "webhook".to_owned(),
             settings: of.map(|(key, text)| (key.to_owned(), text)).into(),
             gap: Duration::ZERO,
+            after_failures: None,
         };
         let notices = vec![notice("backup", Occasion::Missed, "")];
         let telling = OutgoingMessage::new(&State::default(), "ops", &Arc::new(rule), notices);

@@ -80,6 +80,9 @@ impl Sim {
                 continue;
             }
             let texts = |all: &[&str]| all.iter().map(|text| (*text).to_owned()).collect();
+            let share = self.options.features.get("after-failures") * 10_000;
+            let waits = state.level() >= Level(10) && self.draws.admin.chance(share);
+            let after_failures = waits.then_some(2);
             let rule = Notify {
                 on: on.to_vec(),
                 jobs: texts(jobs),
@@ -87,6 +90,7 @@ impl Sim {
                 channel: if number == PAGER { "pagerduty" } else { "webhook" }.to_owned(),
                 settings: StringMap::default(),
                 gap: Duration::from_secs(gap),
+                after_failures,
             };
             let rule = (!exists || self.draws.admin.chance(500_000)).then(|| Arc::new(rule));
             let (via, write) =

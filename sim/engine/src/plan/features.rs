@@ -47,7 +47,9 @@ const JOB_FIELDS: &str = "tags retries concurrency metadata ephemeral disabled s
 /// Habits of clients: their jobs belong to teams, they call with any token, create a job that they
 /// miss, give a pause an end, send requests that are planned on the same state, and name a wrong
 /// parent or parameter. Their processes take seconds to end when they are killed, or run for long.
-const HABITS: &str = "team any-token recreate timed-pause race mistake slow-kill long-run";
+/// Their notification rules wait for several failures.
+const HABITS: &str = "team any-token recreate timed-pause race mistake slow-kill long-run \
+                      after-failures";
 
 /// With any number above 0, nodes join, renew their certificates, and rotate their keys.
 pub(crate) const CERTIFICATES: &str = "certificates";

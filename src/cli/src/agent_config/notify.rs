@@ -108,6 +108,7 @@ pub(super) fn rules(settings: &Settings, warnings: &mut Vec<String>) -> Vec<(Str
             channel: channel.to_owned(),
             settings: fields.into(),
             gap: Duration::ZERO,
+            after_failures: None,
         };
         rules.push((format!("from {name}"), Arc::new(rule)));
     }

@@ -148,7 +148,8 @@ fn rule(counter: &Counter<'_>, name: &str, outlet: &NotificationQueue) -> Rule {
         false => format!(", {title} {}", list.join(", ")),
     };
     let jobs = list("jobs", jobs) + &list("labels", labels);
-    let on = on.join(", ");
+    let after = outlet.rule.after_failures.map(|it| format!(" (after {it} failures in a row)"));
+    let on = on.join(", ") + &after.unwrap_or_default();
     let text = format!("{channel} on {on}{jobs}; {told} sent, {waiting} queued");
     let matches = counter.html(&Definition::Notification(name.to_owned(), None));
     Rule { name: name.to_owned(), path: escape(name), text, matches, trouble }

@@ -145,7 +145,7 @@ impl Reader<'_> {
         }
         let body = json!({
             "channel": channel, "to": to, "settings": settings, "on": on, "jobs": jobs,
-            "labels": labels, "gap": gap,
+            "labels": labels, "gap": gap, "after_failures": entry.after_failures,
         });
         let mut rule = notifications::rule(typed(&body)?)?;
         if on.iter().all(|it| it.trim().is_empty()) {
@@ -247,6 +247,7 @@ pub(crate) fn entry(item: &Item) -> Option<Value> {
                 "name": name, "channel": rule.channel, "settings": BTreeMap::from_iter(settings),
                 "on": rule.on.iter().map(|it| it.as_str()).collect::<Vec<_>>(),
                 "jobs": rule.jobs, "labels": rule.labels, "gap": format_go_duration(rule.gap),
+                "after_failures": rule.after_failures,
             })
         }
         Definition::Pause(scope, options) => {

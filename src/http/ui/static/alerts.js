@@ -33,7 +33,8 @@ const submit = async (isTest) => {
   const [named, on] = [name.value.trim() || name.placeholder, new FormData(form).getAll("on")];
   if (!on.length) throw new Error("Choose at least one event to notify on.");
   const path = `v1/notifications/${encodeURIComponent(named)}`;
-  const rule = { channel: channel.value, to: to.value, jobs: entries(jobs.value), on, settings: { page_url: document.baseURI } };
+  const after_failures = new FormData(form).get("after_failures") || undefined;
+  const rule = { channel: channel.value, to: to.value, jobs: entries(jobs.value), on, after_failures, settings: { page_url: document.baseURI } };
   if (isTest) {
     await call("POST", `${path}/test?unsaved`, rule);
     return "Test message sent. Not saved yet.";

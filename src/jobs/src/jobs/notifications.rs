@@ -124,6 +124,10 @@ pub struct Notify {
     /// The shortest time between two messages. Notifications that come up meanwhile are sent
     /// together.
     pub gap: Duration,
+    /// The number of runs of a job that have to fail in a row before a failure is sent; `None` if
+    /// the first one is.
+    #[serde(default, rename = "after_failures@2")]
+    pub after_failures: Option<u32>,
 }
 
 impl Notify {

@@ -32,6 +32,10 @@ pub struct Recent {
     #[doc(hidden)]
     #[serde(default, rename = "schedules@2")]
     pub schedules: Vec<Arc<FormerSchedule>>,
+    /// For notification rules: the runs that have failed since the last success, without reruns.
+    #[doc(hidden)]
+    #[serde(default, rename = "failed_in_row@2")]
+    pub failed_in_row: u32,
 }
 
 impl Nothing for Recent {
@@ -41,6 +45,7 @@ impl Nothing for Recent {
         acknowledged: Vec::new(),
         rerun_ended_at: None,
         schedules: Vec::new(),
+        failed_in_row: 0,
     };
 }
 

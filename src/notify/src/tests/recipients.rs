@@ -44,6 +44,7 @@ impl Bench {
             channel: channel.to_owned(),
             settings: settings(&[("to", to)]).into(),
             gap: Duration::ZERO,
+            after_failures: None,
         });
         let notices = vec![notice("a", Occasion::Failure, "")];
         let mut telling = OutgoingMessage::new(&State::default(), "ops", &rule, notices);

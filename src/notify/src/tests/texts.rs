@@ -89,6 +89,7 @@ async fn result_names_the_messages_that_were_sent_beside_one_that_failed() {
         channel: "cronitor".to_owned(),
         settings: settings(&[("url", &url)]).into(),
         gap: Duration::ZERO,
+        after_failures: None,
     });
     let late = notice("b", Occasion::Late, "");
     let all = vec![notice("no", Occasion::Failure, ""), Arc::clone(&late)];

@@ -268,6 +268,9 @@ fn level_of(edits: &[(Edit, Timing)], least: Level) -> Level {
 }
 
 fn level_of_rule(rule: &Notify) -> Level {
+    if rule.after_failures.is_some() {
+        return Level::FAILURES_IN_ROW;
+    }
     let is_new = |it: &Occasion| matches!(it, Occasion::Approval | Occasion::Paused);
     if rule.on.iter().any(is_new) { Level::STEPS } else { Level::EXECUTORS }
 }

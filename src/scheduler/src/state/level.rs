@@ -151,6 +151,9 @@ impl Level {
     /// The first level with filters for dates, references in images, and `env` as an object.
     pub(crate) const FILTERS: Self = Self(10);
 
+    /// The first level at which a notification rule can wait for several failures in a row.
+    pub(super) const FAILURES_IN_ROW: Self = Self(10);
+
     /// The first level at which a hook can test headers, and remembers its deliveries for a week.
     pub(super) const HOOK_EVENTS: Self = Self(10);
 

@@ -22,6 +22,7 @@
 pub(crate) mod clock_changes;
 pub(crate) mod deadlines;
 pub(crate) mod decision_context;
+mod failures_in_row;
 pub(crate) mod happenings;
 pub(crate) mod job_counters;
 pub(crate) mod job_rules;

@@ -23,6 +23,7 @@ use cronclave_core::state::command::{ClusterRule, Command};
 use cronclave_core::state::outlet::NotificationQueue;
 use cronclave_core::time::{Mono, Wall};
 
+use super::failures_in_row::{after_each, is_held_back};
 use super::happenings::Happening;
 use super::open_alerts::OpenAlerts;
 use crate::check::applied_entry::AppliedEntry;
@@ -134,6 +135,7 @@ impl Notifications {
         (command, happenings): (&Command, &[Happening]),
     ) {
         self.on_saved_rules(model, applied);
+        let series = after_each((judge, &mut self.count), model, happenings);
         for (name, old) in model.actual.before.outlets() {
             let deliveries = self.rules.entry(name.clone()).or_default();
             let new = applied.state.outlet(name).map(Arc::as_ref);
@@ -148,7 +150,7 @@ impl Notifications {
                 (&added, is_full),
             );
             resolving.iter().for_each(|it| deliveries.expect(it.id(), &it.job, judge.at));
-            for Happening { execution, job, occasions } in happenings {
+            for (Happening { execution, job, occasions }, len) in happenings.iter().zip(&series) {
                 if occasions.contains(&Occasion::Success)
                     && resolving.iter().any(|it| it.execution == *execution)
                 {
@@ -159,7 +161,8 @@ impl Notifications {
                     deliveries.optional.extend(keys.map(|occasion| (*execution, *occasion)));
                     continue;
                 };
-                if let Some(occasion) = keys.next().filter(|_| {
+                let sent = keys.find(|it| !is_held_back(&old.rule, **it, occasions, *len));
+                if let Some(occasion) = sent.filter(|_| {
                     covers(&old.rule, &job.spec)
                         && reaches(&model.rules.teams, name, &job.spec.name)
                 }) {

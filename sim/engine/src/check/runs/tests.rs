@@ -120,6 +120,7 @@ fn notice_violations(messages: &[(Occasion, &[Receipt])]) -> usize {
         channel: "webhook".to_owned(),
         settings: StringMap::default(),
         gap: Duration::ZERO,
+        after_failures: None,
     };
     let rule = ClusterRule::Notify { name: "all".to_owned(), rule: Some(Arc::new(rule)) };
     run.apply(&stamped(1, Command::Rule(rule)));

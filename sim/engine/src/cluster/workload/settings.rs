@@ -110,6 +110,7 @@ impl Client<'_> {
 
     /// Saves or deletes the notification rule for all results and all missed runs.
     pub(super) fn notify(&mut self) -> Write {
+        let after_failures = self.uses("after-failures", Level(10)).then(|| self.number(2..=3));
         let rule = Notify {
             on: vec![Occasion::Success, Occasion::Failure, Occasion::Missed],
             jobs: Vec::new(),
@@ -117,6 +118,7 @@ impl Client<'_> {
             channel: "webhook".to_owned(),
             settings: StringMap::default(),
             gap: Duration::from_secs(self.draws.number(1..=5)),
+            after_failures,
         };
         let (name, rule) = (self.own("all"), self.happens(85).then(|| Arc::new(rule)));
         Write::Rule(ClusterRule::Notify { name, rule })

@@ -1,4 +1,5 @@
-//! What the end of a run means for the options `pause_after_failures` and `sticky`.
+//! What the end of a run means for the options `pause_after_failures` and `sticky`, and for
+//! notification rules with `after_failures`.
 
 use super::turn::Turn;
 use crate::jobs::execution::{Execution, Outcome};
@@ -24,6 +25,21 @@ pub(super) fn note_node(job: &mut Job, record: &Execution) {
 }
 
 impl State {
+    /// Counts the failures in a row for notification rules, after a run has set the status of its
+    /// job. A rerun can end the series, but is no further failure.
+    pub(super) fn count_failures(&self, job: &mut Job, record: &Execution, outcome: Outcome) {
+        let before = job.recent.failed_in_row;
+        let after = match job.status {
+            JobStatus::Success => 0,
+            JobStatus::Untriggered => before,
+            _ if outcome == Outcome::Cancelled || record.is_rerun() => before,
+            JobStatus::Failed | JobStatus::PartiallyFailed => before.saturating_add(1),
+        };
+        if after != before && self.level >= Level::FAILURES_IN_ROW {
+            job.recent.edit(|recent| recent.failed_in_row = after);
+        }
+    }
+
     /// Returns whether a run can change the number of failures in a row.
     pub(super) fn counts_in_row(&self, record: &Execution) -> bool {
         record.backfill().is_none() || self.level < Level::VERDICTS

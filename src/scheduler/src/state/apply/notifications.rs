@@ -32,6 +32,9 @@ struct RunEvent<'a> {
     occasions: &'a [Occasion],
     /// Whether a run has succeeded, and leaves nothing to do for its time.
     is_done: bool,
+    /// The failures in a row of the job, at the end of a run. `None` for a pause and for the result
+    /// of a backfill, which no further failure would follow.
+    failures: Option<u32>,
 }
 
 impl State {
@@ -44,7 +47,7 @@ impl State {
         row: &Execution,
         occasions: &[Occasion],
     ) {
-        self.publish(now, &RunEvent { spec, row, occasions, is_done: false });
+        self.publish(now, &RunEvent { spec, row, occasions, is_done: false, failures: None });
     }
 
     fn publish(&mut self, now: Wall, event: &RunEvent<'_>) {
@@ -52,8 +55,13 @@ impl State {
         let rules = self.outlets().filter(|(name, _)| self.may_tell(name, &spec.name));
         let found = rules.filter_map(|(name, outlet)| {
             let (occasion, alert) = self.reaction(outlet, event);
-            let notice =
+            let mut notice =
                 occasion.map(|occasion| self.notice_for(outlet, now, (spec, row), occasion));
+            if let Some(notice) = notice.as_mut().filter(|it| it.occasion.is_bad())
+                && let Some(count) = outlet.rule.after_failures.and(event.failures)
+            {
+                notice.reason = shortened(&format!("{count} failures in a row: {}", row.reason));
+            }
             let is_news = notice.is_some() || alert.as_ref() != outlet.alerts.get(&spec.name);
             is_news.then(|| (name.clone(), notice, alert))
         });
@@ -71,7 +79,7 @@ impl State {
         outlet: &NotificationQueue,
         event: &RunEvent<'_>,
     ) -> (Option<Occasion>, Option<OpenAlert>) {
-        let (RunEvent { spec, row, occasions, is_done }, rule) = (*event, &outlet.rule);
+        let (RunEvent { spec, row, occasions, is_done, failures }, rule) = (*event, &outlet.rule);
         let (open, rerun_for) = (outlet.alerts.get(&spec.name).copied(), self.rerun_time(row));
         let stays = open.filter(|alert| !is_done || rerun_for.is_some_and(|it| it < alert.time));
         let hears_recovery = rule.is_pager() || rule.on.contains(&Occasion::Recovery);
@@ -83,7 +91,11 @@ impl State {
             || rerun_for.zip(self.job(&spec.name)).is_some_and(|(it, job)| it < job.status_time);
         // A backfill has one notification for all its runs, and a run has one for all its steps.
         let is_single = row.backfill().is_none() && row.course.step.is_none();
+        let is_early = failures.is_some() && failures < rule.after_failures;
         let is_sent = |occasion: &Occasion| match occasion {
+            Occasion::Failure | Occasion::Lost if is_early => false,
+            // Without an open alert, the receiver has not heard of the failures.
+            Occasion::Recovery if rule.after_failures.is_some() => false,
             Occasion::Approval => true,
             Occasion::Overdue => row.backfill().is_none(),
             Occasion::Recovery => stays.is_none() && (is_single || rerun_for.is_some()),
@@ -189,7 +201,11 @@ impl State {
             JobStatus::Failed | JobStatus::PartiallyFailed => &[Occasion::Failure],
             JobStatus::Untriggered => &[],
         };
-        self.publish(now, &RunEvent { spec: &job.spec, row, occasions, is_done: end.is_done });
+        let failures = Some(job.recent.failed_in_row);
+        self.publish(
+            now,
+            &RunEvent { spec: &job.spec, row, occasions, is_done: end.is_done, failures },
+        );
     }
 
     /// Adds notifications for marks that an execution did not have before.

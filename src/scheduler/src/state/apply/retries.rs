@@ -178,6 +178,9 @@ impl State {
         if job.status == JobStatus::Success && before != job.status && self.counts_in_row(&record) {
             job.recent.edit(|recent| recent.failures = 0);
         }
+        if job.status == JobStatus::Success {
+            self.count_failures(&mut job, &record, record.outcome);
+        }
         let last = job.last_group;
         let succeeds = over && before != JobStatus::Success && job.status == JobStatus::Success;
         self.settle(turn, job, succeeds || (over && self.level < Level::QUIET_CORRECTIONS));

@@ -64,6 +64,7 @@ impl State {
         }
         if sets_status {
             (job.status, job.last_group) = (end.status, Some(group));
+            self.count_failures(&mut job, &record, end.outcome);
             if self.level >= Level::VERDICTS {
                 job.status_time = job.scheduled_time_of(&record);
             }

@@ -24,6 +24,7 @@ pub(super) fn rule(on: &[Occasion], jobs: &[&str]) -> Arc<Notify> {
         channel: "webhook".to_owned(),
         settings: StringMap::default(),
         gap: Duration::from_secs(60),
+        after_failures: None,
     })
 }
 
@@ -102,6 +103,35 @@ fn a_rule_hears_of_what_it_wants_to_of_its_jobs() {
     }
     assert_eq!(some.untold("a"), ["web lost", "web recovery"]);
     some.check_image();
+}
+
+#[test]
+fn rule_waits_for_failures_in_a_row_and_recovers_only_from_those_it_has_sent() {
+    use Outcome::{Failed, Lost, Succeeded};
+    let on = [Occasion::Failure, Occasion::Recovery];
+    let mut bench = bench(&on, &[]);
+    let patient = Notify { after_failures: Some(3), ..Notify::clone(&rule(&on, &[])) };
+    bench.notify("a", Some(Arc::new(patient)));
+    for outcome in [Failed, Failed, Succeeded, Failed, Lost] {
+        bench.run_to("web", outcome);
+    }
+    bench.run_to("db-save", Failed);
+    let rows = bench.claim("web", Trigger::Manual, Plan::Run(vec![target("n1")])).unwrap();
+    bench.run(Command::Cancel { execution: rows.first, reason: "enough".to_owned() });
+    bench.finish(rows.first, Failed);
+    assert!(bench.untold("a").is_empty());
+    bench.check_image();
+    for outcome in [Failed, Failed, Succeeded, Failed] {
+        bench.run_to("web", outcome);
+    }
+    assert_eq!(bench.untold("a"), ["web failure", "web failure", "web recovery"]);
+    assert!(bench.outlet("a").waiting[0].reason.starts_with("3 failures in a row: "));
+
+    let mut pausing = spec("db-save");
+    pausing.set_rules(Rules { pause_after_failures: Some(1), ..Rules::default() });
+    bench.put(pausing);
+    bench.run_to("db-save", Failed);
+    assert_eq!(bench.untold("a")[3..], ["db-save failure"], "no third failure would come");
 }
 
 #[test]

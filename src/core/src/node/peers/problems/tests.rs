@@ -345,6 +345,7 @@ fn save_rule() -> Command {
         channel: "webhook".to_owned(),
         settings: StringMap::default(),
         gap: Duration::ZERO,
+        after_failures: None,
     };
     let (name, rule) = ("ops".to_owned(), Some(Arc::new(rule)));
     Command::Rule(ClusterRule::Notify { name, rule })

@@ -246,7 +246,8 @@ fn job_is_paused_after_failures_in_a_row_with_one_notification() {
     let mut bench = fleet(&[0]);
     let (on, channel) = (vec![Occasion::Paused], "webhook".to_owned());
     let (jobs, labels, settings, gap) = Default::default();
-    let rule = Some(Arc::new(Notify { on, jobs, labels, channel, settings, gap }));
+    let rule =
+        Some(Arc::new(Notify { on, jobs, labels, channel, settings, gap, after_failures: None }));
     bench.change(Command::Rule(ClusterRule::Notify { name: "r".to_owned(), rule }));
     bench.define("j", json!({ "pause_after_failures": 2 }));
     bench.start(&["j"; 6]);

@@ -69,8 +69,15 @@ impl Cluster {
         let mut cluster = Self { bench, store, running: Vec::new() };
         let (jobs, labels, channel) = (Vec::new(), Vec::new(), "webhook".to_owned());
         let on = vec![Occasion::Success, Occasion::Failure, Occasion::Missed, Occasion::Approval];
-        let rule =
-            Notify { on, jobs, labels, channel, settings: StringMap::default(), gap: MINUTE };
+        let rule = Notify {
+            on,
+            jobs,
+            labels,
+            channel,
+            settings: StringMap::default(),
+            gap: MINUTE,
+            after_failures: None,
+        };
         cluster.apply(Command::Rule(ClusterRule::Notify {
             name: "all".into(),
             rule: Some(rule.into()),

@@ -15,6 +15,7 @@ impl Bench {
             channel: "webhook".to_owned(),
             settings: StringMap::default(),
             gap,
+            after_failures: None,
         };
         let (name, rule) = ("ops".to_owned(), Some(Arc::new(rule)));
         self.apply(Command::Rule(ClusterRule::Notify { name, rule }));

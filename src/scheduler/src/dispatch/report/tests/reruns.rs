@@ -16,7 +16,8 @@ fn world_with(limits: Limits, mut fields: Value) -> World {
     world.put("a", &fields);
     let (jobs, labels, settings, gap) = Default::default();
     let (on, channel) = (vec![Occasion::Failure, Occasion::Missed], "pagerduty".to_owned());
-    let rule = Some(Arc::new(Notify { on, jobs, labels, channel, settings, gap }));
+    let rule =
+        Some(Arc::new(Notify { on, jobs, labels, channel, settings, gap, after_failures: None }));
     world.apply(Command::Rule(ClusterRule::Notify { name: "pager".to_owned(), rule }));
     world
 }
