@@ -187,3 +187,44 @@ fn nightly_pipeline_survives_its_leader_and_an_agent_and_is_repeated_and_backfil
         (30, "2025-10-01T02:30:00+02:00", "2025-10-30T02:30:00+01:00")
     );
 }
+
+const SHORT_FORMS: &str = r#"
+notifications:
+  - { name: patient, channel: mail, to: a@example.com, after_failures: 3 }
+jobs:
+  - { name: plain, schedule: "@manually", command: echo a | tr a b, description: Prints b. }
+  - name: slow
+    schedule: 30 0 1 1 *
+    timezone: Europe/Vienna
+    timeout: 1s
+    step_defaults: { cwd: /, env: { HOSTS: "a,b", DAY: "${run:date|offset=-1d|format=%d %b %Y}" } }
+    steps:
+      - { name: hang, command: sleep 60, allow_failure: true }
+      - name: clean
+        run_on: always
+        env: { OWN: 1 }
+        command: echo "$CRONCLAVE_OUTCOME $PWD $HOSTS $DAY $OWN"
+"#;
+
+#[test]
+fn short_forms_run_and_apply_again_without_a_change() {
+    let cluster = Cluster::start(1, 0);
+    let (url, paths) = (cluster.url(0, ""), ["all.yml", "export"].map(|it| cluster.path(it)));
+    let [file, export] = paths.each_ref().map(|it| it.to_str().unwrap());
+    let ok = |args: &[&str]| {
+        let (code, said) = cronclave(&url, args);
+        assert_eq!(code, Some(0), "{args:?}: {said}");
+        said
+    };
+    fs::write(file, SHORT_FORMS).unwrap();
+    ok(&["apply", "--yes", file]);
+    ok(&["export", export]);
+    ok(&["apply", "--dry-run", file]);
+    ok(&["apply", "--dry-run", export]);
+    assert!(ok(&["job", "list"]).contains("Prints b."));
+    assert!(ok(&["notify", "list"]).contains("after 3 failures"));
+    assert!(ok(&["job", "run", "plain", "--wait", "1m"]).lines().any(|line| line == "b"));
+    let (is_good, slow) = run(&cluster, "slow", &json!({ "for": "2026-01-01" }));
+    assert_eq!(field(&slow, "clean", "output"), "failed / a,b 31 Dec 2025 1\n");
+    assert_eq!((is_good, field(&slow, "hang", "reason")), (false, "the run timed out after 1s"));
+}

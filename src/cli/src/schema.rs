@@ -129,6 +129,20 @@ mod tests {
     }
 
     #[test]
+    fn the_schema_of_jobs_knows_short_forms_and_defaults() {
+        let schema = jsonschema::validator_for(&job_file()).unwrap();
+        let text = "- {name: a, command: date, env: {A: 1}, labels: {a: b}, description: why}\n\
+                    - {name: b, timeout: 2h, step_defaults: {executor: docker, image: i}, steps: [\
+                       {name: c, allow_failure: yes, executor_config: {pull: never}},\
+                       {name: d, depends_on: c, max_parallel: 7}]}";
+        schema.validate(&yaml::parse(text).unwrap()).unwrap();
+        for word in ["command", "2h", "image", "yes", "depends_on", "7"] {
+            assert!(!schema.is_valid(&yaml::parse(&text.replace(word, "x")).unwrap()), "{word}");
+        }
+        assert!(!schema.is_valid(&json!({ "name": "a", "schedule": "@daily" })));
+    }
+
+    #[test]
     fn the_schema_of_settings_takes_all_defaults_and_finds_mistakes() {
         let schema = jsonschema::validator_for(&settings_file()).unwrap();
         schema.validate(&KEYS.iter().map(|key| (key.name, key.default)).collect()).unwrap();

@@ -376,3 +376,14 @@ async fn container_gets_each_value_as_one_argument_and_one_variable() {
         assert_eq!(container["Env"].as_array().unwrap()[..2], right);
     }
 }
+
+#[tokio::test]
+async fn container_gets_the_variables_of_a_map_whole() {
+    let (known, address, _dir) = serve();
+    let env = ("env", r#"{"A":"1,${param:p}","B":"${secret:db}"}"#);
+    let spec = run_values::order("docker", &[("image", "a:1"), ("command", "exit 0"), env], "\"");
+    let engine = Engine::new(Some(address), "here".to_owned());
+    run_values::run_on(Terms { engine, ..Terms::default() }, spec).await;
+    let right = [json!("A=1,\""), json!(format!("B={}", run_values::SECRET))];
+    assert_eq!(known.container.lock().unwrap()["Env"].as_array().unwrap()[..2], right);
+}

@@ -244,7 +244,7 @@ fn reference_is_rejected_where_its_value_would_be_more_than_data() {
         ("script", "command", "bash -e <<END\necho ${param:p}\nEND", "another shell"),
         ("script", "command", "bash -c \"echo ${param:p}\"", "another shell"),
         ("script", "command", "# don't\na=$(sh -c \\\n \"b ${param:p}\")", "another shell"),
-        ("docker", "image", "a:${param:p}", "write a fixed value"),
+        ("docker", "image", "a/${param:p}", "only be in the tag"),
         ("docker", "volumes", "${param:p}:/a", "write a fixed value"),
         ("docker", "command", "sh, -c, echo ${param:p}", "another shell"),
         ("ecs", "overrides", "${param:p},a", "the name of the program"),

@@ -60,7 +60,7 @@ async fn a_job_that_is_hardly_meant_so_is_stored_with_a_warning() {
             "unknown field \"shedule\" is ignored; did you mean schedule?",
         ),
         (json!({ "qqqq": 1 }), "unknown field \"qqqq\" is ignored"),
-        (json!({ "timeout": "5m" }), "it belongs in executor_config"),
+        (json!({ "mem_limit": "5M" }), "it belongs in executor_config"),
         (json!({ "schedule": NEVER }), "is never due"),
     ] {
         let stored = bench.put("b", fields).await;

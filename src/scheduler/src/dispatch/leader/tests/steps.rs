@@ -6,6 +6,7 @@ mod links;
 mod repeats;
 mod reruns;
 mod runs;
+mod settings;
 mod timeouts;
 
 use cronclave_history::memory_backend::MemoryBackend;
