@@ -223,7 +223,8 @@ fn short_forms_run_and_apply_again_without_a_change() {
     ok(&["apply", "--dry-run", export]);
     assert!(ok(&["job", "list"]).contains("Prints b."));
     assert!(ok(&["notify", "list"]).contains("after 3 failures"));
-    assert!(ok(&["job", "run", "plain", "--wait", "1m"]).lines().any(|line| line == "b"));
+    ok(&["job", "run", "plain", "--wait", "1m"]);
+    assert!(ok(&["job", "logs", "plain"]).lines().any(|line| line == "b"));
     let (is_good, slow) = run(&cluster, "slow", &json!({ "for": "2026-01-01" }));
     assert_eq!(field(&slow, "clean", "output"), "failed / a,b 31 Dec 2025 1\n");
     assert_eq!((is_good, field(&slow, "hang", "reason")), (false, "the run timed out after 1s"));

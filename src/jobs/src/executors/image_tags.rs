@@ -45,7 +45,7 @@ pub(super) fn split(image: &str, kinds: Kinds) -> Result<(&str, &str), String> {
             && is_tag(&references::replace(tag, kinds, example))
     };
     parts.filter(is_safe).ok_or_else(|| {
-        "a reference can only be in the tag: write a fixed name before it, as in app:${param:tag}".to_owned()
+        "a reference can only be in the tag: write a fixed name, as in app:${param:tag}".to_owned()
     })
 }
 

@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::executor::Executor;
 use super::references::{self, Kinds};
 use super::secret_refs;
-use super::values::Quoted;
 
 /// Returns the variables of a text that is a JSON object of texts.
 pub(super) fn object(text: &str) -> Option<BTreeMap<String, String>> {
@@ -29,7 +27,7 @@ fn pair(entry: &str) -> Option<(String, String)> {
     Some((name.trim().to_owned(), value.to_owned()))
 }
 
-fn is_name(name: &str) -> bool {
+pub(super) fn is_name(name: &str) -> bool {
     !name.is_empty() && !name.contains(|c: char| c == '=' || c.is_whitespace() || c.is_control())
 }
 
@@ -84,44 +82,5 @@ pub(super) fn check_references(text: &str, kinds: Kinds) -> Result<(), String> {
     match object(text).and_then(|_| references::valid(text, kinds).find(is_escaped)) {
         Some(it) => Err(format!("{} cannot have quotes, backslashes or line breaks", it.text)),
         None => Ok(()),
-    }
-}
-
-impl Executor {
-    /// Returns whether `env` is a setting of this executor.
-    pub(crate) fn has_env(self) -> bool {
-        self.has_field("env")
-    }
-
-    /// Returns the variables in the setting `env`, if it is stored as an object.
-    #[doc(hidden)]
-    pub fn env_object(self, env: &str) -> Option<BTreeMap<String, String>> {
-        self.has_env().then(|| object(env))?
-    }
-
-    /// Returns how the setting `env` differs from what it seems to say: in a list every comma ends
-    /// a variable, and a part without `=` is dropped.
-    pub fn env_ambiguity(self, env: &str) -> Option<String> {
-        if !self.has_env() {
-            return None;
-        }
-        if let Some(all) = object(env) {
-            let (name, _) = all.iter().find(|(name, it)| !is_name(name) || it.contains('\0'))?;
-            return Some(format!(
-                "the variable {} in env is not valid: expected a name without spaces and =, and a \
-                 value without NUL characters",
-                Quoted::new(name)
-            ));
-        }
-        if env.trim_start().starts_with("{\"") {
-            return Some("env is not valid: expected a map of texts, or A=1,B=2".to_owned());
-        }
-        let parts: Vec<&str> = env.split(',').filter(|part| !part.trim().is_empty()).collect();
-        let cut = parts.windows(2).find(|pair| pair[0].contains('=') && !pair[1].contains('='))?;
-        let name = Quoted::new(cut[0].split_once('=')?.0.trim());
-        Some(format!(
-            "the value of {name} in env is cut off at its comma, because commas separate the \
-             variables: write env as a map"
-        ))
     }
 }
