@@ -46,7 +46,12 @@ pub(super) fn after_each(
             actual.records.values().filter(|it| it.job == *job && !it.outcome.is_open());
         // The events of a job with reruns are not predicted.
         let is_right = match model.declined.has(job) {
-            true => after <= before || ended.any(|it| it.course.step.is_none() && !it.is_rerun()),
+            true => {
+                after <= before
+                    || ended.any(|it| {
+                        it.course.step.is_none() && (!it.is_rerun() || it.time() > old.status_time)
+                    })
+            }
             false => after == series.get(job).copied().unwrap_or(before),
         };
         count.check(judge, is_right, || {

@@ -98,6 +98,8 @@ impl Trial {
         let mut rules = spec.rules().clone();
         let Rules { parents, calendars, steps, params, hook, .. } = &mut rules;
         (*parents, *calendars, *steps, *params, *hook) = Default::default();
+        // Only a job with steps can have these.
+        (rules.timeout, rules.step_defaults) = Default::default();
         rules.retry.has_jitter = false;
         let nodes = if rules.retry.on == RetryOn::Same { draws.number(1..=2) } else { 1 };
         let pool = if draws.chance(500_000) { "a".to_owned() } else { format!("a:{nodes}") };

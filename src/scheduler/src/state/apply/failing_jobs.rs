@@ -26,13 +26,17 @@ pub(super) fn note_node(job: &mut Job, record: &Execution) {
 
 impl State {
     /// Counts the failures in a row for notification rules, after a run has set the status of its
-    /// job. A rerun can end the series, but is no further failure.
+    /// job. A rerun can end the series, but is no further failure. The first run for a chosen time
+    /// is one, such as a run that a step has called.
     pub(super) fn count_failures(&self, job: &mut Job, record: &Execution, outcome: Outcome) {
         let before = job.recent.failed_in_row;
+        let is_first = record.time() > job.status_time
+            && record.earlier_rounds().is_empty()
+            && record.backfill().is_none();
         let after = match job.status {
             JobStatus::Success => 0,
             JobStatus::Untriggered => before,
-            _ if outcome == Outcome::Cancelled || record.is_rerun() => before,
+            _ if outcome == Outcome::Cancelled || (record.is_rerun() && !is_first) => before,
             JobStatus::Failed | JobStatus::PartiallyFailed => before.saturating_add(1),
         };
         if after != before && self.level >= Level::FAILURES_IN_ROW {

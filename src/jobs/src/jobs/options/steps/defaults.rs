@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Step;
+use super::{APPROVAL, JOB, Step, WAIT};
 use crate::collections::string_map::StringMap;
 use crate::executors::{Executor, Quoted};
 use crate::jobs::json_fields::{Fields, SpecError};
@@ -78,8 +78,7 @@ impl StepDefaults {
         let mut fields = Fields::of(NAME, value.clone())?;
         let mut read = || {
             let executor = fields.text("executor")?.trim().to_owned();
-            let step = Step { executor: executor.clone(), ..Step::default() };
-            if !step.needs_node() {
+            if [APPROVAL, JOB, WAIT].contains(&executor.as_str()) {
                 let text =
                     format!("{executor} cannot be the default executor: name it in each step");
                 return Err(SpecError::Invalid(text));

@@ -41,6 +41,22 @@ fn payment() -> Value {
 }
 
 #[test]
+fn each_time_counts_once_for_the_failures_in_a_row() {
+    let mut cluster = Cluster::new(json!({ "tags": { "dc": "1:1" } }));
+    for (day, is_good, count) in
+        [(2, false, 1), (2, false, 1), (3, false, 2), (1, true, 2), (3, true, 0)]
+    {
+        cluster.ask(&json!({ "for": format!("2026-12-0{day}") }));
+        if is_good {
+            cluster.succeed("job")
+        } else {
+            cluster.fail("job")
+        }
+        assert_eq!(cluster.job().recent.failed_in_row, count, "{day}");
+    }
+}
+
+#[test]
 fn late_success_corrects_the_ended_run_and_a_repeat_continues_behind_it() {
     let mut cluster = Cluster::new(payment());
     let run = cluster.run();
