@@ -229,3 +229,27 @@ fn short_forms_run_and_apply_again_without_a_change() {
     assert_eq!(field(&slow, "clean", "output"), "failed / a,b 31 Dec 2025 1\n");
     assert_eq!((is_good, field(&slow, "hang", "reason")), (false, "the run timed out after 1s"));
 }
+
+/// Each file has commands in its first comment that walk through it.
+#[test]
+fn pipelines_of_other_schedulers_are_valid_and_end_as_their_comments_say() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/contrib/pipelines");
+    let cluster = Cluster::start(1, 0);
+    let url = cluster.url(0, "");
+    let (code, said) = cronclave(&url, &["apply", "--dry-run", folder]);
+    assert!(code == Some(2) && said.contains("11 to create"), "{said}");
+    assert!(said.lines().all(|it| !it.contains("warning:") || it.contains("secret")), "{said}");
+    for file in fs::read_dir(folder).unwrap() {
+        let text = fs::read_to_string(file.unwrap().path()).unwrap();
+        let walks = Vec::from_iter(
+            text.lines().filter_map(|it| it.strip_prefix("#   cronclave job test ")),
+        );
+        assert!(walks.len() > 1, "{text}");
+        for (name, options) in walks.iter().map(|it| it.split_once(' ').unwrap()) {
+            let path = format!("{folder}/{name}");
+            let args = Vec::from_iter(["job", "test", &path].into_iter().chain(options.split(' ')));
+            let (code, said) = cronclave(&url, &args);
+            assert_eq!(code, Some(0), "{args:?}: {said}");
+        }
+    }
+}
