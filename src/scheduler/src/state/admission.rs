@@ -222,7 +222,8 @@ impl<'a> AdmissionView<'a> {
         let uses_quota = !run.is_retry() && run.kind() != ExecutionKind::Approval;
         if run.course.is_forced && self.state.found_before(run).is_none() {
             let counts = uses_quota && self.state.level() >= Level::FAIR_ORDER;
-            return if counts { self.quota(&job.spec) } else { None };
+            let hold = self.deadlock(job, run);
+            return hold.or_else(|| if counts { self.quota(&job.spec) } else { None });
         }
         if job.spec.is_workflow() && self.state.runs.results_len() > ALL_RESULTS_LEN_MAX {
             return Some(Hold::ResultsFull);
@@ -404,7 +405,8 @@ impl AdmissionView<'_> {
         Some(Hold::Limit { label: label.to_owned(), max })
     }
 
-    /// A workflow does not begin if it and others would then wait for each other's limits.
+    /// A workflow does not begin if it and others would then wait for each other's limits. This
+    /// also holds for a forced one, because its steps keep to their limits.
     fn deadlock(&self, job: &Job, run: &Execution) -> Option<Hold> {
         if !begins_workflow(job, run) {
             return None;
@@ -413,7 +415,7 @@ impl AdmissionView<'_> {
         Some(Hold::Limit { label: label.to_owned(), max })
     }
 
-    /// Quotas are the only rule for forced runs. They count the steps of a workflow, not its run.
+    /// Quotas also hold for forced runs. They count the steps of a workflow, not its run.
     pub(super) fn quota(&self, spec: &JobSpec) -> Option<Hold> {
         let (name, team) = self.state.teams().of_job(&spec.name)?;
         let (kind, max) = match self.state.room_of(name, self.now) {

@@ -484,12 +484,11 @@ impl Case<'_> {
                 .any(|all| matches!(all[..], [only] if only.id == record.run()))
         };
         let is_cycle = !holders.is_empty() && holders.iter().all(waits_for_it);
-        // No limit is exceeded for runs that were forced, or began under other limits or labels.
+        // No limit is exceeded for runs that began under other limits or labels.
         let was_admitted = |it: &Execution| {
             let run = state.open_execution(it.run()).zip(state.job(&it.job));
             began(it) > self.runs.limits_changed
-                && run
-                    .is_some_and(|(run, job)| !run.course.is_forced && run.revision == job.revision)
+                && run.is_some_and(|(run, job)| run.revision == job.revision)
         };
 
         self.never(

@@ -229,3 +229,18 @@ fn workflow_that_would_close_a_cycle_of_limits_begins_later() {
     cluster.succeed("x y late late z late");
     assert_eq!(cluster.job().success_count, 3);
 }
+
+#[test]
+fn forced_workflow_exceeds_a_limit_but_closes_no_cycle() {
+    let mut cluster = Cluster::new(json!({}));
+    for (holds, needs) in [("x", "y"), ("x", "y"), ("y", "x")] {
+        let late = json!({ "name": "late", "parents": holds, "metadata": { needs: "1" } });
+        cluster.limit_to_one(holds);
+        cluster.limit_to_one(needs);
+        cluster.put(json!({ "metadata": { holds: "1" }, "steps": [{ "name": holds }, late] }));
+        cluster.ask(&json!({ "force": true }));
+    }
+    assert_eq!(cluster.active(), "x x");
+    cluster.succeed("x x late late y late");
+    assert_eq!(cluster.job().success_count, 3);
+}
