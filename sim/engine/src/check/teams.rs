@@ -4,7 +4,8 @@
 //! - A job runs on its team's nodes, without the rights of the node, and with no other team's
 //!   secret.
 //! - A member lets a job follow one of another team only if that is shared with it.
-//! - A member neither ends nor changes a pause or a drain that the cluster's admin has set.
+//! - A member neither ends nor changes a pause or a drain that the cluster's admin has set, and
+//!   forces no run through such a pause.
 //! - No team exceeds its quotas of runs, and teams take turns at a limit that they share.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use cronclave_core::history::change::Change;
 use cronclave_core::id::{JobName, LogIndex, NodeName};
 use cronclave_core::jobs::definitions::{Definition, Edit, Item};
 use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::nodes::Drain;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::teams::Teams;
@@ -35,6 +37,12 @@ use crate::check::violations::{Count, Judge, Verdict};
 /// How often another team may get a shared limit while a run waits for it. The leader may have
 /// decided once before it knew of that run.
 const TURNS_MAX: u32 = 2;
+
+/// Returns whether a pause stops a job, or one of its steps.
+pub(crate) fn stops_part_of(state: &State, pause: &Scope, spec: &JobSpec) -> bool {
+    let covers = |it: &JobSpec| pause.covers_in(state.teams(), it);
+    covers(spec) || spec.tasks().any(|(_, it)| covers(&it))
+}
 
 #[derive(Debug)]
 pub(crate) struct TeamRules {
@@ -130,6 +138,14 @@ impl TeamRules {
             self.count.check(judge, pause.is_none() && node.is_none(), || {
                 format!("a member has changed what the admin has set: {pause:?}, {node:?}")
             });
+            let new = actual.records.values().filter(|it| before.open_execution(it.id).is_none());
+            let forced = new.filter(|it| it.course.is_forced && it.outcome.is_open());
+            for job in forced.filter_map(|it| before.job(&it.job)) {
+                let pause = self.pauses.keys().find(|it| stops_part_of(before, it, &job.spec));
+                self.count.check(judge, pause.is_none(), || {
+                    format!("a member has forced {} through the pause {pause:?}", job.spec.name)
+                });
+            }
         } else if entry.by.iter().all(|by| by.credential.is_none()) && before.level() >= Level(10) {
             if let Command::Rule(
                 ClusterRule::Pause { scope, .. } | ClusterRule::PauseUntil { scope, .. },

@@ -314,14 +314,17 @@ impl Write {
             Self::DeleteJob(name) | Self::ForgetRuns(name) | Self::Count(name, _) => {
                 Action::OnJob(Rank::Editor, name)
             }
-            Self::RunWith { name, settings, .. } => Action::RunWith(name, settings),
-            Self::RunAs(name, options) => Action::of_manual_run(name, options.settings.as_deref()),
+            Self::RunWith { name, settings, is_forced } => {
+                Action::of_manual_run(name, Some(settings), *is_forced)
+            }
+            Self::RunAs(name, options) => {
+                Action::of_manual_run(name, options.settings.as_deref(), options.is_forced)
+            }
+            Self::ForceJob(name) => Action::Force(name, None),
             Self::Run(command) => Action::of_run(command),
             Self::Node(name, change) => Action::of_node(name, change),
             Self::Acknowledge(it) => Action::of_acknowledge(it),
-            Self::ToggleJob(name) | Self::RunJob(name) | Self::ForceJob(name) => {
-                Action::OnJob(Rank::Operator, name)
-            }
+            Self::ToggleJob(name) | Self::RunJob(name) => Action::OnJob(Rank::Operator, name),
             Self::Cancel { execution, .. } => Action::Cancel(*execution),
             Self::DeleteTree(name) => Action::DeleteTree(name),
             Self::Access(change) => Action::of_access(change),
@@ -375,6 +378,7 @@ impl Write {
                 Action::Save(JobSpec { name, .. })
                 | Action::OnJob(_, name)
                 | Action::RunWith(name, _)
+                | Action::Force(name, _)
                 | Action::OnPause(Scope::Job(name))
                 | Action::Delete(name)
                 | Action::DeleteTree(name)

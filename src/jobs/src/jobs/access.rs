@@ -122,7 +122,7 @@ pub enum Denial {
     /// The team has as many settings or tokens of a kind as it can.
     #[error("the team has {0} of this kind, which is the maximum")]
     TeamIsFull(u32),
-    /// A member of a team would end or change a pause or a drain that is not the team's.
+    /// A member of a team would end, change or pass a pause or a drain that is not the team's.
     #[error("an operator of the cluster has set the pause or drain: ask one to end it")]
     Locked,
     /// A step runs or waits for a job that the client may not use.

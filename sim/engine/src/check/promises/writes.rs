@@ -38,6 +38,7 @@ use cronclave_scheduler::state::trust::{Enrolment, Proof, TokenId, TrustChange, 
 use super::facts::Fact;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::dependencies::runs_itself;
+use crate::check::teams::stops_part_of;
 
 /// Refusals are compared without their values.
 const STALE: Reject = Reject::StaleRevision(Revision(0));
@@ -61,7 +62,7 @@ pub(super) struct Promise<'a> {
     pub(super) refusals: Vec<(Reject, bool)>,
     /// Whether it may be refused as invalid.
     pub(super) may_be_invalid: bool,
-    /// The pause that it begins or changes.
+    /// The pause that it begins or changes, or one through which it forces a run.
     pub(super) pause: Option<&'a Scope>,
     /// What is true when it is acknowledged, and what stays true.
     pub(super) effects: Vec<(&'static str, Effect<'a>)>,
@@ -562,6 +563,11 @@ impl<'a> Promise<'a> {
             && self.state.level() >= Level::VERDICTS
             && runs.all(|it| it.is_rerun());
         let is_forbidden = is_active && !waits && job.spec.concurrency == Concurrency::Forbid;
+        if asked.is_forced {
+            let locked = self.state.pauses().open().filter(|it| it.is_locked);
+            self.pause =
+                locked.map(|it| &it.scope).find(|it| stops_part_of(self.state, it, &job.spec));
+        }
         let is_skipped = !asked.is_forced && (self.is_paused() || is_forbidden);
         // Quotas and the limit of open executions also hold for a forced run.
         let quotas = self.state.teams().of_job(name).map(|it| it.1.quotas).unwrap_or_default();

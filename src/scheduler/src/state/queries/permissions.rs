@@ -36,6 +36,8 @@ pub enum Action<'a> {
     OnPause(&'a Scope),
     /// It runs this job with these settings.
     RunWith(&'a JobName, &'a StringMap),
+    /// It runs this job in spite of its pauses, with these settings if there are any.
+    Force(&'a JobName, Option<&'a StringMap>),
     /// It deletes this job and those after it.
     DeleteTree(&'a JobName),
     /// It saves or deletes this secret, notification rule, calendar or limit.
@@ -67,12 +69,13 @@ impl Command {
             }
             Self::ToggleJob { name, .. } => Action::OnJob(Rank::Operator, name),
             Self::Claim(claims) => match &claims[..] {
-                [Claim { job, plan: Plan::With { settings, .. }, .. }] => {
-                    Action::RunWith(job, settings)
+                [Claim { job, plan: Plan::With { settings, is_forced, .. }, .. }] => {
+                    Action::of_manual_run(job, Some(settings), *is_forced)
                 }
                 [Claim { job, plan: Plan::Asked(asked), .. }] => {
-                    Action::of_manual_run(job, asked.settings.as_deref())
+                    Action::of_manual_run(job, asked.settings.as_deref(), asked.is_forced)
                 }
+                [Claim { job, plan: Plan::Force(_), .. }] => Action::Force(job, None),
                 [Claim { job, .. }] => Action::OnJob(Rank::Operator, job),
                 _ => Action::OnAll(Rank::Admin),
             },
@@ -138,8 +141,16 @@ impl<'a> Action<'a> {
     }
 
     #[doc(hidden)]
-    pub fn of_manual_run(job: &'a JobName, settings: Option<&'a StringMap>) -> Self {
-        settings.map_or(Self::OnJob(Rank::Operator, job), |settings| Self::RunWith(job, settings))
+    pub fn of_manual_run(
+        job: &'a JobName,
+        settings: Option<&'a StringMap>,
+        is_forced: bool,
+    ) -> Self {
+        match settings {
+            _ if is_forced => Self::Force(job, settings),
+            Some(settings) => Self::RunWith(job, settings),
+            None => Self::OnJob(Rank::Operator, job),
+        }
     }
 
     #[doc(hidden)]
@@ -196,6 +207,7 @@ impl<'a> Action<'a> {
                 Rank::Editor
             }
             Self::OnSetting(..) | Self::OnToken(..) => Rank::Admin,
+            Self::Force(job, settings) => Self::of_manual_run(job, settings, false).rank(),
             Self::Approve(..) => Rank::Viewer,
             Self::OnJob(rank, _) | Self::OnNode(rank, _) | Self::OnAll(rank) => rank,
             Self::Cancel(_) | Self::OnJobs(_) | Self::OnPause(_) | Self::Edits => Rank::Operator,
@@ -277,12 +289,16 @@ impl State {
         }
     }
 
-    /// Returns whether an action would end or change a pause or a drain of a role for all jobs.
+    /// Returns whether an action would end, change or pass a pause or drain of a role for all jobs.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few actions affect pauses and drains")]
     fn is_locked(&self, role: &Role, action: Action<'_>) -> bool {
         let has_lock = |scope: &Scope| self.pauses().get(scope).is_some_and(|it| it.is_locked);
         match action {
             Action::OnPause(scope) => has_lock(scope),
+            Action::Force(job, _) => self.job(job).is_some_and(|job| {
+                let is_held = |it: &JobSpec| self.pauses().scopes_of(it).any(|it| has_lock(&it));
+                is_held(&job.spec) || job.spec.tasks().any(|(_, step)| is_held(&step))
+            }),
             Action::Delete(job) => has_lock(&Scope::Job(job.clone())),
             Action::DeleteTree(job) => {
                 self.own_tree(Some(role), job).into_iter().any(|it| has_lock(&Scope::Job(it)))
@@ -305,6 +321,9 @@ impl State {
             Action::Save(spec) => self.check_save(role, spec),
             Action::RunWith(job, settings) => {
                 self.check_commands(role, job, settings.iter().flat_map(|(_, text)| names(text)))
+            }
+            Action::Force(job, settings) => {
+                self.check_reach(role, Action::of_manual_run(job, settings, false))
             }
             Action::DeleteTree(_) if !role.is_of_teams() => Err(Denial::OnlySomeJobs),
             Action::OnJob(_, job)

@@ -3,6 +3,7 @@
 use super::*;
 use crate::jobs::nodes::NodeChange;
 use crate::jobs::pause_scope::Scope;
+use crate::state::claim::Asked;
 
 fn pause(scope: &Scope) -> Command {
     Command::Rule(ClusterRule::Pause {
@@ -94,5 +95,69 @@ fn step_waits_for_the_pause_of_its_label_and_has_no_deadline_if_its_run_began_be
         assert!(bench.running().is_empty());
         bench.apply(resume(&db));
         assert_eq!(bench.running().len(), usize::from(began_before));
+    }
+}
+
+/// Returns a plain job and a workflow, each with the label `db` on what runs.
+fn with_label() -> [Value; 2] {
+    let config = json!({ "command": "true" });
+    let step = |name| json!({ "name": name, "metadata": { "db": "" }, "executor_config": config });
+    let steps = ["a", "b"].map(step);
+    let workflow = json!({ "steps": steps, "executor": "", "executor_config": {} });
+    [json!({ "metadata": { "db": "" } }), workflow]
+}
+
+/// Returns all commands that force a run of `web-a`.
+fn forced_runs(bench: &mut Bench) -> [Command; 3] {
+    let claim = bench.by_hand("web-a");
+    let Plan::Run(targets) = claim.plan.clone() else { panic!("{claim:?}") };
+    let asked = Asked::new(targets.clone(), true, None, Arc::default(), String::new(), false);
+    let with = Plan::With { targets: targets.clone(), is_forced: true, settings: Arc::default() };
+    [Plan::Force(targets), with, Plan::Asked(Box::new(asked))]
+        .map(|plan| Command::Claim(vec![Claim { plan, ..claim.clone() }]))
+}
+
+#[test]
+fn team_forces_a_run_only_through_its_own_pauses() {
+    let (own, team) = (Scope::Job(name("web-a")), Scope::Team("web".to_owned()));
+    for job in with_label() {
+        for (scope, is_locked) in [
+            (Scope::Cluster, true),
+            (team.clone(), true),
+            (own.clone(), true),
+            (Scope::Label("db".to_owned()), true),
+            (Scope::Label("api".to_owned()), false),
+        ] {
+            let mut bench = two_teams();
+            bench.store("web-a", job.clone());
+            // The team's own pause does not hide the other one.
+            assert_eq!(bench.apply_as("web:operator", pause(&own)).0, DONE);
+            assert_eq!(bench.apply_as("operator", pause(&scope)).0, DONE);
+            for force in forced_runs(&mut bench) {
+                let before = bench.state.open_count();
+                let answer = bench.apply_as("web:admin", force.clone()).0;
+                assert_eq!(answer == denied(Denial::Locked), is_locked, "{scope:?}: {force:?}");
+                assert_eq!(bench.apply_as("data:admin", force.clone()).0, denied(Denial::Hidden));
+                bench.apply_as("editor", force);
+                assert_eq!(bench.state.open_count() - before, if is_locked { 1 } else { 2 });
+            }
+        }
+    }
+}
+
+#[test]
+fn forced_run_of_a_team_waits_for_the_end_of_a_drain() {
+    for job in with_label() {
+        let mut bench = two_teams();
+        bench.introduce(|_| {});
+        bench.store("web-a", job);
+        let forced = forced_runs(&mut bench);
+        let node = |change| Command::Node(NodeName::new("web-1").unwrap(), change);
+        bench.apply(node(NodeChange::Drain { lasts: None, reason: String::new() }));
+        bench.pass(Duration::from_secs(1));
+        forced.into_iter().for_each(|it| drop(bench.apply_as("web:admin", it)));
+        (0..2).for_each(|_| assert!(bench.running().is_empty()));
+        bench.apply(node(NodeChange::Resume));
+        assert!(bench.running().len() >= 3);
     }
 }
