@@ -137,6 +137,7 @@ scenarios! {
     steps_on_lost_agents,
     steps_through_outages,
     steps_through_snapshots,
+    teams_at_a_limit_on_nodes_with_slots,
     teams_at_work,
     teams_through_outages,
     thousands_of_jobs,

@@ -60,6 +60,18 @@ fn limit_that_only_one_team_uses_does_not_change_its_turns_at_a_node() {
 }
 
 #[test]
+fn teams_take_turns_at_a_shared_limit_on_nodes_with_slots() {
+    let mut bench = shared_nodes(Some(4));
+    set_limit(&mut bench, "db", 1);
+    flood(&mut bench, "bulk-a", on("a", &["db"]), 9);
+    flood(&mut bench, "web-a", on("a", &["db"]), 9);
+    flood(&mut bench, "web-b", on("b", &[]), 20);
+    for job in ["web-a", "bulk-a", "web-a", "bulk-a"] {
+        assert_eq!(["b", "a"].map(|it| next_on(&mut bench, it)), ["web-b", job]);
+    }
+}
+
+#[test]
 fn turns_at_one_node_do_not_count_at_another() {
     let mut bench = shared_nodes(Some(1));
     for (job, host) in [("bulk-a", "a"), ("web-b", "b"), ("data-b", "b"), ("web-a", "a")] {
