@@ -48,3 +48,18 @@ fn report_accounts_for_each_second_across_a_restart() {
     let (_, table) = report(&cluster, &["--only", "unknown,missed"]);
     assert!(table.contains("history was deleted") && !table.contains("misfire"), "{table}");
 }
+
+#[test]
+fn check_fails_for_a_node_that_was_left_out() {
+    let mut cluster = Cluster::start(1, 1);
+    let job = json!({ "name": "tick", "schedule": "* * * * * *", "node_wait": "1s",
+                      "executor": "shell", "executor_config": { "command": "true" } });
+    cluster.put_job(0, &job);
+    wait("runs on both nodes", || (cluster.rows(0, "tick")?.len() >= 4).then_some(()));
+    cluster.kill(1);
+    // The kill may have hit a run.
+    let check = |more| report(&cluster, &["--check", "--allow", "pending,lost", "--allow", more]);
+    let (_, table) = wait("a failed check", || Some(check("failed")).filter(|it| it.0 == Some(1)));
+    assert!(table.contains("left out while away"), "{table}");
+    assert_eq!(check("failed,left-out").0, Some(0));
+}

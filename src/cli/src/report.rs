@@ -1,5 +1,6 @@
 //! `cronclave report`: a verdict for each scheduled time of a period.
 
+use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
@@ -52,16 +53,35 @@ pub(crate) struct ReportArgs {
     /// Print CSV: a line for each job, or with --details or --only for each scheduled time
     #[arg(long, conflicts_with_all = ["json", "output"])]
     csv: bool,
-    /// Exit with 1 unless there are scheduled times and all of them are on_time
+    /// Exit with 1 unless there are scheduled times and all of them are on_time on all nodes
     #[arg(long)]
     check: bool,
-    /// Further verdicts that --check accepts, such as late,skipped
+    /// Further verdicts that --check accepts, such as late,skipped; left_out accepts runs that
+    /// went on without an absent node
     #[arg(long, value_name = "VERDICT,...", value_delimiter = ',', requires = "check")]
-    allow: Vec<Verdict>,
+    allow: Vec<Allowed>,
     #[command(flatten)]
     team: TeamFilter,
     #[command(flatten)]
     asking: ClusterClient,
+}
+
+/// A value of `--allow`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Allowed {
+    Verdict(Verdict),
+    LeftOut,
+}
+
+impl FromStr for Allowed {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.trim().replace(['-', ' '], "_").eq_ignore_ascii_case("left_out") {
+            return Ok(Self::LeftOut);
+        }
+        text.parse().map(Self::Verdict).map_err(|names| format!("{names}, left_out"))
+    }
 }
 
 /// Prints the report.
@@ -114,16 +134,24 @@ fn fetch(args: &ReportArgs) -> Result<Value, ExitError> {
 }
 
 /// Returns the verdicts that occur and are neither `on_time` nor allowed, with their numbers.
-fn others(report: &Report, allowed: &[Verdict]) -> impl Iterator<Item = (Verdict, u64)> {
+fn others(report: &Report, allowed: &[Allowed]) -> impl Iterator<Item = (Verdict, u64)> {
     let counts = report.counts.iter().map(|(verdict, count)| (*verdict, *count));
-    counts.filter(|(it, count)| *count > 0 && *it != Verdict::OnTime && !allowed.contains(it))
+    counts.filter(|(it, count)| {
+        *count > 0 && *it != Verdict::OnTime && !allowed.contains(&Allowed::Verdict(*it))
+    })
 }
 
-fn check(report: &Report, allowed: &[Verdict]) -> Result<(), ExitError> {
+fn check(report: &Report, allowed: &[Allowed]) -> Result<(), ExitError> {
     let counted = others(report, allowed).map(|(it, count)| format!("{count} {}", it.as_str()));
     let mut problems: Vec<String> = counted.collect();
-    if report.jobs.iter().any(|job| !job.gaps.is_empty()) && !allowed.contains(&Verdict::Unknown) {
+    if report.jobs.iter().any(|job| !job.gaps.is_empty())
+        && !allowed.contains(&Allowed::Verdict(Verdict::Unknown))
+    {
         problems.push("a part of the period is unknown".to_owned());
+    }
+    let left_out: u64 = report.jobs.iter().map(|job| job.left_out).sum();
+    if left_out > 0 && !allowed.contains(&Allowed::LeftOut) {
+        problems.push(format!("{left_out} left_out (a node was away: see --details)"));
     }
     if report.scheduled == 0 {
         problems.push("there are no scheduled times in the period".to_owned());

@@ -9,6 +9,10 @@ use crate::jobs::execution::{Execution, Outcome};
 /// The most nodes that a run names as left out. With autoscaling, thousands can be gone.
 pub const LEFT_OUT_MAX: usize = 16;
 
+/// The end of the reason of an execution whose node is no longer expected to run it.
+#[doc(hidden)]
+pub const NOT_EXPECTED: &str = "the node is drained, has left, or no longer matches";
+
 #[doc(hidden)]
 impl Execution {
     /// Returns whether it waits for the return of its node.
@@ -36,9 +40,10 @@ impl Execution {
         }
     }
 
-    /// Returns the nodes that its run has left out, as far as this record knows.
+    /// Returns the expected nodes that its run has left out, as far as this record knows.
     pub fn left_out(&self) -> impl Iterator<Item = &NodeName> {
-        let own = self.node.iter().filter(|_| self.is_left_out()).map(|node| &node.name);
-        own.chain(self.course.left_out.iter().flat_map(|names| names.iter()))
+        let is_missing = self.is_left_out() && !self.reason.ends_with(NOT_EXPECTED);
+        let own = if is_missing { self.node.as_ref().map(|node| &node.name) } else { None };
+        own.into_iter().chain(self.course.left_out.iter().flat_map(|names| names.iter()))
     }
 }

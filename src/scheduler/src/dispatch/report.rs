@@ -6,6 +6,7 @@
 //! | `lifetimes` | the definitions that jobs had during the period, from the audit log |
 //! | `timetable` | the scheduled times that follow from these definitions |
 //! | `runs` | the reasons and the lateness of runs; [`crate::verdict`] judges them |
+//! | `absent_nodes` | the nodes that runs for all nodes have gone on without |
 //! | `findings` | verdicts for ranges of time, of which later ones replace earlier ones |
 //! | `job_period` | the verdicts of one job, from its timetable, its records and the state |
 //! | `summary` | the counts, lines and notes of one job |
@@ -16,6 +17,7 @@
 //! - A report shows one state of the cluster, however long the history takes to read.
 //! - The work depends on the number of records and of days, and not on that of scheduled times.
 
+mod absent_nodes;
 mod findings;
 mod job_period;
 mod lifetimes;

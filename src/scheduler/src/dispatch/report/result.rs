@@ -40,6 +40,10 @@ pub struct JobReport {
     pub scheduled: u64,
     /// Number of scheduled times with each verdict.
     pub counts: BTreeMap<Verdict, u64>,
+    /// Number of successful times whose runs for all nodes went on without an absent node, on which
+    /// no rerun has succeeded since. They are also in `counts`.
+    #[serde(default)]
+    pub left_out: u64,
     /// Parts of the period in which the job may have had more scheduled times than are counted.
     pub gaps: Vec<Gap>,
     /// Sentences about what affects the scheduled times, such as a new schedule.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::absent_nodes::left_out_by;
 use super::findings::Finding;
 use crate::id::NodeName;
 use crate::jobs::execution::{Execution, Outcome};
@@ -30,7 +31,7 @@ pub(super) fn describe(run: &RecordedRun, late_after: Option<Duration>) -> Findi
         delay: *delay,
         attempts: placed().map(|(it, _)| it.attempt).max().unwrap_or(0),
         nodes: nodes.into_iter().cloned().collect(),
-        left_out: records.iter().flat_map(|it| it.left_out()).cloned().collect(),
+        left_out: left_out_by(run).cloned().collect(),
         ..Finding::new(results.verdict(), "")
     };
     if let Some(result) = results.decisive() {

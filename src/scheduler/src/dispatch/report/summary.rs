@@ -1,5 +1,6 @@
 //! The counts, lines and notes of one job, from its verdicts: [`Summary`].
 
+use super::absent_nodes::lacks_node;
 use super::findings::Finding;
 use super::job_period::JobPeriod;
 use super::lifetimes::Lifetimes;
@@ -30,7 +31,7 @@ impl Summary<'_, '_> {
         let notes = notes(self.verdicts);
         let JobPeriod { options, life, timetable, accounts, findings, gaps, .. } = self.verdicts;
         let mut counts = Verdict::ALL.map(|verdict| (verdict, 0_u64));
-        let mut lines = Vec::new();
+        let (mut lines, mut left_out) = (Vec::new(), 0);
         for (first, piece) in &findings.pieces {
             let recorded = piece.count.map(|count| Span { first: *first, last: piece.last, count });
             let Some(span) = recorded.or_else(|| timetable.span(*first, piece.last)) else {
@@ -39,6 +40,7 @@ impl Summary<'_, '_> {
             let verdict = piece.finding.verdict;
             let count = &mut counts[verdict as usize].1;
             *count = count.saturating_add(span.count);
+            left_out += u64::from(verdict.is_success() && lacks_node(accounts, *first));
             if options.details.as_ref().is_some_and(|listed| listed.contains(&verdict)) {
                 let spans = divided(timetable, span);
                 *self.lines_left =
@@ -59,6 +61,7 @@ impl Summary<'_, '_> {
             deleted: life.deleted.is_some(),
             scheduled: counts.iter().fold(0, |sum, (_, count)| sum.saturating_add(*count)),
             counts: counts.into(),
+            left_out,
             gaps: gaps.iter().map(gap).collect(),
             notes,
             times: options.details.is_some().then_some(lines),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{AdmissionView, Deadline, Hold, Reason};
 use crate::id::NodeName;
-use crate::jobs::absence::Absence;
+use crate::jobs::absence::{Absence, NOT_EXPECTED};
 use crate::jobs::execution::{Execution, Outcome, RunResult, Target, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::options::{CatchUp, Misfire};
@@ -43,7 +43,7 @@ impl AdmissionView<'_> {
                 if state.known_node(node).is_some_and(|it| state.expects(it, &job.spec)) {
                     return Ok(job);
                 }
-                (Outcome::Missed, "the node is drained, has left, or no longer matches")
+                (Outcome::Missed, NOT_EXPECTED)
             }
             Some(_) | None => (Outcome::Missed, "its job or its history was deleted"),
         };

@@ -375,3 +375,16 @@ fn node_that_stays_away_is_left_out_and_fails_nothing() {
         }
     }
 }
+
+#[test]
+fn node_that_leaves_while_a_run_waits_for_it_is_not_named_as_left_out() {
+    for mut world in both_forms(json!({ "tags": { "role": "cronclave" } })) {
+        world.set_away(true);
+        world.run();
+        world.after(0);
+        world.apply(Command::Node(world.bench.nodes[1].name.clone(), NodeChange::Forget));
+        world.after(1);
+        assert_eq!(world.outcomes_on_b(), [Outcome::Skipped]);
+        assert_eq!(world.history.values().flat_map(|it| it.left_out()).count(), 0);
+    }
+}

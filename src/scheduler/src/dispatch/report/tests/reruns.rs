@@ -3,6 +3,7 @@
 use super::*;
 use crate::dispatch::timing::Schedules;
 use crate::jobs::execution::Outcome::{Failed, Lost, Succeeded};
+use crate::jobs::nodes::{NodeNews, NodeProfile};
 use crate::jobs::notifications::{Notify, Occasion};
 use crate::jobs::run_details::RunRequest;
 use crate::jobs::run_status::JobStatus;
@@ -211,4 +212,36 @@ fn periods_join_up_across_changes_of_the_schedule() {
     };
     let starts: Vec<String> = world.page(name("a"), select).rows.iter().map(start).collect();
     assert_eq!(starts, ["00", "10", "20", "33"]);
+}
+
+#[test]
+fn time_counts_as_left_out_until_a_rerun_succeeds_on_the_absent_node() {
+    let steps = json!([{ "name": "step", "executor_config": { "command": "true" } }]);
+    let tags = json!({ "role": "any" });
+    let workflow = json!({ "tags": tags, "steps": steps, "executor": "", "executor_config": {} });
+    for mut world in [json!({ "tags": tags }), workflow].map(world) {
+        let learn = |world: &mut World, news| world.apply(Command::Nodes(Box::new(news)));
+        let profiles = world
+            .nodes
+            .iter()
+            .map(|it| changed!(NodeProfile::new(it.name.clone(), it.id), tags = it.tags.clone()));
+        let all = changed!(NodeNews::default(), described = profiles.map(Arc::new).collect());
+        let left_out = |world: &World| world.report(0, 60).jobs[0].left_out;
+        learn(&mut world, all.clone());
+        world.succeed_at([10]);
+        let absent = world.nodes.pop().unwrap();
+        let gone = vec![(absent.name.clone(), world.wall)];
+        learn(&mut world, changed!(NodeNews::default(), gone = gone));
+        world.succeed_at([20]);
+        world.end_at(30, Failed);
+        assert_eq!(left_out(&world), 1);
+        world.rerun("a", 30, Succeeded);
+        assert_eq!(left_out(&world), 2);
+        world.nodes.push(absent);
+        learn(&mut world, all);
+        for (time, outcome, rest) in [(20, Failed, 2), (20, Succeeded, 1), (30, Succeeded, 0)] {
+            world.rerun("a", time, outcome);
+            assert_eq!(left_out(&world), rest, "{time} {outcome:?}");
+        }
+    }
 }
