@@ -92,6 +92,7 @@ fn search_finds_the_section_and_keeps_its_words_text() {
     for (query, section) in [
         ("quorum+lost", "docs/runbooks#quorum_lost"),
         ("CronclaveIsLate", "docs/runbooks#cronclaveislate"),
+        ("SSO", "docs/security#sign-in-with-openid-connect"),
         ("RBAC", "docs/security#roles"),
         ("DST", "docs/schedules#when-the-clocks-change"),
         ("retention", "docs/operating#history-retention"),

@@ -68,6 +68,13 @@ fn score(page: &Page, section: &Section, words: &[&str]) -> Option<usize> {
     // A row of a table that begins with the words defines them, as a heading does.
     let is_defined = heading == phrase || text.contains(&format!("\n{phrase} |"));
     let is_phrase = heading.contains(&phrase) || text.contains(&phrase);
+    // "SSO" is also a part of "processor", which is a worse match.
+    let begins_words = words.iter().all(|word| {
+        [&title, &heading, &text].iter().any(|text| {
+            text.match_indices(word).any(|(at, _)| !text[..at].ends_with(char::is_alphanumeric))
+        })
+    });
+    score += 20 * usize::from(begins_words);
     is_its_own.then_some(score + 40 * usize::from(is_defined) + 15 * usize::from(is_phrase))
 }
 
