@@ -506,6 +506,7 @@ fn holders_for<'a>(state: &'a State, record: &Execution) -> Vec<&'a Arc<Executio
         || state.limits().iter().filter(|(label, max, used)| used >= max && has(record, label));
     state
         .open()
-        .filter(|it| it.outcome != Outcome::Waiting && full().any(|(label, ..)| has(it, label)))
+        .filter(|it| it.outcome != Outcome::Waiting || it.attempt > 1)
+        .filter(|it| full().any(|(label, ..)| has(it, label)))
         .collect()
 }
