@@ -58,6 +58,12 @@ impl State {
                 execution.course.lineage.as_mut().is_some_and(|lineage| rename.lineage(lineage))
             });
         }
+        // Outdated first jobs could have either name, and mean another job by it.
+        let mut changed = self.update_firsts(turn);
+        if let Some(has_other_parents) = changed.remove(from) {
+            *changed.entry(to.clone()).or_default() |= has_other_parents;
+        }
+        turn.rewired_early = changed;
         self.flows.rename(rename);
         self.rename_in_settings(rename, &others);
         self.capacity.change_pauses(|pauses| pauses.rename(rename));
@@ -66,8 +72,6 @@ impl State {
         }
         self.release_alerts(turn.stamp, from, Some(to));
         self.alerts.rename(rename);
-        // The graph keeps its shape, so no join is decided anew.
-        let rewired = turn.rewired.iter().map(|job| rename.of(job)).collect();
         let spec = JobSpec { name: to.clone(), ..relinked(&old.spec, rename) };
         let gains_rights = self.is_confined(&old.spec) && !self.is_confined(&spec);
         let stays_confined = gains_rights && self.level >= Level::WHOLE_CHANGES;
@@ -83,7 +87,8 @@ impl State {
             self.store_job(turn, Arc::new(child));
         }
         self.relink_jobs(turn, &linking, rename);
-        turn.rewired = rewired;
+        // The graph keeps its shape, so no join is decided anew.
+        turn.rewired.clear();
         let is_its = |execution: &Execution| execution.job_created == old.created;
         self.rewrite_executions(turn, from, |it| {
             is_its(it).then(|| rename.name(&mut it.job)).is_some()

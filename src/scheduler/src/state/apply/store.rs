@@ -59,7 +59,12 @@ impl State {
 
     /// Updates the first jobs after parents have changed, and returns the jobs that this affects.
     pub(super) fn update_firsts(&mut self, turn: &mut Turn) -> BTreeMap<JobName, bool> {
-        self.flows.update_firsts(&std::mem::take(&mut turn.rewired), &self.catalog)
+        let rewired = std::mem::take(&mut turn.rewired);
+        let mut changed = std::mem::take(&mut turn.rewired_early);
+        for (job, has_other_parents) in self.flows.update_firsts(&rewired, &self.catalog) {
+            *changed.entry(job).or_default() |= has_other_parents;
+        }
+        changed
     }
 
     /// Has the backfill of a job look whether it can go on.

@@ -59,6 +59,7 @@ impl State {
             turn.changes.clear();
             turn.edits.clear();
             turn.rewired.clear();
+            turn.rewired_early.clear();
             turn.stirred.clear();
         }
         result

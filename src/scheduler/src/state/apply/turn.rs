@@ -52,6 +52,8 @@ pub(crate) struct Turn {
     pub(super) called_ends: BTreeMap<ExecutionId, Execution>,
     /// The jobs whose parents have changed, until their first jobs are updated.
     pub(super) rewired: BTreeSet<JobName>,
+    /// The result of an update of the first jobs that a rename has brought forward.
+    pub(super) rewired_early: BTreeMap<JobName, bool>,
     /// The jobs whose backfills have to look whether they can go on.
     pub(super) stirred: BTreeSet<JobName>,
     /// The reruns that have to look whether they can go on.

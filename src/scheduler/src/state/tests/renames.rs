@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::rules::child;
 use super::*;
 use crate::jobs::access::{self, AccessChange, Rank};
-use crate::jobs::definitions::Edit;
+use crate::jobs::definitions::{Edit, Item};
 use crate::jobs::options::RunOn::{Completion, Success};
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::secrets::Secret;
@@ -131,4 +131,22 @@ fn schedule_that_depends_on_the_name_is_calculated_anew() {
     bench.put(JobSpec { schedule: "0 ~ ~ * * *".to_owned(), ..spec("a") });
     bench.at(5).rename("a", "b");
     assert_eq!(bench.job("b").next, Some(secs(5)), "the leader is asked");
+}
+
+#[test]
+fn job_takes_the_name_and_the_parent_of_a_deleted_one_in_one_change() {
+    let mut bench = Bench::newest_level();
+    bench.put(spec("root"));
+    bench.put(spec("new"));
+    bench.put_idle(child("old", &["root"], Success));
+    bench.put_idle(child("leaf", &["new"], Success));
+    let item = |spec: JobSpec| Item::from(Arc::new(spec));
+    let (old, renamed) = (item(child("old", &["root"], Success)), item(spec("old")));
+    let saved = bench.commit(&[
+        Edit::new(old.clone(), old.definition.clone().deleted().into()),
+        Edit::new(item(spec("new")), renamed.clone()),
+        Edit::new(renamed, old),
+    ]);
+    assert!(matches!(saved, Applied::Saved(_)), "{saved:?}");
+    assert_eq!(*bench.state.firsts_of(&name("leaf")), [name("root")]);
 }
