@@ -92,11 +92,13 @@ impl<'a> Work<'a> {
     /// ones, unless that could repeat what one of the old ones has done.
     fn is_for_nodes(&self, missing: &[Missing]) -> bool {
         let is_partly_done = self.time.records.iter().any(|it| it.outcome == Outcome::Succeeded);
+        // The history may have deleted their successes already.
+        let has_further_nodes = node_count(&self.job.spec.tags).is_none_or(|it| it > missing.len());
         let is_partly_selected =
             missing.iter().any(|it| !self.times.selection.has_node(it.node.as_ref()));
         !self.job.spec.is_workflow()
             && missing.iter().all(|it| it.node.is_some())
-            && (node_count(&self.job.spec.tags).is_none() || is_partly_done || is_partly_selected)
+            && (has_further_nodes || is_partly_done || is_partly_selected)
     }
 
     fn on_nodes(&mut self, mut run: PlannedRun, missing: Vec<Missing>) -> Option<PlannedRun> {

@@ -307,3 +307,17 @@ fn round_that_ends_before_it_begins_ends_its_rerun() {
     let part = cluster.bench.state.backfill_of(&job_name("job")).unwrap();
     assert_eq!((part.is_busy(), part.failed), (false, 1));
 }
+
+#[test]
+fn success_that_the_history_has_deleted_is_not_repeated() {
+    let mut job = daily("job", 13);
+    job["tags"]["dc"] = json!("1:2");
+    let mut cluster = night(&[job]);
+    let limits = Limits { rows_per_job: 1, ..Limits::default() };
+    cluster.store = Store::open(MemoryBackend::new(), limits).unwrap();
+    let failed = cluster.running[1].1.clone();
+    cluster.succeed("job");
+    cluster.fail("job");
+    cluster.rerun(|_| ());
+    assert_eq!((&*cluster.active(), &cluster.order("job").1), ("job", &failed));
+}
