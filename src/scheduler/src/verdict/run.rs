@@ -103,6 +103,8 @@ impl RunResults {
             self.nodes.push(new);
             return self.nodes.len() - 1;
         };
+        // A retry can move to a node with work of its own, which is not what is missing then.
+        let is_taken = self.nodes.iter().any(|it| it.node == new.node);
         let old = &mut self.nodes[at];
         let replaces = match (old.verdict, new.verdict) {
             // A lost attempt can turn out to have succeeded, whatever its retries did.
@@ -113,7 +115,8 @@ impl RunResults {
             _ => new.execution >= old.execution,
         };
         if replaces {
-            *old = NodeResult { node: new.node.or(old.node.take()), ..new };
+            let node = new.node.filter(|_| new.verdict.is_success() || !is_taken);
+            *old = NodeResult { node: node.or(old.node.take()), ..new };
         }
         at
     }

@@ -321,3 +321,16 @@ fn success_that_the_history_has_deleted_is_not_repeated() {
     cluster.rerun(|_| ());
     assert_eq!((&*cluster.active(), &cluster.order("job").1), ("job", &failed));
 }
+
+#[test]
+fn failed_retry_on_another_node_does_not_repeat_the_work_of_that_one() {
+    let mut cluster =
+        night(&[json!({ "schedule": "0 13 * * *", "retries": 1, "retry_on": "other" })]);
+    cluster.end_on("a", Outcome::Failed);
+    cluster.succeed("job job");
+    cluster.pass(MINUTE);
+    assert_ne!(cluster.order("job").1, "a");
+    cluster.fail("job");
+    cluster.rerun(|_| ());
+    assert_eq!((&*cluster.active(), &*cluster.order("job").1), ("job", "a"));
+}
