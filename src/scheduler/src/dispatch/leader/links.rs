@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::entry_size::EntrySize;
 use super::lookups::{Answer, Question};
-use super::{Leader, Step, pause_after_scan, wake_at};
+use super::{Leader, Step, wake_at};
 use crate::dispatch::repeats::{self, Version};
 use crate::dispatch::run_context;
 use crate::dispatch::run_times::period;
@@ -25,6 +25,13 @@ use crate::time::Now;
 
 /// How long a timeout waits for a read of the history, if the awaited job keeps changing.
 const LAST_READ_WITHIN: Duration = Duration::from_secs(1);
+
+/// With more steps than this, each look at one is followed by a pause of some times its cost.
+const LOOKS_ALWAYS: u32 = 16;
+const PAUSE_PER_LOOK: Duration = Duration::from_micros(200);
+
+/// The advice for a step that cannot go on with the run that it has called before.
+const START_ANEW: &str = "for a new run, repeat from this step";
 
 /// A decision with its reason, or why the step fails. `Ok(None)` while the history is read.
 type Decided = Result<Option<(LinkDecision, String)>, String>;
@@ -50,7 +57,9 @@ impl Leader {
             let placement = self.decide_link((now, state), record, step);
             step.placements.extend(placement);
         }
-        self.link_look_at = now.mono + pause_after_scan(looks);
+        if looks > LOOKS_ALWAYS {
+            self.link_look_at = now.mono + PAUSE_PER_LOOK * looks;
+        }
     }
 
     fn decide_link(
@@ -149,12 +158,14 @@ impl Leader {
             let result = state.result_of_call(record, &earlier);
             return match result.outcome == Outcome::Succeeded {
                 true => Ok(Some((LinkDecision::Succeed(result.results), result.reason))),
-                false => Err(result.reason),
+                false => Err(format!("{}; {START_ANEW}", result.reason)),
             };
         }
         match repeats::plan(state, &earlier, &RepeatFrom::Failures, Some(Version::Current)) {
             Ok(repeat) => Ok(Some((LinkDecision::Continue(repeat), String::new()))),
-            Err(why) => Err(format!("run {id} of job {} cannot continue: {why}", link.job)),
+            Err(why) => {
+                Err(format!("run {id} of job {} cannot continue: {why}; {START_ANEW}", link.job))
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::id::{JobName, LogIndex};
 use crate::jobs::access::Rank;
 use crate::jobs::definitions::Edit;
 use crate::jobs::execution::{Execution, Outcome, RunResult};
-use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::job::{Concurrency, Job, JobSpec};
 use crate::jobs::options::CatchUp;
 use crate::jobs::options::steps::{CALL_DEPTH_MAX, Link, Step, Steps};
 use crate::jobs::run_values::Values;
@@ -161,8 +161,26 @@ impl State {
         all
     }
 
+    /// Returns a limit of `own` that can hold up a run of `other` that it waits for, and has not
+    /// called. A called run waits for such a run if its job allows only one at a time.
+    fn contested_limit(&self, own: &JobSpec, other: &JobSpec, is_call: bool) -> Option<&str> {
+        let in_step = |label| other.is_workflow() && other.tasks().any(|it| it.1.has_label(label));
+        let is_needed = |label| match is_call {
+            true => other.concurrency != Concurrency::Allow && in_step(label),
+            false => other.has_label(label) || in_step(label),
+        };
+        let is_known = self.is_same_team(&own.name, &other.name);
+        self.limits().of(own).into_keys().find(|label| is_known && is_needed(label))
+    }
+
     fn check_target(&self, spec: &JobSpec, step: &Step, link: &Link<'_>) -> Result<(), String> {
         let (other, name) = (&self.target_of(spec, link)?.spec, &link.job);
+        if let Some(label) = self.contested_limit(spec, other, link.is_call) {
+            return Err(format!(
+                "while it waits, its run holds a place in the limit {label}, which {name} needs: \
+                 give that label only to steps"
+            ));
+        }
         if !link.is_call {
             return Ok(());
         }

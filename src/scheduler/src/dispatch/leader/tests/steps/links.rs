@@ -44,6 +44,9 @@ fn called_run_shares_the_place_of_its_caller_and_passes_a_run_that_waits_for_it(
     }
     assert_eq!(cluster.outcome(run), "succeeded: succeeded succeeded");
     assert_eq!(cluster.active(), "load", "its scheduled run follows");
+    let wait = json!({ "name": "wait", "executor": "wait", "executor_config": { "job": "load" } });
+    cluster.put(json!({ "metadata": labels, "steps": [wait] }));
+    assert!(cluster.bench.state.link_warnings(&cluster.job().spec).concat().contains("limit db"));
 }
 
 #[test]
