@@ -123,13 +123,15 @@ fn route_note(route: &Route, response: &Response, is_expected: bool) -> Option<S
 
 /// Adds the headers that identify an execution, except for those that its job sets itself.
 fn add_own_headers(settings: &mut HttpSettings, spec: &LaunchSpec) {
-    let id = spec.run.variables.get("CRONCLAVE_STEP_ID").filter(|_| spec.run.is_step);
+    // A run that a step has called is no step itself.
+    let is_step = spec.run.is_step && spec.run.variables.contains_key("CRONCLAVE_STEP");
+    let id = if is_step { "CRONCLAVE_STEP_ID" } else { RUN_VARIABLE };
     let own = [
         (TRACE, (!spec.trace.is_none()).then(|| spec.trace.parent(spec.execution))),
         ("x-cronclave-execution", Some(spec.execution.to_string())),
         ("x-cronclave-attempt", Some(spec.attempt.to_string())),
         ("x-cronclave-run", spec.run.variables.get(RUN_VARIABLE).cloned()),
-        ("x-cronclave-id", id.or(spec.run.variables.get(RUN_VARIABLE)).cloned()),
+        ("x-cronclave-id", spec.run.variables.get(id).cloned()),
         ("x-cronclave-scheduled-time", Some(spec.time.clone()).filter(|time| !time.is_empty())),
     ];
     for (name, value) in own {

@@ -135,6 +135,8 @@ async fn request_has_the_id_of_its_step_or_else_of_its_run() {
     spec.run.variables.insert("CRONCLAVE_RUN".to_owned(), "5-0".to_owned());
     assert_eq!(run(spec.clone()).await.output, r#"Some("5-0")"#);
     spec.run.is_step = true;
+    assert_eq!(run(spec.clone()).await.output, r#"Some("5-0")"#, "a step has called the run");
+    spec.run.variables.insert("CRONCLAVE_STEP".to_owned(), "a".to_owned());
     assert_eq!(run(spec.clone()).await.output, "None", "an older leader sends no id of the step");
     spec.run.variables.insert("CRONCLAVE_STEP_ID".to_owned(), "5-0.1.a.2".to_owned());
     assert_eq!(run(spec).await.output, r#"Some("5-0.1.a.2")"#);
