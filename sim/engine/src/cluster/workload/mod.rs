@@ -253,6 +253,9 @@ impl Client<'_> {
         if self.state.job(&name).is_none() && self.uses("recreate", Level::FIRST) {
             return self.request_of(RequestKind::Save, name);
         }
+        if let cancel @ Some(_) = self.cancel_rerun() {
+            return cancel;
+        }
         let features = self.features;
         let kinds = || RequestKind::ALL.iter().filter(|kind| kind.2 <= level);
         let last = kinds().map(|kind| features.get(kind.1)).sum::<u32>().checked_sub(1)?;

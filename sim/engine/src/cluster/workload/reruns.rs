@@ -17,17 +17,19 @@ use serde_json::json;
 use super::{Client, Purpose};
 
 impl Client<'_> {
-    /// Begins to plan a rerun, or sometimes cancels one.
+    /// Sometimes cancels an active rerun. Reruns are short, so each request has this chance.
+    pub(super) fn cancel_rerun(&mut self) -> Option<Request> {
+        let state = self.state;
+        let id =
+            state.backfills().filter(|it| !it.status.has_ended()).find_map(|it| it.rerun_id())?;
+        let jobs = state.rerun_parts(id).iter().map(|it| it.plan.job.clone()).collect();
+        self.happens(5)
+            .then(|| self.run_command("rerun-missing", RunCommand::CancelRerun(id, jobs)))
+    }
+
+    /// Begins to plan a rerun.
     pub(super) fn rerun_missing(&mut self, name: &JobName) -> Option<Request> {
         let (state, now) = (self.state, self.state.last_stamp());
-        let active =
-            state.backfills().filter(|it| !it.status.has_ended()).find_map(|it| it.rerun_id());
-        if let Some(id) = active
-            && self.happens(15)
-        {
-            let jobs = state.rerun_parts(id).iter().map(|it| it.plan.job.clone()).collect();
-            return Some(self.run_command("rerun-missing", RunCommand::CancelRerun(id, jobs)));
-        }
         let mut it = Selection::new(now - Duration::from_secs(self.number(5..=40).into()), now);
         it.jobs.extend(self.happens(40).then(|| name.to_string()));
         if self.happens(15) {
