@@ -70,6 +70,9 @@ fn every_option_is_read_shown_and_read_back() {
         // `run_on` is shown only with parents, and parents are always shown with it.
         let mut job = json!({ "parents": ["p"] });
         let mut all_shown = json!({ "parents": ["p"], "run_on": "success" });
+        if name == "depends_on_past" {
+            (job, all_shown) = (json!({ "schedule": "@daily" }), json!({}));
+        }
         (job[name], all_shown[name]) = (written, shown);
         if ["timeout", "step_defaults"].contains(&name) {
             (job["steps"], all_shown["steps"]) = (steps(), steps());
