@@ -181,7 +181,8 @@ impl StepRuns {
         let is_late = round.has_timed_out
             && outcome == Outcome::Failed
             && round.iter().any(|it| it.1.has_failed());
-        let is_good = bad.is_none() && !is_cut && !is_late;
+        let is_unknown = outcome == Outcome::Lost && (round.is_cancelled || round.has_timed_out);
+        let is_good = bad.is_none() && !is_cut && !is_late && !is_unknown;
         let mut own = self.records.range(record.id..).filter(|it| it.1.run() == record.id).skip(1);
         let is_unfounded = outcome == Outcome::Lost && own.all(|it| it.1.outcome != Outcome::Lost);
         let wrong = wrong.or(is_unfounded.then(|| "is lost, but none of its steps".to_owned()));

@@ -121,6 +121,16 @@ impl WorkflowRun {
         if self.is_cut_short(|_| true) {
             return Some((FailureKind::Cancelled, String::new()));
         }
+        // Such a step may fail, but only its node knows whether the stop has ended it.
+        let is_lost = |(_, it): &(&Step, &StepProgress)| {
+            it.status == StepStatus::Failed && self.kind_of(it) == FailureKind::Lost
+        };
+        if let Some((step, it)) = self.iter().find(is_lost).filter(|_| self.is_stopped()) {
+            return Some((
+                FailureKind::Lost,
+                format!("step {} was lost: {}", step.name, it.reason),
+            ));
+        }
         if let Some((handler, _)) = self.rolled_back_by.and_then(|at| self.step(at)) {
             let why = format!("step {} has undone a part of the run: repeat it", handler.name);
             return Some((FailureKind::Failed, why));

@@ -244,3 +244,14 @@ fn forced_workflow_exceeds_a_limit_but_closes_no_cycle() {
     cluster.succeed("x x late late y late");
     assert_eq!(cluster.job().success_count, 3);
 }
+
+#[test]
+fn cancelled_run_is_no_success_while_an_optional_step_is_lost() {
+    let mut cluster = Cluster::new(json!({ "steps": [{ "name": "a", "may_fail": true }] }));
+    let run = cluster.run();
+    cluster.record(Command::Cancel { execution: run, reason: "no need".to_owned() });
+    cluster.lose("a");
+    assert_eq!(cluster.row(run).outcome, Outcome::Lost);
+    cluster.fail("a");
+    assert_eq!(cluster.row(run).outcome, Outcome::Cancelled);
+}
