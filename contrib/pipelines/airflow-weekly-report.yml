@@ -5,7 +5,7 @@
 #
 #   cronclave job test airflow-weekly-report.yml --job weekly-report --expect succeeded
 #   cronclave job test airflow-weekly-report.yml --job weekly-report --fail await-pings --expect hardware=blocked --expect publish-activity=succeeded
-#   cronclave job test airflow-weekly-report.yml --job spark-job --fail submit --expect delete=succeeded
+#   cronclave job test airflow-weekly-report.yml --job spark-job --param program=hardware --param since=2026-12-21 --fail submit --expect delete=succeeded
 name: daily-pings
 schedule: 0 1 * * *
 tags: { role: "cronclave:1" }
