@@ -32,6 +32,10 @@ impl State {
         if self.level < Level::LOST {
             return retries_before_lost(record);
         }
+        let run = record.course.step.as_ref().and_then(|step| self.open_execution(step.run));
+        if run.and_then(|run| run.times_out_at()).is_some_and(|at| at <= self.last_stamp) {
+            return false;
+        }
         match record.outcome {
             Outcome::Failed => record.node.is_some() && !record.is_spare(),
             Outcome::Lost => {

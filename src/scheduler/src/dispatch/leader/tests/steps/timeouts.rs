@@ -49,3 +49,14 @@ fn result_that_arrives_after_the_timeout_starts_nothing_but_counts() {
         assert_eq!(cluster.outcome(run), outcome);
     }
 }
+
+#[test]
+fn failure_that_arrives_after_the_timeout_is_not_retried() {
+    let mut cluster = Cluster::new(limited("1min"));
+    let run = cluster.run();
+    cluster.bench.pass(MINUTE);
+    cluster.fail("work");
+    cluster.succeed("clean");
+    let reason = cluster.row(run).reason.clone();
+    assert!(reason.starts_with("the run timed out") && reason.ends_with("exit code 1"), "{reason}");
+}
