@@ -71,6 +71,8 @@ test("completion knows the keys and values at the cursor, and the names in the j
   const page = await openPipeline();
   for (const [start, typed, offered] of [
     ["", "concu", "concurrency"],
+    ["step_defaults:\n  ", "cw", "cwd"],
+    ["    depends_on: ", "[load, e", "extract"],
     ["timezone: ", "Vienn", "Europe/Vienna"],
     ["      ", "expectC", "expectCode"],
     ["    undoes:\n      - ", "l", "load"],
