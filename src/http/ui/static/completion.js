@@ -60,10 +60,13 @@ const namesIn = (value) => value?.children.map((it) => it.key ?? it.text) ?? [];
  * @param {Value[]} path
  */
 const schemasAt = ({ definitions = {} }, [job, ...path]) => {
+  const defaults = field(job, "step_defaults");
+  /** Returns a field, or for a step its default. @type {(value: Value, key: string) => Value | undefined} */
+  const effective = (value, key) => field(value, key) ?? (defaults && value === path[1] ? field(defaults, key) : undefined);
   /** @type {(condition: Schema, value: Value) => boolean} */
   const holds = ({ properties = {}, required = [] }, value) => Object.entries(properties)
     .every(([key, it]) => {
-      const inner = field(value, key);
+      const inner = effective(value, key);
       if (!inner) return !required.includes(key);
       return it.properties ? holds(it, inner) : inner.text === it.const;
     });
