@@ -222,7 +222,7 @@ fn step_runs_another_job_and_a_repeat_continues_it() {
     });
     soon_says(&cluster, &format!("run show {after} --json"), "has failed");
     fs::write(ready, "").unwrap();
-    says(&cluster, &format!("run repeat {outer} --yes"), "");
+    says(&cluster, &format!("run repeat {outer}"), "");
     soon_says(&cluster, &format!("run show {after}"), ": succeeded");
     assert_eq!(lines(&log), ["a\"b 2024-01-01", "[\"7\"]"]);
 }
@@ -239,7 +239,7 @@ fn steps_follow_a_rename_and_cannot_form_a_cycle_or_leave_their_team() {
     fails(&cluster, "job apply -f f.json", "c runs a runs b runs c");
     fails(&cluster, "job rename a c", "would run itself");
     says(&cluster, "job rename b z", "");
-    says(&cluster, "job export a", "job: z");
+    assert!(says(&cluster, "job show a --json", "").contains("\"z\""));
     // Only the result of a change counts.
     file(&[linked("c", "job", "a"), linked("z", "wait", "c")]);
     says(&cluster, "job apply -f f.json", "");

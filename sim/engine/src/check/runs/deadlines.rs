@@ -51,10 +51,13 @@ impl Deadlines {
 }
 
 /// Returns how late a waiting run may start. Nothing is promised for a rerun, for the turns of
-/// `at_once`, with `concurrency: replace`, and beside a backfill.
+/// `at_once`, with `concurrency: replace`, beside a backfill, and behind a rerun or a called run.
 fn grace_of(state: &State, run: &Execution) -> Option<Duration> {
     let job = state.job(&run.job)?;
-    let is_promised = state.level() >= ONE_DEADLINE
+    let is_behind_rerun =
+        job.spec.concurrency != Concurrency::Allow && state.open_of(job).any(|it| it.is_rerun());
+    let is_promised = !is_behind_rerun
+        && state.level() >= ONE_DEADLINE
         && run.course.workflow.is_none()
         && run.course.in_turn.is_none()
         && job.spec.concurrency != Concurrency::Replace

@@ -159,6 +159,16 @@ impl StepRuns {
                 round.is_cancelled_twice = round.is_cancelled;
             }
         }
+        // A second cancel reaches the called runs, which are younger than their callers.
+        for record in before.open().filter(|it| it.course.step.is_none()) {
+            let caller = record.caller().and_then(|it| self.runs.get(&it.run));
+            let of_caller = caller.and_then(|it| it.rounds.values().last());
+            let is_second = of_caller.is_some_and(|it| it.is_cancelled_twice);
+            let round = self.runs.get_mut(&record.id).and_then(|it| it.rounds.values_mut().last());
+            if let Some(round) = round {
+                round.is_cancelled_twice |= is_second && round.is_cancelled;
+            }
+        }
     }
 
     /// The record of a run, or of an execution of a job without steps, is new or has changed.

@@ -259,7 +259,14 @@ fn wrong_element(
     } else if let Elements::Of(Source::Param(name)) = list {
         texts(&params.get(name)?.text())
     } else if let (Elements::Of(Source::Result(giver, name)), 1) = (list, place.round) {
-        round.named(giver).filter(|(_, it)| it.has_exact_results())?.1.results(name)
+        let (giver, given) = round.named(giver).filter(|(_, it)| it.has_exact_results())?;
+        // The result of each called run is one element, even if it is a list.
+        let whole =
+            given.successes().into_iter().filter_map(|it| it.course.results.as_ref()?.get(name));
+        match giver.link().is_some() && giver.for_each.is_some() {
+            true => whole.map(Datum::text).collect(),
+            false => given.results(name),
+        }
     } else {
         return None;
     };

@@ -143,9 +143,18 @@ fn wrong_for_step(round: &Round, place: &StepExecution, spec: &LaunchSpec) -> Op
     })
 }
 
+/// Returns the texts in a result. Each call of a job with `for_each` nests its lists once more.
+fn leaves(text: &str) -> Vec<String> {
+    match text.starts_with('[') {
+        true => texts(text).iter().filter(|it| *it != text).flat_map(|it| leaves(it)).collect(),
+        false => vec![text.to_owned()],
+    }
+}
+
 /// Returns whether `got` is the result `id` of a step, which names the process that gave it.
 pub(super) fn is_result(got: &str, records: &StepRecords) -> bool {
-    let (all, ids) = (texts(got), records.results("id"));
+    let (all, ids) =
+        (leaves(got), Vec::from_iter(records.results("id").iter().flat_map(|it| leaves(it))));
     let is_partial = records.is_tolerant && records.has_failed() && !ids.is_empty();
     match records.has_succeeded() || is_partial {
         // A person has given them.
