@@ -359,6 +359,7 @@ impl ExpectedExecutions {
             }
             if let Some(execution) = self.all.get_mut(&id) {
                 execution.earlier_names.push(std::mem::replace(&mut execution.job, to.clone()));
+                execution.step.iter_mut().for_each(|it| Arc::make_mut(it).name = to.clone());
             }
         }
     }
