@@ -58,13 +58,7 @@ impl State {
                 execution.course.lineage.as_mut().is_some_and(|lineage| rename.lineage(lineage))
             });
         }
-        // Outdated first jobs could have either name, and mean another job by it.
-        let mut changed = self.update_firsts(turn);
-        if let Some(has_other_parents) = changed.remove(from) {
-            *changed.entry(to.clone()).or_default() |= has_other_parents;
-        }
-        turn.rewired_early = changed;
-        self.flows.rename(rename);
+        self.rename_in_graph(turn, rename);
         self.rename_in_settings(rename, &others);
         self.capacity.change_pauses(|pauses| pauses.rename(rename));
         if let Some(owner) = self.writes.set_owner(pause(from).key(), "") {
@@ -129,6 +123,16 @@ impl State {
                 it.course.workflow.as_mut().map(|run| Arc::make_mut(run).definition = steps)
             });
         }
+    }
+
+    fn rename_in_graph(&mut self, turn: &mut Turn, rename @ Rename { from, to }: Rename<'_>) {
+        // Outdated first jobs could have either name, and mean another job by it.
+        let mut changed = self.update_firsts(turn);
+        if let Some(has_other_parents) = changed.remove(from) {
+            *changed.entry(to.clone()).or_default() |= has_other_parents;
+        }
+        turn.rewired_early = changed;
+        self.flows.rename(rename);
     }
 
     /// Changes the open and the lost executions of a job. `change` returns whether it has.
