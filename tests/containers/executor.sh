@@ -97,6 +97,16 @@ check "$private" '.success and .output == "pulled\n"'
 make_image local >>"$dir/push.log" 2>&1
 check "$private" '.output == "local\n"'
 check "$private, pull: \"always\"" '.output == "pulled\n"'
+# A parameter chooses the tag and nothing else. A map of variables keeps its commas.
+engine tag "$base" "$registry/new:v2"
+jq -n --arg image "$registry/new:\${param:tag}" '{name: "b", schedule: "@manually", tags: {has: "engine"},
+  executor: "docker", params: {tag: {type: "text"}}, executor_config: {image: $image, network: "none"}}' |
+  api jobs -f -d @- >/dev/null || fail "cannot save a job with a reference in its tag"
+check_tag() { holds "$(api 'jobs/b/run?wait=120s' -d "{\"params\": {\"tag\": \"$1\"}}")" ".executions[0] | $2"; }
+check_tag latest '.output == "pulled\n"'
+check_tag v2 '.output == "default\n"'
+check_tag 5000/other '.outcome == "failed" and (.reason | test("tag .* is not valid"))'
+check "network: \"none\", env: {A: \"1,B=2\"}, $(script 'echo $A')" '.output == "1,B=2\n"'
 containers 'length == 0'
 
 # Ends
