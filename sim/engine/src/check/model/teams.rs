@@ -1,4 +1,4 @@
-//! Whose a name or a node is, by `docs/guides/teams.md`.
+//! The team that owns a name or a node, by the rules in `docs/guides/teams.md`.
 
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::nodes::KnownNode;

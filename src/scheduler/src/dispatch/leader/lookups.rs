@@ -28,7 +28,7 @@ const VALID_FOR: Duration = Duration::from_secs(30);
 /// This bit tells the ids of these reads from those of requests, which drivers count from 1.
 const OWN_ID: u64 = 1 << 63;
 
-/// What the leader wants to know about a job.
+/// A query of the leader about the execution history of one job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Question {
     /// Its last scheduled time in this period that was not skipped.
