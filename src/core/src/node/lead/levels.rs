@@ -17,22 +17,24 @@ impl Lead {
             return;
         };
         if let Some(leading) = &mut self.leading
-            && leading.introduced.raising != Some(level)
+            && leading.introduced.raising < Some(level)
         {
             leading.introduced.raising = Some(level);
             let by = self.config.version.clone();
             self.propose_own(wall, Command::Raise { level, by }, Own::Raise);
         }
     }
-}
 
-/// Returns whether `command` needs a level that the cluster is about to get, as in the moment after
-/// its founding or after the upgrade of its last server.
-pub(super) fn awaits_level(context: &Context<'_>, command: &Command) -> bool {
-    let level = context.state.level();
-    level < Level::KNOWN
-        && command.level() > level
-        && common_level(context).is_some_and(|common| common >= command.level())
+    /// Returns whether a command needs a level that the cluster is about to get, as after its
+    /// founding or after the upgrade of its last server. A proposed level comes even if a server
+    /// has become unreachable or an older one has joined since.
+    pub(super) fn awaits_level(&self, context: &Context<'_>, command: &Command) -> bool {
+        let level = context.state.level();
+        let proposed = self.leading.as_ref().and_then(|leading| leading.introduced.raising);
+        level < Level::KNOWN
+            && command.level() > level
+            && common_level(context).max(proposed) >= Some(command.level())
+    }
 }
 
 /// Returns the newest level that all members of the Raft configuration support. `None` if one of

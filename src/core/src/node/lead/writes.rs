@@ -17,7 +17,7 @@ use cronclave_scheduler::dispatch::leader::{fits, in_entries, no_node_for};
 use cronclave_scheduler::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
 
 use super::known_nodes::node_command;
-use super::levels::{awaits_level, check_level};
+use super::levels::check_level;
 use super::proposals::Own;
 use super::{Context, Fresh, Lead, LeadEffect, Leading};
 use crate::codec::encode;
@@ -130,7 +130,7 @@ impl Lead {
         let stamp = now.max(state.last_stamp());
         self.describe_new_nodes(context, stamp);
         let command = self.prepare(context, stamp, write).map_err(RequestError::Invalid)?;
-        if awaits_level(context, &command) {
+        if self.awaits_level(context, &command) {
             return Err(Refusal::NotYet);
         }
         check_level(state, &command)?;
