@@ -65,6 +65,7 @@ impl Cause {
             ("no node", Self::NoNode),
             ("is drained", Self::NoNode),
             ("max-runs", Self::NoNode),
+            ("has an older version", Self::NoNode),
             ("too many late runs", Self::TooManyWait),
             ("was changed before", Self::Changed),
             ("concurrency forbid", Self::Forbidden),
