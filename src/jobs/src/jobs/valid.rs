@@ -50,7 +50,7 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
     if rules.depends_on_past && (spec.is_child() || is_by_hand()) {
         return Err("depends_on_past needs a schedule, and no parents".to_owned());
     }
-    if rules.steps.links().any(|it| it.job == spec.name && it.date == "${run:date}") {
+    if rules.steps.links().any(|it| it.is_to_own_run(&spec.name)) {
         return Err("a step cannot run its own job, or wait for its own run".to_owned());
     }
     if let Some(hook) = &rules.hook {

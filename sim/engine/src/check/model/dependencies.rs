@@ -172,7 +172,8 @@ impl Model {
     }
 }
 
-/// Returns whether a job would run itself through steps, within its team. `saved` finds a job.
+/// Returns whether a job would run itself through steps, within its team, or wait for its own run.
+/// `saved` finds a job.
 pub(crate) fn runs_itself<'a>(
     spec: &'a JobSpec,
     teams: &Teams,
@@ -189,4 +190,5 @@ pub(crate) fn runs_itself<'a>(
         }
     }
     seen.contains(&spec.name)
+        || spec.rules().steps.links().any(|it| it.job == spec.name && it.date == "${run:date}")
 }

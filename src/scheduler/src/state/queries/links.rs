@@ -114,9 +114,14 @@ impl State {
         found
     }
 
-    /// Returns the error for a job that would run itself, with the jobs on the way.
+    /// Returns the error for a job that would run itself, with the jobs on the way, or that a
+    /// rename would leave waiting for its own run.
     #[doc(hidden)]
     pub fn call_cycle(&self, spec: &JobSpec) -> Option<String> {
+        let mut waits = spec.rules().steps.links().filter(|it| !it.is_call);
+        if waits.any(|it| it.is_to_own_run(&spec.name)) {
+            return Some(format!("a step of {} would wait for its own run", spec.name));
+        }
         let (own, callers) = (&spec.name, self.called_by(&spec.name, spec.rules().steps.all()));
         let back = std::iter::successors(Some(callers.get(own)?), |it| callers.get(*it));
         let mut way = Vec::from_iter(back.take_while(|it| *it != own).map(JobName::as_str));

@@ -6,9 +6,11 @@ use super::rules::child;
 use super::*;
 use crate::jobs::access::{self, AccessChange, Rank};
 use crate::jobs::definitions::{Edit, Item};
+use crate::jobs::json::parse_job_and_rest;
 use crate::jobs::options::RunOn::{Completion, Success};
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::secrets::Secret;
+use crate::jobs::valid::check_schedule;
 use crate::state::command::ClusterRule;
 
 const JOBS: [&str; 6] = ["extract", "other", "fast", "slow", "load", "clean"];
@@ -149,4 +151,18 @@ fn job_takes_the_name_and_the_parent_of_a_deleted_one_in_one_change() {
     ]);
     assert!(matches!(saved, Applied::Saved(_)), "{saved:?}");
     assert_eq!(*bench.state.firsts_of(&name("leaf")), [name("root")]);
+}
+
+#[test]
+fn job_cannot_take_the_name_that_its_step_runs_or_waits_for() {
+    for executor in ["job", "wait"] {
+        let config = serde_json::json!({ "job": "b" });
+        let job = serde_json::json!({ "name": "a", "schedule": "@daily",
+            "steps": [{ "name": "s", "executor": executor, "executor_config": config }] });
+        let parsed = parse_job_and_rest(job.to_string().as_bytes(), &check_schedule);
+        let mut bench = Bench::newest_level();
+        bench.put(parsed.unwrap().0);
+        assert_eq!(bench.rename("a", "b"), Applied::Rejected(Reject::Circle), "{executor}");
+        assert!(matches!(bench.rename("a", "c"), Applied::Saved(_)));
+    }
 }

@@ -36,6 +36,11 @@ pub struct Link<'a> {
 }
 
 impl Link<'_> {
+    /// Returns whether a step of the job `own` would run or wait for the run that it is part of.
+    pub fn is_to_own_run(&self, own: &JobName) -> bool {
+        self.job == *own && self.date == "${run:date}"
+    }
+
     /// Returns the parameters of a call, with references; `None` if they are no JSON object.
     pub fn params(&self) -> Option<Map<String, Value>> {
         if self.params.is_empty() {
