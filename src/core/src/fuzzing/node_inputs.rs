@@ -386,7 +386,8 @@ impl Run {
             4 => Message::ReadIndex { id: number },
             5 => {
                 let index = orders.coin().then(|| LogIndex(orders.number(2)));
-                Message::ReadIndexIs { id: number, index }
+                // The upper half of the number is the boot of the node.
+                Message::ReadIndexIs { id: id.boot.0 << 32 | number, index }
             }
             6 => {
                 let leader = orders.coin().then(|| orders.node_id(&self.known));

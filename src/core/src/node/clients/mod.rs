@@ -72,6 +72,12 @@ pub(super) struct Clients {
     effects: VecDeque<ClientsEffect>,
 }
 
+/// Returns the number from which a start of the node counts its requests in messages. The answer to
+/// a request of an earlier start may still arrive, and must not match a new one.
+const fn first_number(boot: Boot) -> u64 {
+    boot.0 << 32
+}
+
 impl Clients {
     pub(super) fn new(config: &NodeConfig) -> Self {
         Self {
@@ -324,10 +330,11 @@ impl Clients {
             (Ready::ForReads | Ready::ForAll, _) => {}
         }
         open.begin_attempt(leader);
-        let (number, what) = (open.number, open.what.clone());
+        let (seq, what) = (open.number, open.what.clone());
+        let number = first_number(self.boot).wrapping_add(seq);
         let message = match what {
             What::Write { write, by } => {
-                let id = CommandId { node: self.me, boot: self.boot, seq: number };
+                let id = CommandId { node: self.me, boot: self.boot, seq };
                 Message::Forward { id, write, by }
             }
             What::Read(_) => Message::ReadIndex { id: number },
@@ -460,7 +467,9 @@ impl Clients {
     /// Handles the leader's answer to a read: the log entry that has to be applied before.
     pub(super) fn on_read_index_is(&mut self, now: Mono, number: u64, index: Option<LogIndex>) {
         let is_read = |what: &What| matches!(what, What::Read(_));
-        let Some((request, open)) = self.requests.of_number(number, is_read) else { return };
+        let Some((request, open)) = self.requests.of_number(self.boot, number, is_read) else {
+            return;
+        };
         match index {
             Some(index) => open.stage = Stage::Applying(index),
             None => self.requests.pause(now, request),
@@ -470,7 +479,9 @@ impl Clients {
     /// Handles the leader's answer to a removal.
     pub(super) fn on_dismissed(&mut self, now: Mono, number: u64, result: Result<(), Refusal>) {
         let is_removal = |what: &What| matches!(what, What::Remove { .. });
-        let Some((request, open)) = self.requests.of_number(number, is_removal) else { return };
+        let Some((request, open)) = self.requests.of_number(self.boot, number, is_removal) else {
+            return;
+        };
         match result {
             Ok(()) => self.answer(request, Reply::Removed),
             // An earlier attempt has removed the server, and the answer was lost.
@@ -489,7 +500,9 @@ impl Clients {
         result: Result<NodeName, Refusal>,
     ) {
         let is_hand_over = |what: &What| matches!(what, What::HandOver { .. });
-        let Some((request, _)) = self.requests.of_number(number, is_hand_over) else { return };
+        let Some((request, _)) = self.requests.of_number(self.boot, number, is_hand_over) else {
+            return;
+        };
         match result {
             Ok(heir) => self.answer(request, Reply::HandsOver(heir)),
             Err(refusal) => self.on_refused(now, request, refusal),

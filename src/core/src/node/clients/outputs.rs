@@ -36,8 +36,7 @@ struct Open {
 
 impl Readers {
     pub(super) fn new(boot: Boot) -> Self {
-        // No request of an earlier start has such a number. An answer to one may still arrive.
-        Self { open: BTreeMap::new(), last: boot.0 << 32 }
+        Self { open: BTreeMap::new(), last: super::first_number(boot) }
     }
 
     /// Returns why the output of an execution on `node` cannot be requested now, if so.

@@ -259,13 +259,14 @@ impl Requests {
         matches!(open.what, What::Write { .. }).then_some(request)
     }
 
-    /// Returns the request with this number, if it is of the right kind.
+    /// Returns the request that has this number in messages, if it is of the right kind.
     pub(super) fn of_number(
         &mut self,
+        boot: Boot,
         number: u64,
         is_meant: impl FnOnce(&What) -> bool,
     ) -> Option<(RequestId, &mut Open)> {
-        let request = *self.by_number.get(&number)?;
+        let request = *self.by_number.get(&number.wrapping_sub(super::first_number(boot)))?;
         let open = self.open.get_mut(&request).filter(|open| is_meant(&open.what))?;
         Some((request, open))
     }

@@ -145,3 +145,29 @@ fn a_repeated_toggle_is_not_answered_with_a_guess() {
     assert_eq!(bench.error(), None);
     assert_eq!(bench.expire(), RequestError::Unknown);
 }
+
+#[test]
+fn answer_for_an_earlier_start_of_the_node_is_ignored() {
+    let remove = Request::Remove { member: "s2".to_owned(), is_forced: false };
+    let read = Request::Read(Consistency::Linearizable);
+    let is_taken = |bench: &mut Bench, sent: &[Message]| {
+        let clients = &mut bench.clients;
+        match *sent {
+            [Message::ReadIndex { id }] => clients.on_read_index_is(NOW, id, Some(LogIndex(1))),
+            [Message::Dismiss { id, .. }] => clients.on_dismissed(NOW, id, Ok(())),
+            [Message::HandOver { id, .. }] => clients.on_hands_over(NOW, id, Ok(config(1).name)),
+            _ => panic!("{sent:?}"),
+        }
+        clients.requests.get_mut(ID).is_none_or(|it| matches!(it.stage, Stage::Applying(_)))
+    };
+    for request in [read, remove, Request::HandOver { to: None }] {
+        let mut bench = Bench::start();
+        let [old, new] = [1, 2].map(|boot| {
+            bench.clients = Clients::new(&NodeConfig { boot: Boot(boot), ..config(1) });
+            bench.request(request.clone());
+            bench.pass_on(NOW)
+        });
+        assert!(!is_taken(&mut bench, &old), "{request:?}");
+        assert!(is_taken(&mut bench, &new), "{request:?}");
+    }
+}
