@@ -226,7 +226,9 @@ impl Fleet {
                 |it: &State| it.known_node(&node.name).is_some_and(|it| it.drain.is_some());
             let since = state.known_node(&node.name).and_then(|it| Some(it.drain.as_ref()?.since));
             let run = record.course.step.as_ref().and_then(|it| state.open_execution(it.run));
-            let has_begun = run.is_some_and(|it| it.started_at <= since);
+            let caller = |it: &Execution| state.open_execution(it.caller()?.run);
+            let mut runs = std::iter::successors(run.or_else(|| caller(record)), |it| caller(it));
+            let has_begun = runs.any(|it| it.started_at <= since);
             self.count.check(
                 judge,
                 record.attempt > 1 || has_begun || !(drains(before) && drains(state)),

@@ -9,6 +9,7 @@ use cronclave_core::history::retention::Limits;
 use cronclave_core::id::ExecutionId;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::node_tags::fits;
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 
@@ -122,7 +123,20 @@ impl StepRuns {
             let is_behind = record.outcome == Outcome::Missed
                 && run.revision == own.revision
                 && own.spec.labels().any(is_own);
-            return broken([(is_behind, "is missed at a limit that its caller holds")]);
+            let mut drains = before.known_nodes().filter_map(|it| Some(it.drain.as_ref()?.since));
+            let is_stranded = record.outcome == Outcome::Missed
+                && record.reason.contains("drained")
+                && before.job(&record.job).is_some_and(|job| {
+                    let mut nodes =
+                        before.known_nodes().filter(|it| fits(&job.spec.tags, &it.profile.tags));
+                    nodes.next().is_some_and(|it| it.drain.is_some() && it.gone_since.is_none())
+                        && nodes.next().is_none()
+                })
+                && drains.all(|since| Some(since) > run.started_at);
+            return broken([
+                (is_behind, "is missed at a limit that its caller holds"),
+                (is_stranded, "is missed because its only node was drained after its caller began"),
+            ]);
         }
         let Some(step) = step else { return Some("runs, but no step waits for it".to_owned()) };
         if record.id != record.group || before.open_execution(record.id).is_some() {

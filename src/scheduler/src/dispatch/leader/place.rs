@@ -264,8 +264,9 @@ impl Leader {
         }
         let found = self.find_room(now, state, (job, record), nodes, pass, step);
         // The queue of a workflow has others with other tags, and a drain is not the same for all.
-        pass.is_queue_blocked &= !is_workflow
-            && (record.course.step.is_none() || pass.nodes.iter().all(|it| !it.limits.is_drained));
+        let may_pass = record.course.step.is_some() || record.caller().is_some();
+        pass.is_queue_blocked &=
+            !is_workflow && (!may_pass || pass.nodes.iter().all(|it| !it.limits.is_drained));
         let since = match found {
             Some(targets) if !targets.is_empty() => {
                 self.unplaced.remove(&execution);

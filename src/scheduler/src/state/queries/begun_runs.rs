@@ -10,7 +10,7 @@ use crate::jobs::execution::{Execution, ExecutionKind, Phase};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::node_tags::node_count;
 use crate::jobs::nodes::KnownNode;
-use crate::jobs::options::steps::Step;
+use crate::jobs::options::steps::{CALL_DEPTH_MAX, Step};
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::limits::Reached;
@@ -62,18 +62,33 @@ impl State {
 
 /// Drains.
 impl State {
-    /// Returns whether a step may start on a drained node.
+    /// Returns whether a step, or a run that a step has called, may start on a drained node.
     pub(crate) fn passes_drain(&self, record: &Execution, node: &NodeName) -> bool {
-        record.course.step.as_ref().is_some_and(|step| {
+        if let Some(step) = &record.course.step {
             let run = self.open_execution(step.run);
-            run.is_some_and(|run| self.steps_need(run, node, |at| at == step.position))
-        })
+            return run.is_some_and(|run| self.steps_need(run, node, |at| at == step.position));
+        }
+        record.caller().is_some()
+            && self.drained_after_start(record, node).is_some_and(|(node, job)| {
+                self.task_needs(node, &self.first_step_of(job).spec, true)
+            })
     }
 
     /// Returns whether `run` is a workflow that gets a node for further steps if that is drained.
     #[doc(hidden)]
     pub fn run_needs_node(&self, run: &Execution, node: &NodeName) -> bool {
         self.steps_need(run, node, |_| true)
+    }
+
+    /// Returns a node and the job of a run that has begun before any drain of that node. A called
+    /// run has begun with its outermost caller.
+    fn drained_after_start(&self, run: &Execution, name: &NodeName) -> Option<(&KnownNode, &Job)> {
+        let above = |it: &&Execution| self.open_execution(it.caller()?.run).map(|it| &**it);
+        let callers = std::iter::successors(Some(run), above).take(CALL_DEPTH_MAX + 1);
+        let began = callers.last()?.started_at?;
+        let (node, job) = self.known_node(name).zip(self.job(&run.job))?;
+        let is_later = node.drain.as_ref().is_none_or(|drain| drain.since >= began);
+        (is_later && self.level >= Level::STEP_DETAILS).then_some((&**node, &**job))
     }
 
     /// Returns whether a run has begun before the drain of a node, and an unfinished step among
@@ -84,34 +99,39 @@ impl State {
         name: &NodeName,
         chosen: impl Fn(usize) -> bool,
     ) -> bool {
-        let Some((run, began)) = record.course.workflow.as_ref().zip(record.started_at) else {
-            return false;
-        };
-        let Some((node, job)) = self.known_node(name).zip(self.job(&record.job)) else {
-            return false;
-        };
-        if self.level < Level::STEP_DETAILS
-            || matches!(run.definition.all(), [only] if only.for_each.is_none())
-            || node.drain.as_ref().is_some_and(|drain| drain.since < began)
-        {
+        let Some(run) = &record.course.workflow else { return false };
+        let Some((node, job)) = self.drained_after_start(record, name) else { return false };
+        // A run does not know the nodes on which its callers or its called runs have worked.
+        let has_calls = record.caller().is_some() || run.definition.links().any(|it| it.is_call);
+        if !has_calls && matches!(run.definition.all(), [only] if only.for_each.is_none()) {
             return false;
         }
-        let has_worked_there = || run.steps.iter().any(|it| it.nodes().any(|it| it == name));
-        let mut open = run
-            .iter()
-            .enumerate()
-            .filter(|(at, (step, it))| chosen(*at) && !it.status.has_ended() && step.needs_node());
+        let has_worked_there =
+            || has_calls || run.steps.iter().any(|it| it.nodes().any(|it| it == name));
+        let mut open =
+            run.iter().enumerate().filter(|(at, (_, it))| chosen(*at) && !it.status.has_ended());
         open.any(|(_, (step, progress))| {
+            if !step.needs_node() {
+                let called = self.called_by(&record.job, [step]);
+                let mut tasks =
+                    called.keys().filter_map(|it| self.job(it)).flat_map(|it| it.spec.tasks());
+                return tasks.any(|(_, spec)| self.task_needs(node, &spec, true));
+            }
             let missing = progress.parts.first().map(|it| it.missing_nodes()).unwrap_or_default();
             if step.same_node_as.is_some() || !missing.is_empty() {
                 return missing.contains(name) || run.nodes_for(step).contains(name);
             }
-            let spec = job.of_step(step, &run.inherited).spec;
-            let count = node_count(&spec.tags);
-            self.can_run(node, &spec)
-                && ((count.is_none() && has_worked_there())
-                    || self.substitutes(node, &spec).nth(count.unwrap_or(1).max(1) - 1).is_none())
+            self.task_needs(node, &job.of_step(step, &run.inherited).spec, has_worked_there())
         })
+    }
+
+    /// Returns whether a step or a called job has too few other nodes, or is for all nodes of a run
+    /// that `has_worked_there`.
+    fn task_needs(&self, node: &KnownNode, spec: &JobSpec, has_worked_there: bool) -> bool {
+        let count = node_count(&spec.tags);
+        self.can_run(node, spec)
+            && ((count.is_none() && has_worked_there)
+                || self.substitutes(node, spec).nth(count.unwrap_or(1).max(1) - 1).is_none())
     }
 
     /// Returns the other nodes that could run a step when `node` was drained. Later drains and

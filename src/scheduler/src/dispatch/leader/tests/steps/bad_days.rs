@@ -16,7 +16,7 @@ impl Cluster {
         self.apply(Command::Rule(ClusterRule::Limit { label: label.to_owned(), max: Some(1) }));
     }
 
-    fn drain(&mut self, name: &str) -> NodeName {
+    pub(super) fn drain(&mut self, name: &str) -> NodeName {
         let (mut news, name) = (NodeNews::default(), NodeName::new(name).unwrap());
         for node in &mut self.bench.nodes {
             let mut profile = NodeProfile::new(node.name.clone(), node.id);

@@ -173,3 +173,26 @@ fn backfill_with_depends_on_past_runs_in_order_and_stops_at_a_failure() {
     let status = cluster.bench.state.backfills().next().unwrap().status;
     assert_eq!((cluster.active().as_str(), status), ("", BackfillStatus::Paused));
 }
+
+#[test]
+fn called_runs_get_a_node_that_was_drained_after_their_caller_began() {
+    for inner in [json!({}), json!({ "steps": [{ "name": "start" }] })] {
+        let mut step = call("start");
+        step["parents"] = json!(["stop"]);
+        let mut cluster = Cluster::new(json!({ "steps": [{ "name": "stop" }, step] }));
+        cluster.bench.nodes[0].tags.insert("db".to_owned(), "yes".to_owned());
+        let mut job = inner;
+        (job["name"], job["tags"]) = (json!("start"), json!({ "db": "yes:1" }));
+        cluster.put(job);
+        let run = cluster.run();
+        let node = cluster.drain("a");
+        assert!(cluster.bench.state.run_needs_node(&cluster.row(run), &node));
+        cluster.succeed("stop");
+        assert_eq!(cluster.order("start").1, "a");
+        cluster.succeed("start");
+        let later = cluster.run();
+        assert!(!cluster.bench.state.run_needs_node(&cluster.row(later), &node));
+        cluster.succeed("stop");
+        assert_eq!(cluster.active(), "");
+    }
+}
