@@ -122,14 +122,21 @@ impl Sim {
                 self.boot(host);
             }
         }
-        // A bootstrap needs all founders.
-        let is_blocked = passed >= TOGETHER_MAX && self.checkers.terms_led() == 0;
+        // A bootstrap needs all founders, and a wiped server cannot give up its former vote.
+        let is_blocked = passed >= TOGETHER_MAX
+            && (self.checkers.terms_led() == 0 || self.has_voter_without_disk());
         for host in (0..self.options.servers).filter(|_| is_blocked) {
             if self.machines[host].has_left && self.machines[host].host.is_none() {
                 self.machines[host].has_left = false;
                 self.boot(host);
             }
         }
+    }
+
+    fn has_voter_without_disk(&self) -> bool {
+        let has_disk = |id| self.machines.iter().any(|it| it.config.id() == id);
+        let mut hosts = self.members().into_iter().filter_map(|it| self.machines[it].host.as_ref());
+        hosts.any(|host| host.status().voters.iter().any(|id| !has_disk(*id)))
     }
 
     /// Returns the servers that have to run at the end.

@@ -38,7 +38,7 @@ impl Model {
             }
             WriteResult::Repeated | WriteResult::Rejected => false,
         };
-        self.copy_records(&mut context);
+        self.copy_records(&mut context, &entry.command);
         self.correct_workflows(&mut context);
         self.follow_all(&mut context);
         self.copy_counts(&mut context);

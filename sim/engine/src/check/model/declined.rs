@@ -110,7 +110,7 @@ impl Model {
     }
 
     /// Brings the copies up to date, with the limits and counters that depend on them.
-    pub(super) fn copy_records(&mut self, context: &mut EntryContext<'_>) {
+    pub(super) fn copy_records(&mut self, context: &mut EntryContext<'_>, command: &Command) {
         let actual = Arc::clone(&self.actual);
         for id in context.copies {
             self.copy(context, &actual.records[id]);
@@ -120,7 +120,14 @@ impl Model {
             let Some(row) = row.cloned() else { continue };
             // Its job is deleted, so it has no record.
             if self.executions.is_open(&row) {
-                let result = RunResult::new(Outcome::Cancelled, String::new());
+                let outcome = if let Command::Finished { execution, result } = command
+                    && *execution == id
+                {
+                    result.outcome
+                } else {
+                    Outcome::Cancelled
+                };
+                let result = RunResult::new(outcome, String::new());
                 self.executions.close(&row, &result, (context.index, context.stamp), false);
                 context.steps.push(Step::Closed { id, has_row: false, is_corrected: false });
             }

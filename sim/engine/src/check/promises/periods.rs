@@ -22,6 +22,8 @@ pub(super) struct Periods {
     last: BTreeMap<JobName, Wall>,
     /// The newest run of each job, and the time at which its period begins.
     expected: BTreeMap<JobName, (ExecutionId, Wall)>,
+    /// The last change that may have moved past times too, such as that of the time zone.
+    moved: Option<Wall>,
 }
 
 /// Returns whether all times of a job's schedule become due.
@@ -44,7 +46,9 @@ impl Periods {
                     let last = self.last.remove(&run.job);
                     let is_only =
                         |old: &Job, new: &Job| old.next == Some(run.due) && new.cursor == run.due;
-                    if both(&run.job).is_some_and(|(old, new)| is_steady(old) && is_only(old, new))
+                    if Some(run.due) > self.moved
+                        && both(&run.job)
+                            .is_some_and(|(old, new)| is_steady(old) && is_only(old, new))
                     {
                         self.expected.extend(last.map(|last| (run.job.clone(), (run.id, last))));
                         self.last.insert(run.job.clone(), run.due);
@@ -72,7 +76,9 @@ impl Periods {
             | Command::Rule(ClusterRule::Calendar { .. })
             | Command::Batch(_)
             | Command::Transaction(_)
-            | Command::Pass => *self = Self::default(),
+            | Command::Pass => {
+                *self = Self { moved: Some(after.state.last_stamp()), ..Self::default() }
+            }
             _ => {}
         }
         for change in after.changes {

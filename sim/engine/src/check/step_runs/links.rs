@@ -209,7 +209,7 @@ impl StepRuns {
                 ),
                 (is_good && !good.clone().any(|it| it), "succeeds although its run has not"),
                 (
-                    !is_good && !has_excuse && good.all(|it| it),
+                    !is_good && !has_excuse && !is_stopped && good.all(|it| it),
                     "fails although its run has succeeded",
                 ),
                 (
@@ -258,9 +258,12 @@ impl StepRuns {
         let scheduled = own.clone().filter(|it| {
             it.trigger == Trigger::Schedule || it.course.lineage.is_some() && !it.is_manual()
         });
-        let times = scheduled
-            .filter(|it| it.outcome != Outcome::Skipped)
-            .map(|it| (it.span.map_or(it.time(), |it| it.last), &it.job));
+        // A skipped time counts once somebody runs it after all.
+        let has_run = |time| own.clone().any(|it| it.time() == time && has_succeeded(it));
+        let times = scheduled.filter_map(|it| {
+            let time = it.span.map_or(it.time(), |it| it.last);
+            (it.outcome != Outcome::Skipped || has_run(time)).then_some((time, &it.job))
+        });
         let (last, _) =
             times.filter(|it| it.0 < record.due).max().filter(|it| *it.1 == record.job)?;
         let mut own = own.filter(|it| it.times().any(|it| it == last));
