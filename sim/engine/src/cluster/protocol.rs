@@ -363,7 +363,10 @@ impl Sim {
     fn check_vote(&mut self, voter: usize, candidate: usize, call: Call) -> Ruling {
         let (log, (term, last, lease)) = (self.checkers.durable_log(voter), call.found);
         let least = last.min(log.last_id()).min(self.checkers.written_log(voter).last_id());
-        require(call.last >= least, "votes for a candidate with an older log")?;
+        // No commit has needed the log of a server that has never heard of its vote.
+        let me = self.machines[voter].config.id();
+        let is_learner = self.status_of(voter).is_some_and(|it| it.learners.contains(&me));
+        require(call.last >= least || is_learner, "votes for a candidate with an older log")?;
         require(call.term >= term, "votes in an earlier term")?;
         let doubt = self.protocol.servers.get(&voter).and_then(|it| it.doubt.as_ref());
         let may_vote = doubt.is_none_or(|it| self.have_all_voters_spoken(voter, it));

@@ -35,6 +35,7 @@ mod effect;
 mod engine;
 mod fast_election;
 mod incoming;
+mod learner_vote;
 mod link;
 mod machine;
 mod message;

@@ -109,7 +109,8 @@ impl<M: Machine> Engine<M> {
         self.turn.is_dirty = true;
         match message {
             Message::Vote { rpc, ballot, vote, last, transfer } => {
-                let mut request = VoteRequest::new(vote, last);
+                let own = self.store.last().filter(|_| self.is_promoted_by(peer, last));
+                let mut request = VoteRequest::new(vote, last.max(own));
                 request.leadership_transfer = transfer;
                 self.serve(peer, session, serve_vote(raft, rpc, ballot, request));
             }

@@ -339,6 +339,34 @@ fn a_change_of_voters_is_finished_by_the_next_leader() {
 }
 
 #[test]
+fn a_learner_with_the_newest_log_does_not_block_the_election() {
+    let (mut world, first) = World::founded(3, 13);
+    let voters = others(&world, first);
+    world.add(4);
+    world.engine(first).add_learner(id(4), Peer::default());
+    world.touch(first);
+    world.run_for(Duration::from_secs(1));
+    world.mute.extend((1..=4).map(|other| (first, id(other))));
+    world.engine(first).change_voters((1..=4).map(id).collect());
+    world.touch(first);
+    world.run_for(Duration::from_millis(50));
+    assert!(world.status(first).is_joint);
+    world.kill(first);
+    let leads = |w: &World| voters.iter().position(|it| w.status(*it).role == Role::Leader);
+    let second = world.until("another one leads", leads);
+    let (second, third) = (voters[second], voters[1 - second]);
+    world.kill(third);
+    world.run_for(Duration::from_millis(100));
+    world.kill(second);
+    world.start(first);
+    world.start(third);
+    world.heal();
+    assert_eq!(world.await_leader(), first);
+    world.commit(first, 1, b"x");
+    world.assert_no_trouble();
+}
+
+#[test]
 fn a_read_is_answered_by_the_leader_and_refused_by_followers() {
     let (mut world, leader) = World::founded(3, 14);
     let index = world.commit(leader, 1, b"x");
