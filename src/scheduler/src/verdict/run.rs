@@ -20,7 +20,8 @@ const PRECEDENCE: [Verdict; 6] = [
 /// The result of a first attempt and its retries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeResult {
-    /// The last node; `None` for a workflow, and for a run that got none.
+    /// The node whose work it is, wherever the retries have run; `None` for a workflow, and for a
+    /// run that got none.
     pub(super) node: Option<NodeName>,
     /// [`Verdict::OnTime`] stands for any success.
     pub(crate) verdict: Verdict,
@@ -103,8 +104,6 @@ impl RunResults {
             self.nodes.push(new);
             return self.nodes.len() - 1;
         };
-        // A retry can move to a node with work of its own, which is not what is missing then.
-        let is_taken = self.nodes.iter().any(|it| it.node == new.node);
         let old = &mut self.nodes[at];
         let replaces = match (old.verdict, new.verdict) {
             // A lost attempt can turn out to have succeeded, whatever its retries did.
@@ -115,8 +114,7 @@ impl RunResults {
             _ => new.execution >= old.execution,
         };
         if replaces {
-            let node = new.node.filter(|_| new.verdict.is_success() || !is_taken);
-            *old = NodeResult { node: node.or(old.node.take()), ..new };
+            *old = NodeResult { node: old.node.take().or(new.node), ..new };
         }
         at
     }

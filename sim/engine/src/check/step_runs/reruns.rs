@@ -113,8 +113,13 @@ impl Reruns {
         let (spec, time) = (&state.job(&run.job)?.spec, run.time());
         let (earlier, nodes) = (self.ended(&run.job, time), &run.course.request.as_ref()?.nodes);
         let has_done_it = |it: &&Arc<Execution>| {
+            // A retry does the work of the node of its first attempt.
+            let before = |it: &&Arc<Execution>| {
+                earlier.iter().find(|other| it.is_retry() && Some(other.id) == it.course.after)
+            };
+            let first = std::iter::successors(Some(*it), before).last().unwrap_or(it);
             // The steps that a job has got since are other work than that of one of its nodes.
-            let is_same_work = it.node.as_ref().is_none_or(|node| {
+            let is_same_work = first.node.as_ref().is_none_or(|node| {
                 !spec.is_workflow() && (nodes.is_empty() || nodes.contains(&node.name))
             });
             it.outcome == Outcome::Succeeded
