@@ -209,6 +209,7 @@ impl Sim {
         let profile =
             NodeProfile { name: config.name.clone(), is_server, tags: config.tags.clone() };
         let boots = machine.boots;
+        self.checkers.on_version(&config.name, machine.level);
         self.see(&Observation::Boot { host, id, profile: &profile, recovered: &recovered });
         if !is_server {
             let issued = self.machines[host].certified;

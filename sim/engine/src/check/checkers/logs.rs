@@ -2,13 +2,20 @@
 
 use std::sync::Arc;
 
-use cronclave_core::id::{LogIndex, NodeId};
+use cronclave_core::id::{LogIndex, NodeId, NodeName};
+use cronclave_core::state::level::Level;
 
 use super::Checkers;
 use crate::check::raft::disks::Image;
 use crate::check::raft::log_entries::Config;
 
 impl Checkers {
+    /// A node starts, with a version that knows this level.
+    pub(crate) fn on_version(&mut self, node: &NodeName, level: Level) {
+        self.model.old_nodes.remove(node);
+        self.model.old_nodes.extend((level < Level::KNOWN).then(|| node.clone()));
+    }
+
     /// Returns whether the disk of a machine is what its node has written, in the one cluster.
     pub(crate) fn follows_log_of(&self, host: usize) -> bool {
         self.is_one_log && self.disks.machine(host).is_up

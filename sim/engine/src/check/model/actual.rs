@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_core::executors::Executor;
+use cronclave_core::executors::references::Kinds;
 use cronclave_core::history::change::Change;
 use cronclave_core::id::{ExecutionId, JobName, NodeName};
 use cronclave_core::jobs::execution::{Execution, Outcome, Target};
@@ -173,7 +175,9 @@ impl Model {
             Some(_) => state.known_nodes().all(|it| it.profile.max_runs.is_none()),
         };
         let is_settled = |key| self.unsettled.get(&key).is_none_or(|until| *until < self.rules.at);
+        let is_new = |it| Executor::of(&spec.executor).needs_new_node(it, Kinds::ALL);
         has_room
+            && !(self.old_nodes.contains(node) && spec.executor_config.iter().any(is_new))
             && !known.is_some_and(|it| is_shunned(it) || refuses(&self.rules.teams, it, &spec.name))
             && [None, Some(node.clone())].into_iter().all(is_settled)
             && is_for(&self.rules.teams, node.as_str(), &spec.name)

@@ -54,6 +54,10 @@ pub(crate) struct Model {
     pub(crate) role: Option<Role>,
     /// During a change from level 10 on: the jobs that it saves or deletes itself.
     pub(super) edited: Option<BTreeSet<JobName>>,
+    /// Whether the present change has renamed a job.
+    pub(super) has_renamed: bool,
+    /// The nodes that run an older version.
+    pub(crate) old_nodes: BTreeSet<NodeName>,
     /// The last entry as the product has applied it. It is set before the model applies it.
     pub(crate) actual: Arc<Actual>,
     pub(crate) declined: Declined,

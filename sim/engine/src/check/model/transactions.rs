@@ -173,7 +173,7 @@ impl Model {
         for (edit, timing) in edits {
             self.edit(context, edit, *timing);
         }
-        self.edited = None;
+        (self.edited, self.has_renamed) = (None, false);
         true
     }
 
@@ -208,6 +208,7 @@ impl Model {
 
     fn edit(&mut self, context: &mut EntryContext<'_>, edit: &Edit, timing: Timing) -> bool {
         if let Some((from, to)) = edit.renames() {
+            self.has_renamed = true;
             return self.rename(context, from, to);
         }
         match edit.after.owner().is_empty() || edit.after.job().is_some() {
@@ -327,6 +328,8 @@ impl Model {
             }
             Definition::Secret(name, secret) => self.rules.secrets.get(name) == secret.as_ref(),
             Definition::Role(name, role) => self.access.roles.get(name) == role.as_ref(),
+            // A rename earlier in the same change has rewritten the rules that name its job.
+            Definition::Notification(..) if self.has_renamed => self.actual.refusal().is_none(),
             // The checkers `access` and `notices` compare these.
             Definition::Notification(..)
             | Definition::Token(..)

@@ -562,6 +562,9 @@ impl<'a> Promise<'a> {
         let waits = asked.time.is_empty()
             && self.state.level() >= Level::VERDICTS
             && runs.all(|it| it.is_rerun());
+        // It also ends the wait of an earlier run for an absent node.
+        let waits = waits
+            || self.state.open_of(job).chain(self.state.found_of(job)).all(|it| it.awaits_node());
         let is_forbidden = is_active && !waits && job.spec.concurrency == Concurrency::Forbid;
         if asked.is_forced {
             let locked = self.state.pauses().open().filter(|it| it.is_locked);

@@ -72,7 +72,8 @@ impl PlannedRuns {
         if matches!(
             entry.command,
             Command::Rule(_) | Command::SetClock { .. } | Command::ZoneRules { .. }
-        ) {
+        ) || before.pauses().open().count() < applied.state.pauses().open().count()
+        {
             self.promises.clear();
         }
         for step in steps {
