@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::seq::SliceRandom;
 
+use super::young::lacks_willing_node;
 use super::{Leader, NodeView, matching};
 use crate::id::{LogIndex, NodeId};
 use crate::jobs::execution::{Execution, Target};
@@ -184,6 +185,9 @@ impl Leader {
         job: &Job,
         nodes: &[NodeView],
     ) -> Vec<Target> {
+        if lacks_willing_node(state, &job.spec, nodes) {
+            return Vec::new();
+        }
         let mut room = std::mem::take(&mut self.claimed);
         if room.of != state.applied() {
             room = Room { of: state.applied(), ..Room::default() };

@@ -57,7 +57,7 @@ impl Leader {
 
 /// Returns whether a run would go to a node that refuses it, only because the leader has not met
 /// a known node that accepts it.
-fn lacks_willing_node(state: &State, spec: &JobSpec, nodes: &[NodeView]) -> bool {
+pub(super) fn lacks_willing_node(state: &State, spec: &JobSpec, nodes: &[NodeView]) -> bool {
     let demand = Demand::of(spec);
     let mut found = nodes.iter().filter(|node| demand.matches(node)).peekable();
     found.peek().is_some()

@@ -145,6 +145,8 @@ fn node_gets_a_job_that_it_refuses_only_if_no_other_matches() {
         bench.nodes[1].session = None;
         assert!(targets_of(&mut bench, "web-all").is_empty(), "it waits for b");
         assert!(no_node_for(&spec("web-all", json!({})), &bench.nodes).contains("a refuses it"));
+        bench.nodes.truncate(1);
+        assert!(targets_of(&mut bench, "web-all").is_empty(), "also if the leader has not met b");
     }
 }
 
