@@ -10,7 +10,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::entry_size::EntrySize;
-use super::room::{Room, keep_usable, target};
+use super::room::{Room, keep_usable, lacks_willing_node, target};
 use super::{
     CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, available, matching, no_node_for, old_levels,
     wake_at,
@@ -298,6 +298,9 @@ impl Leader {
         step: &mut Step,
     ) -> Option<Vec<Target>> {
         debug_assert!(!begins_workflow(job, record), "a workflow needs no node");
+        if record.required_nodes().is_empty() && lacks_willing_node(state, &job.spec, nodes) {
+            return Some(Vec::new());
+        }
         let (fit, slots) = (fit_for(job, record, nodes), job.spec.slots());
         if record.is_retry() {
             let node = self.choose_again(now, (state, &pass.room), job, record, &fit, step);

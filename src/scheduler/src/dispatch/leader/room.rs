@@ -8,11 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::seq::SliceRandom;
 
-use super::young::lacks_willing_node;
 use super::{Leader, NodeView, matching};
 use crate::id::{LogIndex, NodeId};
 use crate::jobs::execution::{Execution, Target};
-use crate::jobs::job::Job;
+use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::node_tags::fits;
 use crate::jobs::placement::Demand;
 use crate::state::State;
@@ -147,6 +146,18 @@ pub(super) fn keep_usable(found: &mut Vec<&NodeView>, state: &State, job: &Job, 
     if found.iter().copied().filter(is_sound).count() >= count {
         found.retain(is_sound);
     }
+}
+
+/// Returns whether a run would go to a node that refuses it, only because the leader has not met
+/// a known node that accepts it.
+pub(super) fn lacks_willing_node(state: &State, spec: &JobSpec, nodes: &[NodeView]) -> bool {
+    let demand = Demand::of(spec);
+    let mut found = nodes.iter().filter(|node| demand.matches(node)).peekable();
+    found.peek().is_some()
+        && found.all(|node| demand.check(&node).is_err())
+        && state.known_nodes().any(|node| {
+            state.can_run(node, spec) && demand.check(&(&**node, state.teams())).is_ok()
+        })
 }
 
 /// Returns the node as an execution names it.

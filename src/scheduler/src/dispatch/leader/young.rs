@@ -31,9 +31,6 @@ impl Leader {
         nodes: &[NodeView],
     ) -> Option<Mono> {
         let affordable = now.mono + (deadline - MARGIN).saturating_since(now.wall);
-        if now.mono < affordable && lacks_willing_node(state, spec, nodes) {
-            return Some(affordable);
-        }
         let until = affordable.min(self.booted + FOUND_WITHIN);
         if now.mono >= until || spec.is_workflow() {
             return None;
@@ -53,16 +50,4 @@ impl Leader {
         };
         state.nodes().any(|(name, _)| !met.contains(name) && is_expected(name)).then_some(until)
     }
-}
-
-/// Returns whether a run would go to a node that refuses it, only because the leader has not met
-/// a known node that accepts it.
-pub(super) fn lacks_willing_node(state: &State, spec: &JobSpec, nodes: &[NodeView]) -> bool {
-    let demand = Demand::of(spec);
-    let mut found = nodes.iter().filter(|node| demand.matches(node)).peekable();
-    found.peek().is_some()
-        && found.all(|node| demand.check(&node).is_err())
-        && state.known_nodes().any(|node| {
-            state.can_run(node, spec) && demand.check(&(&**node, state.teams())).is_ok()
-        })
 }
