@@ -122,6 +122,13 @@ pub(super) fn outlook(
 ) -> Result<Reach, Waiting> {
     // The entries that this server has lost may include the last change of the voters.
     let known = peers.values().chain([own]).filter_map(|standing| standing.membership.as_ref());
+    // A leader that removes itself can crash before the remaining voters have that entry. They
+    // still need its vote then.
+    let is_unheard_of = |it: &Voters| {
+        let lacks_it = |peer: &PeerLogState| peer.membership.as_ref() < Some(it);
+        it.halves.iter().flatten().all(|id| peers.get(id).is_some_and(lacks_it))
+    };
+    let known = known.filter(|it| !is_unheard_of(it));
     let latest = known.filter(|known| known.halves.iter().all(|half| !half.is_empty())).max();
     let Some(halves) = latest.map(|latest| &latest.halves) else {
         return Err(Waiting::Leader);
@@ -216,6 +223,16 @@ mod tests {
         let silent = Waiting::Voters(BTreeSet::from([NodeId(4), NodeId(5)]));
         assert_eq!(look(ABC, &[(2, InDoubt, ABC), (3, Sure, later)]), Err(silent));
         assert_eq!(look(ABC, &[(2, Sure, &[&[2, 3, 4, 5]])]), Err(Waiting::Leader));
+    }
+
+    #[test]
+    fn a_removal_counts_only_if_a_remaining_voter_may_have_it() {
+        let mut removed = standing(InDoubt, &[&[2]]);
+        removed.membership.as_mut().unwrap().index = LogIndex(9);
+        let look = |other| outlook(NodeId(1), &removed, &BTreeMap::from([(NodeId(2), other)]));
+        assert_eq!(look(standing(Sure, &[&[1, 2], &[2]])), ANY);
+        assert_eq!(look(PeerLogState { trust: Sure, ..removed.clone() }), Err(Waiting::Leader));
+        assert_eq!(outlook(NodeId(1), &removed, &BTreeMap::new()), Err(Waiting::Leader));
     }
 
     #[test]
