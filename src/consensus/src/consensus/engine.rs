@@ -21,7 +21,7 @@ use super::effect::{Change, ChangeError, Effect, Effects, NotLeader, ProposeErro
 use super::fast_election::Campaign;
 use super::incoming::Incoming;
 use super::machine::Machine;
-use super::message::Message;
+use super::message::{Message, RpcId};
 use super::network::{Limits, Net};
 use super::peer_log_state::Doubts;
 use super::reading::Reading;
@@ -133,6 +133,8 @@ pub(crate) struct Upkeep {
     pub(super) history_until: Mono,
     /// Whether the disk is full. The owner of the engine deals with that.
     pub(super) is_disk_full: bool,
+    /// The session, sender and request of the last snapshot that could not be written.
+    pub(super) unanswered: Option<(u64, NodeId, RpcId)>,
     /// Earliest time of the next attempt to complete a joint membership.
     pub(super) next_flatten: Mono,
     pub(super) time: Time,

@@ -181,6 +181,7 @@ impl<M: Machine> Engine<M> {
         if let Err(reason) = result {
             // Without an answer the sender waits for a while before it tries again, which is right
             // for a full disk.
+            self.upkeep.unanswered = incoming.sender().map(|it| (it.session, it.peer, it.rpc));
             tracing::warn!(reason, "cannot write a received snapshot");
             self.drop_incoming();
             return;

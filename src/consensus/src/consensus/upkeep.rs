@@ -13,6 +13,7 @@ use super::effect::{Effect, NotLeader, TransferError};
 use super::engine::{Engine, Raft, RaftTasks, Time};
 use super::fast_election::Campaign;
 use super::machine::Machine;
+use super::message::Message;
 use super::reading::{Members, Reading};
 use super::runtime::Host;
 use super::status::{Follower, Role, Status};
@@ -100,6 +101,10 @@ impl<M: Machine> Engine<M> {
     pub fn on_disk_free(&mut self) {
         self.quiet_at = None;
         self.upkeep.is_disk_full = false;
+        // The quorum may need this server, so the sender should not wait for its timeout.
+        if let Some((session, peer, rpc)) = self.upkeep.unanswered.take() {
+            self.net.send_in(session, peer, Message::SnapshotReply { rpc, installed: None });
+        }
     }
 
     /// Returns whether the disk is full, so that writes may have to wait for an operator.
