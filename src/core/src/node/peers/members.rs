@@ -141,7 +141,7 @@ impl Peers {
             tags: hello.tags.clone(),
             status,
             raft: self.role_of(hello.id),
-            disk_full: hello.disk_full || hello.short_of_room,
+            disk_full: (hello.disk_full || hello.short_of_room) && status != MemberStatus::Left,
             audience: hello.audience(&self.links.access.teams, team),
             work: MemberWork {
                 max_runs: hello.max_runs,

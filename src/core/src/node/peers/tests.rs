@@ -104,3 +104,18 @@ fn a_server_that_has_left_believes_other_servers_about_the_leader() {
     lead(&mut peers, s1, 3);
     assert_eq!(peers.leader(), Some(s1));
 }
+
+#[test]
+fn the_full_disk_of_a_node_counts_until_it_has_left() {
+    for left in [false, true] {
+        let mut peers = alone(NodeRole::Agent);
+        let id = meet(&mut peers, 1, "s1", &[]);
+        let hello = Hello { left, disk_full: true, ..peers.hello_of(id).unwrap().clone() };
+        let messages = vec![Message::Hello(Box::new(hello))];
+        let payload = encode(&Envelope { wall: Wall::EPOCH, messages, stamp: None });
+        peers.on_frame(NOW, SessionId(1), &payload, &Replica::default());
+        effects(&mut peers);
+        let members = peers.members(NOW, &crate::state::State::default());
+        assert_eq!(members.iter().any(|it| it.disk_full), !left);
+    }
+}
