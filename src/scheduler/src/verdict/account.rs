@@ -98,6 +98,11 @@ impl Account {
         self.counted().filter(|run| run.has_run).map(|run| run.id).max()
     }
 
+    /// Returns whether the history may have deleted the results of some nodes.
+    pub(crate) fn may_lack_nodes(&self) -> bool {
+        self.counted().any(|run| run.is_incomplete)
+    }
+
     /// Returns whether a run that counts has begun, and has not succeeded.
     pub(crate) fn has_failure(&self) -> bool {
         self.counted().any(|run| run.has_run && run.decisive().is_some())

@@ -93,7 +93,8 @@ impl<'a> Work<'a> {
     fn is_for_nodes(&self, missing: &[Missing]) -> bool {
         let is_partly_done = self.time.records.iter().any(|it| it.outcome == Outcome::Succeeded);
         // The history may have deleted their successes already.
-        let has_further_nodes = node_count(&self.job.spec.tags).is_none_or(|it| it > missing.len());
+        let has_further_nodes = node_count(&self.job.spec.tags).is_none_or(|it| it > missing.len())
+            || self.time.account.may_lack_nodes();
         let is_partly_selected =
             missing.iter().any(|it| !self.times.selection.has_node(it.node.as_ref()));
         !self.job.spec.is_workflow()
