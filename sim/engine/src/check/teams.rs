@@ -9,6 +9,7 @@
 //! - No team exceeds its quotas of runs, and teams take turns at a limit that they share.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::history::change::Change;
@@ -196,8 +197,14 @@ impl TeamRules {
             self.count.check(judge, may, || format!("{team} has changed {name}: {}", token.role));
         }
         let is_child = |job: &JobName| before.job(job).is_some_and(|it| it.spec.is_child());
+        // A run that has called a job before the team got it goes on when the called run ends.
+        let own = actual.records.values().filter(|it| is_own(it.job.as_str()));
+        let above = |it: &&Arc<Execution>| before.open_execution(it.caller()?.run);
+        let callers = Vec::from_iter(
+            own.flat_map(|it| std::iter::successors(Some(it), above)).map(|it| &it.job),
+        );
         let foreign =
-            actual.records.values().find(|it| !is_own(it.job.as_str()) && !is_child(&it.job));
+            actual.records.values().find(|it| !callers.contains(&&it.job) && !is_child(&it.job));
         self.count.check(judge, foreign.is_none(), || format!("{team} has caused {foreign:?}"));
         let forgets = |it: &&Change| matches!(it, Change::Forget(job) if !is_own(job.as_str()));
         let lost = actual.changes.iter().find(forgets);

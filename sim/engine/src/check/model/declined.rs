@@ -77,6 +77,9 @@ impl Model {
         };
         let mut open: Vec<JobName> = self.declined.jobs.keys().cloned().collect();
         open.extend(actual.records.values().filter(is_beyond).map(|it| it.job.clone()));
+        if before.level() != after.level() {
+            open.extend(before.open().filter(|it| it.is_rerun()).map(|it| it.job.clone()));
+        }
         let backfills = before.backfills().filter(|it| !it.status.has_ended());
         open.extend(backfills.map(|it| it.plan.job.clone()));
         if let Command::Run(command) = command {
