@@ -160,7 +160,7 @@ async fn run_shows_its_steps_elements_and_rounds_with_links_to_outputs() {
     let (path, output) = (format!("/jobs/flow/runs/{run}"), format!("execution={failed}#step\">"));
     let page = bench.page(&path).await;
     assert_has(&page, &["<title>transform, 1 of 2 failed<", "<title>confirm, blocked<", &output]);
-    assert_has(&page, &["rows=&#60;img", "Elements of transform", "<path class=\"failed\""]);
+    assert_has(&page, &["rows=&#60;img", "Items of transform", "<path class=\"failed\""]);
     assert_has(&page, &[&format!("data-execution=\"{failed}\""), "steps/transform/done"]);
     let blocked = bench.page(&format!("{path}?step=confirm&execution={failed}")).await;
     assert!(!blocked.contains("data-execution") && !blocked.contains("data-mark"), "{blocked}");
