@@ -13,6 +13,8 @@ pub(crate) struct Address {
     actual: u8,
     /// The network according to DNS.
     published: u8,
+    /// Whether a copy of its node has run at another address.
+    pub(super) had_copy: bool,
 }
 
 impl Address {
@@ -62,6 +64,9 @@ impl Sim {
             machine.address.published = machine.address.actual;
             machine.config.gossip_addr.set_ip(ip);
             machine.config.peer_addr.set_ip(ip);
+            if machine.address.had_copy {
+                self.checkers.on_displaced(&machine.config.name);
+            }
             self.give(host, Input::Readdress(ip));
         }
     }

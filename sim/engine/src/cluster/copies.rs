@@ -19,6 +19,7 @@ impl Sim {
     pub(super) fn start_copy(&mut self, from: usize, to: usize) {
         if self.machines[to].boots == 0 && self.machines[from].host.is_some() {
             let image = self.machines[from].image();
+            self.machines[from].address.had_copy = true;
             self.machines[to].take_copy(image);
             self.boot(to);
         }

@@ -64,6 +64,10 @@ impl Sim {
         let missing = self.what_is_missing(passed);
         match missing {
             None => self.is_over = true,
+            // Such a run has no final state to check.
+            Some(_) if passed >= SETTLES_MAX && self.needs_recovery() => {
+                (self.is_over, self.is_watched) = (true, false);
+            }
             Some(missing) if passed >= SETTLES_MAX => {
                 self.violated("settles", &format!("{SETTLES_MAX:?} after the end {missing}"));
                 self.is_over = true;
@@ -131,6 +135,16 @@ impl Sim {
                 self.boot(host);
             }
         }
+    }
+
+    /// Returns whether lost disks and cut logs together exceed the failure tolerance. The manual
+    /// leaves that to an operator.
+    fn needs_recovery(&self) -> bool {
+        let members = self.members();
+        let mut hosts = members.iter().filter_map(|it| self.machines[*it].host.as_ref());
+        hosts.any(|host| host.status().doubt.is_some())
+            && self.has_voter_without_disk()
+            && !self.has_quorum(&members)
     }
 
     fn has_voter_without_disk(&self) -> bool {

@@ -201,7 +201,7 @@ impl Sim {
     /// Returns whether these machines have a quorum of the voters that each of them knows. A change
     /// of the voters may need all of them, and so does a server that may have lost the end of its
     /// log.
-    fn has_quorum(&self, hosts: &[usize]) -> bool {
+    pub(super) fn has_quorum(&self, hosts: &[usize]) -> bool {
         let nodes = || hosts.iter().filter_map(|host| self.machines[*host].host.as_deref());
         let node = |id: &NodeId| nodes().find(|node| node.id == *id);
         let mut views = nodes().map(|node| node.status()).filter(|it| !it.voters.is_empty());

@@ -1,6 +1,7 @@
 //! Shows the logs of the servers to the checkers that are part of the simulated cluster.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cronclave_core::id::{LogIndex, NodeId, NodeName};
 use cronclave_core::state::level::Level;
@@ -10,6 +11,11 @@ use crate::check::raft::disks::Image;
 use crate::check::raft::log_entries::Config;
 
 impl Checkers {
+    /// A node has a new address, which gossip ignores until it has found the node's copy dead.
+    pub(crate) fn on_displaced(&mut self, node: &NodeName) {
+        self.availability.on_unheard(self.judge.at + Duration::from_secs(10), node);
+    }
+
     /// A node starts, with a version that knows this level.
     pub(crate) fn on_version(&mut self, node: &NodeName, level: Level) {
         self.model.old_nodes.remove(node);

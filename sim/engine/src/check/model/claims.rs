@@ -78,7 +78,10 @@ impl Model {
     pub(super) fn claim(&mut self, context: &mut EntryContext<'_>, claim: &Claim) -> bool {
         let beside = self.jobs.get(&claim.job).and_then(|job| {
             job.late_run.filter(|run| {
-                self.executions.has_open(*run) && !self.only_awaits_nodes(job, Some(*run))
+                // The rerun of a late run is none.
+                !self.executions.get(*run).is_some_and(|it| it.is_rerun())
+                    && self.executions.has_open(*run)
+                    && !self.only_awaits_nodes(job, Some(*run))
             })
         });
         let Some(job) = self.jobs.get_mut(&claim.job) else { return false };

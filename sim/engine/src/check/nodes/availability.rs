@@ -117,7 +117,7 @@ impl Availability {
     /// A node is reported not to answer. When packets are lost, sessions end, and the next one
     /// takes a moment.
     pub(crate) fn on_unheard(&mut self, at: Mono, name: &NodeName) {
-        self.unheard.insert(name.clone(), at);
+        self.unheard.entry(name.clone()).and_modify(|it| *it = at.max(*it)).or_insert(at);
     }
 
     /// A server has become the leader.
