@@ -233,3 +233,21 @@ fn servers_take_snapshots_after_different_amounts_of_log() {
     let mib = |rank| upkeep::staggered(64 << 20, rank, 3) >> 20;
     assert_eq!([0, 1, 2].map(mib), [64, 59, 54]);
 }
+
+#[test]
+fn a_transfer_begins_again_as_soon_as_the_disk_has_room() {
+    let (mut world, leader, late) = lagging(31);
+    world.stuck_tasks.insert(late);
+    world.heal();
+    let write = world.until("a chunk comes in", |w| Some(w.servers[&late].tasks.front()?.0));
+    world.engine(late).on_disk_full();
+    world.engine(late).on_snapshot_done(write, SnapshotDone::Received(Err("full".to_owned())));
+    world.stuck_tasks.clear();
+    world.run_for(Duration::from_secs(1));
+    assert_eq!(world.installed, 0);
+    world.engine(late).on_disk_free();
+    world.touch(late);
+    world.run_for(Duration::from_secs(3));
+    assert_eq!(world.installed, 1);
+    await_equal(&mut world, leader, late, 1_000);
+}

@@ -43,7 +43,7 @@ pub(super) struct Server {
     pub(super) disk: Recovered,
     pub(super) snapshots: MemorySnapshots,
     /// Unfinished tasks with snapshot files, in order.
-    tasks: VecDeque<(TaskId, SnapshotTask)>,
+    pub(super) tasks: VecDeque<(TaskId, SnapshotTask)>,
     /// Time at which the last of them will be finished.
     task_at: u64,
     life: u64,

@@ -318,7 +318,9 @@ fn success_that_the_history_has_deleted_is_not_repeated() {
     let failed = cluster.running[1].1.clone();
     cluster.succeed("job");
     cluster.fail("job");
-    cluster.rerun(|_| ());
+    assert_eq!(shown(&cluster.missing(|_| ())), [format!("job: on {failed}")]);
+    cluster.put(daily("job", 13));
+    assert_eq!(cluster.rerun(|_| ()), [format!("job: on {failed}; the job was changed since")]);
     assert_eq!((&*cluster.active(), &cluster.order("job").1), ("job", &failed));
 }
 
@@ -333,4 +335,22 @@ fn failed_retry_on_another_node_does_not_repeat_the_work_of_that_one() {
     cluster.fail("job");
     cluster.rerun(|_| ());
     assert_eq!((&*cluster.active(), &*cluster.order("job").1), ("job", "a"));
+}
+
+#[test]
+fn rerun_closes_the_problem_of_a_retry_that_failed_on_a_finished_node() {
+    let mut cluster =
+        night(&[json!({ "schedule": "0 13 * * *", "retries": 1, "retry_on": "other" })]);
+    cluster.end_on("b", Outcome::Succeeded);
+    cluster.end_on("c", Outcome::Succeeded);
+    cluster.fail("job");
+    cluster.pass(MINUTE);
+    cluster.fail("job");
+    let is_listed = |it: &Cluster| {
+        it.bench.state.problems_of(&job_name("job")).iter().any(|it| it.arrears.since.is_some())
+    };
+    assert!(is_listed(&cluster));
+    cluster.rerun(|_| ());
+    cluster.succeed("job");
+    assert!(!is_listed(&cluster));
 }
