@@ -52,7 +52,7 @@ impl Sim {
         if self.end_checks.since.is_none() {
             // The plan may have left faults. The end is judged without any.
             self.correct_bootstrap_expect();
-            self.end_checks.was_blocked = self.checkers.terms_led() == 0;
+            self.end_checks.was_blocked = self.checkers.committed().is_none();
             self.act(&Action::HealAll);
             (self.failover.changed, self.failover.faulted) = (self.now, self.now);
         }

@@ -161,6 +161,10 @@ impl Requests {
         let sent = sent.map(|it| it.1).filter(|it| it.via == entry.id.map(|id| id.node));
         let mut sent: Vec<_> =
             sent.filter(|it| it.writes.iter().any(|it| is_for(it, command))).collect();
+        // A change that has failed may still have a part in the log, which saves nothing.
+        if sent.is_empty() && matches!(command, Command::Transaction(part) if !part.is_last) {
+            return Vec::new();
+        }
         let is_ambiguous = sent.len() > 1;
         for sent in &mut sent {
             sent.entries.push((index, refusal));

@@ -267,6 +267,10 @@ impl StepRuns {
         let (last, _) =
             times.filter(|it| it.0 < record.due).max().filter(|it| *it.1 == record.job)?;
         let mut own = own.filter(|it| it.times().any(|it| it == last));
+        // The job was a child then, and may have followed a manual run.
+        if own.clone().all(|it| it.trigger != Trigger::Schedule) {
+            return None;
+        }
         let is_known = keeps_all || own.clone().any(|it| it.outcome.is_open() && !it.is_rerun());
         let has_success = own.any(|it| has_succeeded(it));
         let is_held = keeps_all && record.reason.contains("depends_on_past");

@@ -60,7 +60,8 @@ impl StepRuns {
                 && !self.cancelled.contains(&record.id);
             let wrong = if is_spared && record.course.cancelled.is_some() {
                 Some("is cancelled, though it always runs".to_owned())
-            } else if is_new {
+            } else if is_new && (record.id == record.group || record.course.cancelled.is_none()) {
+                // One entry can give a step its further nodes, and then cancel it.
                 wrong_decision(round, step, records)
                     .or_else(|| wrong_element(round, (step, records), place, &run.params))
             } else {
