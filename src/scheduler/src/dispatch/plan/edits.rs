@@ -82,9 +82,6 @@ impl Plan {
         let timed = [(Edit::new(old.into(), new.into()), Timing { anchor: self.now, next: None })];
         let (made, rejects) = self.after.try_edits((self.now, reader), &[], &timed);
         rejects.first().map_or(Ok(()), |(_, reject)| Err(reject.to_string()))?;
-        if self.after.call_cycles(made.iter()).next().is_some() {
-            return Err(format!("the job would run or wait for itself: its steps lead to {to}"));
-        }
         let mut made = made.into_iter();
         self.edits.extend(made.next());
         self.implied.extend(made);

@@ -128,3 +128,20 @@ fn plan_shows_nodes_and_accounts_and_gives_no_rights_unasked() {
     undo(&mut bench, "admin", changes);
     assert_eq!(stored(&bench, "web-a"), spec("web-a", json!({})));
 }
+
+#[test]
+fn only_the_result_of_a_change_with_a_rename_must_not_run_itself() {
+    let mut bench = two_teams();
+    let steps = json!([{ "name": "s", "executor": "job", "executor_config": { "job": "a" } }]);
+    let job = json!({ "name": "b", "schedule": "@daily", "steps": steps }).to_string();
+    let calls_a = parse_job(job.as_bytes(), &|_| Ok(())).unwrap();
+    save(&mut bench, "admin", vec![Arc::new(calls_a).into()]).unwrap();
+    let admin = bench.state.access().role("admin").unwrap();
+    for wanted in [vec![], vec![saved("a", json!({}))]] {
+        let (mut plan, is_repaired) = (plan(&bench, "admin", Vec::new()), !wanted.is_empty());
+        plan.rename(&name("b"), &name("a"), &admin).unwrap();
+        plan.save(wanted, &admin).unwrap();
+        assert_eq!(plan.rejected.is_empty(), is_repaired, "{:?}", plan.rejected);
+        assert_eq!(commit(&mut bench, "admin", &plan).is_ok(), is_repaired);
+    }
+}
