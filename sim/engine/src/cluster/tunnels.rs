@@ -62,7 +62,8 @@ impl Sim {
     ) -> Option<usize> {
         let last = self.tunnels.last.get(&host).map(|(relay, _)| *relay);
         if addr != ANY_SERVER {
-            let relay = last?;
+            // A tunnel ends with its server.
+            let relay = last.filter(|(server, life)| self.machines[*server].life == *life)?;
             self.tunnels.relayed.extend((peer? != relay.0).then_some((conn, relay)));
             return peer;
         }
