@@ -203,8 +203,18 @@ impl TeamRules {
         let callers = Vec::from_iter(
             own.flat_map(|it| std::iter::successors(Some(it), above)).map(|it| &it.job),
         );
-        let foreign =
-            actual.records.values().find(|it| !callers.contains(&&it.job) && !is_child(&it.job));
+        // A rerun of several jobs goes on to the next one.
+        let is_next =
+            |run: &Execution| {
+                before.backfill_of(&run.job).is_some()
+                    && run.course.request.as_ref().is_some_and(|it| {
+                        it.rerun.is_some_and(|id| Some(id.claim) <= before.applied())
+                    })
+            };
+        let foreign = actual
+            .records
+            .values()
+            .find(|it| !callers.contains(&&it.job) && !is_child(&it.job) && !is_next(it));
         self.count.check(judge, foreign.is_none(), || format!("{team} has caused {foreign:?}"));
         let forgets = |it: &&Change| matches!(it, Change::Forget(job) if !is_own(job.as_str()));
         let lost = actual.changes.iter().find(forgets);

@@ -145,6 +145,7 @@ impl Transactions {
             let is_renamed =
                 sent.edits.iter().any(|it| it.renames().is_some() && it.after == *wanted);
             saved == *wanted
+                || ended_pause(&wanted.definition, state.last_stamp()).is_some()
                 || (is_renamed && saved.job().map(confined) == wanted.job().map(confined))
                 || (has_token && wanted.job().map(confined) == Some(saved))
         };
@@ -216,7 +217,9 @@ impl Transactions {
                     || applied.changes.iter().any(follows)
             }
         });
-        let mut runs = applied.created().filter(|it| it.trigger == Trigger::Manual);
+        // The author of an earlier backfill or rerun has asked for its runs.
+        let runs = applied.created().filter(|it| it.trigger == Trigger::Manual);
+        let mut runs = runs.filter(|it| it.backfill().is_none_or(|id| id.claim == applied.index));
         let run = runs.find(|it| !may(Rank::Operator, spec_of(&it.job))).map(|it| &it.job);
         let (index, holds) = (applied.index, forbidden.is_none() && run.is_none());
         self.roles.check(judge, holds || before.level() < Level::TRANSACTIONS, || {

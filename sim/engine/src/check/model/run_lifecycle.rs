@@ -104,6 +104,8 @@ impl Model {
         // Copies are updated later, but the waiting steps of a replaced run have ended by now.
         let ended = self.actual.closed.iter().filter_map(|id| self.executions.get(*id));
         let ended = ended.filter(|it| it.job == *job && it.is_step() && it.outcome.is_open());
+        // A step ends after the run that it has called, at the end of the entry.
+        let ended = ended.filter(|it| it.copy.as_ref().and_then(|it| it.link()?.called).is_none());
         let is_full =
             self.executions.open_named(job) - ended.count() >= limit(Limit::OpenPerJob, OPEN_MAX);
         if is_full { (Outcome::Skipped, CROWDED) } else { (Outcome::Waiting, "") }

@@ -33,6 +33,8 @@ pub(crate) struct Verdicts {
     count: Count,
     jobs: BTreeMap<JobName, Nights>,
     periods: Periods,
+    /// If so, a time can have a run of its own and also begin a range of missed ones.
+    was_clock_set: bool,
 }
 
 /// The scheduled times of a job that have a regular run of their own.
@@ -75,7 +77,12 @@ fn is_like(rerun: &Execution, regular: &Execution) -> bool {
 
 impl Verdicts {
     pub(crate) fn new() -> Self {
-        Self { count: Count::new("verdicts"), jobs: BTreeMap::new(), periods: Periods::default() }
+        Self {
+            count: Count::new("verdicts"),
+            jobs: BTreeMap::new(),
+            periods: Periods::default(),
+            was_clock_set: false,
+        }
     }
 
     /// An entry with `command` was applied to the state `before`.
@@ -96,6 +103,7 @@ impl Verdicts {
                 .for_each(|it| self.begin(it));
         } else if let Command::SetClock { .. } = command {
             self.jobs.clear();
+            self.was_clock_set = true;
         }
         for change in after.changes {
             match change {
@@ -225,7 +233,11 @@ impl Verdicts {
                 "the overview hides it",
             ),
             (
-                is_done && is_settled && arrears().any(|it| it.since == Some(time)),
+                // A range of missed times keeps its first one as a lower bound.
+                is_done
+                    && is_settled
+                    && !self.was_clock_set
+                    && arrears().any(|it| it.since == Some(time)),
                 "the overview lists it",
             ),
         ];

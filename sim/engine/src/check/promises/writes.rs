@@ -555,7 +555,8 @@ impl<'a> Promise<'a> {
             self.refusals
                 .extend((asked.is_hook && has_cause).then_some((reject, asked.id.is_empty())));
         }
-        let is_active = self.state.open_of(job).any(|it| it.backfill().is_none());
+        let live = || self.state.open_of(job).chain(self.state.found_of(job));
+        let is_active = live().any(|it| it.backfill().is_none());
         // A run for the present waits for reruns.
         let open = self.state.open_of(job).filter(|it| it.course.step.is_none());
         let mut runs = open.chain(self.state.found_of(job));
@@ -563,8 +564,7 @@ impl<'a> Promise<'a> {
             && self.state.level() >= Level::VERDICTS
             && runs.all(|it| it.is_rerun());
         // It also ends the wait of an earlier run for an absent node.
-        let waits = waits
-            || self.state.open_of(job).chain(self.state.found_of(job)).all(|it| it.awaits_node());
+        let waits = waits || live().all(|it| it.awaits_node());
         let is_forbidden = is_active && !waits && job.spec.concurrency == Concurrency::Forbid;
         if asked.is_forced {
             let locked = self.state.pauses().open().filter(|it| it.is_locked);

@@ -86,6 +86,13 @@ impl OpenAlerts {
                     continue;
                 }
                 Change::Rename { from, .. } => self.0.remove(from),
+                // Another job has taken the name, and has got an alert at once.
+                Change::Forget(job)
+                    if queue.alerts.contains_key(job)
+                        && added.iter().any(|it| it.job == *job && it.occasion.is_bad()) =>
+                {
+                    continue;
+                }
                 Change::Forget(job) if created(before, job) != created(after.state, job) => {
                     self.0.remove(job).filter(|_| is_pager)
                 }

@@ -150,8 +150,16 @@ impl StepRuns {
                     && jobs.contains(&record.job)
                     && record.course.request.as_ref().is_some_and(|it| it.rerun == Some(*id));
             }
-            matches!(command, Command::Cancel { execution, .. } if *execution == record.id)
+            // The cancel of a lost attempt also ends its retry.
+            let Command::Cancel { execution, .. } = command else { return false };
+            *execution == record.id
+                || before
+                    .cancellable(*execution)
+                    .is_some_and(|it| it.first_lost() == record.first_lost())
         };
+        if let Command::Cancel { execution, .. } = command {
+            self.cancelled.extend(before.cancellable(*execution).map(|it| it.id));
+        }
         for record in before.open().filter(is_cancelled) {
             self.cancelled.insert(record.id);
             let round = self.runs.get_mut(&record.id).and_then(|it| it.rounds.values_mut().last());
