@@ -43,6 +43,11 @@ impl Founding {
         }
     }
 
+    /// Takes no further part: a server that has left would be a voter that never answers.
+    pub(super) fn on_left(&mut self) {
+        self.formation.take_if(|it| !it.is_over());
+    }
+
     /// Continues, because the pledge is durable.
     pub(super) fn on_pledged(&mut self, now: Mono) {
         if let Some(formation) = &mut self.formation {

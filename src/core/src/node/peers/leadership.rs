@@ -275,6 +275,7 @@ impl Peers {
     pub(in crate::node) fn leave(&mut self) {
         self.links.update_me(|me| me.left = true);
         self.leadership.follows_raft = false;
+        self.founding.on_left();
     }
 
     /// Returns a text for operators that says what is missing while there is no leader.

@@ -119,3 +119,19 @@ fn the_full_disk_of_a_node_counts_until_it_has_left() {
         assert_eq!(members.iter().any(|it| it.disk_full), !left);
     }
 }
+
+#[test]
+fn a_server_that_has_left_founds_no_cluster() {
+    for has_left in [false, true] {
+        let mut peers = alone(NodeRole::Server { bootstrap_expect: 1 });
+        if has_left {
+            peers.leave();
+        }
+        for seconds in 0..10 {
+            peers.run(NOW + Duration::from_secs(seconds), &Replica::default());
+        }
+        let mut effects = std::iter::from_fn(|| peers.poll_effect());
+        let founds = effects.any(|it| matches!(it, PeersEffect::Pledge(_) | PeersEffect::Found(_)));
+        assert_eq!(founds, !has_left);
+    }
+}
