@@ -118,7 +118,7 @@ impl State {
         ids.into_iter().for_each(|id| self.mark_cancelled(id, reason));
     }
 
-    fn mark_cancelled(&mut self, id: ExecutionId, reason: &str) {
+    pub(super) fn mark_cancelled(&mut self, id: ExecutionId, reason: &str) {
         self.edit_lost(id, |record| {
             record.course.cancelled.get_or_insert_with(|| reason.to_owned());
         });

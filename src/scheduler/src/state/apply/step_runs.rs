@@ -114,12 +114,11 @@ impl State {
     fn time_out(&mut self, turn: &mut Turn, id: ExecutionId) -> Option<()> {
         let is_over = |it: &&Arc<Execution>| it.times_out_at().is_some_and(|at| at <= turn.stamp);
         let record = Arc::clone(self.open_execution(id).filter(is_over)?);
-        let job = self.job_of(&record)?;
+        self.job_of(&record)?;
         let reason = self.edit_run(turn, id, |run| {
             run.has_timed_out = true;
             run.stop_reason()
         })?;
-        self.cancel_lost_of(&job, |it| it.run() == id, &reason);
         self.stop_steps(turn, &record, &reason);
         Some(())
     }
@@ -133,9 +132,11 @@ impl State {
             step.run == record.id
                 && run.step(step.position).is_some_and(|(it, _)| run.is_cancelled(it))
         };
-        let rows =
-            self.open_of(&job).filter(|it| it.course.step.as_deref().is_some_and(is_cancelled));
-        for row in rows.cloned().collect::<Vec<_>>() {
+        let is_one = |it: &&Arc<Execution>| it.course.step.as_deref().is_some_and(is_cancelled);
+        let rows: Vec<_> = self.open_of(&job).filter(is_one).cloned().collect();
+        let lost: Vec<_> = self.unreported_of(&job).filter(is_one).map(|it| it.id).collect();
+        lost.into_iter().for_each(|id| self.mark_cancelled(id, reason));
+        for row in rows {
             self.cancel_row(turn, &row, reason);
         }
     }

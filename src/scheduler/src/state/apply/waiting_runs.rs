@@ -16,6 +16,7 @@ use crate::jobs::execution::{
     Execution, ExecutionKind, Marks, Outcome, Phase, RunResult, Target, Trigger,
 };
 use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::options::steps::StepRunOn;
 use crate::jobs::run_details::InTurn;
 use crate::jobs::run_status::Group;
 use crate::planted::stress::{Limit, limit};
@@ -241,9 +242,6 @@ impl State {
             self.runs.edit(record.id, |it| it.course.cancelled = Some(reason.to_owned()));
         }
         if record.kind() == ExecutionKind::Workflow {
-            if let Some(job) = self.job_of(record) {
-                self.cancel_lost_of(&job, |it| it.run() == record.id, reason);
-            }
             self.cancel_run(turn, record, reason);
         }
     }
@@ -256,7 +254,15 @@ impl State {
             ExecutionKind::Step | ExecutionKind::Approval | ExecutionKind::Link => false,
         };
         let rows: Vec<Arc<Execution>> = self.open_of(job).filter(is_one).cloned().collect();
-        let found: BTreeSet<ExecutionId> = self.found_of(job).map(|it| it.id).collect();
+        let is_cleanup = |it: &Execution| {
+            let name = it.course.step.as_ref().map(|it| &it.name);
+            let mut steps = job.spec.rules().steps.all().iter();
+            steps.any(|step| Some(&step.name) == name && step.run_on == StepRunOn::Always)
+        };
+        // An active workflow cancels its own steps.
+        let found = self.found_of(job).filter(|it| self.workflow_run(it.run()).is_none());
+        let found: BTreeSet<ExecutionId> =
+            found.filter(|it| !is_cleanup(it)).map(|it| it.id).collect();
         self.cancel_lost_of(job, |it| found.contains(&it.id) && it.backfill().is_none(), reason);
         for record in rows {
             self.cancel_row(turn, &record, reason);

@@ -255,3 +255,20 @@ fn cancelled_run_is_no_success_while_an_optional_step_is_lost() {
     cluster.fail("a");
     assert_eq!(cluster.row(run).outcome, Outcome::Cancelled);
 }
+
+#[test]
+fn only_a_second_cancel_reaches_a_lost_cleanup() {
+    let cleanup = |name: &str| json!({ "name": name, "run_on": "always" });
+    let steps = json!([{ "name": "work" }, cleanup("start"), cleanup("mail")]);
+    let mut cluster = Cluster::new(json!({ "steps": steps }));
+    let run = cluster.run();
+    cluster.succeed("work");
+    let lost = cluster.order("start").0.execution;
+    let result = RunResult::new(Outcome::Lost, "its node did not answer for 60 s".to_owned());
+    cluster.record(Command::Finished { execution: lost, result });
+    for is_second in [false, true] {
+        cluster.record(Command::Cancel { execution: run, reason: "no need".to_owned() });
+        let record = cluster.bench.state.cancellable(lost).unwrap();
+        assert_eq!(record.course.cancelled.is_some(), is_second);
+    }
+}
