@@ -187,12 +187,14 @@ impl Sim {
         let (writer, bytes) = SuperblockWriter::new(machine.disk.writer(), boot, ALLOCATED);
         (files.writer, files.superblock) = (Some(writer), Some(bytes));
         files.sync();
+        // A server in doubt fetches its last entries again before it votes.
+        let may_lack_end = recovered.doubt.is_some() && files.truncated.is_empty();
         files.truncated.clear();
         let Some(before) = files.before_loss.take() else { return };
         self.own_checks.compared(CHECKER, 1);
         let last = |log: &Recovered| log.entries.last().map(|(index, term, _)| (*term, *index));
         let term = |log| survey(log).ok().and_then(|it| it.term);
-        if term(recovered) < term(&before) || last(recovered) < last(&before) {
+        if term(recovered) < term(&before) || (last(recovered) < last(&before) && !may_lack_end) {
             let text = format!("{} starts under its old id with less than it had", host_name(host));
             self.violated(CHECKER, &text);
         }

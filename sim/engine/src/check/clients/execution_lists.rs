@@ -225,5 +225,7 @@ fn is_page_of(
 fn is_row(row: &ExpectedExecution, at: LogIndex, shown: &Execution) -> bool {
     let outcome = row.outcome_at(at);
     let is_final = outcome == Some(row.outcome) && !row.outcome.is_open();
+    // The late result of a step can change the reason of its failed run.
+    let is_final = is_final && row.closed_by <= Some(at);
     row.id == shown.id && outcome == Some(shown.outcome) && (!is_final || row.is_shown_by(shown))
 }

@@ -287,6 +287,12 @@ impl Transactions {
             edit.after.key().kind != DefinitionKind::Secret || !edit.before.definition.exists()
         });
         left.retain(|edit| !undo.kept.iter().any(|(key, _)| *key == edit.after.key()));
+        // A run that the change has made fail stays failed, and so does its job stay paused.
+        left.retain(|edit| {
+            !matches!((&edit.before.definition, &edit.after.definition),
+                (Definition::Pause(_, None), Definition::Pause(_, Some(it)))
+                    if it.reason.contains("pause_after_failures"))
+        });
         left.retain(|edit| ended_pause(&edit.before.definition, plan.now).is_none());
 
         // Like any change, it is refused if it deletes a job whose steps are running.

@@ -77,6 +77,11 @@ impl Promises {
         let had_run = before.open_execution(row.id).is_some() && row.node.is_some();
         let job = before.job_of(row).filter(|_| had_run && row.outcome == Outcome::Failed);
         let Some(job) = job.filter(|_| !row.is_spare()) else { return };
+        // The checker `steps` judges what follows the timeout of a workflow.
+        let timeout = before.open_execution(row.run()).and_then(|it| it.times_out_at());
+        if timeout.is_some_and(|at| at <= applied.state.last_stamp()) {
+            return;
+        }
         let is_next = |next: &Execution| {
             (next.course.after, next.group, next.attempt)
                 == (Some(row.id), row.group, row.attempt + 1)
