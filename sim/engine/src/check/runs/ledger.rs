@@ -150,6 +150,14 @@ impl Ledger {
     ) {
         let id = start.execution;
         let again = self.starts.insert(id, (start.host, start.at));
+        // A disk that is set back forgets a start, and nobody else may have heard of it.
+        let again = again.filter(|(host, at)| {
+            !model.is_some_and(|(model, _, availability)| {
+                *host == start.host
+                    && availability.was_wiped_since(*host, *at)
+                    && model.executions.get(id).is_some_and(|it| it.started_at.is_none())
+            })
+        });
         self.count.check(judge, again.is_none(), || {
             let (host, at) = again.unwrap_or_default();
             let now = start.host + 1;
