@@ -599,7 +599,8 @@ fn no_node(job: &Job, record: &Execution, nodes: &[NodeView]) -> String {
 pub(super) fn holds_up_others(state: &State, job: &Job, record: &Execution) -> bool {
     let limits = state.limits();
     let waits_for_it = |other: &Arc<Execution>| {
-        let of_other = state.job_of(other).filter(|_| other.group != record.group);
+        let is_limited = other.group != record.group && !other.course.is_forced;
+        let of_other = state.job_of(other).filter(|_| is_limited);
         let reached = of_other.and_then(|it| limits.reached(&it.spec, other.group));
         reached.is_some_and(|reached| job.spec.has_label(reached.label))
     };

@@ -272,3 +272,20 @@ fn only_a_second_cancel_reaches_a_lost_cleanup() {
         assert_eq!(record.course.cancelled.is_some(), is_second);
     }
 }
+
+#[test]
+fn retry_without_a_node_does_not_give_way_to_a_forced_run() {
+    let step = json!({ "name": "a", "retries": 1, "tags": { "db": "yes" } });
+    let mut cluster = Cluster::new(json!({ "metadata": { "db": "x" }, "steps": [step] }));
+    cluster.bench.nodes[0].tags.insert("db".to_owned(), "yes".to_owned());
+    cluster.limit_to_one("db");
+    let run = cluster.run();
+    cluster.bench.nodes[0].session = None;
+    cluster.lose("a");
+    (0..2).for_each(|_| cluster.pass(MINUTE));
+    assert_eq!(cluster.row(run).outcome, Outcome::Running);
+    let (job, revision, due) = (job_name("job"), cluster.job().revision, cluster.bench.now.wall);
+    let (trigger, plan) = (Trigger::Manual, Plan::Force(Vec::new()));
+    cluster.apply(Command::Claim(vec![Claim { job, revision, trigger, due, next: None, plan }]));
+    assert_eq!(cluster.row(run).outcome, Outcome::Running);
+}
