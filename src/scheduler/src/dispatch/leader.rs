@@ -212,6 +212,8 @@ pub struct Leader {
     is_passing: bool,
     /// The waiting execution at which the next step begins to look for nodes.
     place_next: Place,
+    /// The nodes that are reserved for executions before that one.
+    place_reserved: BTreeSet<NodeId>,
     /// When to look next for runs that have waited too long.
     late_look_at: Mono,
     /// When to look next for runs that start or end later than expected.
@@ -266,6 +268,7 @@ impl Leader {
             is_ending_pauses: false,
             is_passing: false,
             place_next: Place::default(),
+            place_reserved: BTreeSet::new(),
             late_look_at: since.mono,
             mark_look_at: since.mono,
             link_look_at: since.mono,

@@ -138,6 +138,7 @@ impl Leader {
         let mut next = state.next_to_place_at(from, at, limit(Limit::Looks, LOOKS_MAX));
         let (room, view) = (Room::default(), AdmissionView::new(state, now.wall));
         let mut pass = Pass { nodes, room, view, is_queue_blocked: false };
+        pass.room.reserved = std::mem::take(&mut self.place_reserved);
         let mut begun: BTreeSet<&JobName> = BTreeSet::new();
         let mut size = EntrySize::default();
         while let Some(record) = next.pop_for(|it| pass.room.shared_nodes_for(state, it, nodes)) {
@@ -168,7 +169,7 @@ impl Leader {
             }
         }
         if let Some(rest) = next.rest.filter(|_| !size.is_full(&step.placements)) {
-            self.place_next = rest;
+            (self.place_next, self.place_reserved) = (rest, pass.room.reserved);
             wake_at(step, now.mono + LOOKS_EVERY);
         }
         if next.awaits_minute {

@@ -25,7 +25,7 @@ pub(super) struct Room {
     of: Option<LogIndex>,
     taken: BTreeMap<NodeId, u32>,
     /// Nodes whose slots are kept for a run that needs more than are free.
-    reserved: BTreeSet<NodeId>,
+    pub(super) reserved: BTreeSet<NodeId>,
 }
 
 /// How well a node suits a run. The least one is chosen.
