@@ -203,6 +203,11 @@ impl TeamRules {
         let callers = Vec::from_iter(
             own.flat_map(|it| std::iter::successors(Some(it), above)).map(|it| &it.job),
         );
+        // So does a cancel reach the run that the team's job has called before.
+        let is_called = |run: &Arc<Execution>| {
+            let first = before.open_execution(run.run()).or(before.open_execution(run.id));
+            std::iter::successors(first, above).any(|it| is_own(it.job.as_str()))
+        };
         // A rerun of several jobs goes on to the next one.
         let is_next =
             |run: &Execution| {
@@ -211,10 +216,9 @@ impl TeamRules {
                         it.rerun.is_some_and(|id| Some(id.claim) <= before.applied())
                     })
             };
-        let foreign = actual
-            .records
-            .values()
-            .find(|it| !callers.contains(&&it.job) && !is_child(&it.job) && !is_next(it));
+        let foreign = actual.records.values().find(|it| {
+            !callers.contains(&&it.job) && !is_called(it) && !is_child(&it.job) && !is_next(it)
+        });
         self.count.check(judge, foreign.is_none(), || format!("{team} has caused {foreign:?}"));
         let forgets = |it: &&Change| matches!(it, Change::Forget(job) if !is_own(job.as_str()));
         let lost = actual.changes.iter().find(forgets);
