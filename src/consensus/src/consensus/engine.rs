@@ -347,6 +347,7 @@ impl<M: Machine> Engine<M> {
         let result = match (&self.raft_tasks, refused) {
             (_, Some(error)) => Err(error),
             (RaftTasks::On { proposals, .. }, None) => {
+                self.net.note_write(id.node);
                 proposals.try_send((id, payload)).map_err(|_| ProposeError::Busy)
             }
             (RaftTasks::Restarting | RaftTasks::Halted, None) => {

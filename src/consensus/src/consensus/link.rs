@@ -24,6 +24,7 @@ use openraft::rt::{AsyncRuntime, Instant as _, Select2};
 use openraft::{Config, OptionalSend, base};
 
 use super::channels::oneshot;
+use super::commit_notice::CommitNotices;
 use super::message::{Appended, Ballot, Message, RpcId, TransferRefused};
 use super::network::{Net, Reply, no_session};
 use super::peers::Inadmissible;
@@ -134,8 +135,8 @@ impl RaftNetworkV2<C> for Link {
     {
         // Without a session the stream fails at its first request and not earlier, since that is
         // the failure after which openraft waits before it tries again.
-        let appends =
-            Appends { link: self, input: Some(input), window: VecDeque::new(), alarm: None };
+        let (window, notices) = (VecDeque::new(), CommitNotices::default());
+        let appends = Appends { link: self, input: Some(input), window, notices, alarm: None };
         let stream = Ok(Box::pin(appends) as base::BoxStream<'s, _>);
         Box::pin(std::future::ready(stream))
     }
@@ -203,6 +204,7 @@ struct Appends<'s, S> {
     /// `None` once the input has ended.
     input: Option<S>,
     window: VecDeque<UnderWay>,
+    notices: CommitNotices,
     /// Timeout of the oldest unanswered request.
     alarm: Option<(RpcId, Pin<Box<<Host as AsyncRuntime>::Sleep>>)>,
 }
@@ -213,7 +215,13 @@ struct UnderWay {
     prev: Option<LogId>,
     last: Option<LogId>,
     sent: Instant,
+    /// When openraft last made another request with the same last entry, sent or not.
+    repeated: Option<Instant>,
     reply: oneshot::Receiver<Reply>,
+}
+
+fn last_of(request: &AppendEntriesRequest<C>) -> Option<LogId> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
 }
 
 type AppendItem = Result<StreamAppendResult<C>, RPCError<C>>;
@@ -231,14 +239,24 @@ where
                 Poll::Pending => break,
                 Poll::Ready(None) => self.input = None,
                 Poll::Ready(Some(request)) => {
-                    let (vote, prev) = (request.vote, request.prev_log_id);
-                    let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-                    let sent = Instant::now();
-                    let (rpc, reply) = self.link.send_append(request)?;
-                    self.window.push_back(UnderWay { rpc, vote, prev, last, sent, reply });
+                    let last = last_of(&request);
+                    let same = self.window.iter_mut().rev().take_while(|it| it.last == last);
+                    same.for_each(|it| it.repeated = Some(Instant::now()));
+                    let is_awaited = self.link.net.has_clients(self.link.peer);
+                    if let Some(request) = self.notices.pass(request, is_awaited) {
+                        self.send(request)?;
+                    }
                 }
             }
         }
+        self.notices.take_due(cx, self.input.is_none()).map_or(Ok(()), |notice| self.send(notice))
+    }
+
+    fn send(&mut self, request: AppendEntriesRequest<C>) -> Result<(), RPCError<C>> {
+        let (vote, prev, last) = (request.vote, request.prev_log_id, last_of(&request));
+        let sent = Instant::now();
+        let (rpc, reply) = self.link.send_append(request)?;
+        self.window.push_back(UnderWay { rpc, vote, prev, last, sent, repeated: None, reply });
         Ok(())
     }
 
@@ -293,7 +311,7 @@ where
 
     /// Ends the stream, with `item` as its last element.
     fn fail(&mut self, item: AppendItem) -> Poll<Option<AppendItem>> {
-        self.input = None;
+        (self.input, self.notices) = (None, CommitNotices::default());
         self.abandon();
         Poll::Ready(Some(item))
     }
@@ -329,9 +347,8 @@ where
             // openraft 0.10.0-alpha.37 takes a reply for that of all requests with the same last
             // entry. An older reply must not confirm a read or renew the lease, so the later one
             // has to come.
-            let later = this.window.iter().take_while(|it| it.last == request.last).last();
-            let is_ambiguous = later.is_some_and(|later| {
-                later.sent > request.sent + LEASE_EXCESS_MAX
+            let is_ambiguous = request.repeated.is_some_and(|later| {
+                later > request.sent + LEASE_EXCESS_MAX
                     || this.link.net.has_read_since(request.sent)
             });
             return match item {

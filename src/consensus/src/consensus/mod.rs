@@ -28,6 +28,7 @@
 //!   engine again.
 
 pub(crate) mod channels;
+mod commit_notice;
 mod config;
 mod content;
 mod durable_position;

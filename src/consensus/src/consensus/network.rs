@@ -26,6 +26,9 @@ use crate::id::NodeId;
 
 type C = TypeConfig;
 
+/// How long after its last write a server counts as having clients.
+const CLIENTS_FOR: Duration = Duration::from_secs(1);
+
 /// The network of one engine. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Net {
@@ -69,6 +72,8 @@ struct Inner {
     reverting: BTreeSet<NodeId>,
     /// When the last read began to ask a quorum.
     last_read: Option<Instant>,
+    /// When a write of each connected peer was last proposed.
+    last_writes: BTreeMap<NodeId, Instant>,
     outbox: VecDeque<(NodeId, Message)>,
     rejected: Vec<(NodeId, Inadmissible)>,
 }
@@ -114,6 +119,7 @@ impl Net {
             matched: BTreeMap::new(),
             reverting: BTreeSet::new(),
             last_read: None,
+            last_writes: BTreeMap::new(),
             outbox: VecDeque::new(),
             rejected: Vec::new(),
         };
@@ -135,6 +141,7 @@ impl Net {
             let mut inner = lock(&self.inner);
             inner.sessions.remove(&peer);
             inner.reverting.remove(&peer);
+            inner.last_writes.remove(&peer);
             inner.outbox.retain(|(to, _)| *to != peer);
             (take_of(&mut inner.waiting, peer), take_of(&mut inner.snapshots, peer))
         };
@@ -338,6 +345,19 @@ impl Net {
     /// Returns whether a read has begun at this time or later.
     pub(super) fn has_read_since(&self, at: Instant) -> bool {
         lock(&self.inner).last_read >= Some(at)
+    }
+
+    /// Records that a write of `node` is proposed. The host must be entered.
+    pub(super) fn note_write(&self, node: NodeId) {
+        if node != self.me && self.is_connected(node) {
+            lock(&self.inner).last_writes.insert(node, openraft::rt::Instant::now());
+        }
+    }
+
+    /// Returns whether `peer` has clients that write, and may read there what they have written.
+    pub(super) fn has_clients(&self, peer: NodeId) -> bool {
+        let last = lock(&self.inner).last_writes.get(&peer).copied();
+        last.is_some_and(|at| at + CLIENTS_FOR > openraft::rt::Instant::now())
     }
 
     /// Returns whether `peer` may have lost entries that it confirmed.

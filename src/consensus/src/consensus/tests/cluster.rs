@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::world::{Note, World, id};
 use crate::consensus::*;
-use crate::id::{LogIndex, NodeId};
+use crate::id::{CommandId, LogIndex, NodeId};
 use crate::time::Mono;
 
 fn await_applied(world: &mut World, node: NodeId, index: LogIndex) {
@@ -26,6 +26,29 @@ fn three_servers_elect_and_commit() {
         assert_eq!(world.status(follower).leader, Some(leader));
     }
     world.assert_no_trouble();
+}
+
+#[test]
+fn a_commit_travels_with_the_next_write_unless_the_follower_has_clients() {
+    for (is_forwarded, expected) in [(false, 200..210), (true, 300..310)] {
+        let (mut world, leader) = World::founded(3, 2);
+        world.run_for(Duration::from_secs(1));
+        let followers = others(&world, leader);
+        let (node, before) = (if is_forwarded { followers[0] } else { leader }, world.appends_sent);
+        for seq in 0..100 {
+            let id = CommandId { node, seq, ..CommandId::default() };
+            world.engine(leader).propose(id, "one".into());
+            world.touch(leader);
+            world.until("the commit", |world| world.fate(id)).unwrap();
+        }
+        world.run_for(Duration::from_millis(8));
+        let sent = world.appends_sent - before;
+        assert!(expected.contains(&sent), "{sent} appends");
+        for follower in followers {
+            assert_eq!(world.tally(follower).0.len(), 100, "the last commit follows soon");
+        }
+        world.assert_no_trouble();
+    }
 }
 
 #[test]

@@ -71,6 +71,7 @@ pub(super) struct World {
     pub(super) hash: u64,
     /// Whether the hash covers the effects of the engines, which takes time.
     pub(super) hashes_effects: bool,
+    pub(super) appends_sent: usize,
     pub(super) snapshots_sent: usize,
     pub(super) chunk_bytes_sent: u64,
     /// Number of chunk bytes written to the disks.
@@ -121,6 +122,7 @@ impl World {
             log: Vec::new(),
             hash: seed,
             hashes_effects: false,
+            appends_sent: 0,
             snapshots_sent: 0,
             chunk_bytes_sent: 0,
             received: 0,
@@ -363,6 +365,7 @@ impl World {
     fn effect(&mut self, node: NodeId, effect: Effect<Tally>) {
         match effect {
             Effect::Send { peer, message } => {
+                self.appends_sent += usize::from(matches!(message, Message::Append { .. }));
                 if matches!(message, Message::SnapshotBegin { .. }) {
                     self.snapshots_sent += 1;
                 }
