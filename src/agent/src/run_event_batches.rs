@@ -25,6 +25,9 @@ const WAITING_MAX: usize = 2_048;
 /// than one entry.
 const GATHERS_FOR: Duration = Duration::from_millis(5);
 
+/// So many entries pass in that time without gathering, so that a chain of short steps never waits.
+const UNGATHERED_MAX: usize = 4;
+
 /// How often the queue checks whether the executions have started.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
@@ -34,13 +37,15 @@ pub(super) struct RunEventBatches<T> {
     waiting: VecDeque<T>,
     /// Deadline of the waiting entries.
     until: Instant,
-    /// When the last group was taken completely.
-    last: Option<Instant>,
+    /// When the last entries were taken, oldest first.
+    taken: [Option<Instant>; UNGATHERED_MAX],
+    /// When the next group may be taken, if it has to gather.
+    gathers_until: Option<Instant>,
 }
 
 impl<T> RunEventBatches<T> {
     pub(super) fn new(now: Instant) -> Self {
-        Self { waiting: VecDeque::new(), until: now, last: None }
+        Self { waiting: VecDeque::new(), until: now, taken: [None; _], gathers_until: None }
     }
 
     /// Queues a start.
@@ -72,8 +77,11 @@ impl<T> RunEventBatches<T> {
             return None;
         }
         let first = self.waiting.pop_front();
+        self.taken.rotate_left(1);
+        self.taken[UNGATHERED_MAX - 1] = Some(now);
         if self.waiting.is_empty() {
-            self.last = Some(now);
+            let is_busy = self.taken[0].is_some_and(|at| now < at + GATHERS_FOR);
+            self.gathers_until = is_busy.then(|| now + GATHERS_FOR);
         }
         first
     }
@@ -86,7 +94,7 @@ impl<T> RunEventBatches<T> {
         } else if is_full || now >= self.until {
             Some(now)
         } else if starting < STARTING_MIN {
-            Some(self.last.map_or(now, |last| now.max(last + GATHERS_FOR)))
+            Some(self.gathers_until.map_or(now, |until| now.max(until)))
         } else {
             Some((now + LOOK_EVERY).min(self.until))
         }
@@ -103,8 +111,10 @@ mod tests {
         let at = |millis| begin + Duration::from_millis(millis);
         let mut run_events = RunEventBatches::new(begin);
         assert_eq!(run_events.opens_at(begin, 0), None);
-        run_events.push(at(500), 0);
-        assert_eq!(run_events.pop(at(500), STARTING_MIN - 1), Some(0));
+        for _ in 0..UNGATHERED_MAX {
+            run_events.push(at(500), 0);
+            assert_eq!(run_events.pop(at(500), STARTING_MIN - 1), Some(0), "a few do not wait");
+        }
         run_events.push(at(501), 1);
         assert_eq!(run_events.pop(at(504), 0), None, "the next group gathers");
         assert_eq!(run_events.opens_at(at(504), 0), Some(at(505)));
