@@ -1,5 +1,6 @@
 //! The task of one execution, from its checks to its result: [`run`].
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
@@ -7,6 +8,7 @@ use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::executors::{Executor as Kind, Named};
 use cronclave_core::jobs::execution::RunResult;
 use cronclave_handle::dkron_metrics::DKRON;
+use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 
 #[cfg(feature = "aws")]
@@ -36,10 +38,12 @@ pub(super) async fn run(
     let leaves_notes =
         Kind::of(&spec.executor).outlives_agent() || spec.processors.iter().any(Named::is_plugin);
     let begun = Instant::now();
-    let carried = tokio::spawn(carry_out(Arc::clone(&shared), spec, secrets, starting, killed));
+    // In a box, so that executions that wait for their turn are small.
+    let carried = Box::pin(carry_out(&shared, spec, secrets, starting, killed));
+    let carried = AssertUnwindSafe(carried).catch_unwind();
     let result = match request_pace::hold_briefly(turn, carried).await {
         Ok(result) => result,
-        Err(error) => Box::pin(shared.end_after(execution, error)).await,
+        Err(panic) => Box::pin(shared.end_after(execution, panic)).await,
     };
     DKRON.time("agent_agent_run", begun.elapsed());
     if leaves_notes {
@@ -50,7 +54,7 @@ pub(super) async fn run(
 
 /// Runs an execution, and passes its result to the processors of its job that are plugins.
 async fn carry_out(
-    shared: Arc<Shared>,
+    shared: &Shared,
     spec: LaunchSpec,
     secrets: Option<Known>,
     starting: Arc<()>,
@@ -68,7 +72,7 @@ async fn carry_out(
     };
     let processed = task.spec.processors.iter().any(Named::is_plugin).then(|| task.clone());
     let begun = SystemTime::now();
-    let result = execute(&shared, task, starting, killed).await;
+    let result = execute(shared, task, starting, killed).await;
     let Some(task) = processed else { return result };
     let is_cancelled = shared.running().get(&execution).is_some_and(|it| it.kill.is_none());
     Box::pin(plugin::process(&shared.plugins, &task, begun, is_cancelled, result)).await

@@ -57,6 +57,7 @@ mod supplementary_groups;
 mod sweeps;
 mod work_dir;
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::future::pending;
@@ -83,7 +84,7 @@ use cronclave_process::process_limits::Inherited;
 use cronclave_providers::secret_stores::SecretStores;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
-use tokio::task::{JoinError, JoinSet, spawn_blocking};
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 pub use self::allowed::Allowed;
@@ -611,12 +612,9 @@ impl Shared {
     }
 
     /// Ends an execution whose task has panicked, with everything that it has started.
-    async fn end_after(&self, execution: ExecutionId, error: JoinError) -> RunResult {
-        let panic = error.try_into_panic().ok();
-        let text = panic.as_ref().and_then(|panic| {
-            let text = panic.downcast_ref::<String>().map(String::as_str);
-            text.or_else(|| panic.downcast_ref::<&str>().copied())
-        });
+    async fn end_after(&self, execution: ExecutionId, panic: Box<dyn Any + Send>) -> RunResult {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
         let reason = format!("a bug in the agent: {}", text.unwrap_or("no details"));
         tracing::error!(%execution, reason, "an execution failed because of a bug");
         let is_over = timeout(server_calls::SILENCE_MAX, self.clear(execution)).await.is_ok();

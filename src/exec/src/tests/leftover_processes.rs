@@ -71,7 +71,7 @@ async fn a_run_whose_task_panics_fails_with_the_reason_and_does_not_go_on() {
     let (executor, _events) = agent(dir.path());
     let process = start(&executor, dir.path()).await;
     let panic = tokio::spawn(async { panic!("an index is out of bounds") }).await.unwrap_err();
-    let result = executor.shared.end_after(launch(&[]).execution, panic).await;
+    let result = executor.shared.end_after(launch(&[]).execution, panic.into_panic()).await;
     let reason = "a bug in the agent: an index is out of bounds";
     assert_eq!((result.outcome, result.reason.as_str()), (Outcome::Failed, reason));
     assert_ended(process).await;
@@ -82,5 +82,5 @@ async fn a_run_whose_task_panics_fails_with_the_reason_and_does_not_go_on() {
     let outputs = &executor.shared.outputs;
     outputs.begin(&task).push(execution, outputs, b"begun\n").await;
     let panic = tokio::spawn(async { panic!("again") }).await.unwrap_err();
-    assert_eq!(executor.shared.end_after(execution, panic).await.output, "begun\n");
+    assert_eq!(executor.shared.end_after(execution, panic.into_panic()).await.output, "begun\n");
 }
