@@ -20,7 +20,7 @@ pub const READS_MAX: usize = 1_024;
 
 /// Queued changes are applied together, up to about this many. Reads wait for a group, and pass a
 /// longer queue.
-pub(super) const GROUP_LEN: usize = 1_024;
+pub(super) const GROUP_LEN: usize = 2_048;
 
 /// Error for a command to an archive whose thread has ended, after an error that it has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -223,9 +223,9 @@ fn reads_pass_a_long_queue_unless_they_would_miss_a_change() {
         "read 0: None",
         "kept 1",
         r#"read 1: Some((1, "text"))"#,
-        r#"read 2: Some((1025, "text"))"#,
-        "kept 1025",
-        "kept 1026",
+        r#"read 2: Some((2049, "text"))"#,
+        "kept 2049",
+        "kept 2050",
         r#"read 3: Some((1, "again"))"#,
     ];
     assert_eq!(seen, expected);

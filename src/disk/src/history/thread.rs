@@ -34,7 +34,7 @@ const COMMIT_LEN: u64 = 16 << 20;
 
 /// Pause after a transaction, in which the changes for the next one gather. A transaction copies
 /// each page that it changes, so a large one costs less for each change. A read ends the pause.
-const GATHERS_FOR: Duration = Duration::from_millis(100);
+const GATHERS_FOR: Duration = Duration::from_millis(400);
 
 /// Pause before a full disk is checked again.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
