@@ -243,3 +243,23 @@ fn a_server_is_not_reported_as_gone_by_an_uncommitted_configuration() {
     let Some(LeadEffect::Send { message, .. }) = bench.effects().pop() else { panic!("no answer") };
     assert!(matches!(message, Message::Dismissed { result: Err(Refusal::NotYet), .. }));
 }
+
+#[test]
+fn times_that_are_due_are_claimed_before_the_time_zone_changes() {
+    let mut bench = Bench::lead();
+    let write = |bench: &mut Bench, seq, write| {
+        let id = CommandId { node: OTHER, boot: Boot(1), seq };
+        bench.ask(|lead, context| lead.on_forward(context, OTHER, id, &write, None));
+        bench.effects();
+        bench.lead.on_applied(id, Applied::Repeated);
+    };
+    let job = br#"{"name": "a", "schedule": "* * 0 * * *", "executor": "shell",
+        "executor_config": {"command": "true"}}"#;
+    let spec = crate::jobs::json::parse_job(job, &|_| Ok(())).unwrap();
+    write(&mut bench, 1, Write::PutJob(Arc::new(spec)));
+    let minute = Duration::from_secs(60);
+    bench.now = Now { mono: bench.now.mono + minute, wall: bench.now.wall + minute };
+    write(&mut bench, 2, Write::SetTimezone("Europe/Berlin".to_owned()));
+    assert_eq!(bench.state.timezone(), "Europe/Berlin");
+    assert_eq!(bench.state.jobs().next().unwrap().cursor, bench.now.wall);
+}

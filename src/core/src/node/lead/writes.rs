@@ -26,7 +26,7 @@ use crate::executors::Quoted;
 use crate::history::audit_entry::Author;
 use crate::id::{CommandId, JobName, NodeId, Revision};
 use crate::jobs::access::Role;
-use crate::jobs::definitions::Edit;
+use crate::jobs::definitions::{Definition, Edit};
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::run_details::RunRequest;
@@ -48,6 +48,9 @@ use crate::time::{Now, Wall};
 /// [`REQUEST_TIMEOUT`](crate::node::request::REQUEST_TIMEOUT), so that the client learns what is
 /// missing.
 const NODE_WAIT: Duration = Duration::from_secs(2);
+
+/// The number of due jobs that are looked at before a change of the cluster's time zone.
+const ZONE_CLAIMS_MAX: usize = 4_096;
 
 impl Lead {
     /// Handles a write of a client of `from`, which may be this node.
@@ -181,7 +184,8 @@ impl Lead {
         write: &Write,
     ) -> Result<(), Refusal> {
         let state = context.state;
-        let changed = changed_jobs(state, write);
+        let mut changed: BTreeMap<_, _> = changed_jobs(state, write).into_iter().collect();
+        changed.extend(due_in_old_zone(state, write, stamp).map(|name| (name, None)));
         if changed.is_empty() || state.has_carried_out(id) {
             return Ok(());
         }
@@ -427,6 +431,23 @@ fn changed_jobs<'a>(state: &'a State, write: &'a Write) -> Vec<(&'a JobName, Opt
     }
     let spec = if let Write::PutJob(spec) = write { Some(&**spec) } else { None };
     write.defines().map(|name| (name, spec)).into_iter().collect()
+}
+
+/// If `write` changes the cluster's time zone, returns the jobs that are due in the present one.
+/// Afterwards, only the first of their unclaimed times would still be known.
+fn due_in_old_zone<'a>(
+    state: &'a State,
+    write: &Write,
+    stamp: Wall,
+) -> impl Iterator<Item = &'a JobName> + use<'a> {
+    let is_new = |zone: &String| zone != state.timezone();
+    let moves = |it: &Edit| matches!(&it.after.definition, Definition::Timezone(to) if is_new(to));
+    let is_change =
+        matches!(write, Write::SetTimezone(to) if is_new(to)) || edits_of(state, write).any(moves);
+    let due = is_change.then(|| state.due_until(stamp).take(ZONE_CLAIMS_MAX));
+    let follows =
+        |name: &&JobName| state.job(name).is_some_and(|it| state.follows_default_zone(&it.spec));
+    due.into_iter().flatten().map(|(_, name)| name).filter(follows)
 }
 
 /// Returns whether saving `job` as `spec`, or toggling it without one, cancels the scheduled times

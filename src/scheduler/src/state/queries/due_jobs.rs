@@ -9,8 +9,10 @@ use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::options::Misfire;
 use crate::schedule::{Zone, ZoneUpdate, Zones};
 use crate::state::State;
-use crate::state::catalog::job_times::{first_change_of, uses_default_zone, zone_names};
-use crate::state::catalog::pass_tasks::ChangedZones;
+use crate::state::catalog::job_times::{
+    depends_on, first_change_of, uses_default_zone, zone_names,
+};
+use crate::state::catalog::pass_tasks::{ChangedZones, Times};
 use crate::state::catalog::timetable::Entry;
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
@@ -19,6 +21,12 @@ impl State {
     /// Returns the jobs that are due at or before `at`, earliest first, each with its `next`.
     pub fn due_until(&self, at: Wall) -> impl Iterator<Item = (Wall, &JobName)> {
         self.due_after(None, at).map(|(due, name)| (*due, name))
+    }
+
+    /// Returns whether the scheduled times of a job depend on the cluster's time zone.
+    #[doc(hidden)]
+    pub fn follows_default_zone(&self, spec: &JobSpec) -> bool {
+        depends_on(spec, &Times::DefaultZone, self.level)
     }
 
     /// Returns the jobs that are due at or before `at`, earliest first: all, or those behind
