@@ -12,6 +12,7 @@
 //! - `-- --only callbacks` measures HTTP jobs at `--rates 1000,5000` for `--seconds 120` each,
 //!   after they have filled a history of `--history-mib 256`.
 //!   `--beside PROGRAM` measures another build in turns, and `--program PROGRAM` only that.
+//!   Both also apply to workflows.
 //! - `-- --only overload` has the last of `--rates` be due for two minutes, and then the first.
 //! - `-- --only lasting` runs the first of `--rates` beside commands with much output, for
 //!   `--seconds 1800`, through restarts and the catch-up of a new server.
@@ -79,7 +80,7 @@ fn main() {
     println!("{}", sample::machine());
     match value("--only").as_deref() {
         Some("state") => state::measure(count),
-        Some("steps") => steps::measure(),
+        Some("steps") => programs.iter().copied().for_each(steps::measure),
         Some("teams") => teams::measure(),
         Some("jobs") => many::measure(count),
         Some("callbacks") => callbacks::measure(&rates, seconds(120), history, &programs),
@@ -90,7 +91,7 @@ fn main() {
         Some(other) => panic!("--only does not know {other:?}: see benches/runs/main.rs"),
         None => {
             callbacks::measure(&rates, seconds(120), history, &programs);
-            steps::measure();
+            programs.iter().copied().for_each(steps::measure);
             teams::measure();
             let mut bench = bench::Bench::start();
             bench.fill(count);

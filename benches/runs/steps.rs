@@ -1,11 +1,13 @@
 //! Workflows on three real servers: the time between two steps, a long chain and a wide fan-out.
 
+use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use super::callbacks::Setup;
 use super::cluster::{Cluster, micros, poll};
 
 const CHAIN: usize = 200;
@@ -13,8 +15,9 @@ const ELEMENTS: usize = 1_000;
 const AT_ONCE: usize = 10;
 
 /// Prints what workflows take, beside the time of their processes alone.
-pub(crate) fn measure() {
-    let cluster = Cluster::start(3, 0);
+pub(crate) fn measure(program: Option<&Path>) {
+    let cluster = Setup::start(program, 256).cluster;
+    println!("\n{}", program.map_or("this build".into(), Path::to_string_lossy));
     let command = json!({ "command": "true" });
     let step = |at: usize| {
         let parents = Vec::from_iter(at.checked_sub(1).map(|before| format!("s{before}")));
