@@ -45,6 +45,8 @@ fn survive(seed: u64) {
     }
     world.heal();
     world.start_all();
+    // A leader that heard nobody until now has no lease yet, and rightly refuses writes.
+    world.run_for(Duration::from_secs(2));
     let leader = world.await_leader();
     world.commit(leader, 100_000, b"last");
     world.run_for(Duration::from_secs(10));
