@@ -14,6 +14,7 @@ use cronclave_core::codec::log::{LogLimits, LogWriter, SegmentNumber, Step};
 use cronclave_core::codec::record::Record;
 use cronclave_core::id::{Boot, ClusterId};
 use cronclave_handle::counters::Counters;
+use memmap2::MmapMut;
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use rustix::io::Errno;
 
@@ -384,9 +385,10 @@ pub(super) fn read_segment(dir: &Path, number: SegmentNumber) -> io::Result<Byte
         let len = file.metadata()?.len();
         let len = data_end(&file, len).unwrap_or(len);
         seek(&file, SeekFrom::Start(0))?;
-        let mut bytes = Vec::with_capacity(usize::try_from(len).unwrap_or(0));
-        Read::by_ref(&mut file).take(len).read_to_end(&mut bytes)?;
-        Ok(Bytes::from(bytes))
+        // The allocator keeps freed memory for a second, in which a start reads many segments.
+        let mut bytes = MmapMut::map_anon(usize::try_from(len).map_err(io::Error::other)?)?;
+        file.read_exact(&mut bytes)?;
+        Ok(Bytes::from_owner(bytes))
     };
     read().map_err(|error| files::at(&path, error))
 }
