@@ -25,7 +25,7 @@ use cronclave_core::state::command::{ClusterRule, Command, Stamped};
 use cronclave_core::state::level::Level;
 use cronclave_core::state::pauses::Pause;
 
-use crate::check::clients::transactions::{differences, is_reattached};
+use crate::check::clients::transactions::{differences, is_reattached, is_relinked};
 use crate::check::model::actual::Actual;
 use crate::check::model::cluster_rules::is_under;
 use crate::check::model::executions::ExpectedExecution;
@@ -181,7 +181,8 @@ impl TeamRules {
             } else {
                 is_own(&key.name) && !matches!(new.definition, Definition::Team(..))
             };
-            self.count.check(judge, may || is_child, || format!("{team} has changed {key}"));
+            let follows = is_child || is_relinked(edit, &actual.changes);
+            self.count.check(judge, may || follows, || format!("{team} has changed {key}"));
             for parent in has.iter().filter(|it| !had.contains(it) && !is_own(it.as_str())) {
                 let mut teams =
                     after.job(parent).into_iter().flat_map(|it| &it.spec.rules().shared_with);

@@ -197,6 +197,7 @@ impl Transactions {
                     old.job().into_iter().flat_map(|it| &it.rules().parents).filter(is_lost);
                 let mut parents = new.job().into_iter().flat_map(|it| &it.rules().parents);
                 lost.any(|it| may(Rank::Editor, spec_of(it)))
+                    || is_relinked(edit, applied.changes)
                     || (is_reattached(edit) && parents.any(|it| may(Rank::Editor, spec_of(it))))
                     || old.job().into_iter().chain(new.job()).all(|spec| may(rank, Some(spec)))
             } else if let Definition::Pause(Scope::Team(team), _) = &new.definition {
@@ -483,6 +484,20 @@ pub(super) fn is_detached(edit: &Edit) -> bool {
 pub(crate) fn is_reattached(Edit { before, after, .. }: &Edit) -> bool {
     let [old, new] = [before, after].map(|it| it.job().map(|it| (&it.executor_config, &it.tags)));
     old == new && is_detached(&Edit::new(after.clone(), before.clone()))
+}
+
+/// Returns whether the steps of a job have followed a rename, and nothing else in it has changed.
+pub(crate) fn is_relinked(edit: &Edit, changes: &[Change]) -> bool {
+    edit.before.job().zip(edit.after.job()).is_some_and(|(old, new)| {
+        let (mut expected, mut rules) = (JobSpec::clone(old), old.rules().clone());
+        for change in changes {
+            if let Change::Rename { from, to } = change {
+                rules.steps = rules.steps.relinked(from, to).unwrap_or(rules.steps);
+            }
+        }
+        expected.set_rules(rules);
+        expected == **new && old != new
+    })
 }
 
 /// Returns whether a role, secret or notification rule has the exact name of a job.

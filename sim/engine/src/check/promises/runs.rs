@@ -315,7 +315,10 @@ impl Case<'_> {
             })
         });
         self.never(has_left, record, "waits for a node that has left");
-        let is_crowded = 2 * state.open_count() >= limit(Limit::OpenPerJob, usize::MAX) - 1;
+        // A run that has waited counts once more, for the record that it had until now.
+        let open =
+            state.open_count() + usize::from(self.before.open_execution(record.id).is_some());
+        let is_crowded = 2 * open >= limit(Limit::OpenPerJob, usize::MAX) - 1;
         let own: Vec<_> = own.iter().flat_map(|it| &it.node).collect();
         for node in state.known_nodes().filter(|it| own.iter().all(|on| on.name != it.profile.name))
         {
