@@ -213,7 +213,7 @@ fn create_rejects_a_command_that_would_not_run_as_it_reads() {
         (&["--", "echo a | wc"], "add --shell"),
         (&["--shell", "--", "echo", "a  b"], "one script"),
         (&["--", "A=1", "env"], "use --env A="),
-        (&["--env", "A=b,c=d", "--", "env"], "has a comma"),
+        (&["--env", "A=b,c=d", "--tag", "db", "--", "env"], "follows A= is one value"),
         (&["--tag", "db", "--", "env"], "expected KEY=VALUE"),
         (&["--tag", "a=1", "--tag", "a=2", "--", "env"], "given twice"),
     ] {

@@ -54,6 +54,9 @@ fn created_job_gets_its_arguments_unchanged() {
         words("job create script --schedule @manually -e A=1 -e B=x=y --cwd /usr --shell --");
     shell.say(&[&create[..], &["echo $A $B $PWD | tr x z"]].concat());
     assert_eq!(output_of(&shell, "script"), "1 z=y /usr\n");
+
+    shell.say(&words("job create commas --schedule @manually -e A=eu,us -e B=1 -- printenv A B"));
+    assert_eq!(output_of(&shell, "commas"), "eu,us\n1\n");
 }
 
 #[test]

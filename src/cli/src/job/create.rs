@@ -110,19 +110,10 @@ fn definition(args: &CreateArgs) -> Result<Value, String> {
         ));
     }
     let flags = &args.options;
-    pairs("--env", &flags.env)?;
-    if let Some(name) =
-        flags.env.iter().find(|it| it.contains(',')).and_then(|it| it.split('=').next())
-    {
-        return Err(format!(
-            "--env {name} has a comma, which would end its value: repeat --env for each variable, \
-             or begin the command with env {name}=VALUE"
-        ));
-    }
     let settings = json!({
         "command": command_text(&args.command, flags.shell)?,
         "shell": flags.shell.then_some("true"),
-        "env": (!flags.env.is_empty()).then(|| flags.env.join(",")),
+        "env": environment(&flags.env)?,
         "cwd": flags.cwd,
         "su": flags.user,
         "timeout": flags.timeout,
@@ -140,6 +131,21 @@ fn definition(args: &CreateArgs) -> Result<Value, String> {
         "executor": "shell",
         "executor_config": without_nulls(settings),
     })))
+}
+
+/// Returns the setting `env`: a list, which all versions read, or a map if a value has a comma.
+fn environment(values: &[String]) -> Result<Value, String> {
+    let map = pairs("--env", values)?;
+    for (name, value) in values.iter().filter_map(|it| it.split_once('=')) {
+        let mut pieces = value.split(',').skip(1).filter_map(|it| it.split_once('='));
+        if pieces.any(|(other, _)| is_variable(other.trim())) {
+            complain(&format!(
+                "warning: all that follows {name}= is one value; repeat --env for each variable\n"
+            ));
+        }
+    }
+    let is_list = !values.is_empty() && !values.iter().any(|it| it.contains(','));
+    Ok(if is_list { values.join(",").into() } else { map })
 }
 
 fn without_nulls(mut object: Value) -> Value {
