@@ -322,9 +322,7 @@ impl Bench {
                 self.state.open_execution(it.execution).is_some_and(|it| it.awaits_node())
             });
         for (node, order) in step.orders {
-            let record = self.state.open_execution(order.spec.execution)?;
-            let (time, attempt) = (record.time().saturating_since(BEGIN), record.attempt);
-            let fact = format!("attempt {attempt} for {time:?} starts on n{}", node.0);
+            let fact = self.start_of(order.spec.execution, node)?;
             let mut draws = RandomStream::new(self.seed, &fact);
             let longest = [1_000_000, 8_000_000, 25_000_000][draws.index(3)];
             let end = self.now + Duration::from_micros(draws.number(1..=longest));
@@ -346,6 +344,10 @@ impl Bench {
             });
         }
         for (node, execution, _) in step.cancels {
+            // If a start and its cancel fall into one moment, the order of two entries decides.
+            if let Some(fact) = self.start_of(execution, node) {
+                self.facts.remove(&(self.now, fact));
+            }
             self.processes.insert(execution, (node, self.now + TICK, Outcome::Failed));
         }
         if !step.claims.is_empty() {
@@ -368,6 +370,13 @@ impl Bench {
         }
         let wake = step.wake.map(|at| self.now + at.saturating_since(now.mono));
         wake.into_iter().chain(first_end(self).map(|(_, it)| it.1)).min()
+    }
+
+    /// Returns the fact that an open execution starts.
+    fn start_of(&self, id: ExecutionId, node: NodeId) -> Option<String> {
+        let record = self.state.open_execution(id)?;
+        let (time, attempt) = (record.time().saturating_since(BEGIN), record.attempt);
+        Some(format!("attempt {attempt} for {time:?} starts on n{}", node.0))
     }
 
     /// Notes the job's status if it has changed, when nothing more happens at this moment.
