@@ -58,12 +58,14 @@ impl AdmissionView<'_> {
         newer: usize,
         default: Duration,
     ) -> Result<Wall, RunResult> {
+        let placed_at = run.not_before;
         let (job, run) = self.begun_by(run).unwrap_or((job, run));
         let missed = |reason: Reason<'_>| RunResult::new(Outcome::Missed, reason.to_string());
         let is_first_round = round_of(run) == 1;
         // A workflow that has begun has no deadline of its own any more.
         let mut plain = run.clone();
         plain.course.workflow.take_if(|_| is_first_round);
+        plain.not_before = plain.not_before.max(placed_at);
         let deadline = Deadline::of(self.state, job, &plain, default);
         if self.now > deadline.at() {
             let (after, why) = (deadline.grace, &"its node was away");

@@ -388,3 +388,22 @@ fn node_that_leaves_while_a_run_waits_for_it_is_not_named_as_left_out() {
         assert_eq!(world.history.values().flat_map(|it| it.left_out()).count(), 0);
     }
 }
+
+#[test]
+fn time_in_the_queue_does_not_shorten_the_wait_for_a_node() {
+    let tags = json!({ "role": "cronclave" });
+    let job = json!({ "tags": tags, "concurrency": "queue", "misfire_grace": "20s" });
+    for mut world in both_forms(job) {
+        world.run();
+        world.after(0);
+        world.run();
+        world.after(15);
+        world.agents[1].on_finished(world.launched[0], success());
+        world.serve(1);
+        world.set_away(true);
+        world.after(0);
+        world.after(10);
+        world.come_back();
+        assert_eq!(world.launched.len(), 2, "{}", world.bench.job().spec.executor);
+    }
+}
