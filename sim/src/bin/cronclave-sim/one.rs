@@ -175,7 +175,11 @@ pub(crate) fn hash_here(plan: &Plan, world: World) -> Result<u64, String> {
 
 /// Returns the hash of a traced run in another process.
 pub(crate) fn hash_elsewhere(seed: u64, world: World) -> Result<u64, String> {
-    let program = std::env::current_exe().map_err(|error| error.to_string())?;
+    // A build during a hunt replaces the file, but this link still leads to the running program.
+    let program = match cfg!(target_os = "linux") {
+        true => "/proc/self/exe".into(),
+        false => std::env::current_exe().map_err(|error| error.to_string())?,
+    };
     let world = match world {
         World::Heap => "heap",
         World::Madsim => "madsim",
