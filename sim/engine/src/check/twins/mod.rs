@@ -130,6 +130,11 @@ impl Twins {
         let Some(label) = free.min_by_key(|label| RandomStream::new(seed, label).hash()) else {
             return;
         };
+        // Below level 10, a retry whose run counts toward one limit passes all others.
+        let retries = state.waiting().filter(|it| it.is_retry() && state.level() < Level(10));
+        if retries.filter_map(|it| state.job_of(it)).any(|job| job.spec.has_label(&label)) {
+            return;
+        }
         let (mut twin, now) = (state.clone(), state.last_stamp());
         apply(&mut twin, now, limit(&label, SPARE));
         let [without, with] = [state, &twin].map(|it| {
