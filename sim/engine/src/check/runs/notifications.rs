@@ -211,8 +211,8 @@ impl Notifications {
         for (name, new) in applied.state.outlets() {
             if model.actual.before.outlet(name).is_none_or(|old| old.rule != new.rule) {
                 let keys = queued(new).filter(|(id, _)| {
-                    // The notice of a backfill that this change stops has the id of its last run, or
-                    // its own.
+                    // The notice of a backfill that this change stops has the id of its last run,
+                    // or its own.
                     id.claim == applied.index
                         || model.actual.before.backfills().any(|it| it.id == *id)
                         || model.actual.records.contains_key(id)
