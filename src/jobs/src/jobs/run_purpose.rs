@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::jobs::execution::{Execution, Trigger};
+use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::lineage::Purpose;
 use crate::jobs::run_details::{EarlierRound, Mark};
@@ -40,6 +40,14 @@ impl Execution {
     /// Returns whether its run is for the moment of its request, which is no scheduled time.
     pub fn is_for_now(&self) -> bool {
         self.is_manual() && self.chosen_time().is_none() && self.time() == self.due
+    }
+
+    /// Returns whether it says anything about a scheduled time. A skipped manual run does not.
+    pub fn concerns_schedule(&self) -> bool {
+        let is_skipped = (self.trigger, self.outcome) == (Trigger::Manual, Outcome::Skipped)
+            && self.node.is_none()
+            && self.backfill().is_none();
+        !is_skipped && !self.is_for_now()
     }
 
     /// Returns the time that a client or a backfill has chosen for its run; `None` for a step.

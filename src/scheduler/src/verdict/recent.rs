@@ -119,7 +119,7 @@ impl RecentAccounts {
             results.add(record);
             let times = match record.span {
                 Some(span) => vec![span],
-                None if record.is_for_now() => Vec::new(),
+                None if !record.concerns_schedule() => Vec::new(),
                 None => record.times().map(single).collect(),
             };
             self.active.push(ActiveRun { results, times });

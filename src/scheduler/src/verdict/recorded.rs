@@ -61,7 +61,7 @@ impl Accounts {
         let mut decided = BTreeSet::new();
         for records in grouped.into_values() {
             let first = &records[0];
-            if first.is_for_now() {
+            if !first.concerns_schedule() {
                 continue;
             }
             let is_requested = first.chosen_time().is_some()

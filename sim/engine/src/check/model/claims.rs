@@ -32,13 +32,18 @@ impl Model {
             return self.decide(context, claim);
         };
         let plan = if *is_forced { Plan::Force } else { Plan::Run };
-        let before = context.steps.len();
+        let (before, first) = (context.steps.len(), context.next_id());
         let counts = self.decide(context, &Claim { plan: plan(targets.clone()), ..claim.clone() });
         for step in &context.steps[before..] {
             if let Step::Opened(id) = step {
                 self.executions.give(*id, settings);
                 self.workflows.asked.extend(time.map(|time| (*id, time)));
             }
+        }
+        // A skipped run keeps them too.
+        let is_own = self.executions.get(first).is_some_and(|it| it.trigger == Trigger::Manual);
+        if is_own && self.level >= Level::VERDICTS {
+            self.executions.give(first, settings);
         }
         counts
     }

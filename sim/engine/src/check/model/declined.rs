@@ -12,10 +12,8 @@ use cronclave_core::id::{ExecutionId, JobName, LogIndex};
 use cronclave_core::jobs::execution::{Execution, Outcome, RunResult};
 use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::state::State;
-use cronclave_core::state::claim::{Claim, Plan};
 use cronclave_core::state::command::Command;
 use cronclave_core::state::level::Level;
-use cronclave_core::time::Wall;
 
 use super::executions::ExpectedExecution;
 use super::run_counts::{Days, Ends, Group, RunCounts};
@@ -49,10 +47,12 @@ fn relatives(state: &State, job: &JobName) -> Vec<JobName> {
     parents.chain(state.children_of(job)).cloned().collect()
 }
 
-/// Returns whether a manual run for `time` is older than a run that it would replace.
-fn is_for_older_time(before: &State, job: &JobName, time: Wall) -> bool {
-    let job = before.job(job).filter(|it| it.spec.concurrency == Concurrency::Replace);
-    job.is_some_and(|job| before.open_of(job).any(|it| it.time() > time))
+/// Returns whether a new manual run is for an older time than a run that it would replace.
+fn is_for_older_time(before: &State, new: &Execution) -> bool {
+    let job = before.job(&new.job).filter(|it| it.spec.concurrency == Concurrency::Replace);
+    new.is_manual()
+        && before.open_execution(new.id).is_none()
+        && job.is_some_and(|job| before.open_of(job).any(|it| it.time() > new.time()))
 }
 
 impl Model {
@@ -69,23 +69,14 @@ impl Model {
             (*has_relatives && self.jobs.contains_key(job)) || self.executions.open_named(job) > 0
         });
         let is_beyond = |it: &&Arc<Execution>| {
-            let is_new = it.is_manual() && before.open_execution(it.id).is_none();
-            let is_older = is_new && is_for_older_time(before, &it.job, it.time());
             let is_rerun = it.course.workflow.as_ref().is_some_and(|run| run.round > 1)
-                || ((it.is_rerun() || is_older) && before.level() >= Level::VERDICTS);
+                || ((it.is_rerun() || is_for_older_time(before, it))
+                    && before.level() >= Level::VERDICTS);
             it.course.step.is_none()
                 && (is_rerun || it.backfill().is_some() || self.is_copied(it.id))
         };
         let mut open: Vec<JobName> = self.declined.jobs.keys().cloned().collect();
         open.extend(actual.records.values().filter(is_beyond).map(|it| it.job.clone()));
-        // The record of a skipped run lacks the time that was asked for.
-        if let Command::Claim(claims) = command
-            && let [Claim { job, plan: Plan::Asked(asked), .. }] = &claims[..]
-            && asked.request.time.is_some_and(|time| is_for_older_time(before, job, time))
-            && before.level() >= Level::VERDICTS
-        {
-            open.push(job.clone());
-        }
         if before.level() != after.level() {
             open.extend(before.open().filter(|it| it.is_rerun()).map(|it| it.job.clone()));
         }

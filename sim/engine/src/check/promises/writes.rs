@@ -589,15 +589,19 @@ impl<'a> Promise<'a> {
                         .find(id)
                         .filter(|it| it.job == *name && it.trigger == Trigger::Manual);
                     let Some(run) = run else { return false };
-                    if !run.outcome.is_open() {
-                        return rows.fate == Fate::Ends && (is_skipped || is_full);
-                    }
                     let param =
                         |name| run.course.request.as_ref()?.params.get(name).map(|it| it.text());
-                    !is_skipped
-                        && (run.course.is_forced, &run.course.with)
-                            == (asked.is_forced, &asked.settings)
-                        && asked.params.iter().all(|(name, it)| param(name) == Some(it.text()))
+                    let is_as_asked = run.course.with == asked.settings
+                        && run.chosen_time().is_some() != asked.time.is_empty()
+                        && asked.params.iter().all(|(name, it)| param(name) == Some(it.text()));
+                    if run.outcome.is_open() {
+                        return !is_skipped
+                            && is_as_asked
+                            && run.course.is_forced == asked.is_forced;
+                    }
+                    rows.fate == Fate::Ends
+                        && (is_skipped || is_full)
+                        && (is_as_asked || after.state.level() < Level::VERDICTS)
                 })
         });
     }

@@ -93,12 +93,17 @@ impl State {
         let plan = if is_forced { Plan::Force } else { Plan::Run };
         let claim = Claim { plan: plan(targets.to_vec()), ..claim.clone() };
         let rows = self.claim_plain(turn, &claim, request.map(Arc::as_ref))?;
+        let is_confined = settings.is_some() && turn.restricted_role().is_some();
+        let add_request = |Execution { course, .. }: &mut Execution| {
+            (course.with, course.is_confined) = (settings.cloned(), is_confined);
+            course.request = request.cloned().or(course.request.take());
+        };
         for id in rows.ids() {
-            self.runs.edit(id, |Execution { course, .. }| {
-                course.with = settings.cloned();
-                course.is_confined = settings.is_some() && turn.restricted_role().is_some();
-                course.request = request.cloned().or(course.request.take());
-            });
+            self.runs.edit(id, add_request);
+        }
+        // A skipped run can be started again from its record.
+        if rows.fate == Fate::Ends && self.level >= Level::VERDICTS {
+            turn.edit_last_row(rows.first, add_request);
         }
         Ok(rows)
     }

@@ -149,6 +149,17 @@ impl Turn {
         self.changes.push(Change::Put(self.for_history(record)));
     }
 
+    /// Changes the record `id`, which has to be the last one that was added.
+    pub(super) fn edit_last_row(&mut self, id: ExecutionId, edit: impl FnOnce(&mut Execution)) {
+        let last = self.changes.pop_if(|it| matches!(it, Change::Put(it) if it.id == id));
+        debug_assert!(last.is_some(), "{id} is not the last record");
+        if let Some(Change::Put(record)) = last {
+            let mut record = Arc::unwrap_or_clone(record);
+            edit(&mut record);
+            self.put_row(record);
+        }
+    }
+
     /// Returns a record as the history keeps it.
     pub(super) fn for_history(&self, mut record: Execution) -> Arc<Execution> {
         // The repeat of a workflow has to know the runs from which it descends.

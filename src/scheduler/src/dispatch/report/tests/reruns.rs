@@ -107,6 +107,23 @@ fn run_with_other_parameters_makes_up_for_nothing() {
 }
 
 #[test]
+fn skipped_manual_run_keeps_its_request_and_changes_no_verdict() {
+    let mut world = world(json!({ "params": { "dry": false } }));
+    world.end_at(10, Failed);
+    let before = lines(&world.report(0, 11).jobs[0]);
+    world.set_paused("a", true);
+    let params = [("dry".to_owned(), Datum::from(&json!(true)))].into();
+    let request = changed!(RunRequest::default(), params = params, time = Some(minute(10)));
+    world.ask("a", 10, request.clone());
+    let id = ExecutionId { claim: LogIndex(world.index), slot: 0 };
+    let record = &world.page(name("a"), Select::One(id)).rows[0];
+    assert_eq!(record.outcome, Outcome::Skipped);
+    assert_eq!(record.course.request.as_deref(), Some(&request));
+    assert_eq!(lines(&world.report(0, 11).jobs[0]), before);
+    assert_eq!(world.shown(), "failed 1; 1 undone; failure");
+}
+
+#[test]
 fn nodes_add_up_and_children_wait_for_the_last() {
     let mut world = world(json!({ "tags": {} }));
     world.put("b", &json!({ "parents": ["a"] }));
