@@ -197,7 +197,9 @@ impl TeamRules {
                 .all(|it| it.is_some_and(|it| it.0 == team));
             self.count.check(judge, may, || format!("{team} has changed {name}: {}", token.role));
         }
-        let is_child = |job: &JobName| before.job(job).is_some_and(|it| it.spec.is_child());
+        let is_child = |job: &JobName| {
+            [before, after].iter().filter_map(|it| it.job(job)).any(|it| it.spec.is_child())
+        };
         // A run that has called a job before the team got it goes on when the called run ends.
         let own = actual.records.values().filter(|it| is_own(it.job.as_str()));
         let above = |it: &&Arc<Execution>| before.open_execution(it.caller()?.run);

@@ -266,8 +266,9 @@ impl Sim {
             _ => answer,
         };
         let is_workload = matches!(requester, Requester::Client(_)) && is_write;
-        // A client tries servers that are down again and again.
-        self.clients.writes += u64::from(is_workload && !matches!(answer, Answer::Unheard));
+        // A client tries servers that are down again and again. `service` judges a missing leader.
+        let could_succeed = !matches!(answer, Answer::Unheard) && self.leader().is_some();
+        self.clients.writes += u64::from(is_workload && could_succeed);
         self.see(&Observation::Answered { op, answer });
         if is_write {
             self.see_write_answer((via, at), answer);

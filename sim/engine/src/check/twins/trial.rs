@@ -315,11 +315,14 @@ impl Bench {
         }
         let step = leader.step(now, &self.state, &self.nodes());
         // A workflow gets its nodes two entries after its claim. For all forms to find the same
-        // nodes, the log refuses claims while the return of a node is being recorded.
+        // nodes, the log refuses claims while the return of a node is being recorded, or an
+        // end, which may pause the job.
         let is_inquiry = |it: &(_, Message)| matches!(it.1, Message::Inquire { .. });
         let is_busy = step.messages.iter().any(is_inquiry)
+            || !step.lost.is_empty()
             || step.placements.iter().any(|it| {
-                self.state.open_execution(it.execution).is_some_and(|it| it.awaits_node())
+                (it.targets.is_empty() && it.begins.is_none())
+                    || self.state.open_execution(it.execution).is_some_and(|it| it.awaits_node())
             });
         for (node, order) in step.orders {
             let fact = self.start_of(order.spec.execution, node)?;
