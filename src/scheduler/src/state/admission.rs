@@ -341,7 +341,7 @@ impl AdmissionView<'_> {
     }
 
     /// The pause of a job does not stop retries, later steps, turns and forced runs.
-    fn pause_on_node(&self, run: &Execution) -> Option<Hold> {
+    pub(crate) fn pause_on_node(&self, run: &Execution) -> Option<Hold> {
         debug_assert!(run.course.awaits_slots, "{} does not wait on a node", run.id);
         if let Some(pause) = self.step_pause(&*self.state.job_of(run)?, run) {
             return Some(Hold::Paused(pause.clone()));

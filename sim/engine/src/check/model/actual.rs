@@ -25,6 +25,7 @@ use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_core::state::level::Level;
 
 use super::cluster_rules::is_under;
 use super::executions::ExpectedExecution;
@@ -182,6 +183,14 @@ impl Model {
             && [None, Some(node.clone())].into_iter().all(is_settled)
             && is_for(&self.rules.teams, node.as_str(), &spec.name)
     }
+}
+
+/// Returns whether an execution waits for its first slots, so that a pause also stops its retries.
+pub(crate) fn waits_to_begin(state: &State, id: ExecutionId) -> bool {
+    state.open_execution(id).is_some_and(|it| {
+        let goes_on = it.attempt > 1 || it.course.is_forced || it.course.in_turn.is_some();
+        it.course.awaits_slots && !goes_on && state.level() >= Level::TEAM_PAUSES
+    })
 }
 
 fn is_shunned(node: &KnownNode) -> bool {

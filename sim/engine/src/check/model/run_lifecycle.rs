@@ -11,6 +11,7 @@ use cronclave_core::state::claim::{Claim, Plan};
 use cronclave_core::state::command::Placement;
 use cronclave_core::state::level::Level;
 
+use super::actual::waits_to_begin;
 use super::cluster_rules::{ONE_DEADLINE, STEP_DETAILS};
 use super::executions::{CHANGED, ExpectedExecution};
 use super::job::Job;
@@ -396,7 +397,12 @@ impl Model {
         self.count_end(&row.job, result.outcome);
         let Some(job) = self.jobs.get_mut(&row.job) else { return };
         let is_lost = result.outcome == Outcome::Lost;
-        if row.attempt <= job.spec.retries && may_try_again(self.level, &job.spec, row, result) {
+        let is_held =
+            self.rules.is_paused(&job.spec) && waits_to_begin(&self.actual.before, row.id);
+        if row.attempt <= job.spec.retries
+            && !is_held
+            && may_try_again(self.level, &job.spec, row, result)
+        {
             let retry = context.draw();
             self.executions.retry(retry, job, (row, is_lost), (context.stamp, self.level));
             context.steps.push(Step::Opened(retry));

@@ -2,7 +2,7 @@
 //! an entry, as users can read them, and do not ask the reference model.
 //!
 //! - While a job is shown as paused, no run of it gets a node, unless it is forced or was due
-//!   outside of the pause.
+//!   outside of the pause. One that has not got its slots yet is not retried either.
 //! - An attempt that fails while its job has retries left is followed by the next one.
 
 use cronclave_core::history::change::Change;
@@ -10,6 +10,7 @@ use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::state::State;
 
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::actual::waits_to_begin;
 use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]
@@ -87,6 +88,14 @@ impl Promises {
                 == (Some(row.id), row.group, row.attempt + 1)
         };
         let retries = applied.created().filter(|next| is_next(next)).count();
+        let mut jobs = before.job(&row.job).into_iter().chain([&job]);
+        if waits_to_begin(before, row.id) && jobs.any(|it| before.pauses().of(&it.spec).is_some()) {
+            // A later step goes on. `same job` compares a first one with a job without steps.
+            self.pauses.check(judge, retries == 0 || row.course.step.is_some(), || {
+                format!("{row:?} has not begun, and its retry passes the pause")
+            });
+            return;
+        }
         self.retries.check(judge, retries == usize::from(row.attempt <= job.spec.retries), || {
             format!("{retries} attempts follow {row:?}, whose job has {} retries", job.spec.retries)
         });

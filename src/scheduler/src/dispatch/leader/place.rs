@@ -333,17 +333,16 @@ impl Leader {
     ) {
         debug_assert_eq!(record.phase(), Phase::WaitingForSlots);
         let deadline = self.deadline_of(state, job, record);
-        let cannot_start = || {
-            deadline.forbids_start(now.wall)
-                || AdmissionView::new(state, now.wall).slots_hold(record).is_some()
-        };
+        let view = AdmissionView::new(state, now.wall);
+        let cannot_start = || deadline.forbids_start(now.wall) || view.slots_hold(record).is_some();
         if record.course.in_turn.is_none()
             && deadline.has_passed(now, step)
             && cannot_start()
             && !state.waits_for_own_run(record)
         {
             let node = record.node.as_ref().map(|node| node.name.clone());
-            self.fail(record.id, deadline.reason(&Hold::Slots { node }), step);
+            let hold = view.pause_on_node(record).unwrap_or(Hold::Slots { node });
+            self.fail(record.id, deadline.reason(&hold), step);
         }
     }
 

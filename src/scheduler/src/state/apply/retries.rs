@@ -22,6 +22,7 @@ use crate::jobs::job::Job;
 use crate::jobs::options::RetryOn;
 use crate::jobs::run_status::JobStatus;
 use crate::state::State;
+use crate::state::admission::AdmissionView;
 use crate::state::level::Level;
 use crate::state::runs::count_late_success;
 use crate::time::Wall;
@@ -34,6 +35,13 @@ impl State {
         }
         let run = record.course.step.as_ref().and_then(|step| self.open_execution(step.run));
         if run.and_then(|run| run.times_out_at()).is_some_and(|at| at <= self.last_stamp) {
+            return false;
+        }
+        // A retry would pass the pause that has kept this attempt from starting.
+        if record.course.awaits_slots
+            && self.level >= Level::TEAM_PAUSES
+            && AdmissionView::new(self, self.last_stamp).pause_on_node(record).is_some()
+        {
             return false;
         }
         match record.outcome {

@@ -321,6 +321,28 @@ fn execution_that_waits_on_its_node_starts_neither_in_a_pause_nor_after_it_was_g
 }
 
 #[test]
+fn execution_that_a_pause_holds_on_its_node_does_not_start_as_a_retry() {
+    let steps = json!([{ "name": "s", "executor_config": { "command": "true" } }]);
+    let workflow = json!({ "executor": "steps", "executor_config": null, "steps": steps });
+    for (mut job, is_lost) in [(json!({}), false), (json!({}), true), (workflow, false)] {
+        let mut bench = fleet(&[1]);
+        (job["tags"], job["retries"]) = (json!({}), json!(1));
+        bench.define("all", job);
+        bench.start(&["all", "all"]);
+        assert_eq!(bench.active(), ["all@a"]);
+        let (scope, reason) = (Scope::Cluster, String::new());
+        bench.change(Command::Rule(ClusterRule::Pause { scope, reason, allows_edits: true }));
+        bench.end_first(Outcome::Succeeded);
+        bench.pass(MINUTE * 61);
+        let (execution, result) = bench.step().lost.remove(0);
+        assert!(result.reason.contains("paused"), "{}", result.reason);
+        let result = if is_lost { lost("its node is silent") } else { result };
+        bench.change(Command::Finished { execution, result });
+        assert_eq!(bench.state.open_count(), 0);
+    }
+}
+
+#[test]
 fn retry_gets_free_slots_after_an_outage_beyond_its_grace() {
     let mut bench = fleet(&[1]);
     bench.define("all", json!({ "tags": {}, "retries": 1 }));
