@@ -191,7 +191,11 @@ impl JobRules {
         let Some(end) = ended.and_then(|pause| pause.planned_end) else { return };
         for job in model.jobs.values().filter(|job| model.rules.covers(scope, &job.spec)) {
             let theirs = applied.state.pauses().at(&job.spec, end);
-            let holds = theirs.is_some() == model.rules.were_in_pause(&job.spec, end, end);
+            // An ended pause is remembered only for scheduled times that are undecided.
+            let is_needed =
+                job.late.first().map(|it| it.first).or(job.next).is_some_and(|it| it <= end);
+            let holds = theirs.is_some() == model.rules.were_in_pause(&job.spec, end, end)
+                || (theirs.is_none() && !is_needed);
             self.check(judge, Rule::Pause, holds, || {
                 format!("a pause of {} was to end at {end}, where it has {theirs:?}", job.spec.name)
             });
