@@ -79,7 +79,7 @@ impl<'a> AdmissionView<'a> {
     /// Decides about a new run by pauses, the concurrency policy, limits and quotas, in this order.
     /// `rerun_for` is its time if it is a rerun.
     pub(crate) fn admit(&self, job: &Job, rerun_for: Option<Wall>) -> Admission {
-        if let Some(pause) = self.pause(&job.spec) {
+        if let Some(pause) = self.lasting_pause(&job.spec) {
             return Admission::Skip(pause);
         }
         match (job.spec.concurrency, self.open_run(job)) {
@@ -119,7 +119,9 @@ impl<'a> AdmissionView<'a> {
 
     fn admit_by_capacity(&self, spec: &JobSpec) -> Admission {
         let others_wait = || self.state.is_room_taken_by_queue(spec, self.now);
-        let hold = self.limit(spec, ExecutionId::default(), &[]).or_else(|| self.quota(spec));
+        let hold = self.pause(spec).filter(|_| self.lasting_pause(spec).is_none());
+        let hold = hold.or_else(|| self.limit(spec, ExecutionId::default(), &[]));
+        let hold = hold.or_else(|| self.quota(spec));
         let hold = hold.or_else(|| others_wait().then_some(Hold::QueuedBehindOthers));
         hold.map_or(Admission::Start, Admission::Wait)
     }
@@ -328,6 +330,18 @@ impl<'a> AdmissionView<'a> {
 impl AdmissionView<'_> {
     fn pause(&self, spec: &JobSpec) -> Option<Hold> {
         self.state.pauses().of(spec).cloned().map(Hold::Paused)
+    }
+
+    /// Returns a pause whose time is not over. After an outage, results can reach the log before
+    /// the end of a pause does. The runs that follow them wait for that end, and are not skipped.
+    fn lasting_pause(&self, spec: &JobSpec) -> Option<Hold> {
+        let pauses = self.state.pauses();
+        let others = || pauses.scopes_of(spec).filter_map(|scope| pauses.get(&scope));
+        let lasts = |it: &&Pause| {
+            self.state.level() < Level::TEAM_PAUSES || it.until.is_none_or(|end| self.now < end)
+        };
+        let pause = Some(pauses.of(spec)?).filter(lasts).or_else(|| others().find(lasts))?;
+        Some(Hold::Paused(pause.clone()))
     }
 
     /// Returns the pause of a label that a step has itself. It also holds in a run that has begun.

@@ -121,7 +121,14 @@ impl Model {
         let Some(spec) = self.jobs.get(name).map(|job| Arc::clone(&job.spec)) else {
             return StartDecision::Skipped(CHANGED);
         };
-        if self.rules.is_paused(&spec) {
+        let mut open = self
+            .rules
+            .pauses
+            .iter()
+            .filter(|it| it.until.is_none() && self.rules.covers(&it.scope, &spec));
+        let is_over = |end| end <= context.stamp && self.level >= Level::TEAM_PAUSES;
+        let awaits_end = self.rules.is_paused(&spec);
+        if open.any(|it| !it.planned_end.is_some_and(is_over)) {
             return StartDecision::Skipped(PAUSED);
         }
         if self.is_busy(name) {
@@ -144,7 +151,7 @@ impl Model {
         // Below level 10, no run with a limit overtakes any that waits.
         let is_behind = self.level < Level(10) && self.executions.has_waiting();
         let has_turn = !is_behind && !self.rules.is_full(&spec, None);
-        if self.rules.is_limited(&spec) && !has_turn && self.knows_queue_of(&spec) {
+        if awaits_end || (self.rules.is_limited(&spec) && !has_turn && self.knows_queue_of(&spec)) {
             StartDecision::Waits
         } else {
             StartDecision::Starts

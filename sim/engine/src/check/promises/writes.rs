@@ -722,9 +722,10 @@ impl<'a> Promise<'a> {
     }
 
     fn is_paused(&self) -> bool {
-        self.job.is_some_and(|job| {
-            self.state.pauses().open().any(|it| it.scope.covers_in(self.state.teams(), &job.spec))
-        })
+        let is_over = |end| end <= self.now && self.state.level() >= Level::TEAM_PAUSES;
+        let mut lasting = self.state.pauses().open().filter(|it| !it.until.is_some_and(is_over));
+        self.job
+            .is_some_and(|job| lasting.any(|it| it.scope.covers_in(self.state.teams(), &job.spec)))
     }
 }
 

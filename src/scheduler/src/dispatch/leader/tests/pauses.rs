@@ -45,6 +45,24 @@ fn a_pause_covers_the_times_before_its_end_however_late_it_is_ended() {
 }
 
 #[test]
+fn run_after_the_time_of_a_pause_waits_until_that_is_ended() {
+    for (of_job, waiting) in [(MINUTE, 1), (MINUTE * 2, 0)] {
+        let mut bench = Bench::new(&[("alpha", &[])]);
+        bench.put("@manually", &[]);
+        bench.pause_for(Scope::Cluster, MINUTE);
+        bench.pause_for(Scope::Job(JobName::new("job").unwrap()), of_job);
+        bench.pass(MINUTE);
+        let job = Arc::clone(bench.state.jobs().next().unwrap());
+        let claim = bench.leader.claim_manual(bench.now.wall, &job, &bench.nodes).unwrap();
+        bench.apply(Command::Claim(vec![claim]));
+        assert_eq!((bench.state.open_count(), bench.state.waiting().count()), (waiting, waiting));
+        bench.end_pauses();
+        bench.end_pauses();
+        assert_eq!(bench.step().placements.len(), waiting);
+    }
+}
+
+#[test]
 fn a_pause_that_is_renewed_while_its_end_is_proposed_goes_on() {
     let mut bench = Bench::new(&[]);
     bench.pause_for(Scope::Cluster, MINUTE);
