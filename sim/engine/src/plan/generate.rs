@@ -26,6 +26,10 @@ const SETTLED: Duration = Duration::from_secs(3);
 /// The times with faults in seconds, each with the number of plans in a thousand that have it.
 const SPANS: [(u64, u64, u32); 4] = [(2, 8, 780), (9, 32, 190), (33, 900, 29), (4_096, 8_000, 1)];
 
+/// The share of plans with one server, whose agents are away for so long that runs are lost, wait
+/// and expire. In other plans most outages end before that.
+const FOR_RUNS_PPM: u32 = 80_000;
+
 /// A variant has at most this many steps, so that mutations do not grow it for ever.
 const STEPS_MAX: usize = 400;
 
@@ -34,10 +38,16 @@ pub fn generate(seed: u64) -> Plan {
     let rng = &mut StdRng::seed_from_u64(seed);
     let density = pick(rng, &[0.1, 0.3, 0.5, 0.9]);
     let (from, to, _) = *SPANS.choose_weighted(rng, |span| span.2).expect("there are weights");
-    let mut options = machines(seed, rng, density);
+    let is_for_runs = RandomStream::new(seed, "long absences").chance(FOR_RUNS_PPM);
+    let (from, to, density) =
+        if is_for_runs { (14, 32, f64::max(density, 0.3)) } else { (from, to, density) };
+    let mut options = machines(seed, rng, density, is_for_runs);
     // A lone server is cheap, so its jobs get more time.
     let span = wide(rng, from * 1_000, to * 1_000) + if options.servers == 1 { 6_000 } else { 0 };
     add_load(&mut options, rng, density, span);
+    if is_for_runs {
+        favour_runs(&mut options, rng);
+    }
     options.draw_stress(rng, density);
     if RandomStream::new(seed, CERTIFICATES).chance((density * 600_000.0) as u32) {
         options.features.set(CERTIFICATES, 100);
@@ -63,7 +73,10 @@ pub fn generate(seed: u64) -> Plan {
     };
     let begin = if is_early { Duration::from_millis(1) } else { draft.confuse_identities(density) };
     draft.push(SETTLED, (options.period > 1).then_some(Action::Tick(options.period)));
-    draft.add_outages(begin, span, density);
+    draft.add_outages(begin, span, if is_for_runs { 0.1 } else { density });
+    if is_for_runs {
+        draft.add_absences(begin, span);
+    }
     let healed = begin + Duration::from_millis(span);
     draft.steps.retain(|step| step.at < healed);
     let end = draft.heal(healed, is_early);
@@ -73,12 +86,13 @@ pub fn generate(seed: u64) -> Plan {
 }
 
 /// Draws the machines, their settings and their network.
-fn machines(seed: u64, rng: &mut StdRng, density: f64) -> Options {
+fn machines(seed: u64, rng: &mut StdRng, density: f64, is_for_runs: bool) -> Options {
     let rare =
         |rng: &mut StdRng, ppm| u32::from(rng.random_ratio(1, 6)) * rng.random_range(1..=ppm);
     let servers =
         pick(rng, &[1, 1, 1, 1, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7]);
     let agents = pick(rng, &[0, 0, 1, 1, 1, 1, 2, 2, 2, 2, 3, 4]);
+    let (servers, agents) = if is_for_runs { (1, agents % 3 + 1) } else { (servers, agents) };
     let sync = pick(rng, &[1_000, 5_000, 5_000, 20_000, 60_000]);
     let latency = pick(rng, &[500, 1_500, 1_500, 5_000, 15_000]);
     let mut options = Options {
@@ -159,6 +173,18 @@ fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
     }
     if rng.random_ratio(1, 6) {
         history.age = Duration::from_secs(rng.random_range(2..=30));
+    }
+}
+
+/// Lets runs last, and jobs stay as they are for long enough to have a history.
+fn favour_runs(options: &mut Options, rng: &mut StdRng) {
+    let run = wide(rng, 1_000_000, 12_000_000);
+    (options.run, options.lost_after) = (Range::micros(run / 20, run), 3);
+    (options.jobs, options.reads) = (options.jobs.min(5), 5);
+    let changes = "save delete delete-tree toggle batch transaction restore undo rename owners \
+                   pause-cluster zone-rules disabled ephemeral after expires_at";
+    for name in changes.split(' ') {
+        options.features.set(name, options.features.get(name).div_ceil(8));
     }
 }
 
@@ -255,6 +281,22 @@ impl Outages<'_> {
                     self.push(at, [Action::Kill(it), Action::Restart(it)]);
                 }
             }
+        }
+    }
+
+    /// Takes agents away for seconds, and sometimes the only server.
+    fn add_absences(&mut self, begin: Duration, span: u64) {
+        for host in usize::from(self.rng.random::<bool>())..=self.options.agents {
+            let (it, way) = (Target::Host(host), pick(self.rng, &[Way::Out, Way::Both]));
+            let at = begin + Duration::from_millis(self.rng.random_range(0..span));
+            let outages = [
+                (Action::Isolate(it, way), Action::Rejoin(it)),
+                (Action::KillAndReset(it), Action::Restart(it)),
+                (Action::Pause(it), Action::Resume(it)),
+            ];
+            let ((away, back), lasts) = (pick(self.rng, &outages), millis(self.rng, 2_000, 16_000));
+            self.push(at, [away]);
+            self.push(at + lasts, [back]);
         }
     }
 
