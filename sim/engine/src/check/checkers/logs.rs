@@ -19,7 +19,7 @@ impl Checkers {
     /// A node starts, with a version that knows this level.
     pub(crate) fn on_version(&mut self, node: &NodeName, level: Level) {
         self.model.old_nodes.remove(node);
-        self.model.old_nodes.extend((level < Level::KNOWN).then(|| node.clone()));
+        self.model.old_nodes.extend((level < Level::KNOWN).then(|| (node.clone(), level)));
     }
 
     /// Returns whether the disk of a machine is what its node has written, in the one cluster.

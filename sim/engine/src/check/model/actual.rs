@@ -177,8 +177,12 @@ impl Model {
         };
         let is_settled = |key| self.unsettled.get(&key).is_none_or(|until| *until < self.rules.at);
         let is_new = |it| Executor::of(&spec.executor).needs_new_node(it, Kinds::ALL);
+        let is_too_old = |level: &Level| {
+            (*level < Level::STEPS && (spec.uses_run_values() || spec.rules().confined))
+                || spec.executor_config.iter().any(is_new)
+        };
         has_room
-            && !(self.old_nodes.contains(node) && spec.executor_config.iter().any(is_new))
+            && !self.old_nodes.get(node).is_some_and(is_too_old)
             && !known.is_some_and(|it| is_shunned(it) || refuses(&self.rules.teams, it, &spec.name))
             && [None, Some(node.clone())].into_iter().all(is_settled)
             && is_for(&self.rules.teams, node.as_str(), &spec.name)

@@ -57,7 +57,7 @@ pub(crate) struct Model {
     /// Whether the present change has renamed a job.
     pub(super) has_renamed: bool,
     /// The nodes that run an older version.
-    pub(crate) old_nodes: BTreeSet<NodeName>,
+    pub(crate) old_nodes: BTreeMap<NodeName, Level>,
     /// The last entry as the product has applied it. It is set before the model applies it.
     pub(crate) actual: Arc<Actual>,
     pub(crate) declined: Declined,

@@ -442,7 +442,9 @@ impl Case<'_> {
         };
         let is_early = job.spec.rules().parents.iter().any(|parent| {
             let mut runs = newest(parent.clone()).filter(|it| it.finished_at >= since).peekable();
+            // Overlapping runs of a common root job are joined one by one.
             runs.peek().is_some()
+                && newest(parent.clone()).all(|it| it.time() != child.time())
                 && runs.all(|it| {
                     it.trigger == Trigger::Manual
                         && it.course.lineage.is_none()
