@@ -104,6 +104,10 @@ impl Script {
         let step = rng.random_range(1..plan.steps.len() - 2);
         if servers == 3 && rng.random_ratio(1, 8) {
             add_failover(&mut plan, rng);
+        } else if rng.random_ratio(1, 8) {
+            // The status may be out of date for some time, but not for this long.
+            plan.options.has_operator = true;
+            append(&mut plan, "t=0 tick 10\nt=28 end");
         }
         let mut triggers = vec![
             (Trigger::Disk, 6),
@@ -136,10 +140,16 @@ pub fn sample(seed: u64) -> Plan {
 /// shows damage that an operation has left in a server.
 fn add_failover(plan: &mut Plan, rng: &mut StdRng) {
     let behind = rng.random_range(1..=2);
-    let text = format!(
-        "plan 1\nt=0 heal all\nt=0 rest 1000000..3000000us\nt=3 mark\nt=3 isolate @{behind} both\n\
-         t=3 burst @0 2\nt=3.2 crash @0 keep=all\nt=5 rejoin @{behind}\nt=31 end"
+    let steps = format!(
+        "t=3 mark\nt=3 isolate @{behind} both\nt=3 burst @0 2\nt=3.2 crash @0 keep=all\n\
+         t=5 rejoin @{behind}\nt=31 end"
     );
+    append(plan, &steps);
+}
+
+/// Repairs all faults at the end of a plan, and continues with these steps under a light load.
+fn append(plan: &mut Plan, steps: &str) {
+    let text = format!("plan 1\nt=0 heal all\nt=0 rest 1000000..3000000us\n{steps}");
     let (more, from): (Plan, _) = (text.parse().expect("it is a valid plan"), plan.end);
     plan.steps.extend(more.steps.into_iter().map(|it| Step { at: from + it.at, ..it }));
     plan.end += more.end;

@@ -33,6 +33,8 @@ pub(super) struct MemberRequests {
     replies: Vec<(OpId, Reply)>,
     /// The server that has to lead soon, and the time of the request.
     successor: Option<(usize, Mono)>,
+    /// The start of each machine in which its node has left.
+    left: BTreeMap<usize, u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -148,6 +150,9 @@ impl Sim {
             );
             asked.is_answered = true;
             let asked = *asked;
+            if asked.wish == Wish::Leave && !matches!(reply, Reply::Failed(_)) {
+                self.member_requests.left.insert(via, self.machines[via].life);
+            }
             let ruling = self.check_member_reply(asked, &reply);
             self.rule_on(CHECKER, via, ruling, || format!("{:?}: {reply:?}", asked.wish));
         }
@@ -205,6 +210,11 @@ impl Sim {
     /// Returns whether a client has asked to take a server out of the cluster.
     pub(super) fn was_unwanted(&self, host: usize) -> bool {
         self.removals_of(host).next().is_some()
+    }
+
+    /// Returns whether the running node of a machine has answered that it has left.
+    pub(super) fn has_confirmed_leave(&self, host: usize) -> bool {
+        self.member_requests.left.get(&host) == Some(&self.machines[host].life)
     }
 
     fn removals_of(&self, host: usize) -> impl Iterator<Item = &Asked> {

@@ -208,9 +208,17 @@ impl Sim {
             }
             Message::Formation(message) => self.check_pledge(from, message),
             Message::ReadIndex { id } => {
-                let read = self.protocol.reads.entry((from, self.machines[from].life, *id));
+                let (machine, reads) = (&self.machines[from], &mut self.protocol.reads);
+                let read = reads.entry((from, machine.life, *id));
                 read.or_insert((self.now, self.checkers.committed()));
-                Ok(())
+                // The answer to the earlier one may still arrive.
+                let is_new = (0..machine.life).all(|life| !reads.contains_key(&(from, life, *id)));
+                let has_old_disk = machine.lost_disks == 0
+                    && self.ids.iter().filter(|it| it.1 == from).count() == 1;
+                require(
+                    is_new || !has_old_disk,
+                    "gives a read the number of one before its restart",
+                )
             }
             Message::ReadIndexIs { id, index: index @ Some(_) } if self.has_conn(to, way.0) => {
                 let read = self.protocol.reads.get(&(to, self.machines[to].life, *id));
@@ -225,6 +233,7 @@ impl Sim {
     }
 
     fn check_pledge(&mut self, host: usize, message: &Formation) -> Ruling {
+        let has_left = self.has_confirmed_leave(host);
         let machine = &mut self.machines[host];
         let cluster = match message {
             Formation::Propose { proposal } => proposal.cluster,
@@ -235,6 +244,7 @@ impl Sim {
             }
             Formation::Refuse { .. } => return Ok(()),
         };
+        require(!has_left, "takes part in a bootstrap after it has left")?;
         // Without the mark of its format, the id is a part of the record that has the pledge.
         let (id, disk) = (
             encode(&cluster).slice(encode(&()).len()..),
