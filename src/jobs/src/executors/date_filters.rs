@@ -60,19 +60,19 @@ impl<'a> DateFilters<'a> {
     }
 
     /// Applies the filters to a date, or to a time in RFC 3339. Without a format the result has the
-    /// form of `text`, or is a date if `wants_date` is set.
+    /// form of `text`, or is a date if `wants_date` is set. Without a zone, a time keeps its offset.
     pub(super) fn apply(
         &self,
         text: &str,
         wants_date: bool,
-        zone: &Zone,
+        zone: Option<&Zone>,
     ) -> Result<String, String> {
         let date = text.trim().parse::<NaiveDate>().ok();
         let time = match date {
-            Some(date) => in_zone(date.and_time(NaiveTime::MIN), zone),
+            Some(date) => zone.and_then(|zone| in_zone(date.and_time(NaiveTime::MIN), zone)),
             None => DateTime::parse_from_rfc3339(text.trim())
                 .ok()
-                .map(|it| zone.local(Wall::from_utc(&it))),
+                .map(|it| zone.map_or(it, |zone| zone.local(Wall::from_utc(&it)))),
         };
         let wrong = || {
             format!("{} is not a date such as 2026-12-24, or a time in RFC 3339", Quoted::new(text))
@@ -88,6 +88,12 @@ impl<'a> DateFilters<'a> {
         write!(shown, "{}", time.format(format)).map_err(|_| wrong())?;
         Ok(shown)
     }
+}
+
+/// Returns whether `text` has no offset, or the one that `zone` has at that time.
+pub(super) fn is_local_time(text: &str, zone: &Zone) -> bool {
+    let time = DateTime::parse_from_rfc3339(text.trim()).ok();
+    time.is_none_or(|it| zone.local(Wall::from_utc(&it)).offset() == it.offset())
 }
 
 fn checked_format(format: &str) -> Result<&str, String> {
@@ -147,17 +153,25 @@ impl Offset {
         }
     }
 
-    fn moved(self, mut time: DateTime<FixedOffset>, zone: &Zone) -> Option<DateTime<FixedOffset>> {
+    fn moved(
+        self,
+        mut time: DateTime<FixedOffset>,
+        zone: Option<&Zone>,
+    ) -> Option<DateTime<FixedOffset>> {
         if (self.months, self.days) != (0, 0) {
             let months = Months::new(u32::try_from(self.months.abs()).ok()?);
             let local = match self.months < 0 {
                 true => time.naive_local().checked_sub_months(months)?,
                 false => time.naive_local().checked_add_months(months)?,
             };
-            time = in_zone(local.checked_add_signed(TimeDelta::days(self.days))?, zone)?;
+            let local = local.checked_add_signed(TimeDelta::days(self.days))?;
+            time = match zone {
+                Some(zone) => in_zone(local, zone)?,
+                None => local.and_local_timezone(*time.offset()).single()?,
+            };
         }
         let time = time.checked_add_signed(TimeDelta::seconds(self.seconds))?;
-        Some(zone.local(Wall::from_utc(&time)))
+        Some(zone.map_or(time, |zone| zone.local(Wall::from_utc(&time))))
     }
 }
 
@@ -192,6 +206,13 @@ mod tests {
         }
         let skipped = value("America/Nuuk", "2026-03-29T23:30:00-01:00", "run:date|offset=-1d");
         assert_eq!(skipped.unwrap(), "2026-03-28");
+    }
+
+    #[test]
+    fn run_keeps_its_day_when_the_rules_of_its_zone_change() {
+        let day_before = |of| value("Europe/Vienna", "2026-12-02T00:30:00+02:00", of).unwrap();
+        assert_eq!(day_before("run:date|offset=-1d"), "2026-12-01");
+        assert_eq!(day_before("param:at|offset=-1d|format=%F"), "2026-11-30");
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //! date. There is no other language. The leader looks the values up, and the node that runs the
 //! job inserts them.
 
-use super::date_filters::DateFilters;
+use super::date_filters::{DateFilters, is_local_time};
 use super::script::syntax::is_in_name;
 use crate::schedule::Zone;
 
@@ -118,6 +118,8 @@ impl<'a> Reference<'a> {
     #[doc(hidden)]
     pub fn filtered(&self, text: &str, zone: &Zone) -> Result<String, String> {
         let is_date = matches!(self.subject, Subject::Run(RunFact::Date | RunFact::PreviousDate));
+        // A run keeps its local time, also if the rules of its zone have changed since.
+        let zone = (!self.is_time_or_id() || is_local_time(text, zone)).then_some(zone);
         self.dates.apply(text, is_date, zone).map_err(|why| format!("{}: {why}", self.text))
     }
 
