@@ -230,7 +230,11 @@ impl State {
             if attempt.failure.is_some() {
                 run.on_output(part, record.exit_code, &record.output);
             }
-            if !is_active && let Some(start) = &mut run.start {
+            let is_of_round = record.course.step.as_ref().is_some_and(|it| it.round == run.round);
+            if !is_active
+                && is_of_round
+                && let Some(start) = &mut run.start
+            {
                 start.latest = start.latest.or(record.started_at);
             }
             run.on_late_result(part, (&attempt, &record.reason), now);

@@ -90,6 +90,20 @@ fn late_success_counts_for_a_repeat_that_has_not_reached_its_step() {
 }
 
 #[test]
+fn late_result_of_an_earlier_round_is_not_the_start_of_a_repeat() {
+    let steps = json!([{ "name": "pay" }, { "name": "mail" }]);
+    let mut cluster = Cluster::new(json!({ "steps": steps }));
+    let run = cluster.run();
+    cluster.succeed("pay");
+    cluster.lose("mail");
+    cluster.bench.nodes.iter_mut().for_each(|node| node.session = None);
+    cluster.repeat(run, RepeatFrom::Step("pay".to_owned()), None);
+    cluster.fail("mail");
+    let start = cluster.bench.state.open_execution(run).unwrap().work_start().unwrap();
+    assert_eq!(start.latest, None);
+}
+
+#[test]
 fn late_success_beside_a_real_failure_does_not_count_the_run_again() {
     let mut cluster = Cluster::new(json!({ "steps": [{ "name": "a" }, { "name": "b" }] }));
     let run = cluster.run();
