@@ -58,7 +58,7 @@ impl AdmissionView<'_> {
         newer: usize,
         default: Duration,
     ) -> Result<Wall, RunResult> {
-        let placed_at = run.not_before;
+        let (placed_at, in_turn) = (run.not_before, run.course.in_turn);
         let (job, run) = self.begun_by(run).unwrap_or((job, run));
         let missed = |reason: Reason<'_>| RunResult::new(Outcome::Missed, reason.to_string());
         let is_first_round = round_of(run) == 1;
@@ -66,6 +66,7 @@ impl AdmissionView<'_> {
         let mut plain = run.clone();
         plain.course.workflow.take_if(|_| is_first_round);
         plain.not_before = plain.not_before.max(placed_at);
+        plain.course.in_turn = in_turn;
         let deadline = Deadline::of(self.state, job, &plain, default);
         if self.now > deadline.at() {
             let (after, why) = (deadline.grace, &"its node was away");

@@ -407,3 +407,18 @@ fn time_in_the_queue_does_not_shorten_the_wait_for_a_node() {
         assert_eq!(world.launched.len(), 2, "{}", world.bench.job().spec.executor);
     }
 }
+
+#[test]
+fn late_run_in_turns_waits_for_a_node_from_its_own_start() {
+    let job = json!({ "schedule": "@every 100s", "tags": { "role": "cronclave" }, "misfire_grace": "20s" });
+    let step = json!({ "name": "step", "at_once": 1, "executor_config": { "command": "true" } });
+    for (field, value) in [("at_once", json!(1)), ("steps", json!([step]))] {
+        let mut job = job.clone();
+        job[field] = value;
+        let mut world = World::new(&job);
+        world.set_away(true);
+        world.after(115);
+        world.after(10);
+        assert!(world.bench.state.open().any(|it| it.awaits_node()), "{field}");
+    }
+}
