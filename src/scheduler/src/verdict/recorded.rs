@@ -8,7 +8,7 @@ use super::account::Account;
 use super::run::RunResults;
 use crate::history::query::{Page, Scan};
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Execution, Trigger};
+use crate::jobs::execution::{Absence, Execution, Trigger};
 use crate::jobs::run_values::Values;
 use crate::time::Wall;
 
@@ -102,6 +102,7 @@ impl Accounts {
         let mut account = Account::new(time, self.params.clone());
         account.may_lack_reruns = Some(time) < self.scan.reruns_from;
         for run in self.runs_for(time) {
+            account.may_lack_reruns |= self.may_outlive_reruns(run);
             account.add(RunResults { is_regular: run.is_regular_for(time), ..run.results.clone() });
         }
         account
@@ -115,10 +116,21 @@ impl Accounts {
         all.into_iter().map(|at| &self.runs[*at]).collect()
     }
 
-    /// Returns the times that have another run than their regular one.
+    /// Returns whether a run has a late result, and the history may have deleted what has made up
+    /// for its loss before. Records are deleted in the order of their ends.
+    fn may_outlive_reruns(&self, run: &RecordedRun) -> bool {
+        run.records.iter().any(|it| {
+            matches!(it.course.absence, Some(Absence::Silent | Absence::Replaced))
+                && Some(it.claimed_at) < self.scan.complete_from
+        })
+    }
+
+    /// Returns the times that have another run than their regular one, or may have had one.
     pub(crate) fn rerun_times(&self) -> impl Iterator<Item = Wall> {
+        let is_alone =
+            |run: &RecordedRun, time| run.is_regular_for(time) && !self.may_outlive_reruns(run);
         let all = self.by_time.iter();
-        all.filter(|(time, runs)| runs.iter().any(|at| !self.runs[*at].is_regular_for(**time)))
+        all.filter(move |(time, runs)| runs.iter().any(|at| !is_alone(&self.runs[*at], **time)))
             .map(|(time, _)| *time)
     }
 }

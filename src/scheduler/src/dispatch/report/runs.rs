@@ -85,6 +85,9 @@ pub(super) fn after_reruns(
             reason: format!("a rerun has not ended; {before}"),
             ..regular.clone()
         },
+        (Verdict::Unknown, None) if regular.verdict != verdict => {
+            Finding::new(verdict, format!("the history may have deleted a rerun; {before}"))
+        }
         _ => {
             // A child has a record for each parent that has kept it from running.
             let last = reruns.iter().rfind(|run| run.results.verdict() != Verdict::Skipped);

@@ -124,6 +124,26 @@ fn skipped_manual_run_keeps_its_request_and_changes_no_verdict() {
 }
 
 #[test]
+fn late_failure_that_outlives_its_rerun_in_the_history_is_unknown() {
+    for (minutes, expected) in [(5, "unknown 1"), (60, "made_up 1")] {
+        let age = Duration::from_secs(minutes * 60);
+        let mut world = world_with(Limits { age, ..Limits::default() }, json!({}));
+        world.wall = minute(10);
+        world.work(&mut |_| None);
+        let execution = world.state.open().next().unwrap().id;
+        let result = RunResult::new(Lost, "its node did not answer for 60 s".to_owned());
+        world.apply(Command::Finished { execution, result });
+        world.wall = minute(11);
+        world.ask("a", 10, RunRequest::default());
+        let rerun = world.state.open().next().unwrap().id;
+        world.finish(rerun, Succeeded);
+        world.wall = minute(19);
+        world.finish(execution, Failed);
+        assert_eq!(counts(&world.report(10, 10).jobs[0]), expected);
+    }
+}
+
+#[test]
 fn nodes_add_up_and_children_wait_for_the_last() {
     let mut world = world(json!({ "tags": {} }));
     world.put("b", &json!({ "parents": ["a"] }));
