@@ -27,8 +27,9 @@ const MARGIN: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct Waits {
-    /// Since when each node has had room for the runs that wait for it, and got none.
-    pub(super) idle: BTreeMap<NodeId, Mono>,
+    /// Since when each node has had room for the runs that wait for it, and got none; with one
+    /// of these runs.
+    pub(super) idle: BTreeMap<NodeId, (Mono, ExecutionId)>,
     /// How often each waiting run was overtaken since its job was saved.
     overtaken: BTreeMap<ExecutionId, (Revision, u32)>,
 }
@@ -59,8 +60,9 @@ impl Fleet {
             else {
                 continue;
             };
-            let since = before.get(&node.profile.id).copied().unwrap_or(judge.at);
-            self.waits.idle.insert(node.profile.id, since);
+            let known = before.get(&node.profile.id).filter(|it| it.1 == record.id);
+            let since = known.map_or(judge.at, |it| it.0);
+            self.waits.idle.insert(node.profile.id, (since, record.id));
             let is_in_time = judge.at <= since + bound;
             self.count.check(judge, is_in_time, || {
                 let (id, job, name) = (record.id, &record.job, &node.profile.name);

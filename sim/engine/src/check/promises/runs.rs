@@ -111,8 +111,12 @@ impl Runs {
                 case.runs.live.entry(*execution).and_modify(|it| *it = is_found);
             }
             Command::Cancel { execution, .. } => case.on_cancel(*execution),
-            Command::Claim(claims) => claims.iter().for_each(|claim| case.on_new_runs(&claim.job)),
-            Command::Run(command) => command.jobs().iter().for_each(|job| case.on_new_runs(job)),
+            Command::Claim(claims) => {
+                claims.iter().for_each(|claim| case.on_new_runs(&claim.job, true))
+            }
+            Command::Run(command) => {
+                command.jobs().iter().for_each(|job| case.on_new_runs(job, false))
+            }
             Command::Place(all) => {
                 let placed = all.iter().filter_map(|it| after.state.open_execution(it.execution));
                 placed.for_each(|it| case.on_slots(it));
@@ -179,7 +183,7 @@ impl Case<'_> {
     }
 
     /// A run for an old time cancels no run for a later one.
-    fn on_new_runs(&mut self, job: &JobName) {
+    fn on_new_runs(&mut self, job: &JobName, is_claim: bool) {
         let (before, after) = (self.before, self.after);
         let Some(job) = before.job(job) else { return };
         for new in after
@@ -197,6 +201,8 @@ impl Case<'_> {
                 let mut later =
                     before.open_of(job).filter(|it| it.time() > new.time() && !is_cancelled(it));
                 let cancels = later.any(|it| after.find(it.id).is_some_and(|it| is_cancelled(it)));
+                // A backfill can go on after the claimed run has replaced another one.
+                let cancels = cancels && !(is_claim && new.backfill().is_some());
                 self.never(cancels && self.has_verdicts(), new, "cancels a run for a later time");
             }
             if let (Some(earlier), Some(next)) = (earlier, &new.course.workflow) {
