@@ -10,11 +10,12 @@ use super::execution_reports::book;
 use super::step_runs::result_of;
 use super::turn::Turn;
 use crate::id::{ExecutionId, NodeName};
-use crate::jobs::execution::{Execution, ExecutionKind, Outcome, RunResult};
+use crate::jobs::execution::{Absence, Execution, ExecutionKind, Outcome, RunResult};
 use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::run_values::{self, Values};
 use crate::jobs::workflow_run::{Attempt, Edition, FailureKind, Start, WorkflowRun};
 use crate::state::State;
+use crate::state::level::Level;
 use crate::time::Wall;
 
 /// The most bytes of all ended runs that wait for the result of a lost step. Beyond it the oldest
@@ -280,6 +281,8 @@ impl State {
         self.flows.note_changed_run(turn.index);
         if result.outcome != before {
             self.await_lost_steps(&Execution { finished_at: Some(turn.stamp), ..record.clone() });
+            // As with a job without steps, the record shows that its result has come late.
+            record.course.absence = (self.level >= Level::ABSENCES).then_some(Absence::Silent);
             return self.correct(turn, Arc::new(record), &result);
         }
         self.await_lost_steps(&record);
