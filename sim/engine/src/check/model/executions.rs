@@ -387,7 +387,7 @@ impl ExpectedExecutions {
     /// Notes what the product lets an execution wait for on its node, or a workflow for its steps.
     pub(super) fn note_waits(&mut self, record: &Execution, stamp: Wall) {
         let Some(row) = self.all.get_mut(&record.id) else { return };
-        row.marks.is_late |= record.work_start().is_some() && record.course.marks.is_late;
+        row.marks.is_late |= record.course.workflow.is_some() && record.course.marks.is_late;
         if row.awaits_slots && !record.course.awaits_slots {
             row.not_before = row.not_before.max(stamp);
         }
@@ -436,6 +436,9 @@ impl ExpectedExecutions {
             if let Some(row) = self.all.get_mut(id) {
                 row.not_before = moved(row.not_before);
                 row.started_at = row.started_at.map(&moved);
+                // The first start of its steps does not move, and decides whether it is late.
+                let has_steps = row.runs_steps();
+                row.expect.start_within.take_if(|_| has_steps);
             }
         }
     }

@@ -237,6 +237,7 @@ impl Verdicts {
                 is_done
                     && is_settled
                     && !self.was_clock_set
+                    && night.records.values().all(|it| it.span.is_none())
                     && arrears().any(|it| it.since == Some(time)),
                 "the overview lists it",
             ),
