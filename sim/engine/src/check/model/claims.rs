@@ -106,6 +106,8 @@ impl Model {
                 if !waits && job.late.first().is_some_and(|late| late.first == claim.due) {
                     track = beside.map_or(Track::Late, Track::LateBeside);
                     if let Some(rest) = job.pass_late(span.count, claim.next) {
+                        let is_last = rest.count == 1 && self.level >= Level::VERDICTS;
+                        let rest = if is_last { alone(rest.last) } else { rest };
                         self.not_run(context, &claim.job, NotRun::by_change(rest));
                     }
                 } else if !job.pass_next(claim, span) {

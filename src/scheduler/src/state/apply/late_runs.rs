@@ -19,6 +19,7 @@ use crate::jobs::job::Job;
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command_result::Reject;
+use crate::state::level::Level;
 use crate::time::TICK;
 
 /// Reason in the history of a scheduled time that was not decided when its job's schedule changed.
@@ -54,7 +55,11 @@ impl State {
                 let until = next.map_or(span.last, |next| next - TICK);
                 job.served.add(span.first - TICK, until.max(span.last));
             }
-            if let Some(rest) = rest {
+            if let Some(mut rest) = rest {
+                // Only the end of the rest is known. A range begins with a lower bound.
+                if rest.count == 1 && self.level >= Level::VERDICTS {
+                    rest.first = rest.last;
+                }
                 turn.pass(&job, rest, Outcome::Missed, CHANGED);
             }
             self.store_job(turn, Arc::new(job));

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::jobs::late_times::Span;
+use crate::state::level::Level;
 
 fn span(first: i64, last: i64) -> Span {
     let count = u64::try_from((last - first) / 10 + 1).unwrap();
@@ -101,4 +102,17 @@ fn no_instant_is_silent_whose_schedule_has_others_now() {
     let record =
         bench.rows_of("a").into_iter().find(|record| record.outcome == Outcome::Missed).unwrap();
     assert_eq!(record.span.unwrap().count, 4);
+}
+
+#[test]
+fn last_late_time_that_the_schedule_has_lost_is_missed_under_its_own_time() {
+    let mut bench = Bench::default();
+    bench.run(Command::Raise { level: Level::KNOWN, by: String::new() });
+    bench.put(spec("a"));
+    bench.at(100).claim_span(10, 20, wait).unwrap();
+    let mut claim = bench.claim_of("a", Trigger::Schedule, run(secs(10), 1));
+    (claim.due, claim.next) = (secs(10), Some(secs(90)));
+    bench.claim_this(claim).unwrap();
+    let missed = bench.rows_of("a").into_iter().find(|it| it.outcome == Outcome::Missed);
+    assert_eq!(missed.unwrap().due, secs(20));
 }
