@@ -398,15 +398,16 @@ impl Bench {
     /// Notes the first alert of each kind about each run, and the verdicts of the report.
     fn report(&mut self) {
         let mut alerts = BTreeSet::new();
-        // Each attempt or step that is overdue opens the alert again, so which success is the
-        // recovery depends on these repeated alerts.
-        let mut was_overdue = false;
+        // Each attempt or step that is overdue opens the alert again, and so does each node that
+        // starts late. Which success is the recovery depends on these repeated alerts.
+        let mut may_repeat = false;
         for notice in self.state.outlets().flat_map(|(_, queue)| &queue.waiting) {
             let id = notice.execution;
             let record = self.history.get(&id).or(self.state.open_execution(id));
             let time = record.map_or(notice.due, |it| it.time()).saturating_since(BEGIN);
-            was_overdue |= notice.occasion == Occasion::Overdue;
-            let is_success = notice.occasion == Occasion::Recovery && was_overdue;
+            may_repeat |= notice.occasion == Occasion::Overdue
+                || (notice.occasion == Occasion::Late && self.state.known_nodes().count() > 1);
+            let is_success = notice.occasion == Occasion::Recovery && may_repeat;
             let occasion = if is_success { Occasion::Success } else { notice.occasion };
             if alerts.insert((occasion, time)) {
                 let fact = format!("alert {occasion} for {time:?}");
