@@ -240,8 +240,17 @@ impl Ledger {
         (model, availability): (&Model, &Availability),
         steps: &[Step],
     ) {
+        let has_moved = |job: &JobName| {
+            steps
+                .iter()
+                .any(|it| matches!(it, Step::Moved { spec, first: None, .. } if spec.name == *job))
+        };
         for step in steps {
             match step {
+                // Times that a new calendar or zone gives it in the same entry were never due.
+                Step::Stopped { job, missed: None, .. } if has_moved(job) => {
+                    drop(self.plans.remove(job))
+                }
                 Step::Timed { spec, anchor, from, served } => {
                     let plan = Plan::new(spec, model, *anchor, *from, served);
                     self.plans.insert(spec.name.clone(), plan);
