@@ -5,11 +5,16 @@ use std::fs;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
+use cronclave_core::state::level::Level;
 use cronclave_sim_engine::plan::{Plan, generate};
 use cronclave_sim_engine::planted::{Fault, Mutant, OpenraftFault, WorldFault};
 
 /// Seeds whose plans are tried with a fault that has no plan of its own.
 const SEEDS: RangeInclusive<u64> = 1..=1_000;
+
+/// Number of seeds that are tried with a stored plan. Which of them shows a fault changes with any
+/// change of the product or the workload, so no entry names one.
+const SEEDS_OF_PLAN: u64 = 100;
 
 /// Bugs that an earlier version of this project had.
 const CRONCLAVE: &str = "Cronclave";
@@ -39,10 +44,10 @@ pub enum FoundBy {
 pub enum Runs {
     /// The plans that are drawn from these seeds.
     Drawn(RangeInclusive<u64>),
-    /// This plan: a path in `sim/`, without its extension.
+    /// This plan with its seed and the following ones: a path in `sim/`, without its extension.
     Plan(&'static str),
-    /// This plan with each of these seeds in the place of its own.
-    PlanWithSeeds(&'static str, RangeInclusive<u64>),
+    /// The same in a cluster of this level.
+    PlanAtLevel(&'static str, Level),
 }
 
 impl From<Mutant> for Detection {
@@ -110,10 +115,10 @@ impl From<Fault> for Detection {
             | Fault::QuotaOffByOne
             | Fault::RuleHearsOfAllTeams
             | Fault::SecretOfAnotherTeam
-            | Fault::TeamJobUnconfined
-            | Fault::TeamsTakeNoTurns => by(&["teams"]).plan_with("scenarios/teams_at_work", 1..=3),
+            | Fault::TeamJobUnconfined => by(&["teams"]).plan("scenarios/teams_at_work"),
+            Fault::TeamsTakeNoTurns => by(&["teams", "runs"]).plan("scenarios/teams_at_one_slot"),
             Fault::CutOffVoterCounts => by(&["progress"])
-                .plan_with("scenarios/followers_cut_off_from_each_other", 1..=12)
+                .plan("scenarios/followers_cut_off_from_each_other")
                 .seen_in(CRONCLAVE),
             Fault::LostFilesIgnored => {
                 by(&["lost files"]).plan("scenarios/log_lost_beside_a_snapshot").seen_in(CRONCLAVE)
@@ -125,7 +130,7 @@ impl From<Fault> for Detection {
                 by(&["dialling out"]).plan("scenarios/agents_that_dial_out")
             }
             Fault::AgentIgnoresMaxRuns => {
-                by(&["fleet"]).plan_with("scenarios/fleet_through_outages", 3..=20)
+                by(&["fleet"]).plan_at_level_9("scenarios/fleet_through_outages")
             }
             Fault::DrainIgnored
             | Fault::DrainNeverEnds
@@ -138,9 +143,9 @@ impl From<Fault> for Detection {
             Fault::BrokenNodeChosen | Fault::BusyNodeChosen | Fault::StickyIgnored => {
                 by(&["fleet"]).plan("scenarios/fleet_with_room")
             }
-            Fault::CancelForgottenWhenLost => {
-                by(&["service"]).plan("corpus/cancelled-while-its-agent-is-away").seen_in(CRONCLAVE)
-            }
+            Fault::CancelForgottenWhenLost => by(&["service"])
+                .plan_at_level_9("corpus/cancelled-while-its-agent-is-away")
+                .seen_in(CRONCLAVE),
             Fault::OverloadNeverEnds => by(&["service"]).plan("scenarios/overload_that_passes"),
             Fault::BacklogScannedInEachStep => {
                 by(&["expectations"]).plan("scenarios/backlog_without_collapse")
@@ -152,9 +157,9 @@ impl From<Fault> for Detection {
             }
             Fault::PauseWaitsForItsPass => by(&["equal states"]).plan("scenarios/changes_in_steps"),
             Fault::PassStandsStill => by(&["service"]).plan("scenarios/changes_in_steps"),
-            Fault::ResultOfAnEarlierTerm => by(&["notices"])
-                .plan_with("corpus/result-from-an-earlier-term", 1..=100)
-                .seen_in(CRONCLAVE),
+            Fault::ResultOfAnEarlierTerm => {
+                by(&["notices"]).plan("corpus/result-from-an-earlier-term").seen_in(CRONCLAVE)
+            }
             Fault::ResultReleasedEarly => {
                 by(&["run ledger"]).plan("scenarios/runs_outlive_their_agent")
             }
@@ -167,27 +172,26 @@ impl From<Fault> for Detection {
             | Fault::ElementTooMany
             | Fault::NodeOutOfTurn
             | Fault::RequestIdForgotten
-            | Fault::StepAfterItsFirstParent => by(&["steps"]).plan_with(STEPS, 1..=3),
-            Fault::BlockedStepHidden => by(&["steps"]).plan_with(STEPS, 1..=3).seen_in(CRONCLAVE),
+            | Fault::StepAfterItsFirstParent => by(&["steps"]).plan(STEPS),
+            Fault::BlockedStepHidden => {
+                by(&["steps"]).plan("scenarios/steps_cancelled_and_repeated").seen_in(CRONCLAVE)
+            }
             Fault::LaterAttemptGivesResults => {
-                by(&["steps"]).plan_with("scenarios/steps_on_lost_agents", 1..=4)
+                by(&["steps"]).plan("scenarios/steps_on_lost_agents")
             }
             Fault::BatchSavedInPart | Fault::PlanIgnoresPauses => {
-                by(&["planned runs"]).plan_with("scenarios/folder_through_outages", 2..=2)
+                by(&["planned runs"]).plan("scenarios/folder_through_outages")
             }
-            Fault::CommitWithoutDroppedParts => {
-                by(&["all or nothing"]).plan_with(TRANSACTIONS, 10..=10)
-            }
-            Fault::RekeyOverwritesASecret => by(&["rekey"]).plan_with(TRANSACTIONS, 1..=4),
-            Fault::RenameEndsThePause => by(&["rename", "undo"]).plan_with(TRANSACTIONS, 1..=4),
+            Fault::CommitWithoutDroppedParts => by(&["all or nothing"]).plan(TRANSACTIONS),
+            Fault::RekeyOverwritesASecret => by(&["rekey"]).plan(TRANSACTIONS),
+            Fault::RenameEndsThePause => by(&["rename", "undo"]).plan(TRANSACTIONS),
             Fault::RestoreRestartsIntervals => by(&["restore"]).plan(TRANSACTIONS),
-            Fault::RoleCheckedOnlyBeforeTheLog => by(&["roles"]).plan_with(TRANSACTIONS, 1..=4),
+            Fault::RoleCheckedOnlyBeforeTheLog => by(&["roles"]).plan(TRANSACTIONS),
             Fault::UndoReadsOnePage => by(&["undo"]).plan(TRANSACTIONS),
-            Fault::CancelledRunRetried => {
-                by(&["cancelled runs"]).plan_with("scenarios/rules_of_runs", 1..=2)
+            Fault::CancelledRunRetried => by(&["cancelled runs"]).plan("scenarios/rules_of_runs"),
+            Fault::ChildForgottenByTheNextLeader => {
+                by(&["chains", "service", "settles"]).plan("scenarios/rules_through_outages")
             }
-            Fault::ChildForgottenByTheNextLeader => by(&["chains", "service", "settles"])
-                .plan_with("scenarios/rules_through_outages", 1..=6),
             Fault::ChildOpenedTwice => by(&["chains"]).plan("scenarios/rules_of_runs"),
             Fault::ClocksOfAgentsCount => {
                 by(&["run ledger", "cluster clock"]).plan("scenarios/clocks_of_agents_ahead")
@@ -196,15 +200,15 @@ impl From<Fault> for Detection {
             Fault::DeadCopyKeepsItsPlace => {
                 by(&["expectations"]).plan("corpus/original-after-its-copy").seen_in(CRONCLAVE)
             }
-            Fault::DeadNodeChosen => by(&["targets"]).plan_with("scenarios/agent_long_gone", 2..=2),
+            Fault::DeadNodeChosen => by(&["targets", "progress"]),
             Fault::DeadSinceTheLeadership => by(&["voter changes", "membership"])
-                .plan_with("corpus/reborn-before-gossip-knows", 1..=3)
+                .plan("corpus/reborn-before-gossip-knows")
                 .seen_in(CRONCLAVE),
             Fault::DeferredRecipientForgotten => {
                 by(&["notices"]).plan("scenarios/deferred_mail_through_outages")
             }
             Fault::DeposedLeaderObeyed => {
-                by(&["run ledger"]).plan_with("scenarios/late_orders_of_a_deposed_leader", 1..=1)
+                by(&["run ledger"]).plan_at_level_9("scenarios/late_orders_of_a_deposed_leader")
             }
             Fault::ExpelledAgentRenews
             | Fault::RevokedTokenAdmits
@@ -214,7 +218,7 @@ impl From<Fault> for Detection {
             }
             Fault::ExpelledAgentStays => by(&["access"]).plan("scenarios/administrator_at_work"),
             Fault::FailedSyncForgotten => by(&["failed syncs"])
-                .plan_with("scenarios/power_cut_after_a_failed_sync", 4..=4)
+                .plan("scenarios/power_cut_after_a_failed_sync")
                 .seen_in("PostgreSQL before 11.1, which trusted the second sync"),
             Fault::FoundAgainStaysAnError => by(&["job counters"]),
             Fault::GossipCountsAsQuorum => by(&["voter changes", "progress", "membership"])
@@ -228,12 +232,12 @@ impl From<Fault> for Detection {
             }
             Fault::HistoryRowTooMany => by(&["retention"]).plan("scenarios/history_at_its_limits"),
             Fault::HistoryTiesByLocalNumber => by(&["retention", "lists of executions"])
-                .plan_with("scenarios/history_at_its_limits", 1..=2)
+                .plan("scenarios/history_at_its_limits")
                 .seen_in(CRONCLAVE),
             Fault::JoinMixesRuns => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
-            Fault::JudgedBeforeTheCut => by(&["halts"])
-                .plan_with("corpus/replaced-tail-accuses-its-leader", 1..=40)
-                .seen_in(CRONCLAVE),
+            Fault::JudgedBeforeTheCut => {
+                by(&["halts"]).plan("corpus/replaced-tail-accuses-its-leader").seen_in(CRONCLAVE)
+            }
             Fault::LateSnapshotReplacesNewer => by(&["halts", "committed entries immutable"])
                 .plan("corpus/started-again-behind-a-late-snapshot")
                 .seen_in(CRONCLAVE),
@@ -241,9 +245,9 @@ impl From<Fault> for Detection {
                 by(&["chains"]).plan("scenarios/lost_runs_end_after_all")
             }
             Fault::LaunchBeforeJournal => by(&["run ledger"]),
-            Fault::LeadsBeforeItsOwnTail => by(&["run ledger"])
-                .plan_with("scenarios/quorum_back_to_its_leader", 7..=10)
-                .seen_in(CRONCLAVE),
+            Fault::LeadsBeforeItsOwnTail => {
+                by(&["run ledger"]).plan("scenarios/quorum_back_to_its_leader").seen_in(CRONCLAVE)
+            }
             Fault::LeaseAwaitedAfterDeath => {
                 by(&["failover"]).plan("scenarios/two_leaders_die_at_once")
             }
@@ -255,20 +259,18 @@ impl From<Fault> for Detection {
             }
             Fault::LimitOffByOne => by(&["limits"]).plan("scenarios/rules_of_runs"),
             Fault::LostRunAlwaysRetried => {
-                by(&["lost runs"]).plan_with("scenarios/nodes_away_for_minutes", 1..=20)
+                by(&["lost runs"]).plan("scenarios/nodes_away_for_minutes")
             }
             Fault::LostStaysInItsDay => {
                 by(&["job counters"]).plan("scenarios/lost_runs_end_after_all")
             }
-            Fault::MisfireLatestRunsAll => {
-                by(&["reasons"]).plan_with("scenarios/rules_through_outages", 5..=10)
-            }
+            Fault::MisfireLatestRunsAll => by(&["reasons"]).plan("scenarios/rules_through_outages"),
             Fault::MissedWithinGrace => {
                 by(&["reasons"]).plan("scenarios/clock_of_a_lone_server_put_forward")
             }
-            Fault::MoreLateThanTheMax => by(&["reasons"])
-                .plan_with("scenarios/late_runs_after_an_outage", 6..=6)
-                .seen_in(CRONCLAVE),
+            Fault::MoreLateThanTheMax => {
+                by(&["reasons"]).plan("scenarios/late_runs_after_an_outage").seen_in(CRONCLAVE)
+            }
             Fault::DistanceIgnored => by(&["leader at the fault", "writes"])
                 .plan("scenarios/servers_half_a_second_apart")
                 .seen_in(CRONCLAVE),
@@ -284,7 +286,7 @@ impl From<Fault> for Detection {
                 by(&["durability"]).plan("scenarios/one_job_of_many_clients").seen_in(CRONCLAVE)
             }
             Fault::LaterValueAnswered => by(&["durability"])
-                .plan_with("scenarios/writes_repeated_after_a_lost_answer", 1..=1)
+                .plan("scenarios/writes_repeated_after_a_lost_answer")
                 .seen_in(CRONCLAVE),
             Fault::NextInAnotherZone => by(&["next instants"]),
             Fault::NodeWaitCutShort => by(&["reasons"]).plan("scenarios/lost_runs_end_after_all"),
@@ -309,11 +311,11 @@ impl From<Fault> for Detection {
                 by(&["pauses"]).plan("scenarios/many_pauses_end_together").seen_in(CRONCLAVE)
             }
             Fault::PauseEndForgotten => {
-                by(&["pauses", "settles"]).plan_with("scenarios/pauses_with_an_end", 3..=3)
+                by(&["pauses", "settles"]).plan("scenarios/pauses_with_an_end")
             }
             Fault::PauseEndsWithItsEntry => by(&["pauses"]).plan("scenarios/pauses_with_an_end"),
             Fault::PauseIgnoredByTheNextLeader => {
-                by(&["pauses"]).plan_with("scenarios/rules_through_outages", 11..=12)
+                by(&["pauses"]).plan("scenarios/rules_through_outages")
             }
             Fault::PauseStaysADeadline => by(&["spins"]).seen_in(CRONCLAVE),
             Fault::PausedJobCannotChange => by(&["promptness"])
@@ -330,7 +332,7 @@ impl From<Fault> for Detection {
                 by(&["pauses"]).plan("corpus/put-off-just-before-its-pause").seen_in(CRONCLAVE)
             }
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
-                .plan_with("scenarios/agents_later_than_the_new_leader", 1..=20)
+                .plan("scenarios/agents_later_than_the_new_leader")
                 .seen_in("etcd #7331, RedisRaft PR 22, raft-rs 8c95a3f"),
             Fault::RefusalHidesEarlierAttempt => {
                 by(&["durability"]).plan("scenarios/two_leaders_die_at_once")
@@ -342,11 +344,11 @@ impl From<Fault> for Detection {
                 by(&["notices"]).plan("scenarios/administrator_at_work").seen_in(CRONCLAVE)
             }
             Fault::ResultForgottenWhenTold => by(&["run ledger", "settles"]),
-            Fault::HistoryTakesTheLostOne => {
-                by(&["run ledger"]).plan("corpus/history-deleted-before-a-retry").seen_in(CRONCLAVE)
-            }
+            Fault::HistoryTakesTheLostOne => by(&["run ledger"])
+                .plan_at_level_9("corpus/history-deleted-before-a-retry")
+                .seen_in(CRONCLAVE),
             Fault::RetryBesideTheLostOne => {
-                by(&["run ledger"]).plan("scenarios/agents_cut_off_while_they_run")
+                by(&["run ledger"]).plan_at_level_9("scenarios/agents_cut_off_while_they_run")
             }
             Fault::RetryGivesWayAtOnce => {
                 by(&["reasons"]).plan("scenarios/lost_runs_end_after_all")
@@ -386,10 +388,10 @@ impl From<Fault> for Detection {
             Fault::SuccessAnnouncedAsFailure => {
                 by(&["notices"]).plan("corpus/lost-on-two-nodes").seen_in(CRONCLAVE)
             }
-            Fault::AgentKeepsADoubt => by(&["reports"])
-                .plan_with("corpus/agent-meets-a-server-in-doubt", 1..=9)
-                .seen_in(CRONCLAVE),
-            Fault::DisabledNotShown => by(&["views"]).plan_with(CALM, 2..=2),
+            Fault::AgentKeepsADoubt => {
+                by(&["reports"]).plan("corpus/agent-meets-a-server-in-doubt").seen_in(CRONCLAVE)
+            }
+            Fault::DisabledNotShown => by(&["views"]).plan(CALM),
             Fault::LastRetryLeftOut => by(&["retry follows"]).plan(CALM),
             Fault::PeriodIncludesItsEnd => by(&["history queries"]).plan(CALM),
             Fault::StartNotReported => by(&["events"]).plan(CALM),
@@ -422,7 +424,7 @@ impl From<Fault> for Detection {
             }
             Fault::WindowLost => by(&["run ledger"]).seen_in("dkron #998, #1210"),
             Fault::OlderZoneRulesTaken => by(&["run ledger", "next instants", "equal states"])
-                .plan_with("scenarios/zone_rules_change_between_leaders", 5..=5),
+                .plan("scenarios/zone_rules_change_between_leaders"),
             Fault::ZoneRulesKeepNextTimes | Fault::ZoneRulesRewriteThePast => {
                 by(&["run ledger", "next instants", "equal states"])
                     .plan("scenarios/zone_rules_change_between_leaders")
@@ -447,7 +449,7 @@ impl From<OpenraftFault> for Detection {
             }
             OpenraftFault::JointCountsNewHalf => {
                 by(&["committed on quorum", "election", "leader completeness"])
-                    .plan_with("scenarios/joint_quorum_with_a_slow_disk", 1..=10)
+                    .plan("scenarios/joint_quorum_with_a_slow_disk")
                     .seen_in("raft-rs #416")
             }
             OpenraftFault::LeaderCountsUnflushed => {
@@ -486,10 +488,9 @@ impl Detection {
         Self { runs: Runs::Plan(path), ..self }
     }
 
-    /// For a plan that shows the fault with some seeds alone. Without the fault it has to hold with
-    /// all of them.
-    fn plan_with(self, path: &'static str, seeds: RangeInclusive<u64>) -> Self {
-        Self { runs: Runs::PlanWithSeeds(path, seeds), ..self }
+    /// For a fault that level 10 hides, because its leaders ask nodes about their executions.
+    fn plan_at_level_9(self, path: &'static str) -> Self {
+        Self { runs: Runs::PlanAtLevel(path, Level(9)), ..self }
     }
 
     fn seen_in(self, place: &'static str) -> Self {
@@ -512,17 +513,18 @@ impl Runs {
     /// # Errors
     /// If it cannot be read or is not valid.
     pub fn cases(&self) -> Result<Cases, String> {
-        let (path, seeds) = match self {
+        let (path, level) = match self {
             Self::Drawn(seeds) => return Ok(Cases { seeds: seeds.clone(), plan: None }),
             Self::Plan(path) => (*path, None),
-            Self::PlanWithSeeds(path, seeds) => (*path, Some(seeds.clone())),
+            Self::PlanAtLevel(path, level) => (*path, Some(level.0)),
         };
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("{path}.plan"));
         let told = |error: String| format!("{}: {error}", file.display());
         let text = fs::read_to_string(&file).map_err(|error| told(error.to_string()))?;
-        let plan: Plan = text.parse().map_err(|error| told(format!("{error}")))?;
+        let mut plan: Plan = text.parse().map_err(|error| told(format!("{error}")))?;
         let own = plan.options.seed;
-        Ok(Cases { seeds: seeds.unwrap_or(own..=own), plan: Some((path, plan)) })
+        plan.options.level = level.unwrap_or(plan.options.level);
+        Ok(Cases { seeds: own..=own + SEEDS_OF_PLAN - 1, plan: Some((path, plan)) })
     }
 }
 

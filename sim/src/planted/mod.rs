@@ -6,7 +6,7 @@
 //! simulator without a fault runs first and has to be green, and what is found in a run that is not
 //! green without the fault does not count.
 //!
-//! A fault with a plan has the seeds of that plan to be found in. The others have the seeds that
+//! A fault with a plan has a hundred seeds of it to be found in. The others have the seeds that
 //! are named for them, or 60 seconds of one core if these are more. One that survives fails the
 //! whole, and so does one that only other checkers have found: they may have found something else.
 
