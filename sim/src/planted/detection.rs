@@ -373,7 +373,7 @@ impl From<Fault> for Detection {
             }
             Fault::SnapshotStaysOpen => by(&["settles"]),
             Fault::StandsBesideItsLeader => {
-                by(&["expectations"]).plan("scenarios/leader_whose_sessions_break")
+                by(&["protocol", "expectations"]).plan("scenarios/leader_whose_sessions_break")
             }
             Fault::StartNotSealed => by(&["run ledger", "settles"])
                 .plan("corpus/start-forgotten-with-the-end-of-the-log"),
@@ -423,8 +423,10 @@ impl From<Fault> for Detection {
                 by(&["protocol", "election"]).seen_in("openraft ee460f37, Yugabyte #32875")
             }
             Fault::WindowLost => by(&["run ledger"]).seen_in("dkron #998, #1210"),
-            Fault::OlderZoneRulesTaken => by(&["run ledger", "next instants", "equal states"])
-                .plan("scenarios/zone_rules_change_between_leaders"),
+            Fault::OlderZoneRulesTaken => {
+                by(&["linearizability", "run ledger", "next instants", "equal states"])
+                    .plan("scenarios/zone_rules_change_between_leaders")
+            }
             Fault::ZoneRulesKeepNextTimes | Fault::ZoneRulesRewriteThePast => {
                 by(&["run ledger", "next instants", "equal states"])
                     .plan("scenarios/zone_rules_change_between_leaders")
