@@ -240,15 +240,10 @@ impl Ledger {
         (model, availability): (&Model, &Availability),
         steps: &[Step],
     ) {
-        let has_moved = |job: &JobName| {
-            steps
-                .iter()
-                .any(|it| matches!(it, Step::Moved { spec, first: None, .. } if spec.name == *job))
-        };
         for step in steps {
             match step {
                 // Times that a new calendar or zone gives it in the same entry were never due.
-                Step::Stopped { job, missed: None, .. } if has_moved(job) => {
+                Step::Stopped { job, missed: None, .. } if has_moved(steps, job) => {
                     drop(self.plans.remove(job))
                 }
                 Step::Timed { spec, anchor, from, served } => {
@@ -415,4 +410,9 @@ impl Ledger {
     pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
         self.count.verdict(judge)
     }
+}
+
+/// Returns whether an entry has moved the scheduled times of a job, of which none was due.
+fn has_moved(steps: &[Step], job: &JobName) -> bool {
+    steps.iter().any(|it| matches!(it, Step::Moved { spec, first: None, .. } if spec.name == *job))
 }
