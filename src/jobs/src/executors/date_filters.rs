@@ -60,7 +60,8 @@ impl<'a> DateFilters<'a> {
     }
 
     /// Applies the filters to a date, or to a time in RFC 3339. Without a format the result has the
-    /// form of `text`, or is a date if `wants_date` is set. Without a zone, a time keeps its offset.
+    /// form of `text`, or is a date if `wants_date` is set. Without a zone, a time keeps its
+    /// offset.
     pub(super) fn apply(
         &self,
         text: &str,

@@ -410,7 +410,8 @@ fn time_in_the_queue_does_not_shorten_the_wait_for_a_node() {
 
 #[test]
 fn late_run_in_turns_waits_for_a_node_from_its_own_start() {
-    let job = json!({ "schedule": "@every 100s", "tags": { "role": "cronclave" }, "misfire_grace": "20s" });
+    let tags = json!({ "role": "cronclave" });
+    let job = json!({ "schedule": "@every 100s", "tags": tags, "misfire_grace": "20s" });
     let step = json!({ "name": "step", "at_once": 1, "executor_config": { "command": "true" } });
     for (field, value) in [("at_once", json!(1)), ("steps", json!([step]))] {
         let mut job = job.clone();
