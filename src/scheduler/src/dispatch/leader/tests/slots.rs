@@ -326,7 +326,7 @@ fn execution_that_a_pause_holds_on_its_node_does_not_start_as_a_retry() {
     let workflow = json!({ "executor": "steps", "executor_config": null, "steps": steps });
     for (mut job, is_lost) in [(json!({}), false), (json!({}), true), (workflow, false)] {
         let mut bench = fleet(&[1]);
-        (job["tags"], job["retries"]) = (json!({}), json!(1));
+        (job["tags"], job["retries"]) = (json!({ "pool": "x" }), json!(1));
         bench.define("all", job);
         bench.start(&["all", "all"]);
         assert_eq!(bench.active(), ["all@a"]);
