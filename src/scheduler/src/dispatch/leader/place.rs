@@ -175,6 +175,10 @@ impl Leader {
         if next.awaits_minute {
             wake_at(step, now.mono + until_next_minute(now.wall));
         }
+        if now.mono >= self.late_look_at {
+            // The pass has not seen the nodes of executions that a rule or their queue holds back.
+            self.unplaced.retain(|id, _| !has_node_again(state, *id, nodes));
+        }
         self.give_up_late(now, state, &mut size, step);
         self.decide_links(now, state, &mut size, step);
         self.is_placing = !step.placements.is_empty();
@@ -582,6 +586,23 @@ fn fit_for<'a>(job: &Job, record: &Execution, nodes: &'a [NodeView]) -> Cow<'a, 
         _ if !record.is_retry() && absent(record, nodes).is_some() => Cow::Borrowed(&[]),
         required => nodes.iter().filter(|node| required.contains(&node.name)).cloned().collect(),
     }
+}
+
+/// Returns whether a node can run an execution with `node_wait`, so that this wait is over. The retry
+/// of a lost execution needs more than a matching node.
+fn has_node_again(state: &State, id: ExecutionId, nodes: &[NodeView]) -> bool {
+    let record = state.open_execution(id).filter(|it| it.course.recovery.is_none());
+    let Some((record, job)) = record.and_then(|it| Some((it, state.job_of(it)?))) else {
+        return false;
+    };
+    let job = placed_as(state, &job, record);
+    let Some(job) = job.filter(|it| it.spec.rules().node_wait.is_some()) else { return false };
+    let nodes = &*past_drains(state, record, nodes);
+    let fit = fit_for(&job, record, nodes);
+    let (found, count) = matching(&job.spec, &fit);
+    let takes_any = count.is_none() && !record.is_retry();
+    found.iter().any(|it| takes_any || it.limits.can_hold(job.spec.slots()))
+        && !(record.required_nodes().is_empty() && lacks_willing_node(state, &job.spec, nodes))
 }
 
 /// Returns why there is no node for a waiting execution.

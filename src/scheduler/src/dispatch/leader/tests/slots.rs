@@ -164,6 +164,21 @@ fn run_for_all_nodes_waits_only_on_the_full_ones_and_fails_on_a_small_one() {
 }
 
 #[test]
+fn node_wait_begins_anew_for_a_run_that_was_behind_another_while_its_node_was_back() {
+    let mut bench = fleet(&[1]);
+    bench.define("j", json!({ "node_wait": "12s" }));
+    bench.start(&["j"; 3]);
+    let session = bench.nodes[0].session;
+    for (session, secs, waiting) in [(None, 8, 2), (session, 2, 2), (None, 11, 2), (None, 2, 0)] {
+        bench.nodes[0].session = session;
+        bench.active();
+        bench.pass(Duration::from_secs(secs));
+        bench.active();
+        assert_eq!(bench.state.waiting().count(), waiting);
+    }
+}
+
+#[test]
 fn run_without_room_is_missed_after_its_grace_and_not_after_its_node_wait() {
     let mut bench = fleet(&[1]);
     bench.define("j", json!({ "node_wait": "1s", "misfire_grace": "10m" }));
