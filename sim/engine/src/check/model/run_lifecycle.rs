@@ -109,7 +109,13 @@ impl Model {
         let ended = ended.filter(|it| it.copy.as_ref().and_then(|it| it.link()?.called).is_none());
         let is_full =
             self.executions.open_named(job) - ended.count() >= limit(Limit::OpenPerJob, OPEN_MAX);
-        if is_full { (Outcome::Skipped, CROWDED) } else { (Outcome::Waiting, "") }
+        // A job with `replace` always has room for one waiting run.
+        let mut runs = self.executions.open_of(&self.jobs[job]).filter(|it| !it.is_step());
+        let has_room = !is_full
+            || (self.jobs[job].spec.concurrency == Concurrency::Replace
+                && self.level >= Level(10)
+                && runs.all(|it| it.outcome != Outcome::Waiting));
+        if has_room { (Outcome::Waiting, "") } else { (Outcome::Skipped, CROWDED) }
     }
 
     /// Decides about a new run. With the policy `replace`, the earlier runs are cancelled.

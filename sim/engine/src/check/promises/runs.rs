@@ -385,7 +385,25 @@ impl Case<'_> {
             }
         } else {
             self.on_end_beside_backfill(record);
+            if record.outcome == Outcome::Skipped && record.id.claim == after.index {
+                self.on_skipped(record);
+            }
         }
+    }
+
+    /// `concurrency: replace` cancels a run only for another one that can do the work.
+    fn on_skipped(&mut self, record: &Execution) {
+        let (before, state) = (self.before, self.after.state);
+        let Some(job) = state.job(&record.job).filter(|_| self.has_verdicts()) else { return };
+        let is_replaced = |it: &&Arc<Execution>| {
+            it.course.cancelled.as_ref().is_some_and(|reason| reason.contains("replaces"))
+                && before.open_execution(it.id).is_some_and(|it| it.course.cancelled.is_none())
+        };
+        let has_successor = self.after.created().any(|it| {
+            it.job == record.job && it.course.step.is_none() && it.outcome != Outcome::Skipped
+        });
+        let replaces = state.open_of(job).any(|it| is_replaced(&it));
+        self.never(replaces && !has_successor, record, "cancels a run, and is skipped");
     }
 
     /// A backfill does not count for `pause_after_failures`, and leaves out no child.

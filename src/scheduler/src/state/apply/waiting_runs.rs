@@ -15,7 +15,7 @@ use crate::id::ExecutionId;
 use crate::jobs::execution::{
     Execution, ExecutionKind, Marks, Outcome, Phase, RunResult, Target, Trigger,
 };
-use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::job::{Concurrency, Job, JobSpec};
 use crate::jobs::options::steps::StepRunOn;
 use crate::jobs::run_details::InTurn;
 use crate::jobs::run_status::Group;
@@ -53,6 +53,16 @@ impl State {
         AdmissionView::new(self, turn.stamp).admit_replacement(job)
     }
 
+    /// Returns whether a new run is the only waiting one of a job with `concurrency: replace`. It
+    /// gets a place in any queue, because the run that it has cancelled will not do the work.
+    fn is_replacement(&self, job: &Job, new: &Execution) -> bool {
+        let is_regular = |it: &Execution| it.course.step.is_none() && it.backfill().is_none();
+        job.spec.concurrency == Concurrency::Replace
+            && self.level >= Level::FAIR_ORDER
+            && is_regular(new)
+            && !self.open_of(job).any(|it| it.outcome == Outcome::Waiting && is_regular(it))
+    }
+
     /// Creates an execution without a node. If the job already has [`OPEN_PER_JOB_MAX`] open ones,
     /// it is skipped.
     pub(super) fn open_waiting(
@@ -70,7 +80,9 @@ impl State {
         let open = self.runs.open_by_job().len_of(&job.spec.name);
         let is_full = open >= limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX);
         let too_many = is_full.then(|| format!("{open} executions of the job are still open"));
-        if let Some(reason) = too_many.or_else(|| self.too_many_wait(&job.spec.name)) {
+        if let Some(reason) = too_many.or_else(|| self.too_many_wait(&job.spec.name))
+            && !self.is_replacement(job, &record)
+        {
             (record.outcome, record.reason) = (Outcome::Skipped, reason);
             turn.put_row(record);
             return Rows { first: id, count: 1, fate: Fate::Ends };

@@ -274,6 +274,22 @@ fn runs_wait_for_the_quotas_of_their_team_and_not_for_those_of_another() {
 }
 
 #[test]
+fn run_that_replaces_another_is_not_skipped_for_the_full_queue_of_its_team() {
+    let mut bench = two_teams();
+    bench.set_team("web", |it| it.quotas.runs = Some(1));
+    bench.store("web-a", json!({ "concurrency": "replace" }));
+    bench.store("web-b", json!({}));
+    bench.run_by_hand("web-a");
+    let claim = bench.by_hand("web-b");
+    bench.apply(Command::Claim(vec![claim; 10_001]));
+    assert_eq!(bench.state.waiting().count(), 10_000);
+    for _ in 0..2 {
+        bench.run_by_hand("web-a");
+        assert_eq!(bench.state.waiting().filter(|it| it.job == name("web-a")).count(), 1);
+    }
+}
+
+#[test]
 fn quotas_of_jobs_and_of_output_hold() {
     let mut bench = two_teams();
     bench.set_team("web", |it| (it.quotas.jobs, it.quotas.output_per_day) = (Some(1), Some(1_500)));
