@@ -8,6 +8,7 @@ use cronclave_core::jobs::late_times::Span;
 use cronclave_core::state::claim::{Claim, Plan};
 use cronclave_core::state::command_result::{Applied, Fate};
 use cronclave_core::state::level::Level;
+use cronclave_core::time::TICK;
 
 use super::executions::{NotRun, alone};
 use super::state::Model;
@@ -106,8 +107,11 @@ impl Model {
                 if !waits && job.late.first().is_some_and(|late| late.first == claim.due) {
                     track = beside.map_or(Track::Late, Track::LateBeside);
                     if let Some(rest) = job.pass_late(span.count, claim.next) {
-                        let is_last = rest.count == 1 && self.level >= Level::VERDICTS;
-                        let rest = if is_last { alone(rest.last) } else { rest };
+                        let rest = match rest.count {
+                            _ if self.level < Level::VERDICTS => rest,
+                            1 => alone(rest.last),
+                            _ => Span { first: rest.last.min(span.last + TICK), ..rest },
+                        };
                         self.not_run(context, &claim.job, NotRun::by_change(rest));
                     }
                 } else if !job.pass_next(claim, span) {

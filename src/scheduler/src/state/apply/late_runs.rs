@@ -56,9 +56,10 @@ impl State {
                 job.served.add(span.first - TICK, until.max(span.last));
             }
             if let Some(mut rest) = rest {
-                // Only the end of the rest is known. A range begins with a lower bound.
-                if rest.count == 1 && self.level >= Level::VERDICTS {
-                    rest.first = rest.last;
+                // Only the end of the rest is known. A range begins right after the decided times.
+                if self.level >= Level::VERDICTS {
+                    let after = rest.last.min(span.last + TICK);
+                    rest.first = if rest.count == 1 { rest.last } else { after };
                 }
                 turn.pass(&job, rest, Outcome::Missed, CHANGED);
             }

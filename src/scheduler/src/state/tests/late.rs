@@ -116,3 +116,17 @@ fn last_late_time_that_the_schedule_has_lost_is_missed_under_its_own_time() {
     let missed = bench.rows_of("a").into_iter().find(|it| it.outcome == Outcome::Missed);
     assert_eq!(missed.unwrap().due, secs(20));
 }
+
+#[test]
+fn late_times_that_the_schedule_has_lost_are_missed_without_the_one_that_has_run() {
+    let mut bench = Bench::default();
+    bench.run(Command::Raise { level: Level::KNOWN, by: String::new() });
+    bench.put(spec("a"));
+    bench.at(100).claim_span(10, 30, wait).unwrap();
+    let mut claim = bench.claim_of("a", Trigger::Schedule, run(secs(10), 1));
+    (claim.due, claim.next) = (secs(10), Some(secs(90)));
+    bench.claim_this(claim).unwrap();
+    let missed = bench.rows_of("a").into_iter().find_map(|it| it.span).unwrap();
+    assert!(missed.first > secs(10) && missed.first <= secs(20), "{missed:?}");
+    assert_eq!((missed.last, missed.count), (secs(30), 2));
+}
