@@ -223,11 +223,12 @@ impl Sim {
             self.end_checks.histories.clear();
         }
         for &index in members {
-            if self.end_checks.states.contains_key(&index) {
-                continue;
-            }
             let Some(host) = &self.machines[index].host else { continue };
             let Some(state) = host.view().state() else { continue };
+            // The tokens and roles of a state are compared with the last ones that were reported.
+            if self.end_checks.states.get(&index).is_some_and(|it| it.access() == state.access()) {
+                continue;
+            }
             if let Some(wrong) = self.wrong_clock(&state) {
                 return Some(wrong);
             }

@@ -334,7 +334,7 @@ fn ended<'a>(entry: &AppliedEntry<'a>) -> impl Iterator<Item = &'a Arc<Execution
 }
 
 /// Returns whether a job is meant to run on a node: by its tags, team and slots, and no drain.
-fn suits(state: &State, nodes: &Availability, node: &KnownNode, spec: &JobSpec) -> bool {
+pub(super) fn suits(state: &State, nodes: &Availability, node: &KnownNode, spec: &JobSpec) -> bool {
     let it = &node.profile;
     Wants::of(spec).zip(nodes.profile_of(it.id)).is_some_and(|(wants, node)| wants.fits(node))
         && !(it.has_left || node.drain.is_some() || state.is_expelled(&it.name))

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use cronclave_core::id::{ExecutionId, JobName, NodeId, Term};
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::claim::Plan;
 use cronclave_core::time::Mono;
@@ -28,6 +29,7 @@ use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{Decision, RuleEffect, Step, Track};
 use crate::check::nodes::availability::Availability;
+use crate::check::promises::suits;
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// Without faults, a run that can start does so within this time if a node matches. A node that was
@@ -424,6 +426,9 @@ pub(crate) fn has_node(
         return availability.up().any(|(id, _)| is_well(id));
     }
     let Some(wants) = Wants::of(spec) else { return false };
+    if row.attempt > 1 && may_lack_slots((model, availability), (row, spec), &is_well) {
+        return false;
+    }
     let name = |id| availability.profile_of(id).map(|node| &node.name);
     let may_run = |id| wants.most.is_some() || row.wants.is_none_or(|own| name(own) == name(id));
     let nodes = || {
@@ -433,6 +438,24 @@ pub(crate) fn has_node(
     };
     let mut required = row.copy.iter().flat_map(|it| it.required_nodes());
     nodes().next().is_some() && required.all(|name| nodes().any(|(_, node)| node.name == *name))
+}
+
+/// Returns whether `retry_on` can bind a retry to nodes with `max-runs`, although another has room.
+fn may_lack_slots(
+    (model, availability): (&Model, &Availability),
+    (row, spec): (&ExpectedExecution, &JobSpec),
+    is_well: impl Fn(NodeId) -> bool,
+) -> bool {
+    let state = &model.actual.after;
+    let Some(retry) = state.open_execution(row.id) else { return false };
+    let nodes = state.known_nodes().filter(|it| suits(state, availability, it, spec));
+    let nodes = nodes.map(|it| &it.profile);
+    let (limited, others): (Vec<_>, Vec<_>) = nodes.partition(|it| it.max_runs.is_some());
+    let siblings = || state.open().filter(|it| it.group == retry.group).flat_map(|it| &it.node);
+    let is_passed_over =
+        |id| retry.course.avoids == Some(id) || !is_well(id) || siblings().any(|it| it.id == id);
+    let has_other = others.iter().any(|it| !is_passed_over(it.id));
+    limited.iter().any(|it| !has_other || retry.course.prefers.or(row.wants) == Some(it.id))
 }
 
 /// Returns the rule that applies to a run of this job; `None` if there is none.
