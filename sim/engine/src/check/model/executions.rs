@@ -480,11 +480,13 @@ impl ExpectedExecutions {
         };
         if level >= STEP_DETAILS {
             row.is_forced = before.is_forced;
+            let was_late = self.get(before.id).is_some_and(|it| it.marks.is_late);
             let is_first_start =
                 before.started_at.is_none() && before.expect.start_within.is_some();
             if !is_first_start {
                 row.expect.start_within = None;
             }
+            row.marks.is_late = row.expect.start_within.is_some() && was_late;
         }
         if !stays {
             row.begin_as(Outcome::Waiting);

@@ -96,6 +96,9 @@ impl State {
             if before.started_at.is_some() || before.course.expect.start_within.is_none() {
                 record.course.expect.start_within = None;
             }
+            // A start that is known to be late is not announced again.
+            record.course.marks.is_late =
+                record.course.expect.start_within.is_some() && before.course.marks.is_late;
         }
         let (on, is_lost) = (job.spec.rules().retry.on, before.outcome == Outcome::Lost);
         let may_move = self.level >= Level::MOVABLE_RETRIES

@@ -225,6 +225,22 @@ fn a_run_that_is_late_and_then_takes_too_long_is_told_of_twice() {
 }
 
 #[test]
+fn retry_of_a_late_attempt_that_never_started_is_not_announced_again() {
+    let mut bench = bench(&[Occasion::Late], &[]);
+    bench.run(Command::Raise { level: Level::KNOWN, by: String::new() });
+    let expect = Expect { start_within: Some(Duration::from_secs(5)), ..Expect::default() };
+    let mut web = JobSpec { retries: 1, ..spec("web") };
+    web.set_rules(Rules { expect, ..Rules::default() });
+    bench.put(web);
+    let first = bench.at(100).fire("web", &["n1"])[0];
+    bench.at(106).finish(first, Outcome::Failed);
+    let retry = bench.state.open().next().unwrap().id;
+    bench.at(107).run(Command::Started { execution: retry, at: secs(107) });
+    assert!(bench.state.open_execution(retry).unwrap().course.marks.is_late);
+    assert_eq!(bench.untold("a"), ["web late"]);
+}
+
+#[test]
 fn what_waits_to_be_told_stays_when_its_rule_is_changed() {
     let mut bench = bench(&[Occasion::Failure], &[]);
     bench.run_to("web", Outcome::Failed);
