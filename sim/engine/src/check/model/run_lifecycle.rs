@@ -175,7 +175,10 @@ impl Model {
         let earlier = self.executions.open_of(job).filter(|row| !row.is_step());
         let earlier: Vec<ExecutionId> = earlier.map(|row| row.id).collect();
         context.steps.push(Step::RuleEffect(RuleEffect::Replaced));
-        for id in self.found_of(job).map(|it| it.id).collect::<Vec<_>>() {
+        let run_of = |id: &ExecutionId| self.executions.get(*id).map(|row| row.group);
+        let is_active = |id: &&ExecutionId| earlier.iter().any(|it| run_of(it) == run_of(id));
+        let absent = self.unreported.iter().filter(is_active).copied();
+        for id in self.found_of(job).map(|it| it.id).chain(absent).collect::<Vec<_>>() {
             self.executions.cancel(id, "replaces it");
         }
         for id in earlier {

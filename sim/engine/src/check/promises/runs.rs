@@ -396,7 +396,7 @@ impl Case<'_> {
         let (before, state) = (self.before, self.after.state);
         let Some(job) = state.job(&record.job).filter(|_| self.has_verdicts()) else { return };
         let is_replaced = |it: &&Arc<Execution>| {
-            it.course.cancelled.as_ref().is_some_and(|reason| reason.contains("replaces"))
+            it.course.cancelled.as_ref().is_some_and(|reason| reason.starts_with("a later run"))
                 && before.open_execution(it.id).is_some_and(|it| it.course.cancelled.is_none())
         };
         let has_successor = self.after.created().any(|it| {

@@ -275,7 +275,10 @@ impl State {
         let found = self.found_of(job).filter(|it| self.workflow_run(it.run()).is_none());
         let found: BTreeSet<ExecutionId> =
             found.filter(|it| !is_cleanup(it)).map(|it| it.id).collect();
-        self.cancel_lost_of(job, |it| found.contains(&it.id) && it.backfill().is_none(), reason);
+        // A run may also go on at a node that is away.
+        let runs: BTreeSet<ExecutionId> = rows.iter().map(|it| it.group).collect();
+        let is_replaced = |it: &Execution| found.contains(&it.id) || runs.contains(&it.group);
+        self.cancel_lost_of(job, |it| is_replaced(it) && it.backfill().is_none(), reason);
         for record in rows {
             self.cancel_row(turn, &record, reason);
         }

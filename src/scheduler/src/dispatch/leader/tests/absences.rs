@@ -195,6 +195,19 @@ fn time_that_has_waited_for_the_node_does_not_start_beside_its_lost_run() {
 }
 
 #[test]
+fn replaced_run_is_also_ended_on_a_node_that_was_away() {
+    for mut world in both_forms(json!({ "concurrency": "replace", "retries": 1 })) {
+        world.run();
+        world.after(0);
+        world.lose();
+        world.run();
+        world.after(0);
+        world.come_back();
+        assert_eq!(world.history[&world.launched[0]].outcome, Outcome::Cancelled);
+    }
+}
+
+#[test]
 fn found_execution_counts_for_limits_and_quotas_until_it_is_lost_again_or_ends() {
     for mut world in both_forms(json!({ "tags": { "host": "b" }, "metadata": { "db": "" } })) {
         world.apply(Command::Rule(ClusterRule::Limit { label: "db".into(), max: Some(1) }));
