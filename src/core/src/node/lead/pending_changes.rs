@@ -24,7 +24,11 @@ impl PendingChanges {
     pub(super) fn on_proposed(&mut self, id: CommandId, state: &State, command: &Command) {
         for (edit, timing) in state.edits_of(command) {
             match edit.renames() {
-                Some((from, _)) => self.on_job(id, from, None),
+                // The job may be due, and nobody can claim that under its new name yet.
+                Some((from, to)) => {
+                    self.on_job(id, from, None);
+                    self.on_job(id, to, Some(Wall::EPOCH));
+                }
                 None => self.on_command(id, &Command::defining(&edit.after.definition, *timing)),
             }
         }
@@ -33,7 +37,9 @@ impl PendingChanges {
 
     fn on_job(&mut self, id: CommandId, job: &JobName, first: Option<Wall>) {
         self.jobs.entry(id).or_default().push(job.clone());
-        self.firsts.insert((job.clone(), id), first);
+        // A change can have several edits of one job.
+        let earliest = self.firsts.entry((job.clone(), id)).or_default();
+        *earliest = earliest.iter().copied().chain(first).min();
     }
 
     fn on_command(&mut self, id: CommandId, command: &Command) {

@@ -11,12 +11,14 @@ use crate::consensus;
 use crate::dispatch::agent::lost;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
 use crate::id::{Boot, ClusterId, ExecutionId, JobName};
+use crate::jobs::definitions::Edit;
 use crate::node::peers::message::Refusal;
 use crate::node::request::{RequestError, Write};
 use crate::node::tests::config;
 use crate::state::command::ClusterRule;
 use crate::state::command::Stamped;
 use crate::state::command_result::Applied;
+use crate::state::parts::Part;
 
 const OTHER: NodeId = NodeId(9);
 
@@ -262,4 +264,27 @@ fn times_that_are_due_are_claimed_before_the_time_zone_changes() {
     write(&mut bench, 2, Write::SetTimezone("Europe/Berlin".to_owned()));
     assert_eq!(bench.state.timezone(), "Europe/Berlin");
     assert_eq!(bench.state.jobs().next().unwrap().cursor, bench.now.wall);
+}
+
+#[test]
+fn change_of_a_job_waits_for_the_rename_that_gives_it_its_name() {
+    let mut bench = Bench::lead();
+    let spec = |name: &str, schedule: &str| {
+        let job = format!(r#"{{"name": "{name}", "schedule": "{schedule}", "command": "true"}}"#);
+        Arc::new(crate::jobs::json::parse_job(job.as_bytes(), &|_| Ok(())).unwrap())
+    };
+    let write = |bench: &mut Bench, seq, write| {
+        let id = CommandId { node: OTHER, boot: Boot(1), seq };
+        bench.ask(|lead, context| lead.on_forward(context, OTHER, id, &write, None));
+        id
+    };
+    let id = write(&mut bench, 1, Write::PutJob(spec("a", "@every 1s")));
+    bench.effects();
+    bench.lead.on_applied(id, Applied::Repeated);
+    let rename = Edit::new(spec("a", "@every 1s").into(), spec("b", "@every 1s").into());
+    let save = Edit::new(spec("b", "@every 1s").into(), spec("b", "@every 1s").into());
+    let part = Part::new(0, 1, vec![rename, save]);
+    write(&mut bench, 2, Write::Part(part));
+    write(&mut bench, 3, Write::PutJob(spec("b", "@hourly")));
+    assert_eq!(bench.refusal(), Refusal::NotYet);
 }
