@@ -361,9 +361,10 @@ impl<'a> Promise<'a> {
                 let began = repeat.round.revision;
                 // Its client may have read any earlier revision.
                 self.may_refuse(STALE, job.is_some_and(|job| job.revision.0 > job.created.0));
+                // Another job may have got the name since, also an older one by a rename.
                 self.may_refuse(
                     Reject::JobNotFound,
-                    job.is_some_and(|job| job.created.0 > began.0),
+                    job.is_some_and(|job| job.revision.0 > began.0),
                 );
                 self.may_refuse(Reject::Changed, true);
                 self.then("the next round is open", |after, _| {
