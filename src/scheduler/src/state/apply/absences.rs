@@ -152,10 +152,9 @@ impl State {
             return;
         }
         if record.awaits_node() {
-            let starts =
-                record.course.in_turn.is_none() && self.has_room_for_new(node, job.spec.slots());
-            // The node may be back with a new disk, and so with a new id.
-            self.assign(&mut record, &job.spec, node, starts);
+            // The node may be back with a new disk, and so with a new id. Its slots go to the
+            // waiting runs in their order.
+            self.assign(&mut record, &job.spec, node, false);
             (record.course.absence, record.not_before) = (Some(Absence::Late), turn.stamp);
             self.store_open(Arc::new(record));
         } else if record.course.absence == Some(Absence::Silent) {

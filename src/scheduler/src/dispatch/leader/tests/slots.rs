@@ -179,6 +179,23 @@ fn node_wait_begins_anew_for_a_run_that_was_behind_another_while_its_node_was_ba
 }
 
 #[test]
+fn late_start_on_a_node_that_is_back_does_not_overtake_a_waiting_workflow() {
+    let mut bench = fleet(&[0, 1]);
+    let steps = json!([{ "name": "step", "command": "true" }]);
+    let tags = json!({ "host": "b:1" });
+    bench.define(
+        "flow",
+        json!({ "steps": steps, "tags": tags, "executor": null, "executor_config": null }),
+    );
+    bench.define("all", json!({ "tags": { "pool": "x" } }));
+    let session = bench.nodes[1].session.take();
+    bench.start(&["flow", "all"]);
+    assert_eq!(bench.active(), ["all@a"]);
+    bench.nodes[1].session = session;
+    assert_eq!(bench.active(), ["all@a", "flow@b"]);
+}
+
+#[test]
 fn run_without_room_is_missed_after_its_grace_and_not_after_its_node_wait() {
     let mut bench = fleet(&[1]);
     bench.define("j", json!({ "node_wait": "1s", "misfire_grace": "10m" }));
