@@ -27,6 +27,9 @@ const ELECTIONS_MAX: u32 = 10;
 /// Time after the last change of a machine or a link in which all sessions are open again.
 const CALM_AFTER: Duration = Duration::from_secs(3);
 
+/// The same after a link is repaired. An attempt to connect that it has lost has to time out first.
+const RECONNECTED_AFTER: Duration = Duration::from_secs(6);
+
 #[derive(Debug, Default)]
 pub(super) struct Failover {
     /// Whether a fault other than the end of a node may still last.
@@ -35,6 +38,8 @@ pub(super) struct Failover {
     pub(super) changed: Mono,
     /// The same, without requests about members.
     pub(super) faulted: Mono,
+    /// Time at which the plan last healed such a fault.
+    healed: Option<Mono>,
     /// The election that is being timed.
     awaited: Option<Awaited>,
 }
@@ -65,6 +70,9 @@ impl Failover {
         }
         let is_timed = matches!(action, Action::KillAndReset(_) | Action::Stop(_));
         let is_end = is_timed || matches!(action, Action::Kill(_) | Action::Crash(..));
+        if self.is_disturbed && *action == Action::HealAll {
+            self.healed = Some(now);
+        }
         self.is_disturbed =
             *action != Action::HealAll && (self.is_disturbed || (action.is_fault() && !is_end));
         if !is_timed {
@@ -126,6 +134,7 @@ impl Sim {
         };
         let is_calm = !self.failover.is_disturbed
             && self.failover.changed + CALM_AFTER <= self.now
+            && self.failover.healed.is_none_or(|at| at + RECONNECTED_AFTER <= self.now)
             && (self.options.loss, self.options.tail) == (0, 0);
         let voters = &node.status().voters;
         let is_healthy = is_calm && voters.len() >= 3 && voters.iter().copied().all(follows);

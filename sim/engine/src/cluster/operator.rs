@@ -130,7 +130,8 @@ impl Sim {
             } else {
                 matches!(answer, Answer::Reply(Reply::Output(it)) if is_right(it))
             };
-            if !holds {
+            // A server that dies with the request is the first thing that is wrong.
+            if !holds && !matches!(answer, Answer::Lost) {
                 self.check_calm(self.now, || format!("the output from byte {from} is {answer:?}"));
             }
         } else if let Answer::Reply(Reply::Status(status)) = answer {

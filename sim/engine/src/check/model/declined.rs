@@ -215,7 +215,7 @@ impl Model {
             let Some(mut row) = self.executions.get(record.id).filter(has_ended).cloned() else {
                 continue;
             };
-            if row.outcome == Outcome::Lost && record.outcome != Outcome::Lost {
+            if row.outcome != record.outcome {
                 self.correct(context, &row, &result_of(record));
             } else {
                 (row.reason, row.exit_code) = (record.reason.clone(), record.exit_code);

@@ -183,7 +183,7 @@ impl Sent {
             Paused => (is_edit || matches!(write, Write::Batch(_))) && during.ever(forbids_edits),
             NotAllowed(_) | JobNotFound(_) => during.ever(|state| {
                 let now = state.last_stamp();
-                is_allowed(&Promise::of(write, state, now), self.by.as_deref(), state, now)
+                is_allowed(&Promise::of(write, None, state, now), self.by.as_deref(), state, now)
                     != Some(true)
             }),
             Invalid(_) if let Write::Node(name, NodeChange::Forget) = write => {
@@ -203,7 +203,7 @@ impl Sent {
                 });
                 lacks_node
                     || state.level() < Level::KNOWN
-                    || Promise::of(write, state, state.last_stamp()).may_be_invalid
+                    || Promise::of(write, None, state, state.last_stamp()).may_be_invalid
             }),
             ServerNeeded(_) | ServerNotFound(_) | ServerAlive(_) | NotHandedOver(_)
             | OutputUnavailable(_) => false,

@@ -212,7 +212,8 @@ fn judge_write(
     answer: &Applied,
 ) -> Result<Vec<Fact>, String> {
     let now = after.state.last_stamp();
-    let promise = Promise::of(write, before, now);
+    let role = by.and_then(|by| before.role_of(by, now).ok());
+    let promise = Promise::of(write, role, before, now);
     let is_allowed = is_allowed(&promise, by, before, now);
     if let Some(refusal) = refusal_in(answer) {
         let has_cause =

@@ -351,7 +351,16 @@ impl Case<'_> {
         let erases = earlier.is_some_and(|it| ![Outcome::Lost, record.outcome, kept].contains(&it));
         let is_rerun = record.course.workflow.as_ref().is_some_and(|it| it.round > 1);
         let is_old = self.runs.upgraded.contains(&record.id) || !self.has_verdicts();
-        self.never(erases && !(is_rerun && is_old), record, "loses its earlier result");
+        // The cancel of a workflow has then only stopped the retry of work that was done.
+        let is_late_success = (earlier, record.outcome)
+            == (Some(Outcome::Cancelled), Outcome::Succeeded)
+            && ended(after).any(|it| it.course.step.is_some() && it.run() == record.id)
+            && before.open_execution(record.id).is_none();
+        self.never(
+            erases && !is_late_success && !(is_rerun && is_old),
+            record,
+            "loses its earlier result",
+        );
         if let Some(run) = record.course.workflow.as_ref().filter(|_| record.work_start().is_some())
         {
             let loses = run.iter().enumerate().any(|(at, (step, it))| {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use cronclave_core::history::change::Change;
 use cronclave_core::id::{ExecutionId, JobName, NodeName, Revision};
-use cronclave_core::jobs::access::{AccessChange, Rank, Token};
+use cronclave_core::jobs::access::{AccessChange, Rank, Role, Token};
 use cronclave_core::jobs::backfill::{BackfillStatus, BackfillTimes};
 use cronclave_core::jobs::definitions::{Definition, Edit, PauseOptions};
 use cronclave_core::jobs::execution::{Outcome, Trigger};
@@ -53,6 +53,8 @@ type Effect<'a> = Box<dyn Fn(&AppliedEntry<'_>, &Applied) -> bool + 'a>;
 pub(super) struct Promise<'a> {
     state: &'a State,
     now: Wall,
+    /// The role of its client, if that is known.
+    role: Option<Role>,
     /// The rank that its client needs, and the job for which it does.
     pub(super) rank: Rank,
     pub(super) job: Option<&'a Job>,
@@ -71,13 +73,13 @@ pub(super) struct Promise<'a> {
 
 impl<'a> Promise<'a> {
     fn new(state: &'a State, now: Wall) -> Self {
-        let (rank, (job, jobs, refusals, may_be_invalid, pause, effects, facts)) =
+        let (rank, (role, job, jobs, refusals, may_be_invalid, pause, effects, facts)) =
             (Rank::Admin, Default::default());
-        Self { state, now, rank, job, jobs, refusals, may_be_invalid, pause, effects, facts }
+        Self { state, now, role, rank, job, jobs, refusals, may_be_invalid, pause, effects, facts }
     }
 
-    pub(super) fn of(write: &'a Write, state: &'a State, now: Wall) -> Self {
-        let mut it = Self::new(state, now);
+    pub(super) fn of(write: &'a Write, role: Option<Role>, state: &'a State, now: Wall) -> Self {
+        let mut it = Self { role, ..Self::new(state, now) };
         let mut options = RunOptions::default();
         match write {
             // `linearizability`: reads show the job. `run ledger`: it runs at its times.
@@ -523,10 +525,14 @@ impl<'a> Promise<'a> {
     fn delete(&mut self, name: &'a JobName, with_children: bool) {
         let state = self.state;
         self.on_job(Rank::Editor, name);
-        // The jobs of other teams stay, unless the client may delete them too.
+        // The jobs of other teams and roles stay, unless the client may delete them too.
         let team = |job: &JobName| state.teams().owner_of(job.as_str());
         let all = tree(state, name);
-        let is_own = all.iter().all(|job| team(job) == team(name));
+        let may_edit = |job: &JobName| {
+            let both = self.role.as_ref().zip(state.job(job));
+            both.is_none_or(|(role, job)| role.rank_for(&job.spec) >= Some(Rank::Editor))
+        };
+        let is_own = all.iter().all(|job| team(job) == team(name) && may_edit(job));
         for job in all {
             let is_meant = job == name || (with_children && is_own);
             let mut open = state.job(job).into_iter().flat_map(|job| state.open_of(job));
