@@ -15,6 +15,7 @@ use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::access::{Rank, Role};
 use crate::jobs::definitions::{Definition, Edit, Item, Key};
 use crate::jobs::job::JobSpec;
+use crate::jobs::pause_scope::Scope;
 use crate::jobs::secrets::Secret;
 use crate::state::level::Level;
 use crate::state::{State, returns_child};
@@ -221,6 +222,7 @@ impl Past {
                 .into_values()
                 .filter(|it| it.job().is_some() || self.role == Role::whole(Rank::Admin)),
         );
+        undo.wanted.extend(self.pauses_before_renames());
         for (key, (item, _)) in &self.items {
             let present = self.state.item(&item.definition);
             let later = self.later.get(key).filter(|(left, _)| ![left, item].contains(&&present));
@@ -240,6 +242,22 @@ impl Past {
             self.keep_older_children(plan, &undo.wanted);
         }
         undo
+    }
+
+    /// Returns the pauses of the old names of jobs that the changes have renamed and then paused.
+    /// Such a pause would otherwise follow its job back.
+    fn pauses_before_renames(&self) -> Vec<Item> {
+        let pause = |job: &JobName| Definition::Pause(Scope::Job(job.clone()), None);
+        let mut found: Vec<Item> = Vec::new();
+        for (new, old) in &self.renames {
+            let [new, old] = [new, old].map(|it| self.state.item(&pause(it)));
+            let is_set = self.items.contains_key(&new.key()) || found.contains(&new);
+            if is_set && !self.items.contains_key(&old.key()) && !self.was_changed_again(&old.key())
+            {
+                found.push(old);
+            }
+        }
+        found
     }
 
     /// Returns whether a job or setting was changed again after the changes.

@@ -4,7 +4,8 @@ use super::*;
 use crate::dispatch::plan::edits::{Plan, with_timings};
 use crate::dispatch::plan::placements::compare;
 use crate::dispatch::plan::undo::{Changes, Past};
-use crate::jobs::definitions::{Definition, Item};
+use crate::jobs::definitions::{Definition, Edit, Item, PauseOptions};
+use crate::jobs::pause_scope::Scope;
 use crate::state::parts::Part;
 
 fn saved(job: &str, more: Value) -> Item {
@@ -143,5 +144,27 @@ fn only_the_result_of_a_change_with_a_rename_must_not_run_itself() {
         plan.save(wanted, &admin).unwrap();
         assert_eq!(plan.rejected.is_empty(), is_repaired, "{:?}", plan.rejected);
         assert_eq!(commit(&mut bench, "admin", &plan).is_ok(), is_repaired);
+    }
+}
+
+#[test]
+fn undo_of_renames_ends_the_pause_that_their_change_has_set() {
+    for names in [&["a", "b"][..], &["a", "b", "c"]] {
+        let mut bench = two_teams();
+        bench.store("a", json!({}));
+        let mut edits = Vec::from_iter(
+            names
+                .windows(2)
+                .map(|pair| Edit::new(saved(pair[0], json!({})), saved(pair[1], json!({})))),
+        );
+        let pause = |it| Definition::Pause(Scope::Job(name(names[names.len() - 1])), it).into();
+        edits.push(Edit::new(pause(None), pause(Some(PauseOptions::default()))));
+        let mut change = plan(&bench, "admin", Vec::new());
+        change.edits = edits;
+        let changes = commit(&mut bench, "admin", &change).unwrap();
+        assert_eq!(bench.state.pauses().open().count(), 1);
+        undo(&mut bench, "admin", changes);
+        assert!(bench.state.job(&name("a")).is_some());
+        assert_eq!(bench.state.pauses().open().count(), 0, "{names:?}");
     }
 }
