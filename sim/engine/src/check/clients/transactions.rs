@@ -24,7 +24,7 @@ use cronclave_core::id::JobName;
 use cronclave_core::id::LogIndex;
 use cronclave_core::jobs::access::{Credential, Rank, Role};
 use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Edit, Item, Key};
-use cronclave_core::jobs::execution::Trigger;
+use cronclave_core::jobs::execution::{Outcome, Trigger};
 use cronclave_core::jobs::job::{Job, JobSpec};
 use cronclave_core::jobs::notifications::Notify;
 use cronclave_core::jobs::pause_scope::Scope;
@@ -189,7 +189,13 @@ impl Transactions {
             let enabled = |spec: &Arc<JobSpec>| JobSpec { disabled: false, ..JobSpec::clone(spec) };
             let is_toggle = old.job().map(enabled) == new.job().map(enabled);
             !if let Definition::Job(..) = new.definition {
-                let rank = if is_toggle { Rank::Operator } else { Rank::Editor };
+                // An ephemeral job is deleted by its success, which an operator can bring about.
+                let is_done = old.job().is_some_and(|spec| {
+                    let mut new_runs = applied.created().filter(|it| it.job == spec.name);
+                    spec.ephemeral && new_runs.any(|it| it.outcome == Outcome::Succeeded)
+                });
+                let is_over = is_done && new.job().is_none();
+                let rank = if is_toggle || is_over { Rank::Operator } else { Rank::Editor };
                 // A job follows the rename, the loss and the return of its parent, whoever owns it.
                 let is_lost =
                     |it: &&JobName| new.job().is_some_and(|new| !new.rules().parents.contains(it));

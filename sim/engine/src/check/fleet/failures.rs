@@ -59,6 +59,10 @@ impl Fleet {
                 Some(_) => Streak { least: streak.least + 1, most: streak.most + 1 },
                 None => Streak { least: 0, most: streak.most + 1 },
             };
+            // A change that skips a job may also pause it.
+            if (record.outcome, &record.node) == (Outcome::Skipped, &None) {
+                continue;
+            }
             let longest = longest.entry(&record.job).or_default();
             *longest = streak.most.max(*longest);
         }
