@@ -32,6 +32,9 @@ use crate::random::RandomStream;
 /// A limit that no run reaches.
 const SPARE: u32 = 1_000_000;
 
+/// A trial costs a hundredth of a run, and most differences need several incidents to meet.
+const TRIALS_PER_JOB: u64 = 8;
+
 /// The answer to an entry, and its changes of the history.
 type Effects = (Applied, Vec<Change>);
 
@@ -155,7 +158,7 @@ impl Twins {
         #[cfg(feature = "planted-faults")]
         cronclave_core::planted::stress::apply(&Default::default(), 0);
         for (spec, seed) in std::mem::take(&mut self.trials) {
-            self.try_job(judge, &spec, seed);
+            (0..TRIALS_PER_JOB).for_each(|it| self.try_job(judge, &spec, seed.wrapping_add(it)));
         }
     }
 
