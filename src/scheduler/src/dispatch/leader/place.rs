@@ -588,8 +588,8 @@ fn fit_for<'a>(job: &Job, record: &Execution, nodes: &'a [NodeView]) -> Cow<'a, 
     }
 }
 
-/// Returns whether a node can run an execution with `node_wait`, so that this wait is over. The retry
-/// of a lost execution needs more than a matching node.
+/// Returns whether a node can run an execution with `node_wait`, so that this wait is over. The
+/// retry of a lost execution needs more than a matching node.
 fn has_node_again(state: &State, id: ExecutionId, nodes: &[NodeView]) -> bool {
     let record = state.open_execution(id).filter(|it| it.course.recovery.is_none());
     let Some((record, job)) = record.and_then(|it| Some((it, state.job_of(it)?))) else {
