@@ -219,7 +219,17 @@ impl TeamRules {
                         it.rerun.is_some_and(|id| Some(id.claim) <= before.applied())
                     })
             };
-        let foreign = actual.records.values().find(|it| {
+        // The steps of an active run follow the rename of the job that they call or wait for.
+        let follows_rename = |run: &Execution| {
+            let steps = before.workflow_run(run.id).map(|it| &it.definition);
+            run.outcome.is_open()
+                && actual.changes.iter().any(|change| {
+                    matches!(change, Change::Rename { from, to }
+                        if steps.is_some_and(|it| it.relinked(from, to).is_some()))
+                })
+        };
+        let mut records = actual.records.values().filter(|it| !follows_rename(it));
+        let foreign = records.find(|it| {
             !callers.contains(&&it.job) && !is_called(it) && !is_child(&it.job) && !is_next(it)
         });
         self.count.check(judge, foreign.is_none(), || format!("{team} has caused {foreign:?}"));

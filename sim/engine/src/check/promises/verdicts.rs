@@ -183,7 +183,11 @@ impl Verdicts {
         let Some((old, (run, time))) = before.job(&record.job).zip(tonight) else { return };
         let mut own = ended(after).filter(|it| it.job == record.job && it.course.step.is_none());
         let is_old = |it: &Execution| is_again(it) && it.time() < time;
+        // A round that began below level 10 has no earlier ones, and ends by the rules of then.
+        let is_upgraded = record.course.workflow.as_ref().is_some_and(|it| it.round > 1)
+            && record.earlier_rounds().is_empty();
         if !is_old(record)
+            || is_upgraded
             || old.last_group.is_none_or(|it| it.id != run)
             || !own.all(|it| is_old(it))
         {

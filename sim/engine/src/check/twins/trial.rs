@@ -313,7 +313,9 @@ impl Bench {
             });
             return None;
         }
-        let step = leader.step(now, &self.state, &self.nodes());
+        let mut step = leader.step(now, &self.state, &self.nodes());
+        // The last end sets the job's status, and the forms number their executions differently.
+        step.lost.sort_by_key(|(id, _)| self.state.live_execution(*id).map(|it| it.time()));
         // A workflow gets its nodes two entries after its claim. For all forms to find the same
         // nodes, the log refuses claims while the return of a node is being recorded, or an
         // end, which may pause the job.
