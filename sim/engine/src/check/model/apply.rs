@@ -337,7 +337,8 @@ impl Model {
         self.rules.forget(name);
         self.workflows.forget(name);
         for row in self.executions.drop_waiting(&job, context.index) {
-            if self.executions.leave_group(row.group, row.outcome).is_some() {
+            self.executions.leave_group(row.group, row.outcome);
+            if !self.executions.has_open(row.group) {
                 self.rules.end_run(row.group);
             }
             context.steps.push(Step::Closed { id: row.id, has_row: false, is_corrected: false });
