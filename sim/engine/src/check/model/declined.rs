@@ -77,6 +77,9 @@ impl Model {
         };
         let mut open: Vec<JobName> = self.declined.jobs.keys().cloned().collect();
         open.extend(actual.records.values().filter(is_beyond).map(|it| it.job.clone()));
+        // A lost execution of a rerun can turn up after its run has ended.
+        let found = before.found().chain(after.found());
+        open.extend(found.filter(is_beyond).map(|it| it.job.clone()));
         if before.level() != after.level() {
             open.extend(before.open().filter(|it| it.is_rerun()).map(|it| it.job.clone()));
         }
