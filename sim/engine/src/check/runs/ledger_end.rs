@@ -110,7 +110,8 @@ impl Ledger {
             .find_map(|row| {
                 // Its node gets the time to connect again, before `check_ends` wants the result.
                 let is_returning = |node| availability.is_returning(BOOKED_MAX, now.0, node);
-                if (row.outcome == Outcome::Lost || row.outcome.is_open())
+                let is_given_up = row.outcome == Outcome::Lost && !row.reason.contains("stopped");
+                if (is_given_up || row.outcome.is_open())
                     && self.ends.get(&row.id).is_some_and(|it| it.at + BOOKED_MAX <= now.0)
                     && row.node.is_some_and(is_returning)
                 {

@@ -13,10 +13,11 @@ use cronclave_core::dispatch::plan::runs::{Durations, JobRuns, compare};
 use cronclave_core::history::change::Change;
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::access::{Rank, Role};
-use cronclave_core::jobs::definitions::{Edit, Item};
+use cronclave_core::jobs::definitions::{Definition, Edit, Item};
 use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::jobs::job::{Concurrency, Job};
 use cronclave_core::jobs::late_times::Span;
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 use cronclave_core::state::command::{Command, Stamped, Timing};
 use cronclave_core::state::level::Level;
@@ -156,7 +157,15 @@ impl PlannedRuns {
         let mut plan = Plan::empty(before, now);
         plan.edits.extend(edits.iter().map(|it| &it.0).filter(|it| it.before == it.after).cloned());
         let plan = plan.save(new, &role).is_ok().then_some(plan);
-        let is_same = plan.as_ref().is_some_and(|plan| plan.after.items().eq(state.items()));
+        // A plan does not end runs. Those that fail for a deleted job may pause their own.
+        let is_planned = |item: &Item| {
+            let Definition::Pause(Scope::Job(job), _) = &item.definition else { return true };
+            edits.iter().any(|it| it.0.after.key() == item.key())
+                || !changes.iter().any(|it| matches!(it, Change::Put(row) if row.job == *job))
+        };
+        let is_same = plan.as_ref().is_some_and(|plan| {
+            plan.after.items().filter(is_planned).eq(state.items().filter(is_planned))
+        });
         self.count.check(judge, is_same, || format!("entry {index} does not do what was planned"));
         for runs in plan.iter().flat_map(|plan| compare(plan, now + AHEAD, &Durations::new())) {
             // An interval counts from the moment in which its part was staged.

@@ -197,7 +197,9 @@ impl StepRuns {
             let mut open = actual.after.open().filter(|it| it.group == run).peekable();
             let is_stopped = is_over || record.course.cancelled.is_some();
             let mut good = self.of_run(run).map(|it| it.outcome == Outcome::Succeeded);
-            let has_excuse = ["result", "another team"].iter().any(|it| record.reason.contains(it));
+            // A run has no record if its job is deleted in the entry that creates it.
+            let has_excuse = ["result", "another team"].iter().any(|it| record.reason.contains(it))
+                || (self.of_run(run).next().is_none() && actual.after.job(&link.job).is_none());
             let id = record.course.results.as_ref().and_then(|it| it.get("id"));
             let plain = self.of_run(run).filter(|it| it.node.is_some());
             let mut given = plain.map(|it| self.processes.given.get(&it.id)?.get("id")).peekable();
