@@ -144,7 +144,7 @@ impl Sim {
             }
             Files::NewerLog => {
                 for (number, _) in segments {
-                    let older = machine.image.as_ref().and_then(|image| image.disk.file(number));
+                    let older = machine.image.as_ref().and_then(|it| it.1.disk.file(number));
                     machine.disk.replace_file(number, older.map(<[u8]>::to_vec));
                 }
             }

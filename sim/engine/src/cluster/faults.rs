@@ -22,6 +22,9 @@ use crate::story::What;
 /// How long a node that is asked to stop waits for its processes.
 const DRAIN: Duration = Duration::from_secs(1);
 
+/// A server reports once a second how far its log goes.
+const UNREPORTED_MAX: Duration = Duration::from_secs(1);
+
 /// With `live-restore`, this many of a million stops leave their processes to the next start.
 const LIVE_STOPS: u32 = 750_000;
 
@@ -91,7 +94,7 @@ impl Sim {
             Action::Wipe(target) => self.wipe(self.target(*target)),
             Action::Image(target) => {
                 let host = self.target(*target);
-                self.machines[host].take_image();
+                self.machines[host].take_image(self.now);
             }
             Action::SetBack(target) => self.set_back(self.target(*target)),
             Action::Detach(target) => self.detach(self.target(*target)),
@@ -275,11 +278,26 @@ impl Sim {
     }
 
     fn set_back(&mut self, host: usize) {
+        if self.is_unrecognizable(host) {
+            return self.wipe(host);
+        }
         self.bury(host, "its disk is set back");
         self.turn_off(host);
         if self.machines[host].set_back() {
             self.show_disk(host, None, Loss::Disk);
         }
+    }
+
+    /// Returns whether the image of a machine is beyond a limit in `identity.md`: the leader loses
+    /// only what it has not reported yet, and the others are no quorum for a committed entry.
+    fn is_unrecognizable(&self, host: usize) -> bool {
+        let image = self.machines[host].image.as_ref();
+        let has_all = |it: &usize| {
+            *it != host && self.checkers.written_log(*it).last() >= self.checkers.committed()
+        };
+        image.is_some_and(|(at, _)| self.now <= *at + UNREPORTED_MAX)
+            && self.leader() == Some(host)
+            && (0..self.options.servers).filter(has_all).count() * 2 < self.options.servers
     }
 
     fn detach(&mut self, host: usize) {

@@ -60,7 +60,7 @@ pub(crate) struct Machine {
     pub(crate) life: u64,
     pub(crate) clock: Clock,
     pub(crate) disk_faults: DiskFaults,
-    pub(crate) image: Option<Box<Image>>,
+    pub(crate) image: Option<(Mono, Box<Image>)>,
     /// The disk that was taken out, with its history.
     pub(crate) detached: Option<Box<(Image, MemoryBackend)>>,
     pub(crate) host: Option<Box<RunningNode>>,
@@ -293,8 +293,8 @@ impl Machine {
         self.lost_disks = 0;
     }
 
-    pub(crate) fn take_image(&mut self) {
-        self.image = Some(Box::new(self.image()));
+    pub(crate) fn take_image(&mut self, now: Mono) {
+        self.image = Some((now, Box::new(self.image())));
     }
 
     pub(crate) fn image(&self) -> Image {
@@ -334,7 +334,7 @@ impl Machine {
 
     /// Replaces the contents of the disk by the image. Returns false if there is no image.
     pub(crate) fn set_back(&mut self) -> bool {
-        let Some(image) = self.image.take() else { return false };
+        let Some((_, image)) = self.image.take() else { return false };
         (self.disk, self.files) = (image.disk, image.files);
         self.disk.crash(|_| 0..0);
         self.snapshots = image.snapshots;

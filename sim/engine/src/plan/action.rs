@@ -241,7 +241,8 @@ pub enum Action {
     Wipe(Target),
     /// Takes an image of the disk, for [`Action::SetBack`].
     Image(Target),
-    /// The power fails, and the disk is set back to the image.
+    /// The power fails, and the disk is set back to the image. An image that no server could
+    /// recognize as older, although it loses a committed entry, is wiped instead.
     SetBack(Target),
     /// The power fails, and the disk is replaced by an empty one.
     Detach(Target),
