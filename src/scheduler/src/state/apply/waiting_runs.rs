@@ -64,7 +64,7 @@ impl State {
     }
 
     /// Creates an execution without a node. If the job already has [`OPEN_PER_JOB_MAX`] open ones,
-    /// it is skipped.
+    /// it is skipped, unless it replaces the others.
     pub(super) fn open_waiting(
         &mut self,
         turn: &mut Turn,
