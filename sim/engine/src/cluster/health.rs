@@ -166,7 +166,7 @@ impl Sim {
         let has_bad_disk = disk.is_full || disk.hangs || disk.slow > 0 || disk.fails_sync;
         let off_max = CLOCK_OFF_MAX + Duration::from_millis(self.options.skew.into());
         let has_bad_clock = machine.clock.drifts() || machine.clock.off(self.now) > off_max;
-        let is_unwanted = machine.has_left || machine.is_expelled || machine.is_copy();
+        let is_unwanted = self.is_departing(host) || machine.is_expelled || machine.is_copy();
         !(has_bad_disk
             || has_bad_clock
             || is_unwanted

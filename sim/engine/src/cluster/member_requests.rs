@@ -35,6 +35,8 @@ pub(super) struct MemberRequests {
     successor: Option<(usize, Mono)>,
     /// The start of each machine in which its node has left.
     left: BTreeMap<usize, u64>,
+    /// The start of each machine in which its server was removed.
+    removed: BTreeMap<usize, u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -153,6 +155,10 @@ impl Sim {
             if asked.wish == Wish::Leave && !matches!(reply, Reply::Failed(_)) {
                 self.member_requests.left.insert(via, self.machines[via].life);
             }
+            if let (Reply::Removed, Some(host)) = (&reply, asked.subject) {
+                self.member_requests.removed.insert(host, self.machines[host].life);
+                self.checkers.disturb(self.since_begin(), host);
+            }
             let ruling = self.check_member_reply(asked, &reply);
             self.rule_on(CHECKER, via, ruling, || format!("{:?}: {reply:?}", asked.wish));
         }
@@ -215,6 +221,14 @@ impl Sim {
     /// Returns whether the running node of a machine has answered that it has left.
     pub(super) fn has_confirmed_leave(&self, host: usize) -> bool {
         self.member_requests.left.get(&host) == Some(&self.machines[host].life)
+    }
+
+    /// Returns whether the node of a machine may be waiting for its last runs, because it has left
+    /// or was removed.
+    pub(super) fn is_departing(&self, host: usize) -> bool {
+        let machine = &self.machines[host];
+        let is_removed = self.member_requests.removed.get(&host) == Some(&machine.life);
+        machine.host.is_some() && (machine.has_left || is_removed)
     }
 
     fn removals_of(&self, host: usize) -> impl Iterator<Item = &Asked> {

@@ -327,11 +327,8 @@ impl Sim {
         }
         match action {
             Action::HealAll => {
-                // A node that has left takes no new runs while it waits for its last ones.
-                let stays = |host: &usize| {
-                    !self.machines[*host].has_left || self.machines[*host].host.is_none()
-                };
-                all.filter(stays).for_each(|host| self.checkers.calm(now, host));
+                let staying: Vec<usize> = all.filter(|it| !self.is_departing(*it)).collect();
+                staying.into_iter().for_each(|host| self.checkers.calm(now, host));
             }
             Action::Loss(_) | Action::Partition(_) | Action::Isolate(..) => {
                 all.for_each(|host| self.checkers.disturb(now, host));
