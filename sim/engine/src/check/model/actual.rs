@@ -156,6 +156,17 @@ impl Model {
             && self.pause(context, &scope, None)
     }
 
+    /// Returns whether this failure is too early for a pause, and another run of its job ends later
+    /// in the same entry.
+    pub(super) fn is_paused_later(&self, row: &ExpectedExecution) -> bool {
+        let Some(job) = self.actual.before.job(&row.job) else { return false };
+        let closed = self.actual.closed.iter().filter_map(|id| self.executions.get(*id));
+        let others = closed.filter(|it| it.job == row.job && !it.is_step() && it.id != row.id);
+        let (later, earlier): (Vec<_>, Vec<_>) = others.partition(|it| it.outcome.is_open());
+        let failures = job.recent.failures + earlier.len() as u32 + 1;
+        !later.is_empty() && Some(failures) < job.spec.rules().pause_after_failures
+    }
+
     /// An entry may change drains, slots or, with `is_of_teams`, whose jobs the nodes run.
     pub(super) fn change_nodes(&mut self, is_of_teams: bool) {
         let until = self.rules.at + OUTDATED_FOR;

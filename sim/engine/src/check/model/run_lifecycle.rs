@@ -442,7 +442,8 @@ impl Model {
         let Some(group) = self.leave_group(row.group, counts_as) else { return };
         // The last node may be cancelled after another one has failed.
         let has_failed = group.failed > u32::from(counts_as == Outcome::Cancelled);
-        let is_paused = has_failed && self.pause_if_failing(context, &row.job);
+        let is_paused =
+            has_failed && !self.is_paused_later(row) && self.pause_if_failing(context, &row.job);
         self.ended_runs.insert(row.id, (group, is_paused));
         if let Some(job) = self.jobs.get_mut(&row.job) {
             job.last_group = Some((row.group, group));

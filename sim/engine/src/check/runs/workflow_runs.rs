@@ -58,9 +58,12 @@ impl WorkflowRuns {
         defined: impl Iterator<Item = &'a JobName>,
     ) {
         let state = applied.state;
+        let mut named = BTreeSet::new();
         for job in defined {
             let parents = parents_of(state, job);
-            if self.parents.get(job).map_or(&[][..], |(known, _)| known) != parents {
+            // One change can delete a job and give its name to another.
+            let is_replaced = !named.insert(job) && !parents.is_empty();
+            if is_replaced || self.parents.get(job).map_or(&[][..], |it| &it.0) != parents {
                 self.parents.insert(job.clone(), (parents.to_vec(), applied.index));
             }
         }
