@@ -196,7 +196,7 @@ impl View<'_> {
             last = Some(entry.log_id);
         }
         self.check_commit(vote, last, entries, commit)?;
-        if self.vote.is_some_and(|known| vote.partial_cmp(&known) == Some(Ordering::Less)) {
+        if self.is_former(vote) {
             // openraft will answer with the higher vote, and change nothing.
             return Ok(());
         }
@@ -220,8 +220,15 @@ impl View<'_> {
         }
     }
 
+    fn is_former(&self, vote: &Vote) -> bool {
+        self.vote.is_some_and(|known| vote.partial_cmp(&known) == Some(Ordering::Less))
+    }
+
+    /// Returns how far the log agrees with that of a leader. That is unknown for a former one: its
+    /// last entries may have been refused.
     fn agreed_under(&self, vote: &Vote) -> Option<LogId> {
-        self.agreed.filter(|(under, _)| under == vote).map(|(_, upto)| upto)
+        let agreed = self.agreed.filter(|(under, _)| under == vote && !self.is_former(vote));
+        agreed.map(|(_, upto)| upto)
     }
 
     /// Checks the commit position. Up to `last` it must be one of the entries; after that, its term

@@ -192,6 +192,20 @@ fn a_leader_does_not_contradict_itself() {
 }
 
 #[test]
+fn former_leader_is_not_blamed_for_entries_that_were_refused() {
+    let (log, former) = (ten_entries(), leader(5, PEER));
+    let view = View {
+        me: ME,
+        vote: Some(candidate(6, NodeId(3))),
+        committed: Some(log_id(4, 6)),
+        floor: Some(6),
+        agreed: Some((former, log_id(5, 10))),
+        log: &log,
+    };
+    assert_eq!(view.admit(PEER, &append(former, None, vec![], Some(log_id(5, 9)))), Ok(()));
+}
+
+#[test]
 fn the_commit_position_fits_the_entries() {
     let vote = leader(5, PEER);
     let entries = vec![entry(5, 10), entry(5, 11)];
