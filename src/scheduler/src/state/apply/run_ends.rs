@@ -165,7 +165,8 @@ fn note_rerun(
     if is_done {
         turn.done_reruns.insert(run.group);
     }
-    if job.spec.concurrency != Concurrency::Allow {
+    // A mark as done ends at once, so no run has waited for it.
+    if job.spec.concurrency != Concurrency::Allow && run.ready_at() < turn.stamp {
         job.recent.edit(|recent| recent.rerun_ended_at = Some(turn.stamp));
     }
 }

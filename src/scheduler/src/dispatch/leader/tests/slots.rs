@@ -8,8 +8,10 @@ use crate::jobs::json::parse_job;
 use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
 use crate::jobs::notifications::{Notify, Occasion};
 use crate::jobs::pause_scope::Scope;
+use crate::jobs::run_details::{Mark, RunRequest};
 use crate::state::acknowledgements::Acknowledge;
 use crate::state::command::ClusterRule;
+use crate::state::run_command::{MarkDone, RunCommand};
 
 /// Returns a cluster with the nodes `a`, `b`, ..., which have these slots; 0 for no limit.
 fn fleet(slots: &[u32]) -> Bench {
@@ -442,6 +444,26 @@ fn scheduled_run_does_not_start_after_its_deadline_although_there_is_room_by_the
             assert_eq!(placements.iter().any(|it| !it.targets.is_empty()), starts, "{job}");
         }
     }
+}
+
+#[test]
+fn mark_as_done_does_not_extend_the_deadline_of_a_scheduled_run() {
+    let job = json!({ "misfire": "none", "concurrency": "queue" });
+    let mut bench = scheduled_run_waits(Level::KNOWN, &job, 3);
+    let job = bench.state.jobs().last().unwrap();
+    let (time, mark) = (Wall::from_secs(900), Mark::new("ann".to_owned(), "by hand".to_owned()));
+    let request = changed!(RunRequest::default(), time = Some(time), mark = Some(mark));
+    let mark = MarkDone {
+        job: job.spec.name.clone(),
+        revision: job.revision,
+        request: Arc::new(request),
+        decided: Vec::new(),
+        read_at: bench.state.applied().unwrap(),
+    };
+    bench.change(Command::Run(Box::new(RunCommand::MarkDone(mark))));
+    bench.pass(Duration::from_secs(3));
+    bench.active();
+    assert_eq!(bench.state.waiting().count(), 0);
 }
 
 #[test]
