@@ -13,7 +13,7 @@ use cronclave_core::executors::plugins::Plugins;
 use cronclave_core::executors::secret_refs;
 use cronclave_core::id::{JobName, NodeName};
 use cronclave_core::jobs::access::{Rank, Role};
-use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Item, Key};
+use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Edit, Item, Key};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::teams::Audience;
@@ -137,10 +137,9 @@ pub(super) fn plan(
     draft.confine_leavers(&plan, &body.file, past);
     plan.save(std::mem::take(&mut draft.wanted), reader).map_err(wrong)?;
     plan.forbidden(writer).for_each(|(key, text)| draft.remark(&key, "forbidden", text));
-    let implied = plan.implied.iter().filter(|edit| plan.before.shows(reader, &edit.after));
     let audience = |member| teams::audience(member, state.teams(), plan.after.teams());
     let nodes: Vec<_> = context.members.iter().map(|member| (member, audience(member))).collect();
-    for edit in plan.edits.iter().filter(|it| it.before != it.after).chain(implied) {
+    for edit in listed_edits(&plan, reader) {
         let key = edit.after.key();
         for text in warnings(context, (&plan.after, &nodes), &edit.after) {
             draft.remark(&key, "warning", text);
@@ -175,6 +174,20 @@ pub(super) fn plan(
     }
     report.sum_up();
     Ok((plan, report))
+}
+
+/// Returns the edits that a report lists. What follows a rename and is then taken back is none.
+fn listed_edits<'a>(plan: &'a Plan, reader: &'a Role) -> impl Iterator<Item = &'a Edit> {
+    let implied = plan.implied.iter().filter(|it| plan.before.shows(reader, &it.after));
+    let mut first: BTreeMap<Key, &Item> = BTreeMap::new();
+    for edit in implied.clone() {
+        first.entry(edit.after.key()).or_insert(&edit.before);
+    }
+    let own = plan.edits.iter().filter(|it| it.before != it.after);
+    let takes_back =
+        |it: &&Edit| it.renames().is_none() && first.get(&it.after.key()) == Some(&&it.after);
+    let same: BTreeSet<Key> = own.clone().filter(takes_back).map(|it| it.after.key()).collect();
+    own.chain(implied).filter(move |it| it.renames().is_some() || !same.contains(&it.after.key()))
 }
 
 /// Removes `renamed_from` from the jobs of a file. Returns the position, the name and the old name

@@ -62,8 +62,22 @@ async fn undo_of_a_rename_leaves_a_rule_that_had_the_new_name_before() {
     bench.change(Method::PUT, "/v1/notifications/later", rule).await;
     let before = bench.get("/v1/export").await.json();
     bench.apply_body(json!({ "rename": { "extract": "pull" } })).await;
-    bench.undo().await;
+    let report = bench.undo().await;
     assert_eq!(bench.get("/v1/export").await.json(), before);
+    assert!(!report["changes"].to_string().contains("later"), "{report}");
+}
+
+#[tokio::test]
+async fn undo_of_a_rename_and_a_pause_lists_no_new_pause() {
+    let bench = Bench::with_workflow().await;
+    let before = bench.get("/v1/export").await.json();
+    let change = json!({ "rename": { "extract": "pull" }, "pauses": [{ "job": "pull" }] });
+    assert_eq!(bench.apply_body(change).await["saved"], true);
+    let report = bench.undo().await;
+    assert_eq!(bench.get("/v1/export").await.json(), before);
+    let pauses = report["changes"].as_array().unwrap().iter().filter(|it| it["kind"] == "pause");
+    let actions: Vec<&Value> = pauses.map(|it| &it["action"]).collect();
+    assert_eq!(actions, ["delete"], "{report}");
 }
 
 #[tokio::test]
