@@ -1,13 +1,17 @@
 //! Every input that a fuzzer has kept, through the body that it was kept for. A file that fails
-//! is a bug that was found once: give it a name that says what it was, and keep it. The unit tests
-//! of `cronclave-consensus` replay the corpus of the target `cluster`.
+//! is a bug that was found once: give it a name that says what it was, and keep it.
 
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a failed replay names its file")]
+
+// The target `cluster` is compiled outside of its crate, here as in the fuzzer.
+#[path = "../src/consensus/src/fuzzing/mod.rs"]
+mod cluster;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use cronclave::fuzzing::{log, node_inputs, schedule, wire};
+use cronclave_consensus::{codec, consensus, id, leader, membership, time};
 
 /// Replays the corpus of `target`; it holds at least `least` files.
 fn replay(target: &str, least: usize, body: fn(&[u8])) {
@@ -20,6 +24,20 @@ fn replay(target: &str, least: usize, body: fn(&[u8])) {
         // The name of the file comes before the panic that it may cause.
         println!("replaying {}", file.display());
         body(&fs::read(&file).unwrap());
+    }
+}
+
+#[test]
+fn no_kept_fate_of_a_cluster_breaks_a_rule() {
+    replay("cluster", 20, |input| cluster::fuzz_cluster(input, |_| ()));
+}
+
+#[test]
+fn mutations_keep_the_steps_of_a_cluster_whole() {
+    let mut input = Vec::new();
+    for seed in 0..1_000 {
+        cluster::mutate(&mut input, seed);
+        assert_eq!((input.len() - cluster::SETUP_LEN) % cluster::STEP_LEN, 0);
     }
 }
 

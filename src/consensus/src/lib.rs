@@ -33,8 +33,12 @@
 
 pub mod codec;
 pub mod consensus;
+/// The parts of the fuzz target `cluster` that the unit tests use too.
 #[cfg(test)]
-mod fuzzing;
+mod fuzzing {
+    pub(crate) mod fixtures;
+    pub(crate) mod forge;
+}
 pub mod leader;
 pub mod membership;
 pub mod quorum;

@@ -14,13 +14,13 @@
 //! | [`ending`] | the end of all faults | progress, fast failover, a stable leader, rescue |
 //!
 //! The module is not a part of the library, and uses only its public items. It is compiled into
-//! `fuzz/fuzz_targets/cluster.rs`, and into the unit tests, which replay `fuzz/corpus/cluster`.
+//! `fuzz/fuzz_targets/cluster.rs`, and into `tests/corpus.rs`, which replays its corpus.
 
 mod cluster;
 mod disk;
 mod ending;
-pub(crate) mod fixtures;
-pub(crate) mod forge;
+mod fixtures;
+mod forge;
 mod gossip;
 mod members;
 mod network;
@@ -32,8 +32,9 @@ use std::fmt::Arguments;
 
 use self::cluster::Cluster;
 use self::fixtures::Chance;
-use self::setup::{SETUP_LEN, Setup};
-use self::steps::STEP_LEN;
+pub(crate) use self::setup::SETUP_LEN;
+use self::setup::Setup;
+pub(crate) use self::steps::STEP_LEN;
 
 /// Number of turns after which the remaining steps are left out, so that no input is slow.
 const TURNS_MAX: u64 = 1_500;
@@ -76,34 +77,4 @@ pub(crate) fn mutate(input: &mut Vec<u8>, seed: u64) {
     let step = |_| [kinds[below(kinds.len())], below(256), below(256), below(256)];
     let end = input.len().min(at + removed * STEP_LEN);
     input.splice(at..end, (0..added).flat_map(step).map(|byte| byte as u8));
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::path::Path;
-
-    use super::*;
-
-    #[test]
-    fn the_corpus_breaks_no_rule() {
-        // Two packages at different depths build these tests.
-        let mut above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
-        let corpus = above.find_map(|it| fs::read_dir(it.join("fuzz/corpus/cluster")).ok());
-        let files: Vec<_> = corpus.unwrap().map(|file| file.unwrap().path()).collect();
-        assert!(files.len() >= 20, "the corpus has only {} files", files.len());
-        for file in files {
-            println!("replaying {}", file.display());
-            fuzz_cluster(&fs::read(file).unwrap(), |_| ());
-        }
-    }
-
-    #[test]
-    fn mutations_keep_steps_whole() {
-        let mut input = Vec::new();
-        for seed in 0..1_000 {
-            mutate(&mut input, seed);
-            assert_eq!((input.len() - SETUP_LEN) % STEP_LEN, 0);
-        }
-    }
 }

@@ -6,7 +6,7 @@ use crate::consensus::{EngineConfig, LogBounds};
 use crate::id::NodeId;
 use crate::membership::Profile;
 
-pub(super) const SETUP_LEN: usize = 8;
+pub(crate) const SETUP_LEN: usize = 8;
 
 /// A number that is used up by one choice after the other.
 pub(super) struct Choices(pub(super) u64);
