@@ -25,6 +25,8 @@ curl -fsS -o "$dir/job" -d '{"name":"example","schedule":"@manually","executor":
   "executor_config":{"command":"true"}}' http://127.71.0.1:8080/v1/jobs
 # Schemathesis leaves its caches in the working directory.
 cd "$dir"
+# A server keeps a request open for as long as it asks for.
+printf '[parameters]\n"query.wait" = "100ms"\n' > schemathesis.toml
 # What stops a server or never ends is left out. One of the requests creates a token, after which all need one.
 # Several workers would parse Python code in several threads, which fails in Python 3.11.
 "$venv/bin/schemathesis" run http://127.71.0.1:8080/v1/openapi.json --url http://127.71.0.1:8080 \
