@@ -269,6 +269,7 @@ impl Bench {
                 Command::Claim(vec![claim])
             }
             Incident::Cancel => {
+                self.leader.as_ref()?;
                 let oldest = self.state.open().map(|it| it.time()).min()?;
                 let state = self.state.clone();
                 let all = state.open().chain(state.unreported_of(&job));
