@@ -47,6 +47,8 @@ pub struct PeerStatus<'a> {
     pub is_alive: bool,
     /// Since when gossip has known that the node is dead.
     pub dead_since: Option<Mono>,
+    /// When the last session with the node has ended, also before the leader was elected.
+    pub disconnected_at: Option<Mono>,
     /// Whether a newer incarnation is connected instead of the node, with its name and address.
     pub is_superseded: bool,
     /// The boot in which the node last connected.

@@ -183,6 +183,19 @@ fn the_removal_of_a_dead_server_is_answered_once_it_is_committed() {
 }
 
 #[test]
+fn grace_of_a_server_that_gossip_does_not_reach_begins_when_its_session_ends() {
+    for dead_since in [None, Some(Mono::ZERO)] {
+        let (mut cluster, mut changes) = healthy(3);
+        cluster.now = cluster.now + 7_200 * SECOND;
+        let disconnected_at = Some(cluster.now);
+        *cluster.server(3) = PeerStatus { dead_since, disconnected_at, ..PeerStatus::default() };
+        assert_eq!(cluster.steps(&mut changes), []);
+        cluster.now = cluster.now + 3_600 * SECOND;
+        assert!(matches!(cluster.steps(&mut changes)[..], [Step::Remove { id: NodeId(3), .. }]));
+    }
+}
+
+#[test]
 fn voters_are_unhealthy_when_cut_off_or_behind_for_long() {
     let (mut cluster, mut changes) = healthy(5);
     cluster.server(2).unreached = &[NodeId(3), NodeId(4)];

@@ -240,6 +240,8 @@ impl VoterChanges {
                 true => now,
                 false => peer.dead_since.unwrap_or(self.since),
             };
+            // A firewall can keep gossip from a server whose sessions work.
+            let dead_since = dead_since.max(peer.disconnected_at.unwrap_or(Mono::ZERO));
             let acked = raft.followers.get(&id).and_then(|follower| follower.acked);
             Server {
                 id,

@@ -32,6 +32,7 @@ impl LeaderView for Context<'_> {
         let (peers, mut status) = (self.peers, PeerStatus::default());
         status.is_connected = peers.is_linked(id);
         (status.is_alive, status.dead_since) = (peers.is_alive(id), peers.dead_since(id));
+        status.disconnected_at = peers.get(id).filter(|it| it.session.is_none()).map(|it| it.seen);
         (status.reported, status.ailment) = (peers.reported_ailment(id), peers.ailment_of(id));
         if let Some(hello) = peers.hello_of(id) {
             (status.boot, status.unreached) = (Some(hello.boot), &hello.unreached);
