@@ -109,8 +109,13 @@ impl RunResults {
             // A lost attempt can turn out to have succeeded, whatever its retries did.
             (Verdict::OnTime, _) => false,
             (_, Verdict::OnTime) => true,
-            // A retry that got no node does not tell what a lost attempt has done.
-            (Verdict::Lost, Verdict::Failed) if record.is_retry() && new.node.is_none() => false,
+            // A retry that got no node does not tell what a lost attempt has done. Only one that
+            // was lost can be cancelled and have a retry.
+            (Verdict::Lost | Verdict::Cancelled, Verdict::Failed)
+                if record.is_retry() && new.node.is_none() =>
+            {
+                false
+            }
             _ => new.execution >= old.execution,
         };
         if replaces {

@@ -78,6 +78,20 @@ fn an_attempt_without_a_node_is_the_last() {
 }
 
 #[test]
+fn lost_attempt_that_is_cancelled_later_decides_over_its_retry_without_a_node() {
+    let mut bench = Bench::retrying(1, Retry::default());
+    let run = bench.fire("a", &["n1"])[0];
+    let retry = bench.finish(run, Outcome::Lost).unwrap();
+    bench.run(Command::Place(vec![Placement::given_up(retry, "no node answers".to_owned())]));
+    bench.starts(run);
+    bench.run(Command::Cancel { execution: run, reason: "enough".to_owned() });
+    bench.finish(run, Outcome::Failed);
+    let records = [bench.row(run), bench.row(retry)];
+    let decisive = crate::verdict::decisive_execution(&[&records[0], &records[1]]).unwrap();
+    assert_eq!((decisive.id, decisive.outcome), (run, Outcome::Cancelled));
+}
+
+#[test]
 fn a_success_that_is_heard_of_late_takes_the_place_of_the_retry_that_waits() {
     let mut bench = Bench::retrying(2, Retry::default());
     let run = bench.at(3).fire("a", &["n1"])[0];
