@@ -75,7 +75,9 @@ impl StepRuns {
                 self.requests.ids.iter().any(|((_, id), run)| *id == asked.id && *run == rows.first)
             }
             Fate::Starts | Fate::Waits => run.is_some_and(|run| {
-                (asked.time.is_empty() || asked.time == run.time.to_string())
+                // A whole second also names the time of an interval within it.
+                let second = Wall::from_secs(run.time.as_secs());
+                [String::new(), run.time.to_string(), second.to_string()].contains(&asked.time)
                     && asked.params.iter().all(|(name, it)| run.params.get(name) == Some(it))
             }),
         };

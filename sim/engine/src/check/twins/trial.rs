@@ -404,7 +404,11 @@ impl Bench {
         // Each attempt or step that is overdue opens the alert again, and so does each node that
         // starts late. Which success is the recovery depends on these repeated alerts.
         let mut may_repeat = false;
-        for notice in self.state.outlets().flat_map(|(_, queue)| &queue.waiting) {
+        let notices = || self.state.outlets().flat_map(|(_, queue)| &queue.waiting);
+        for notice in notices() {
+            // It also depends on the order of a problem and a success in the same moment.
+            may_repeat |= matches!(notice.occasion, Occasion::Success | Occasion::Recovery)
+                && notices().any(|it| it.at == notice.at && it.occasion.is_bad());
             let id = notice.execution;
             let record = self.history.get(&id).or(self.state.open_execution(id));
             let time = record.map_or(notice.due, |it| it.time()).saturating_since(BEGIN);
