@@ -113,9 +113,9 @@ impl From<Fault> for Detection {
             | Fault::TakenNameTold => by(&["comparison of teams"]),
             Fault::JobOnAnotherTeamsNode
             | Fault::QuotaOffByOne
-            | Fault::RuleHearsOfAllTeams
             | Fault::SecretOfAnotherTeam
             | Fault::TeamJobUnconfined => by(&["teams"]).plan("scenarios/teams_at_work"),
+            Fault::RuleHearsOfAllTeams => by(&["notices"]).plan("scenarios/teams_at_work"),
             Fault::TeamsTakeNoTurns => by(&["teams", "runs"]).plan("scenarios/teams_at_one_slot"),
             Fault::CutOffVoterCounts => by(&["progress"])
                 .plan("scenarios/followers_cut_off_from_each_other")
