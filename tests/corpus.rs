@@ -5,7 +5,7 @@
 
 // The target `cluster` is compiled outside of its crate, here as in the fuzzer.
 #[path = "../src/consensus/src/fuzzing/mod.rs"]
-mod cluster;
+mod fuzzing;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,15 +29,15 @@ fn replay(target: &str, least: usize, body: fn(&[u8])) {
 
 #[test]
 fn no_kept_fate_of_a_cluster_breaks_a_rule() {
-    replay("cluster", 20, |input| cluster::fuzz_cluster(input, |_| ()));
+    replay("cluster", 20, |input| fuzzing::fuzz_cluster(input, |_| ()));
 }
 
 #[test]
 fn mutations_keep_the_steps_of_a_cluster_whole() {
     let mut input = Vec::new();
     for seed in 0..1_000 {
-        cluster::mutate(&mut input, seed);
-        assert_eq!((input.len() - cluster::SETUP_LEN) % cluster::STEP_LEN, 0);
+        fuzzing::mutate(&mut input, seed);
+        assert_eq!((input.len() - fuzzing::SETUP_LEN) % fuzzing::STEP_LEN, 0);
     }
 }
 

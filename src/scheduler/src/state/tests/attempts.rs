@@ -87,7 +87,7 @@ fn lost_attempt_that_is_cancelled_later_decides_over_its_retry_without_a_node() 
     bench.run(Command::Cancel { execution: run, reason: "enough".to_owned() });
     bench.finish(run, Outcome::Failed);
     let records = [bench.row(run), bench.row(retry)];
-    let decisive = crate::verdict::decisive_execution(&[&records[0], &records[1]]).unwrap();
+    let decisive = crate::verdict::decisive_execution(&records).unwrap();
     assert_eq!((decisive.id, decisive.outcome), (run, Outcome::Cancelled));
 }
 
