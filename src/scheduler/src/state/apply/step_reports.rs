@@ -244,7 +244,14 @@ impl State {
             turn.put_row(record.clone());
             return self.amend_ended_run(turn, ended, amend);
         }
+        let unstarted = self.open_execution(id).filter(|run| run.lateness().is_none());
+        let marks = unstarted.map(|run| run.course.marks);
         self.edit_run(turn, id, amend);
+        // The steps that follow are not the first to start, so they would send nothing.
+        let has_started = self.open_execution(id).is_some_and(|run| run.lateness().is_some());
+        if let Some(marks) = marks.filter(|_| has_started) {
+            self.notice_start(now, marks, id);
+        }
         if !(is_success && is_active) {
             return turn.put_row(record);
         }

@@ -57,6 +57,30 @@ fn each_time_counts_once_for_the_failures_in_a_row() {
 }
 
 #[test]
+fn run_whose_start_is_known_only_from_a_late_result_reports_its_start() {
+    let steps = json!([{ "name": "pay" }, { "name": "pack" }]);
+    let mut cluster = Cluster::new(json!({ "tags": { "dc": "1:1" }, "steps": steps }));
+    let mut rule = Notify::clone(&cluster.bench.state.outlet("all").unwrap().rule);
+    rule.on = vec![Occasion::Start];
+    let (name, rule) = ("all".to_owned(), Some(rule.into()));
+    cluster.apply(Command::Rule(ClusterRule::Notify { name, rule }));
+    let (job, now) = (cluster.job(), cluster.bench.now.wall);
+    let claim = cluster.bench.leader.claim_manual(now, &job, &cluster.bench.nodes).unwrap();
+    cluster.record(Command::Claim(vec![claim]));
+    for _ in 0..2 {
+        let placements = cluster.bench.step().placements;
+        cluster.record(Command::Place(placements));
+        cluster.bench.leader.on_placed();
+    }
+    let execution = cluster.bench.state.open().find(|it| it.node.is_some()).unwrap().id;
+    for (outcome, starts) in [(Outcome::Lost, 0), (Outcome::Succeeded, 1)] {
+        let result = RunResult::new(outcome, String::new());
+        cluster.record(Command::Finished { execution, result });
+        assert_eq!(cluster.notices().len(), starts);
+    }
+}
+
+#[test]
 fn late_success_corrects_the_ended_run_and_a_repeat_continues_behind_it() {
     let mut cluster = Cluster::new(payment());
     let run = cluster.run();
