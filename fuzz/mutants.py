@@ -20,6 +20,9 @@ ROOT = HERE.parent
 PATCH = ROOT / "sim/src/planted/openraft.patch"
 COPY = HERE / "target/planted"
 
+# Each snapshot of the target has the history, so none is withheld. `make mutants` finds this fault.
+OUT_OF_REACH = {"snapshot-sent-without-history"}
+
 
 def plant() -> None:
     """Updates the copy of the sources that has all faults. Unchanged files keep their times, for cargo."""
@@ -83,8 +86,11 @@ def main() -> None:
     patched = '--config=patch.crates-io.openraft.path="../openraft"'
     program = build("cluster", "--features=planted", patched, package=COPY / "fuzz")
     print(f"{'fault':32} inputs  violation")
-    results = [search(program, it, known[it], options.seed, options.inputs) for it in options.faults or sorted(known)]
+    wanted = options.faults or sorted(set(known) - OUT_OF_REACH)
+    results = [search(program, it, known[it], options.seed, options.inputs) for it in wanted]
     print(f"{sum(results)} of {len(results)} faults were found. Their inputs are in fuzz/artifacts/mutants")
+    if not options.faults:
+        print(f"not searched, because the target cannot reach it: {', '.join(sorted(OUT_OF_REACH))}")
     sys.exit(not all(results))
 
 
