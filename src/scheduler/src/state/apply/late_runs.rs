@@ -52,7 +52,11 @@ impl State {
             if claim.is_turn() {
                 // Nothing is due before the next scheduled time, so one span can cover both.
                 let next = claim.next.filter(|_| rest.is_none());
-                let until = next.map_or(span.last, |next| next - TICK);
+                let mut until = next.map_or(span.last, |next| next - TICK);
+                // With other calendars or another start, the job may be due before that time.
+                if self.level >= Level::VERDICTS {
+                    until = until.min(job.cursor);
+                }
                 job.served.add(span.first - TICK, until.max(span.last));
             }
             if let Some(mut rest) = rest {

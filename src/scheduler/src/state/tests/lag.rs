@@ -77,3 +77,17 @@ fn late_instants_that_wait_for_their_turn_are_not_late_by_more_than_their_rule()
     bench.finish(run.first, Outcome::Succeeded);
     assert_eq!(late_since(&bench), Some(secs(20)));
 }
+
+#[test]
+fn late_run_does_not_keep_a_changed_job_from_times_before_its_old_next_one() {
+    let mut bench = bench();
+    bench.put(spec("a"));
+    let wait = Plan::Wait { last: secs(10), count: 1, reason: String::new() };
+    let claim = Claim { next: Some(secs(9_000)), ..bench.claim_of("a", Trigger::Schedule, wait) };
+    bench.at(12).claim_this(claim.clone()).unwrap();
+    bench.claim_this(Claim { plan: Plan::Run(vec![target("n1")]), ..claim }).unwrap();
+    bench.at(20).put(JobSpec { starts_at: Some(secs(5)), ..spec("a") });
+    assert_eq!(bench.job("a").next, Some(secs(30)));
+    let run = bench.at(30).claim("a", Trigger::Schedule, Plan::Run(vec![target("n1")]));
+    assert!(run.is_ok(), "{run:?}");
+}
