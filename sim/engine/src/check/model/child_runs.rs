@@ -274,10 +274,13 @@ impl Model {
             let Some(job) = touched.pop_first() else { return };
             let parents = self.parents(&job);
             let mut incomplete = self.workflows.join(&job).incomplete(changed.remove(&job));
+            // A run is only behind if a newer one has arrived.
+            let max =
+                if incomplete.is_empty() { usize::MAX } else { limit(Limit::JoinRuns, OPEN_MAX) };
             incomplete.retain(|runs| !runs.values().any(|run| self.goes_on_before(&job, *run)));
-            while let Some(runs) = incomplete.pop_first().or_else(|| {
-                self.workflows.join(&job).beyond(&parents, limit(Limit::JoinRuns, OPEN_MAX))
-            }) {
+            while let Some(runs) =
+                incomplete.pop_first().or_else(|| self.workflows.join(&job).beyond(&parents, max))
+            {
                 let decision = self.workflows.join(&job).give_up(&parents, &runs);
                 self.decide_child(context, &job, decision);
             }
