@@ -222,7 +222,8 @@ impl Sim {
         node.set_policy(self.machines[host].policy(&self.options, host));
         self.tell(host, || What::Up { boot: boots });
         self.note_id(host, id);
-        self.protocol.on_boot(host, recovered.doubt.is_some());
+        // A server acknowledges nothing before it has stored a vote.
+        self.protocol.on_boot(host, recovered.doubt.is_some() && recovered.vote.is_some());
 
         let running = Box::new(RunningNode::new(id, node, self.now));
         self.machines[host].host.insert(running).writer.readable = readable;

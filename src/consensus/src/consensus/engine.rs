@@ -267,6 +267,7 @@ impl<M: Machine> Engine<M> {
             doubts: Doubts::default(),
             quiet_at: None,
         };
+        engine.store.settle_if_fresh();
         engine.start()?;
         engine.machine.set_phase(Phase::Live);
         engine.read_status();

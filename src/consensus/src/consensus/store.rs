@@ -262,6 +262,14 @@ impl LogStore {
         inner.open.settles = true;
     }
 
+    /// Ends a doubt about a log without a vote, which cannot have acknowledged anything. The
+    /// record of that comes before any vote, so nothing has to wait for it.
+    pub(crate) fn settle_if_fresh(&self) {
+        if self.is_fresh() && lock(&self.inner).doubt.take().is_some() {
+            self.settle();
+        }
+    }
+
     /// Returns the time of the oldest write that is not durable yet.
     pub(crate) fn oldest_unsynced(&self) -> Option<Instant> {
         let inner = lock(&self.inner);

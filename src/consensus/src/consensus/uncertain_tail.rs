@@ -19,7 +19,8 @@
 //! A server in doubt accepts appends. Its reply says that its log matches the leader's up to this
 //! entry and is durable there, which is true whatever it lost before. A vote would say that its log
 //! holds everything that it ever acknowledged, which may be false. The server's own vote is never
-//! in doubt: the log syncs it twice before it counts, so damage to it is always detected.
+//! in doubt: the log syncs it twice before it counts, so damage to it is always detected. So
+//! a server without a vote has acknowledged nothing, and is in no doubt.
 
 use super::effect::Effect;
 use super::engine::Engine;

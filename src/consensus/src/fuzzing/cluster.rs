@@ -397,6 +397,7 @@ impl Cluster {
         let Server { id, disk, process: Some(process), .. } = &self.servers[slot] else { return };
         let has_answered = |voter| voter == id || process.seen.met.contains(voter);
         let may_vote = disk.synced.doubt.is_none()
+            || disk.synced.vote.is_none()
             || self.safety.all_halves.iter().any(|half| half.iter().all(has_answered));
         assert!(may_vote, "election safety: {id:?} votes although it may have lost entries");
     }

@@ -180,6 +180,21 @@ fn two_of_three_in_doubt_wait_for_the_third() {
 }
 
 #[test]
+fn a_cut_of_the_first_write_keeps_no_server_from_founding_the_cluster() {
+    for victim in [id(1), id(2)] {
+        let mut world = World::new(3, 1);
+        kill_all(&mut world);
+        world.servers.get_mut(&victim).unwrap().disk.doubt =
+            Some(Doubt { next: LogIndex(0), segment: 1, offset: 64, len: 0 });
+        [id(1), id(2)].into_iter().for_each(|node| world.start(node));
+        world.found();
+        world.await_leader();
+        assert!(!is_in_doubt(&world, victim));
+        assert_eq!(world.servers[&victim].disk.doubt, None);
+    }
+}
+
+#[test]
 fn a_restart_does_not_end_a_doubt() {
     let (mut world, leader) = World::founded(3, 15);
     world.commit(leader, 1, b"x");
