@@ -156,6 +156,7 @@ impl Sim {
         let hanging =
             self.counted_by(status).into_iter().filter(|it| self.machines[*it].disk_faults.hangs);
         wrong.extend(hanging.map(|it| format!("counts on {}, whose disk hangs", host_name(it))));
+        let state = self.machines[leader].host.as_deref().and_then(|node| node.view().state());
         // Agents have sessions only with servers.
         let sees = |other: &usize| status.server || self.options.is_server(*other);
         for other in
@@ -178,6 +179,12 @@ impl Sim {
                 wrong.push(format!("does not list {name} as {role:?}"));
             } else if machine.host.is_none() && is_alive {
                 wrong.push(format!("lists {name} as alive"));
+            } else if let Some(member) = listed.filter(|it| it.status == MemberStatus::Failed)
+                && status.server
+                && let Some(node) = state.as_ref().and_then(|it| it.known_node(&member.name))
+                && (node.profile.id, node.profile.has_left) == (member.id, true)
+            {
+                wrong.push(format!("lists {name} as failed, although it has left"));
             }
         }
         wrong

@@ -36,7 +36,11 @@ impl Peers {
         let mut members: Vec<Member> = newest
             .values()
             .map(|peer| {
-                self.member(&peer.hello, peer.team.as_deref(), self.status_of(peer, &silent))
+                let status = self.status_of(peer, &silent);
+                let mut member = self.member(&peer.hello, peer.team.as_deref(), status);
+                // Without a session it could not say that it has space again.
+                member.disk_full &= peer.session.is_some();
+                member
             })
             .collect();
         members.push(own);
@@ -64,6 +68,11 @@ impl Peers {
                 if let Some(it) = member.work.avoided.as_mut().filter(|it| !it.teams.is_empty()) {
                     let teams = Vec::from_iter(it.teams.iter().map(String::as_str)).join(", ");
                     it.reason = format!("only for jobs of {teams}: {}", it.reason);
+                }
+                // It may have told only the leader that it leaves.
+                let has_left = node.profile.has_left && node.profile.id == member.id;
+                if has_left && member.status == MemberStatus::Failed {
+                    member.status = MemberStatus::Left;
                 }
                 member.work.gone_since =
                     node.gone_since.filter(|_| member.status != MemberStatus::Alive);

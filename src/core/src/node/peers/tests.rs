@@ -106,17 +106,20 @@ fn a_server_that_has_left_believes_other_servers_about_the_leader() {
 }
 
 #[test]
-fn the_full_disk_of_a_node_counts_until_it_has_left() {
-    for left in [false, true] {
+fn the_full_disk_of_a_node_counts_until_it_has_left_or_is_gone() {
+    for (left, is_gone) in [(false, false), (true, false), (false, true)] {
         let mut peers = alone(NodeRole::Agent);
         let id = meet(&mut peers, 1, "s1", &[]);
         let hello = Hello { left, disk_full: true, ..peers.hello_of(id).unwrap().clone() };
         let messages = vec![Message::Hello(Box::new(hello))];
         let payload = encode(&Envelope { wall: Wall::EPOCH, messages, stamp: None });
         peers.on_frame(NOW, SessionId(1), &payload, &Replica::default());
+        if is_gone {
+            peers.on_disconnected(NOW, SessionId(1));
+        }
         effects(&mut peers);
         let members = peers.members(NOW, &crate::state::State::default());
-        assert_eq!(members.iter().any(|it| it.disk_full), !left);
+        assert_eq!(members.iter().any(|it| it.disk_full), !left && !is_gone);
     }
 }
 
