@@ -12,6 +12,7 @@ use crate::jobs::lineage::Lineage;
 use crate::jobs::options::Expect;
 pub use crate::jobs::outcome::Outcome;
 use crate::jobs::run_details::{Caller, InTurn, LinkProgress, RunRequest, StepExecution};
+use crate::jobs::run_status::Group;
 use crate::jobs::run_values::{Values, len_of};
 use crate::jobs::text_ends::{error_line, last_line};
 use crate::jobs::workflow_run::{Start, StepStatus, WorkflowRun};
@@ -169,6 +170,10 @@ pub struct ExecutionDetails {
     #[doc(hidden)]
     #[serde(default, rename = "left_out@2")]
     pub left_out: Option<Arc<Vec<NodeName>>>,
+    /// The results of its run, while the state remembers it as lost and that run has ended.
+    #[doc(hidden)]
+    #[serde(default, rename = "ended_run@2")]
+    pub ended_run: Option<Box<Group>>,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because

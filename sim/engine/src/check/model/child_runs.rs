@@ -32,6 +32,8 @@ pub(crate) struct Workflows {
     inherited: BTreeMap<ExecutionId, (Wall, Runs)>,
     /// The times that clients have chosen for runs.
     pub(super) asked: BTreeMap<ExecutionId, Wall>,
+    /// For each run that has failed, the number of its executions that have not succeeded since.
+    pub(super) failures: BTreeMap<ExecutionId, u32>,
     /// Ends of parents in this entry that have not reached the child yet.
     ends: VecDeque<(JobName, End)>,
 }

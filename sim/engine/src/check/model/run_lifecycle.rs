@@ -445,6 +445,9 @@ impl Model {
         let is_paused =
             has_failed && !self.is_paused_later(row) && self.pause_if_failing(context, &row.job);
         self.ended_runs.insert(row.id, (group, is_paused));
+        if self.level >= Level::VERDICTS && group.failed > 0 {
+            self.workflows.failures.insert(row.group, group.failed);
+        }
         if let Some(job) = self.jobs.get_mut(&row.job) {
             job.last_group = Some((row.group, group));
         }
@@ -513,7 +516,12 @@ impl Model {
         if succeeds || (is_last && self.level < Level::QUIET_CORRECTIONS) {
             self.settle(context, &row.job);
         }
-        if succeeds {
+        let failures = self.workflows.failures.get_mut(&row.group).filter(|_| is_news);
+        let is_whole = failures.is_some_and(|left| {
+            *left = left.saturating_sub(1);
+            *left == 0
+        });
+        if succeeds || (is_whole && !is_last && Some(row.not_before) >= row.finished_at) {
             match self.level >= Level::JOINS {
                 true => self.on_late_success(row),
                 false => self.follow_late(context, &row.job, row.group),

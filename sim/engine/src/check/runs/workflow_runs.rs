@@ -6,6 +6,8 @@
 //! - A job reads one run: when it starts for a time, each of its parents has ended for that time,
 //!   and has succeeded if the job runs on success.
 //! - Every job after a run has a record of it, as soon as none of them is active for its time.
+//! - A run on one node that starts only after it was given up, and succeeds, is followed by each
+//!   job that waits for its success alone.
 //!
 //! This holds for jobs with one first job, and for runs that began after the last change of the
 //! parents between the two.
@@ -13,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::history::change::Change;
-use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::id::{ExecutionId, JobName, LogIndex};
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::options::RunOn;
 use cronclave_core::state::State;
@@ -36,6 +38,9 @@ pub(crate) struct WorkflowRuns {
     begun: BTreeMap<(JobName, Wall), LogIndex>,
     /// Those of these runs that have ended, and whose records are not checked yet.
     unchecked: BTreeSet<(JobName, Wall)>,
+    /// When each lost execution was given up, and the runs that have had more than one execution.
+    lost: BTreeMap<ExecutionId, Wall>,
+    several: BTreeSet<ExecutionId>,
 }
 
 impl WorkflowRuns {
@@ -47,6 +52,8 @@ impl WorkflowRuns {
             ended: BTreeMap::new(),
             begun: BTreeMap::new(),
             unchecked: BTreeSet::new(),
+            lost: BTreeMap::new(),
+            several: BTreeSet::new(),
         }
     }
 
@@ -76,6 +83,7 @@ impl WorkflowRuns {
                 && row.course.step.is_none()
             {
                 self.on_record(state, row);
+                self.check_late_start(judge, applied, row);
             }
         }
         for row in state.waiting().filter(|row| row.id.claim == applied.index) {
@@ -103,6 +111,34 @@ impl WorkflowRuns {
         if parents_of(state, &row.job).is_empty() && !is_refused && !self.begun.contains_key(&key) {
             self.begun.insert(key.clone(), row.group.claim);
             self.unchecked.insert(key);
+        }
+    }
+
+    fn check_late_start(&mut self, judge: &mut Judge, entry: &AppliedEntry<'_>, row: &Execution) {
+        let state = entry.state;
+        let open = || state.job(&row.job).into_iter().flat_map(|job| state.open_of(job));
+        if row.id != row.group || open().any(|it| it.group == row.group) {
+            self.several.insert(row.group);
+        }
+        if row.outcome == Outcome::Lost && state.level() >= Level::VERDICTS {
+            self.lost.extend(row.finished_at.map(|at| (row.id, at)));
+        } else if self.lost.remove(&row.id).is_some_and(|at| row.not_before > at)
+            && row.outcome == Outcome::Succeeded
+            && row.course.request.is_none()
+            && !self.several.contains(&row.group)
+        {
+            for child in state.children_of(&row.job).filter_map(|name| state.job(name)) {
+                let (name, rules) = (&child.spec.name, child.spec.rules());
+                let follows = |it: &Execution| it.job == *name && it.id.claim == entry.index;
+                let is_recorded = |it: &Change| matches!(it, Change::Put(it) if follows(it));
+                let holds = rules.parents.len() > 1
+                    || rules.run_on != RunOn::Success
+                    || state.open_of(child).any(|it| follows(it))
+                    || entry.changes.iter().any(is_recorded);
+                self.count.check(judge, holds, || {
+                    format!("{} has started late and succeeded, and {name} does not follow", row.id)
+                });
+            }
         }
     }
 

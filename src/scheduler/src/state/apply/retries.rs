@@ -144,6 +144,7 @@ impl State {
             return self.correct_step(turn, record, result);
         }
         let mut record = book(record, result, turn.stamp);
+        let ended_run = record.course.ended_run.take();
         self.capacity.spend_output(&mut record, turn.stamp);
         let Some(job) = self.job(&record.job).cloned() else { return };
         let mut job = (*job).clone();
@@ -174,6 +175,11 @@ impl State {
             Some(group) => count_late_success(group),
             None => self.runs.correct_group(record.group),
         }
+        let ended_run = ended_run.filter(|_| is_success).map(|mut run| {
+            count_late_success(&mut run);
+            self.runs.keep_results(&record.job, *run);
+            *run
+        });
         let before = job.status;
         if let (true, Some(group)) = (over, job.last_group) {
             job.status = group.status();
@@ -202,6 +208,12 @@ impl State {
         if let (true, Some(group)) = (succeeds, last) {
             turn.repairs.insert(record.group);
             self.follow_late(turn, &record, group);
+        } else if let Some(run) = ended_run.filter(|it| !over && it.status() == JobStatus::Success)
+            && record.not_before >= lost_at
+        {
+            // A late start is a late run, which has its children. A mere late result can be days
+            // old, and starts none behind those of a later run.
+            self.follow_late(turn, &record, run);
         }
     }
 }

@@ -72,6 +72,9 @@ impl State {
         if !(sets_status && self.pause_if_failing(turn, &mut job, &record, end.outcome)) {
             self.notice_end(turn.stamp, &job, end, &record);
         }
+        if self.level >= Level::VERDICTS && for_children.failed > 0 {
+            self.runs.keep_results(&record.job, for_children);
+        }
         self.settle(turn, job, sets_status);
         self.follow(turn, &record, for_children);
     }

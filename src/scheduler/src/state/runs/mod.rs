@@ -229,6 +229,17 @@ impl Runs {
         self.groups.get_mut(&id).into_iter().for_each(count_late_success);
     }
 
+    /// Gives the results of a run that has ended to its lost executions, which may still start.
+    pub(crate) fn keep_results(&mut self, job: &JobName, run: Group) {
+        for id in self.lost_by_job.of(job).rev().take_while(|id| *id >= run.id) {
+            for all in [&mut self.lost, &mut self.found] {
+                if all.get(&id).is_some_and(|it| it.group == run.id) {
+                    Arc::make_mut(&mut all[&id]).course.ended_run = Some(Box::new(run));
+                }
+            }
+        }
+    }
+
     /// Counts an ended execution in its group. Returns the group if it was the last open one.
     pub(crate) fn leave_group(&mut self, record: &Execution) -> Option<Group> {
         debug_assert!(!self.open.contains_key(&record.id), "{} is still open", record.id);

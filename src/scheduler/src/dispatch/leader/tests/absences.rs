@@ -287,6 +287,41 @@ fn lost_execution_that_never_started_follows_the_misfire_policy() {
 }
 
 #[test]
+fn children_follow_a_late_start_but_no_late_result_behind_a_later_run() {
+    for (has_started, tags) in
+        [(false, json!({ "host": "b" })), (true, json!({ "host": "b" })), (false, json!({}))]
+    {
+        let mut world = World::new(&json!({ "tags": tags }));
+        let child = json!({ "name": "next", "parent_job": "job", "tags": { "host": "a" },
+            "schedule": "@manually", "executor": "shell", "executor_config": { "command": "true" } });
+        let child = parse_job(child.to_string().as_bytes(), &|_| Ok(())).unwrap();
+        world.bench.put_with("", |_| child);
+        world.run();
+        if has_started {
+            world.after(0);
+        }
+        world.lose();
+        let parent = world.bench.state.jobs().next().unwrap();
+        let mut later = JobSpec::clone(&parent.spec);
+        let (lost, own) = (parent.last_group.unwrap().id, later.clone());
+        later.tags = world.bench.nodes[0].tags.clone().into();
+        world.bench.put_with("", |_| later);
+        world.run();
+        world.after(0);
+        world.after(1);
+        world.bench.put_with("", |_| own);
+        world.come_back();
+        world.finish_last();
+        world.after(1);
+        let children = world.history.values().filter(|it| it.course.after == Some(lost));
+        let outcomes: Vec<_> = children.map(|it| it.outcome).collect();
+        let expected = [Outcome::Skipped, Outcome::Succeeded];
+        assert_eq!(outcomes, expected[..2 - usize::from(has_started)], "{tags}");
+        assert!(world.history.values().all(|it| it.course.ended_run.is_none()));
+    }
+}
+
+#[test]
 fn execution_whose_result_its_node_has_lost_does_not_start_again() {
     let mut world = World::new(&json!({ "tags": { "host": "b" } }));
     world.run();
