@@ -195,7 +195,8 @@ impl Lead {
         from: NodeId,
         report: Report,
     ) {
-        if context.storage.full().is_some() {
+        // An entry that is not applied yet may have moved the execution to this node.
+        if context.storage.full().is_some() || !self.is_fresh() {
             return;
         }
         let execution = report.execution;
@@ -210,9 +211,6 @@ impl Lead {
             Progress::Started(_) => (false, 0),
             Progress::Unstarted => return self.on_unstarted(context, from, execution),
         };
-        if !self.is_fresh() {
-            return;
-        }
         // If an execution was claimed and is not open, its end is already recorded. A later claim
         // may be that of a successor of this leader, so only a committed entry acknowledges it.
         let is_claimed = Some(execution.claim) <= context.state.applied();

@@ -238,6 +238,34 @@ fn a_result_with_an_unknown_claim_is_acknowledged_only_after_a_commit() {
 }
 
 #[test]
+fn a_report_is_rejected_only_by_a_leader_that_has_applied_its_log() {
+    use crate::jobs::execution::{Target, Trigger};
+    use crate::state::claim::{Claim, Plan};
+    use crate::state::command::{Command, Timing};
+    for (mut bench, is_rejected) in [(Bench::start(), false), (Bench::lead(), true)] {
+        let job = br#"{"name": "a", "schedule": "@manually", "command": "true"}"#;
+        let spec = Arc::new(crate::jobs::json::parse_job(job, &|_| Ok(())).unwrap());
+        let (job, due) = (spec.name.clone(), bench.now.wall);
+        let apply = |state: &mut State, index, command| {
+            state.apply(LogIndex(index), &Stamped { stamp: due, id: None, command, by: None });
+        };
+        let timing = Timing { anchor: due, next: None };
+        apply(&mut bench.state, 100, Command::PutJob { spec, timing });
+        let revision = bench.state.job(&job).unwrap().revision;
+        let plan = Plan::Run(vec![Target { id: NodeId(8), name: config(8).name }]);
+        let claim = Claim { job, revision, trigger: Trigger::Manual, due, next: None, plan };
+        apply(&mut bench.state, 101, Command::Claim(vec![claim]));
+        let execution = bench.state.open().next().unwrap().id;
+        let report = Report { execution, progress: Progress::Started(due) };
+        bench.ask(|lead, context| lead.on_report(context, OTHER, report));
+        let rejects = |effect: &LeadEffect| {
+            matches!(effect, LeadEffect::Output(Output::Event(Event::Rejected { .. })))
+        };
+        assert_eq!(bench.effects().iter().any(rejects), is_rejected);
+    }
+}
+
+#[test]
 fn a_server_is_not_reported_as_gone_by_an_uncommitted_configuration() {
     let mut bench = Bench::lead();
     bench.raft.is_settled = false;
