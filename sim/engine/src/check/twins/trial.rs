@@ -303,7 +303,10 @@ impl Bench {
         let now = clocks(BEGIN + self.now);
         let first_end = |bench: &Self| {
             let heard = bench.processes.iter().filter(|(_, it)| bench.reaches(it.0));
-            heard.map(|(id, it)| (*id, *it)).min_by_key(|(_, it)| it.1)
+            // The forms number their executions differently, so the time decides a tie.
+            let record = |id| bench.state.live_execution(id).or(bench.history.get(&id));
+            let time = |id| record(id).map(|it| it.time());
+            heard.map(|(id, it)| (*id, *it)).min_by_key(|(id, it)| (it.1, time(*id)))
         };
         if let Some((execution, (.., outcome))) = first_end(self).filter(|(_, it)| it.1 <= self.now)
         {
