@@ -231,9 +231,10 @@ impl Runs {
 
     /// Gives the results of a run that has ended to its lost executions, which may still start.
     pub(crate) fn keep_results(&mut self, job: &JobName, run: Group) {
+        let may_start = |it: &Arc<Execution>| it.group == run.id && it.course.workflow.is_none();
         for id in self.lost_by_job.of(job).rev().take_while(|id| *id >= run.id) {
             for all in [&mut self.lost, &mut self.found] {
-                if all.get(&id).is_some_and(|it| it.group == run.id) {
+                if all.get(&id).is_some_and(may_start) {
                     Arc::make_mut(&mut all[&id]).course.ended_run = Some(Box::new(run));
                 }
             }
