@@ -161,6 +161,10 @@ pub struct StepExecution {
     #[doc(hidden)]
     #[serde(default, rename = "link@2")]
     pub link: Option<LinkProgress>,
+    /// Whether it was lost in a step with `run_on: always`. Its process can outlast that version.
+    #[doc(hidden)]
+    #[serde(default, rename = "is_lost_cleanup@2")]
+    pub is_lost_cleanup: bool,
 }
 
 /// The progress of a step that runs another job or waits for one.

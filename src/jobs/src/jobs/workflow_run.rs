@@ -234,6 +234,7 @@ impl WorkflowRun {
             round: self.round,
             name: step.name.clone(),
             position,
+            is_lost_cleanup: false,
             part: part.unwrap_or_default(),
             item: part.and_then(|part| progress.parts.get(part)?.item.clone()),
             nodes: if missing.is_empty() { self.nodes_for(step) } else { missing.to_vec() },

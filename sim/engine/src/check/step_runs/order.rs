@@ -56,7 +56,7 @@ impl StepRuns {
                 continue;
             }
             let is_spared = step.run_on == StepRunOn::Always
-                && !round.is_cancelled_twice
+                && run.rounds.range(place.round..).all(|(_, it)| !it.is_cancelled_twice)
                 && !self.cancelled.contains(&record.id);
             let wrong = if is_spared && record.course.cancelled.is_some() {
                 Some("is cancelled, though it always runs".to_owned())

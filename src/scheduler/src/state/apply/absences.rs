@@ -22,6 +22,7 @@ use crate::id::{ExecutionId, JobName};
 use crate::jobs::absence::Absence;
 use crate::jobs::execution::{Execution, Outcome, RunResult, Target};
 use crate::jobs::job::Job;
+use crate::jobs::options::steps::StepRunOn;
 use crate::state::State;
 use crate::state::admission::{AdmissionView, Reason};
 use crate::state::level::Level;
@@ -36,6 +37,11 @@ impl State {
         let is_silent = self.level >= Level::ABSENCES && Reason::is_silence(&record.reason);
         let absence = if is_retried { Absence::Replaced } else { Absence::Silent };
         lost.course.absence = (is_silent && record.node.is_some()).then_some(absence);
+        if let Some(own) = lost.course.step.as_mut().filter(|_| is_silent) {
+            let step = self.workflow_run(own.run).and_then(|run| run.step(own.position));
+            let is_cleanup = step.is_some_and(|(step, _)| step.run_on == StepRunOn::Always);
+            Arc::make_mut(own).is_lost_cleanup = is_cleanup;
+        }
         if self.job_of(record).is_some() {
             self.store_lost(Arc::new(lost));
         } else if is_silent {

@@ -134,8 +134,11 @@ impl State {
         };
         let is_one = |it: &&Arc<Execution>| it.course.step.as_deref().is_some_and(is_cancelled);
         let rows: Vec<_> = self.open_of(&job).filter(is_one).cloned().collect();
-        let lost: Vec<_> = self.unreported_of(&job).filter(is_one).map(|it| it.id).collect();
-        lost.into_iter().for_each(|id| self.mark_cancelled(id, reason));
+        // A lost execution may be of an earlier round, which had other steps.
+        let is_second = run.cancels > 1;
+        let is_ended =
+            |step: &StepExecution| step.run == record.id && (is_second || !step.is_lost_cleanup);
+        self.cancel_lost_of(&job, |it| it.course.step.as_deref().is_some_and(is_ended), reason);
         for row in rows {
             self.cancel_row(turn, &row, reason);
         }

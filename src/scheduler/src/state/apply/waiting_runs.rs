@@ -16,7 +16,6 @@ use crate::jobs::execution::{
     Execution, ExecutionKind, Marks, Outcome, Phase, RunResult, Target, Trigger,
 };
 use crate::jobs::job::{Concurrency, Job, JobSpec};
-use crate::jobs::options::steps::StepRunOn;
 use crate::jobs::run_details::InTurn;
 use crate::jobs::run_status::Group;
 use crate::planted::stress::{Limit, limit};
@@ -266,11 +265,7 @@ impl State {
             ExecutionKind::Step | ExecutionKind::Approval | ExecutionKind::Link => false,
         };
         let rows: Vec<Arc<Execution>> = self.open_of(job).filter(is_one).cloned().collect();
-        let is_cleanup = |it: &Execution| {
-            let name = it.course.step.as_ref().map(|it| &it.name);
-            let mut steps = job.spec.rules().steps.all().iter();
-            steps.any(|step| Some(&step.name) == name && step.run_on == StepRunOn::Always)
-        };
+        let is_cleanup = |it: &Execution| it.course.step.iter().any(|it| it.is_lost_cleanup);
         // An active workflow cancels its own steps.
         let found = self.found_of(job).filter(|it| self.workflow_run(it.run()).is_none());
         let found: BTreeSet<ExecutionId> =

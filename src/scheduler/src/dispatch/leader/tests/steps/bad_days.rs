@@ -327,3 +327,23 @@ fn retry_without_a_node_does_not_give_way_to_a_forced_run() {
     cluster.apply(Command::Claim(vec![Claim { job, revision, trigger, due, next: None, plan }]));
     assert_eq!(cluster.row(run).outcome, Outcome::Running);
 }
+
+#[test]
+fn cancel_of_a_repeat_with_other_steps_ends_a_lost_step_and_spares_a_lost_cleanup() {
+    use crate::dispatch::repeats::Version;
+    let steps = json!([{ "name": "tidy", "run_on": "always" }, { "name": "work" }]);
+    let mut cluster = Cluster::new(json!({ "steps": steps }));
+    let run = cluster.run();
+    let lost = ["work", "tidy"].map(|name| {
+        let execution = cluster.order(name).0.execution;
+        let result = RunResult::new(Outcome::Lost, "its node did not answer for 60 s".to_owned());
+        cluster.end(name, result);
+        execution
+    });
+    cluster.put(json!({ "steps": [{ "name": "new" }, { "name": "last", "run_on": "always" }] }));
+    cluster.repeat(run, RepeatFrom::Start, Some(Version::Current));
+    cluster.cancel(run);
+    let state = &cluster.bench.state;
+    let is_cancelled = lost.map(|id| state.cancellable(id).unwrap().course.cancelled.is_some());
+    assert_eq!(is_cancelled, [true, false]);
+}
