@@ -161,8 +161,10 @@ impl CommittedEntries {
         id: NodeId,
         log: &Image,
     ) {
+        // The log that an installed snapshot replaces is on the disk for one more sync.
+        let replaced = log.covered.filter(|last| log.at(*last) != commits.at(*last));
         for (index, has) in log.marks() {
-            if let Some(committed) = commits.at(index) {
+            if let Some(committed) = commits.at(index).filter(|_| Some(index) > replaced) {
                 self.same(judge, id, index, (has, committed));
             }
         }
