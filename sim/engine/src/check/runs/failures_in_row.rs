@@ -44,6 +44,10 @@ pub(super) fn after_each(
         let (before, after) = (old.recent.failed_in_row, new.recent.failed_in_row);
         let mut ended =
             actual.records.values().filter(|it| it.job == *job && !it.outcome.is_open());
+        // A rename can give the name to another job that was created by the same entry.
+        if old.revision != new.revision && ended.clone().next().is_none() {
+            continue;
+        }
         // The events of a job with reruns are not predicted.
         let is_right = match model.declined.has(job) {
             true => {
