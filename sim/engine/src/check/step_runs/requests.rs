@@ -178,7 +178,9 @@ impl Times {
     ) -> Option<String> {
         let job = state.job(&backfill.plan.job)?;
         let is_own = |it: &&Arc<Execution>| it.backfill() == Some(backfill.id);
-        self.taken.extend(state.open_of(job).filter(|it| !is_own(it)).map(|it| it.time()));
+        // A lost execution that still runs has its time too.
+        let others = state.live_of(job).filter(|it| !is_own(it));
+        self.taken.extend(others.flat_map(|it| it.times()));
         let active: BTreeSet<_> = state.open().filter(is_own).map(|it| it.time()).collect();
         let may_move = !matches!(
             command,
@@ -188,7 +190,7 @@ impl Times {
         let is_missing = |it: &&Wall| !self.created.contains(it) && !self.taken.contains(it);
         let is_second = |new: &&Arc<Execution>| {
             Some(new.run().claim) == state.applied()
-                && state.open_of(job).any(|it| it.run() < new.run() && it.time() == new.time())
+                && state.live_of(job).any(|it| it.run() < new.run() && it.time() == new.time())
         };
         if !may_move && earlier != Some((job.next, job.cursor)) {
             Some(format!("has moved the next scheduled time from {earlier:?} to {:?}", job.next))
