@@ -258,7 +258,9 @@ impl StepRuns {
         }
         let own = self.of_job(state, job);
         let scheduled = own.clone().filter(|it| {
-            it.trigger == Trigger::Schedule || it.course.lineage.is_some() && !it.is_manual()
+            // A child that has lost its parent misses a time without a run of that.
+            let is_of_child = it.course.lineage.is_some() || it.trigger == Trigger::Parent;
+            it.trigger == Trigger::Schedule || is_of_child && !it.is_manual()
         });
         // A skipped time counts once somebody runs it after all.
         let has_run = |time| own.clone().any(|it| it.time() == time && has_succeeded(it));
