@@ -333,6 +333,10 @@ impl Sim {
             Action::Loss(_) | Action::Partition(_) | Action::Isolate(..) => {
                 all.for_each(|host| self.checkers.disturb(now, host));
             }
+            // Those that have to dial a server are cut off from it until its name follows.
+            Action::Move(_) if targets.iter().any(|it| self.options.is_server(*it)) => {
+                all.for_each(|host| self.checkers.disturb(now, host));
+            }
             _ if action.is_fault() => {
                 targets.iter().for_each(|&host| self.checkers.disturb(now, host));
             }
