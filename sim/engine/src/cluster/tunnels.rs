@@ -89,6 +89,13 @@ impl Sim {
         to: usize,
         packet: Packet,
     ) -> Option<(usize, Packet)> {
+        // The server may have started since the agent has dialled it.
+        if let (Packet::Open { .. }, Some((relay, _))) = (&packet, self.tunnels.last.get_mut(&from))
+            && relay.0 == to
+            && self.machines[to].host.is_some()
+        {
+            relay.1 = self.machines[to].life;
+        }
         let Packet::Relayed { origin, target, packet: inner } = packet else {
             return Some((from, packet));
         };
