@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::history::query::{Order, Query, Select, Sort};
-use cronclave_core::id::LogIndex;
+use cronclave_core::id::{LogIndex, NodeId};
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::node::config::NodeRole;
 use cronclave_core::state::State;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
+use super::protocol::is_majority;
 use super::{Event, Sim};
 use crate::check::observations::FinalState;
 use crate::plan::{Action, Setting};
@@ -138,19 +139,26 @@ impl Sim {
     }
 
     /// Returns whether lost disks and cut logs together exceed the failure tolerance. The manual
-    /// leaves that to an operator.
+    /// leaves that to an operator. The removal of a dead server lowers that tolerance.
     fn needs_recovery(&self) -> bool {
         let members = self.members();
         let mut hosts = members.iter().filter_map(|it| self.machines[*it].host.as_ref());
-        hosts.any(|host| host.status().doubt.is_some())
+        let configs = self.checkers.committed_configs_since(self.checkers.committed());
+        let has_shrunk_too_far = configs.iter().flat_map(|it| &it.halves).any(|voters| {
+            voters.len() < self.options.servers && !is_majority(voters, |id| self.has_disk(id))
+        });
+        (has_shrunk_too_far || hosts.any(|host| host.status().doubt.is_some()))
             && self.has_voter_without_disk()
             && !self.has_quorum(&members)
     }
 
+    fn has_disk(&self, id: NodeId) -> bool {
+        self.machines.iter().any(|it| it.config.id() == id)
+    }
+
     fn has_voter_without_disk(&self) -> bool {
-        let has_disk = |id| self.machines.iter().any(|it| it.config.id() == id);
         let mut hosts = self.members().into_iter().filter_map(|it| self.machines[it].host.as_ref());
-        hosts.any(|host| host.status().voters.iter().any(|id| !has_disk(*id)))
+        hosts.any(|host| host.status().voters.iter().any(|id| !self.has_disk(*id)))
     }
 
     /// Returns the servers that have to run at the end.
