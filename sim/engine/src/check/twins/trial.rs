@@ -298,17 +298,20 @@ impl Bench {
         self.now = end;
     }
 
+    /// Returns the process whose end the leader hears next.
+    fn first_end(&self) -> Option<(ExecutionId, (NodeId, Duration, Outcome))> {
+        let heard = self.processes.iter().filter(|(_, it)| self.reaches(it.0));
+        // The forms number their executions differently, so the time decides a tie.
+        let record = |id| self.state.live_execution(id).or(self.history.get(&id));
+        let time = |id| record(id).map(|it| it.time());
+        heard.map(|(id, it)| (*id, *it)).min_by_key(|(id, it)| (it.1, time(*id)))
+    }
+
     /// Records a result, or carries out the leader's decisions. Returns when more is to be done.
     fn step(&mut self, leader: &mut Leader) -> Option<Duration> {
         let now = clocks(BEGIN + self.now);
-        let first_end = |bench: &Self| {
-            let heard = bench.processes.iter().filter(|(_, it)| bench.reaches(it.0));
-            // The forms number their executions differently, so the time decides a tie.
-            let record = |id| bench.state.live_execution(id).or(bench.history.get(&id));
-            let time = |id| record(id).map(|it| it.time());
-            heard.map(|(id, it)| (*id, *it)).min_by_key(|(id, it)| (it.1, time(*id)))
-        };
-        if let Some((execution, (.., outcome))) = first_end(self).filter(|(_, it)| it.1 <= self.now)
+        if let Some((execution, (.., outcome))) =
+            self.first_end().filter(|(_, it)| it.1 <= self.now)
         {
             self.processes.remove(&execution);
             self.apply(Command::Finished {
@@ -378,7 +381,7 @@ impl Bench {
             leader.on_marked();
         }
         let wake = step.wake.map(|at| self.now + at.saturating_since(now.mono));
-        wake.into_iter().chain(first_end(self).map(|(_, it)| it.1)).min()
+        wake.into_iter().chain(self.first_end().map(|(_, it)| it.1)).min()
     }
 
     /// Returns the fact that an open execution starts.

@@ -175,11 +175,8 @@ impl State {
             Some(group) => count_late_success(group),
             None => self.runs.correct_group(record.group),
         }
-        let ended_run = ended_run.filter(|_| is_success).map(|mut run| {
-            count_late_success(&mut run);
-            self.runs.keep_results(&record.job, *run);
-            *run
-        });
+        let ended_run = ended_run.filter(|_| is_success);
+        let ended_run = ended_run.map(|run| self.runs.correct_ended_group(&record.job, *run));
         let before = job.status;
         if let (true, Some(group)) = (over, job.last_group) {
             job.status = group.status();

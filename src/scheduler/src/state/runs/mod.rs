@@ -241,6 +241,13 @@ impl Runs {
         }
     }
 
+    /// Counts a lost execution as a success in the kept results of its run, and returns those.
+    pub(crate) fn correct_ended_group(&mut self, job: &JobName, mut run: Group) -> Group {
+        count_late_success(&mut run);
+        self.keep_results(job, run);
+        run
+    }
+
     /// Counts an ended execution in its group. Returns the group if it was the last open one.
     pub(crate) fn leave_group(&mut self, record: &Execution) -> Option<Group> {
         debug_assert!(!self.open.contains_key(&record.id), "{} is still open", record.id);
