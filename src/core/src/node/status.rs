@@ -40,9 +40,8 @@ pub(super) fn status(
 
 /// Returns the replicated state as this server has applied it; `None` on an agent.
 pub(super) fn view(replica: &Replica, peers: &Peers) -> Option<View> {
-    Some(View {
-        state: replica.state()?,
-        applied: replica.raft().applied,
-        leader: peers.leader().map(|id| peers.name_of(id)),
-    })
+    let state = replica.state()?;
+    // Raft applies entries while it takes messages, and its status follows later in the turn.
+    let applied = replica.raft().applied.max(state.applied());
+    Some(View { state, applied, leader: peers.leader().map(|id| peers.name_of(id)) })
 }
