@@ -201,7 +201,9 @@ impl TeamRules {
             [before, after].iter().filter_map(|it| it.job(job)).any(|it| it.spec.is_child())
         };
         // A run that has called a job before the team got it goes on when the called run ends.
-        let own = actual.records.values().filter(|it| is_own(it.job.as_str()));
+        // The runs of a deleted job end without a record.
+        let ended = before.open().filter(|it| after.open_execution(it.id).is_none());
+        let own = actual.records.values().chain(ended).filter(|it| is_own(it.job.as_str()));
         let above = |it: &&Arc<Execution>| before.open_execution(it.caller()?.run);
         let callers = Vec::from_iter(
             own.flat_map(|it| std::iter::successors(Some(it), above)).map(|it| &it.job),
