@@ -288,12 +288,12 @@ fn lost_execution_that_never_started_follows_the_misfire_policy() {
 
 #[test]
 fn children_follow_a_late_start_but_no_late_result_behind_a_later_run() {
-    for (has_started, tags) in
-        [(false, json!({ "host": "b" })), (true, json!({ "host": "b" })), (false, json!({}))]
-    {
+    let on_b = json!({ "host": "b" });
+    for (has_started, tags) in [(false, on_b.clone()), (true, on_b), (false, json!({}))] {
         let mut world = World::new(&json!({ "tags": tags }));
         let child = json!({ "name": "next", "parent_job": "job", "tags": { "host": "a" },
-            "schedule": "@manually", "executor": "shell", "executor_config": { "command": "true" } });
+            "schedule": "@manually", "executor": "shell",
+            "executor_config": { "command": "true" } });
         let child = parse_job(child.to_string().as_bytes(), &|_| Ok(())).unwrap();
         world.bench.put_with("", |_| child);
         world.run();
