@@ -116,9 +116,10 @@ impl Sim {
     /// starts those again that have left too early.
     fn repair_members(&mut self, passed: Duration) {
         for host in self.members() {
-            // A removal or a failed sync can still stop a server.
+            // A removal, a failed sync or a new level can still stop a server.
             let machine = &self.machines[host];
-            if self.was_unwanted(host) || machine.sync_failed == Some(machine.boots) {
+            let halts = [machine.sync_failed, machine.was_too_old];
+            if self.was_unwanted(host) || halts.contains(&Some(machine.boots)) {
                 self.boot(host);
             }
             if self.is_too_old(host) {

@@ -56,6 +56,8 @@ pub(crate) struct Machine {
     pub(crate) boots: u64,
     /// The number of starts when a sync failed, until the machine loses its power.
     pub(crate) sync_failed: Option<u64>,
+    /// The number of starts when its node last halted because its version was too old.
+    pub(crate) was_too_old: Option<u64>,
     /// Rises when a node starts or goes down. Events of an earlier life are void.
     pub(crate) life: u64,
     pub(crate) clock: Clock,
@@ -138,6 +140,7 @@ impl Machine {
             store: None,
             boots: 0,
             sync_failed: None,
+            was_too_old: None,
             life: 0,
             clock: Clock::new(off),
             disk_faults: DiskFaults::default(),

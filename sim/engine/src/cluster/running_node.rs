@@ -643,10 +643,11 @@ impl Sim {
     }
 
     fn halt(&mut self, index: usize, reason: &str) {
-        let machine = &self.machines[index];
+        let machine = &mut self.machines[index];
         let has_failed = machine.host.as_ref().is_some_and(|host| host.writer.has_failed);
         let is_too_old = machine.level < Level::KNOWN && reason.starts_with(TOO_OLD);
         let is_excused = has_failed || machine.disk_faults.is_corrupt || is_too_old;
+        machine.was_too_old = is_too_old.then_some(machine.boots);
         self.see(&Observation::Halted { host: index, reason, is_excused });
         self.tell(index, || What::Event(format!("it halts: {reason}")));
         self.end(index);
