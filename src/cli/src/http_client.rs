@@ -96,7 +96,7 @@ fn local_secret(_asked: &Url, _response: &Response) -> Option<String> {
 
 /// Returns no directory, since no agent runs on this system.
 #[cfg(not(target_os = "linux"))]
-fn data_dir_of_agent() -> Option<std::path::PathBuf> {
+fn data_dir_of_agent() -> Option<PathBuf> {
     None
 }
 
