@@ -116,12 +116,15 @@ impl Accounts {
         all.into_iter().map(|at| &self.runs[*at]).collect()
     }
 
-    /// Returns whether a run has a late result, and the history may have deleted what has made up
-    /// for its loss before. Records are deleted in the order of their ends.
+    /// Returns whether the history, which deletes records in the order of their ends, may have
+    /// deleted a success for the time of a run. A late result can be newer than what has made up
+    /// for its loss, and the oldest record of a child need not be its first for that time.
     fn may_outlive_reruns(&self, run: &RecordedRun) -> bool {
+        let is_cut = |time: Wall| Some(time) < self.scan.complete_from;
         run.records.iter().any(|it| {
-            matches!(it.course.absence, Some(Absence::Silent | Absence::Replaced))
-                && Some(it.claimed_at) < self.scan.complete_from
+            let is_late = matches!(it.course.absence, Some(Absence::Silent | Absence::Replaced));
+            let seems_first = run.results.is_regular && it.trigger == Trigger::Parent;
+            (is_late && is_cut(it.claimed_at)) || (seems_first && is_cut(it.time()))
         })
     }
 

@@ -86,7 +86,7 @@ pub(super) fn after_reruns(
             ..regular.clone()
         },
         (Verdict::Unknown, None) if regular.verdict != verdict => {
-            Finding::new(verdict, format!("the history may have deleted a rerun; {before}"))
+            Finding::new(verdict, format!("the history may have deleted a success; {before}"))
         }
         _ => {
             // A child has a record for each parent that has kept it from running.

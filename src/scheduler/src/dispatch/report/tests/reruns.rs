@@ -144,6 +144,20 @@ fn late_failure_that_outlives_its_rerun_in_the_history_is_unknown() {
 }
 
 #[test]
+fn failure_of_a_child_that_outlives_its_earlier_success_is_unknown() {
+    for (minutes, expected) in [(5, "unknown 1"), (60, "on_time 1")] {
+        let age = Duration::from_secs(minutes * 60);
+        let mut world = world_with(Limits { age, ..Limits::default() }, json!({}));
+        world.put("b", &json!({ "parents": ["a"] }));
+        world.end_at(10, Succeeded);
+        world.wall = minute(19);
+        world.ask("a", 10, RunRequest::default());
+        world.work(&mut |it| Some(if it.job == name("a") { Succeeded } else { Failed }));
+        assert_eq!(counts(&world.report(10, 10).jobs[1]), expected);
+    }
+}
+
+#[test]
 fn nodes_add_up_and_children_wait_for_the_last() {
     let mut world = world(json!({ "tags": {} }));
     world.put("b", &json!({ "parents": ["a"] }));
