@@ -174,6 +174,10 @@ pub struct ExecutionDetails {
     #[doc(hidden)]
     #[serde(default, rename = "ended_run@2")]
     pub ended_run: Option<Box<Group>>,
+    /// Whether it, or another execution of its run, has started late while it was lost.
+    #[doc(hidden)]
+    #[serde(default, rename = "run_started_late@2")]
+    pub run_started_late: bool,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because

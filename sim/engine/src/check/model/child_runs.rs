@@ -34,6 +34,8 @@ pub(crate) struct Workflows {
     pub(super) asked: BTreeMap<ExecutionId, Wall>,
     /// For each run that has failed, the number of its executions that have not succeeded since.
     pub(super) failures: BTreeMap<ExecutionId, u32>,
+    /// The executions that were lost when a lost one of their run started late.
+    pub(super) late: BTreeSet<ExecutionId>,
     /// Ends of parents in this entry that have not reached the child yet.
     ends: VecDeque<(JobName, End)>,
 }

@@ -521,7 +521,7 @@ impl Model {
             *left = left.saturating_sub(1);
             *left == 0
         });
-        if succeeds || (is_whole && !is_last && Some(row.not_before) >= row.finished_at) {
+        if succeeds || (is_whole && !is_last && self.workflows.late.contains(&row.id)) {
             match self.level >= Level::JOINS {
                 true => self.on_late_success(row),
                 false => self.follow_late(context, &row.job, row.group),

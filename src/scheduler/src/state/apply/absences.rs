@@ -168,6 +168,7 @@ impl State {
                 (record.outcome, record.course.awaits_slots) = (Outcome::Claimed, false);
                 record.not_before = turn.stamp;
             });
+            self.runs.note_late_start(&record);
         }
     }
 

@@ -206,7 +206,7 @@ impl State {
             turn.repairs.insert(record.group);
             self.follow_late(turn, &record, group);
         } else if let Some(run) = ended_run.filter(|it| !over && it.status() == JobStatus::Success)
-            && record.not_before >= lost_at
+            && record.course.run_started_late
         {
             // A late start is a late run, which has its children. A mere late result can be days
             // old, and starts none behind those of a later run.

@@ -231,11 +231,20 @@ impl Runs {
 
     /// Gives the results of a run that has ended to its lost executions, which may still start.
     pub(crate) fn keep_results(&mut self, job: &JobName, run: Group) {
-        let may_start = |it: &Arc<Execution>| it.group == run.id && it.course.workflow.is_none();
-        for id in self.lost_by_job.of(job).rev().take_while(|id| *id >= run.id) {
+        self.edit_lost_of(job, run.id, |lost| lost.course.ended_run = Some(Box::new(run)));
+    }
+
+    /// Notes a late start on all lost executions of its run, since any of them may end last.
+    pub(crate) fn note_late_start(&mut self, record: &Execution) {
+        self.edit_lost_of(&record.job, record.group, |lost| lost.course.run_started_late = true);
+    }
+
+    fn edit_lost_of(&mut self, job: &JobName, run: ExecutionId, edit: impl Fn(&mut Execution)) {
+        let may_start = |it: &Arc<Execution>| it.group == run && it.course.workflow.is_none();
+        for id in self.lost_by_job.of(job).rev().take_while(|id| *id >= run) {
             for all in [&mut self.lost, &mut self.found] {
                 if all.get(&id).is_some_and(may_start) {
-                    Arc::make_mut(&mut all[&id]).course.ended_run = Some(Box::new(run));
+                    edit(Arc::make_mut(&mut all[&id]));
                 }
             }
         }

@@ -288,8 +288,14 @@ fn lost_execution_that_never_started_follows_the_misfire_policy() {
 
 #[test]
 fn children_follow_a_late_start_but_no_late_result_behind_a_later_run() {
-    let on_b = json!({ "host": "b" });
-    for (has_started, tags) in [(false, on_b.clone()), (true, on_b), (false, json!({}))] {
+    let (on_b, on_both) = (json!({ "host": "b" }), json!({}));
+    for (has_started, is_late_on_a, tags) in [
+        (false, false, &on_b),
+        (true, false, &on_b),
+        (false, false, &on_both),
+        (true, false, &on_both),
+        (true, true, &on_both),
+    ] {
         let mut world = World::new(&json!({ "tags": tags }));
         let child = json!({ "name": "next", "parent_job": "job", "tags": { "host": "a" },
             "schedule": "@manually", "executor": "shell",
@@ -297,10 +303,14 @@ fn children_follow_a_late_start_but_no_late_result_behind_a_later_run() {
         let child = parse_job(child.to_string().as_bytes(), &|_| Ok(())).unwrap();
         world.bench.put_with("", |_| child);
         world.run();
+        let session = world.bench.nodes[0].session;
+        world.bench.nodes[0].session.take_if(|_| is_late_on_a);
         if has_started {
             world.after(0);
         }
         world.lose();
+        world.bench.nodes[0].session = session;
+        world.after(0);
         let parent = world.bench.state.jobs().next().unwrap();
         let mut later = JobSpec::clone(&parent.spec);
         let (lost, own) = (parent.last_group.unwrap().id, later.clone());
@@ -316,7 +326,7 @@ fn children_follow_a_late_start_but_no_late_result_behind_a_later_run() {
         let children = world.history.values().filter(|it| it.course.after == Some(lost));
         let outcomes: Vec<_> = children.map(|it| it.outcome).collect();
         let expected = [Outcome::Skipped, Outcome::Succeeded];
-        assert_eq!(outcomes, expected[..2 - usize::from(has_started)], "{tags}");
+        assert_eq!(outcomes, expected[..2 - usize::from(has_started && !is_late_on_a)], "{tags}");
         assert!(world.history.values().all(|it| it.course.ended_run.is_none()));
     }
 }
