@@ -324,10 +324,11 @@ impl Bench {
         // The last end sets the job's status, and the forms number their executions differently.
         step.lost.sort_by_key(|(id, _)| self.state.live_execution(*id).map(|it| it.time()));
         // A workflow gets its nodes two entries after its claim. For all forms to find the same
-        // nodes, the log refuses claims while the return of a node is being recorded, or an
-        // end, which may pause the job.
+        // nodes, the log refuses claims and placements while the return of a node is being
+        // recorded, and claims beside an end, which may pause the job.
         let is_inquiry = |it: &(_, Message)| matches!(it.1, Message::Inquire { .. });
-        let is_busy = step.messages.iter().any(is_inquiry)
+        let is_settling = step.messages.iter().any(is_inquiry);
+        let is_busy = is_settling
             || !step.lost.is_empty()
             || step.placements.iter().any(|it| {
                 (it.targets.is_empty() && it.begins.is_none())
@@ -373,7 +374,9 @@ impl Bench {
             leader.on_reported(execution);
         }
         if !step.placements.is_empty() {
-            self.apply(Command::Place(step.placements));
+            if !is_settling {
+                self.apply(Command::Place(step.placements));
+            }
             leader.on_placed();
         }
         if !step.marks.is_empty() {
