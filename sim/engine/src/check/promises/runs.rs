@@ -351,10 +351,10 @@ impl Case<'_> {
         let erases = earlier.is_some_and(|it| ![Outcome::Lost, record.outcome, kept].contains(&it));
         let is_rerun = record.course.workflow.as_ref().is_some_and(|it| it.round > 1);
         let is_old = self.runs.upgraded.contains(&record.id) || !self.has_verdicts();
-        // The cancel of a workflow has then only stopped the retry of work that was done.
-        let is_late_success = (earlier, record.outcome)
-            == (Some(Outcome::Cancelled), Outcome::Succeeded)
-            && ended(after).any(|it| it.course.step.is_some() && it.run() == record.id)
+        // What has failed or was cancelled is then only the retry of work that was done.
+        let mut steps = ended(after).filter(|it| it.course.step.is_some() && it.run() == record.id);
+        let is_late_success = earlier != Some(Outcome::Succeeded)
+            && steps.any(|it| it.outcome == Outcome::Succeeded)
             && before.open_execution(record.id).is_none();
         self.never(
             erases && !is_late_success && !(is_rerun && is_old),
