@@ -157,7 +157,7 @@ impl Sim {
         self.machines.iter().any(|it| it.config.id() == id)
     }
 
-    fn has_voter_without_disk(&self) -> bool {
+    pub(super) fn has_voter_without_disk(&self) -> bool {
         let mut hosts = self.members().into_iter().filter_map(|it| self.machines[it].host.as_ref());
         hosts.any(|host| host.status().voters.iter().any(|id| !self.has_disk(*id)))
     }

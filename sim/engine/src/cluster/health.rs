@@ -73,7 +73,10 @@ impl Sim {
         let is_sound = self.net.loss() == 0
             && running().all(|it| !self.options.dials_out(it) || hosts.contains(&it))
             && running().all(|a| self.is_well(a) && running().all(|b| self.is_linked(a, b)));
-        let is_there = |it: &Machine| it.host.is_some() || it.has_left || it.life == 0;
+        // A server that leaves right after the loss of its disk leaves its former vote behind.
+        let is_out =
+            |it: &Machine| it.has_left && !(it.lost_disks > 0 && self.has_voter_without_disk());
+        let is_there = |it: &Machine| it.host.is_some() || is_out(it) || it.life == 0;
         let is_whole = is_sound && !hosts.is_empty() && self.machines.iter().all(is_there);
         let whole_since = is_whole.then(|| self.health.whole_since.unwrap_or(now));
         self.checkers.on_network(self.since_begin(), is_sound);
