@@ -20,6 +20,8 @@ pub struct Script {
     pub name: &'static str,
     /// The numbers of servers. A sweep uses the first.
     sizes: Vec<usize>,
+    /// The situations that it is written for, with commas between them.
+    reaches: &'static str,
     lines: &'static str,
 }
 
@@ -27,9 +29,10 @@ pub struct Script {
 pub fn scripts() -> Vec<Script> {
     let script = |line: &'static str| {
         let (head, lines) = line.split_once(": ")?;
+        let (head, reaches) = head.split_once(" reaches ").unwrap_or((head, ""));
         let (name, sizes) = head.split_once(' ')?;
         let sizes = sizes.split(',').map(|it| it.parse().ok()).collect::<Option<_>>()?;
-        Some(Script { name, sizes, lines })
+        Some(Script { name, sizes, reaches, lines })
     };
     let lines = include_str!("sweep.txt").lines().filter(|line| !line.starts_with('#'));
     lines.map(|line| script(line).expect("a script has a name and sizes")).collect()
@@ -64,6 +67,17 @@ impl Script {
         plan.steps.push(Step { at: last, action: Action::NoAmbush });
         plan.end = last + Duration::from_millis(500);
         plan
+    }
+
+    /// Returns the situations of the script that fewer than three of five runs reach. Faults that
+    /// are aimed at such a script no longer test what its name says.
+    pub fn unreached(&self) -> Vec<&'static str> {
+        let is_reached = |name: &str, seed: u64| {
+            let report = run(&self.plan(seed, self.sizes[0]), World::Heap, Look::default());
+            report.coverage.counts().any(|(it, count)| it.as_str() == name && count > 0)
+        };
+        let is_rare = |name: &&str| (1..=5).filter(|seed| is_reached(name, *seed)).nth(2).is_none();
+        self.reaches.split_terminator(", ").filter(is_rare).collect()
     }
 
     /// Returns a plan for each event of the run with this seed, and for each fault at it.

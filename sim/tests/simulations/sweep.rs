@@ -13,3 +13,9 @@ fn each_script_holds_under_a_pair_of_faults() {
         assert_eq!(complaint(&plan, World::Heap), None, "{plan}");
     }
 }
+
+#[test]
+fn each_script_reaches_its_situations() {
+    let all = scripts().into_iter().map(|script| (script.name, script.unreached()));
+    assert_eq!(Vec::from_iter(all.filter(|(_, unreached)| !unreached.is_empty())), []);
+}

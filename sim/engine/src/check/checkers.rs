@@ -585,6 +585,11 @@ impl Checkers {
         self.situations.on_boot(&self.disks, host);
     }
 
+    /// The disk of a server has damaged a snapshot that it sends.
+    pub(crate) fn on_damaged_snapshot(&mut self, sender: NodeId) {
+        self.halts.damaged_senders.insert(sender);
+    }
+
     fn on_down(&mut self, host: usize, durable: Option<&Recovered>, loss: Loss) {
         let is_wiped = loss == Loss::Disk;
         self.halts.set_back.extend(is_wiped.then_some(host));

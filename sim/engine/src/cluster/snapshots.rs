@@ -72,11 +72,15 @@ impl Sim {
             task.perform(snapshots, &History::default())
         };
         let Some(mut done) = done else { return };
+        if matches!(done, SnapshotDone::Verified(Err(_))) {
+            self.checkers.note(Situation::DamagedSnapshotRejected);
+        }
         let machine = &mut self.machines[index];
         if let (SnapshotDone::Read(Some(part)), Some(host)) = (&mut done, &mut machine.host) {
             host.has_bad_snapshot |= machine.disk_faults.fails_read;
             if let Some((last, rest)) = part.split_last().filter(|_| host.has_bad_snapshot) {
                 *part = [rest, &[!last]].concat().into();
+                self.checkers.on_damaged_snapshot(host.id);
             }
         }
         self.give(index, Input::SnapshotDone { id, done });
@@ -86,7 +90,12 @@ impl Sim {
     fn note_task(&mut self, index: usize, task: &SnapshotTask) {
         let Some(host) = &mut self.machines[index].host else { return };
         match task {
-            SnapshotTask::Receive { .. } => host.is_receiving = true,
+            SnapshotTask::Receive { offset, .. } => {
+                host.is_receiving = true;
+                if *offset > 0 {
+                    self.checkers.note(Situation::SnapshotInChunks);
+                }
+            }
             // The file is opened, and nothing is on its way yet.
             SnapshotTask::Read { len: 0, .. } => {}
             SnapshotTask::Read { file, .. } => {
@@ -139,6 +148,9 @@ impl Sim {
         let done = task.perform(&mut self.machines[index].snapshots, &history);
         self.show_snapshot(index);
         if let Some(done) = done {
+            if matches!(done, SnapshotDone::BuiltWithoutHistory(_)) {
+                self.checkers.note(Situation::SnapshotWithoutHistory);
+            }
             self.snapshots_built += 1;
             self.check_state(index);
             self.see_snapshot(index, Origin::Built);

@@ -121,7 +121,8 @@ impl ClusterSituations {
         index: LogIndex,
         mark: Mark,
     ) {
-        if mark.term >= self.term || commits.has(index) {
+        // The entry of a bootstrap is always older than the first leader.
+        if index.0 == 0 || mark.term >= self.term || commits.has(index) {
             return;
         }
         let Some(config) = self.voters.as_ref().filter(|config| !config.halves.is_empty()) else {

@@ -58,6 +58,12 @@ situations! {
     SnapshotOverDivergedLog = "snapshot installed while log diverges",
     /// A server installed a snapshot of another server.
     SnapshotInstalled = "snapshot installed",
+    /// A server received a chunk of a snapshot that was not its first.
+    SnapshotInChunks = "snapshot sent in several chunks",
+    /// A server rejected a snapshot that the disk of its sender had damaged.
+    DamagedSnapshotRejected = "damaged snapshot rejected",
+    /// A server built a snapshot without a copy of its history.
+    SnapshotWithoutHistory = "snapshot without history",
     /// A server died while it received a snapshot. Reported by the fault.
     SnapshotReceiverDied = "snapshot receiver died",
     /// A server died while it sent a snapshot. Reported by the fault.

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use cronclave_core::consensus::Inadmissible;
+use cronclave_core::id::NodeId;
 use cronclave_core::node::io::Event;
 
 use crate::check::setup::Setup;
@@ -16,11 +17,14 @@ pub(crate) struct Halts {
     pub(crate) rejected: usize,
     /// Machines that have lost synced data. On an older copy, a server may not know its own vote.
     pub(crate) set_back: BTreeSet<usize>,
+    /// Servers whose disks have damaged a snapshot on its way to a follower.
+    pub(crate) damaged_senders: BTreeSet<NodeId>,
 }
 
 impl Halts {
     pub(crate) fn new() -> Self {
-        Self { count: Count::new("halts"), rejected: 0, set_back: BTreeSet::new() }
+        let (set_back, damaged_senders) = Default::default();
+        Self { count: Count::new("halts"), rejected: 0, set_back, damaged_senders }
     }
 
     pub(crate) fn on_boot(&mut self, judge: &mut Judge) {
@@ -49,9 +53,13 @@ impl Halts {
             self.rejected += 1;
             let is_forgotten =
                 self.set_back.contains(&host) && *reason == Inadmissible::ForgedOwnVote.to_string();
-            self.count.check(judge, is_forgotten || !setup.forbids_rejections, || {
-                format!("n{} rejects a message of {peer:?}: {reason}", host + 1)
-            });
+            let is_damaged = peer.is_some_and(|it| self.damaged_senders.contains(&it))
+                && *reason == Inadmissible::DamagedSnapshot.to_string();
+            self.count.check(
+                judge,
+                is_forgotten || is_damaged || !setup.forbids_rejections,
+                || format!("n{} rejects a message of {peer:?}: {reason}", host + 1),
+            );
         }
     }
 
