@@ -609,6 +609,14 @@ impl<M: Machine> Engine<M> {
         is_full.then_some(ProposeError::LogFull)
     }
 
+    /// Ensures that a follower counts as having answered after this moment only if it has answered
+    /// a later request. A change of the voters relies on that.
+    #[doc(hidden)]
+    pub fn require_fresh_answers(&self) {
+        let _entered = self.host.enter();
+        self.net.note_quorum_check();
+    }
+
     /// Starts one round of the ReadIndex protocol for all reads of a turn.
     fn start_reads(&mut self) {
         let reads = std::mem::take(&mut self.turn.reads);
@@ -620,7 +628,7 @@ impl<M: Machine> Engine<M> {
             answer_reads(&effects, &reads, Err(NotLeader { leader: None }));
             return;
         };
-        self.net.note_read();
+        self.net.note_quorum_check();
         self.host.spawn(async move {
             let result = match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
                 Ok(linearizer) => Ok(LogIndex(linearizer.read_log_id().index())),

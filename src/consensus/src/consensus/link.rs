@@ -345,11 +345,11 @@ where
             let request = this.window.pop_front().expect("it was just polled");
             let item = this.judge(&request, reply);
             // openraft 0.10.0-alpha.37 takes a reply for that of all requests with the same last
-            // entry. An older reply must not confirm a read or renew the lease, so the later one
-            // has to come.
+            // entry. An older reply must not confirm a read or a change of the voters, or renew
+            // the lease, so the later one has to come.
             let is_ambiguous = request.repeated.is_some_and(|later| {
                 later > request.sent + LEASE_EXCESS_MAX
-                    || this.link.net.has_read_since(request.sent)
+                    || this.link.net.has_quorum_check_since(request.sent)
             });
             return match item {
                 Ok(Ok(_)) if is_ambiguous => self.poll_next(cx),

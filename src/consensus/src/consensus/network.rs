@@ -70,8 +70,8 @@ struct Inner {
     matched: BTreeMap<NodeId, (Vote, LogId)>,
     /// Followers in doubt about their logs, which may have lost entries that they confirmed.
     reverting: BTreeSet<NodeId>,
-    /// When the last read began to ask a quorum.
-    last_read: Option<Instant>,
+    /// When a read or a change of the voters last began to ask a quorum.
+    last_quorum_check: Option<Instant>,
     /// When a write of each connected peer was last proposed.
     last_writes: BTreeMap<NodeId, Instant>,
     outbox: VecDeque<(NodeId, Message)>,
@@ -118,7 +118,7 @@ impl Net {
             is_snapshot_wanted: false,
             matched: BTreeMap::new(),
             reverting: BTreeSet::new(),
-            last_read: None,
+            last_quorum_check: None,
             last_writes: BTreeMap::new(),
             outbox: VecDeque::new(),
             rejected: Vec::new(),
@@ -337,14 +337,14 @@ impl Net {
         known.is_some_and(|(under, upto)| under == vote && entry <= upto)
     }
 
-    /// Records that a read begins to ask a quorum. The host must be entered.
-    pub(super) fn note_read(&self) {
-        lock(&self.inner).last_read = Some(openraft::rt::Instant::now());
+    /// Records that the leader begins to ask a quorum. The host must be entered.
+    pub(super) fn note_quorum_check(&self) {
+        lock(&self.inner).last_quorum_check = Some(openraft::rt::Instant::now());
     }
 
-    /// Returns whether a read has begun at this time or later.
-    pub(super) fn has_read_since(&self, at: Instant) -> bool {
-        lock(&self.inner).last_read >= Some(at)
+    /// Returns whether the leader has begun to ask a quorum at this time or later.
+    pub(super) fn has_quorum_check_since(&self, at: Instant) -> bool {
+        lock(&self.inner).last_quorum_check >= Some(at)
     }
 
     /// Records that a write of `node` is proposed. The host must be entered.

@@ -189,7 +189,11 @@ impl Cluster {
             let view = View::of(self, slot).expect("it is up");
             let alive = status.members.keys().filter(|it| view.peer(**it).is_alive);
             lead.alive.extend(alive.map(|it| (*it, now)));
-            if let Some(step) = lead.changes.review(&view, lease).step {
+            let review = lead.changes.review(&view, lease);
+            if review.again.is_some() {
+                self.process(slot).engine.require_fresh_answers();
+            }
+            if let Some(step) = review.step {
                 self.follow(slot, &lead, step);
             }
         }

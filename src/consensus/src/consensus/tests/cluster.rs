@@ -453,6 +453,25 @@ fn a_reply_to_an_earlier_append_does_not_confirm_a_read() {
 }
 
 #[test]
+fn a_reply_to_an_earlier_append_is_no_fresh_answer() {
+    let (mut world, leader) = World::founded(3, 14);
+    let (slow, moment) = (others(&world, leader)[0], Duration::from_millis(15));
+    world.run_for(Duration::from_secs(1));
+    world.stuck.extend([leader, slow]);
+    world.propose(leader, 1, b"x");
+    world.run_for(moment);
+    world.mute.insert((leader, slow));
+    let since = Mono::from_micros(world.now);
+    world.engine(leader).require_fresh_answers();
+    for server in [leader, slow] {
+        world.run_for(moment);
+        world.stuck.remove(&server);
+    }
+    world.run_for(moment * 4);
+    assert!(world.engine(leader).status().followers[&slow].acked <= Some(since));
+}
+
+#[test]
 fn a_rejection_by_the_winner_of_the_last_election_does_not_end_a_pre_vote() {
     // Server 3 has voted for server 1, and never heard that it won.
     let (mut world, _) = World::founded(3, 1);

@@ -62,9 +62,12 @@ impl Lead {
     /// Brings the Raft configuration one step closer to the servers that are present. Returns when
     /// to check again, if that is soon.
     pub(super) fn change_voters(&mut self, context: &Context<'_>) -> Option<Mono> {
-        let (me, lease) = (self.me, context.replica.engine()?.lease());
+        let (me, engine) = (self.me, context.replica.engine()?);
         let Review { silent, ailments, removed, refused, left, step, again, .. } =
-            self.leading.as_mut()?.voter_changes.review(context, lease);
+            self.leading.as_mut()?.voter_changes.review(context, engine.lease());
+        if again.is_some() {
+            engine.require_fresh_answers();
+        }
         let voters: Vec<NodeId> = context.raft().voters.iter().copied().collect();
         let clocks = self.clock.off(context.now, me, &voters);
         let servers = context.connected_servers();
