@@ -169,13 +169,16 @@ fn wrong_in_giving_up(
     (!is_urgent && is_early(TARGET_WAIT)).then_some("it gives way before it has to")
 }
 
-/// Returns whether the leader knew a node for a waiting execution. The node of a lost attempt does
-/// not count, because it gets time to report what it still runs.
+/// Returns whether the leader knew a node for a waiting execution. The node of a lost attempt only
+/// counts against `node_wait`, because it gets time to report what it still runs.
 fn has_node(context: &DecisionContext<'_>, given: &GivenUp) -> bool {
     let spec = placed_as(&given.spec, given.row.attempt);
     let Some(wants) = Wants::of(&spec).filter(|_| context.is_clear()) else { return false };
     let may_move = given.row.wants.is_none() || wants.most.is_some();
-    may_move && wants.surely_met(context).into_iter().any(|id| Some(id) != given.lost_on)
+    wants.surely_met(context).into_iter().any(|id| match Some(id) == given.lost_on {
+        true => given.reason.contains("node_wait"),
+        false => may_move,
+    })
 }
 
 /// Returns the least part of a wait that must have passed by the true time. The leader's clock may

@@ -589,9 +589,9 @@ fn fit_for<'a>(job: &Job, record: &Execution, nodes: &'a [NodeView]) -> Cow<'a, 
 }
 
 /// Returns whether a node can run an execution with `node_wait`, so that this wait is over. The
-/// retry of a lost execution needs more than a matching node.
+/// retry of a lost execution may still have to wait for the report of that node.
 fn has_node_again(state: &State, id: ExecutionId, nodes: &[NodeView]) -> bool {
-    let record = state.open_execution(id).filter(|it| it.course.recovery.is_none());
+    let record = state.open_execution(id);
     let Some((record, job)) = record.and_then(|it| Some((it, state.job_of(it)?))) else {
         return false;
     };
@@ -599,7 +599,10 @@ fn has_node_again(state: &State, id: ExecutionId, nodes: &[NodeView]) -> bool {
     let Some(job) = job.filter(|it| it.spec.rules().node_wait.is_some()) else { return false };
     let nodes = &*past_drains(state, record, nodes);
     let fit = fit_for(&job, record, nodes);
-    let (found, count) = matching(&job.spec, &fit);
+    let (mut found, count) = matching(&job.spec, &fit);
+    if let (Some(own), None) = (record.node_of_lost(), count) {
+        found.retain(|it| it.name == own.name);
+    }
     let takes_any = count.is_none() && !record.is_retry();
     found.iter().any(|it| takes_any || it.limits.can_hold(job.spec.slots()))
         && !(record.required_nodes().is_empty() && lacks_willing_node(state, &job.spec, nodes))

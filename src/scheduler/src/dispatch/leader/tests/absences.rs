@@ -332,6 +332,27 @@ fn children_follow_a_late_start_but_no_late_result_behind_a_later_run() {
 }
 
 #[test]
+fn retry_of_a_lost_execution_stops_counting_node_wait_when_its_node_is_back() {
+    for is_back in [true, false] {
+        let job = json!({ "retries": 1, "node_wait": "8s", "tags": { "host": "b" } });
+        for mut world in both_forms(job) {
+            world.run();
+            world.after(0);
+            world.lose();
+            world.after(2);
+            let result = lost("its node stopped while it ran");
+            world.agents[1].on_finished(world.launched[0], result);
+            world.set_away(!is_back);
+            (0..20).for_each(|_| world.after(1));
+            world.come_back();
+            (0..12).for_each(|_| world.after(1));
+            let reasons: Vec<_> = world.history.values().map(|it| &it.reason).collect();
+            assert_eq!(world.launched.len(), 1 + usize::from(is_back), "{reasons:?}");
+        }
+    }
+}
+
+#[test]
 fn execution_whose_result_its_node_has_lost_does_not_start_again() {
     let mut world = World::new(&json!({ "tags": { "host": "b" } }));
     world.run();
