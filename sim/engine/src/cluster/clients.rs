@@ -8,7 +8,7 @@ use std::time::Duration;
 use cronclave_core::history::audit_entry::Author;
 use cronclave_core::history::query::{Order, Select, Sort};
 use cronclave_core::node::io::Input;
-use cronclave_core::node::request::{Consistency, Reply, Request, Write};
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Write};
 use cronclave_core::state::command_result::Applied;
 use cronclave_core::time::Mono;
 
@@ -266,8 +266,11 @@ impl Sim {
             _ => answer,
         };
         let is_workload = matches!(requester, Requester::Client(_)) && is_write;
-        // A client tries servers that are down again and again. `service` judges a missing leader.
-        let could_succeed = !matches!(answer, Answer::Unheard) && self.leader().is_some();
+        // A client tries servers that are down again and again. `service` judges a missing leader,
+        // and a refusal for a full disk.
+        let is_full = matches!(answer, Answer::Reply(Reply::Failed(RequestError::DiskFull(_))));
+        let could_succeed =
+            !matches!(answer, Answer::Unheard) && !is_full && self.leader().is_some();
         self.clients.writes += u64::from(is_workload && could_succeed);
         self.see(&Observation::Answered { op, answer });
         if is_write {
