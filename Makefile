@@ -301,7 +301,7 @@ test-release: ## Build the files of a release from the test binary, and install 
 	tests/release.sh
 
 test-package: ## Build each crate from the package that would be published
-	$(CARGO) package --locked --workspace
+	$(CARGO) package --locked --workspace --exclude cronclave-sim --exclude cronclave-lab
 
 systemd: dist ## Test the Debian package on an emulated machine with systemd (needs root)
 	tests/systemd/run.sh "$$(ls -t target/dist/cronclave_*_amd64.deb | head -n 1)"
