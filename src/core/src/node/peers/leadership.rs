@@ -33,6 +33,8 @@ pub(super) struct Leadership {
     claimed: Option<(Term, NodeId)>,
     /// The last observations that a leader has made of its servers, and the id of that leader.
     watch: Option<(NodeId, Watch)>,
+    /// The term in which that leader has made them.
+    watch_term: Term,
     notice_at: Mono,
     /// The time of the last change of the leader or the term.
     changed_at: Mono,
@@ -48,6 +50,7 @@ impl Leadership {
             disclaiming: BTreeSet::new(),
             claimed: None,
             watch: None,
+            watch_term: Term(0),
             notice_at: now + NOTICE_EVERY,
             changed_at: now,
             follows_raft,
@@ -68,7 +71,12 @@ impl Leadership {
     }
 
     /// Records the observations of the leader `by`. Returns whether they differ from the last ones.
-    fn watch(&mut self, by: NodeId, watch: Watch) -> bool {
+    /// A leader sends only changes, so a delayed message of a former one must not replace them.
+    fn watch(&mut self, (term, by): (Term, NodeId), watch: Watch) -> bool {
+        if term < self.watch_term {
+            return false;
+        }
+        self.watch_term = term;
         let is_news = self.watch.as_ref().is_none_or(|(before, known)| {
             *before != by
                 || known.silent != watch.silent
@@ -207,7 +215,7 @@ impl Peers {
         if leads {
             self.effects.push_back(PeersEffect::Report);
             if let Some(watch) = watch {
-                self.leadership.watch(from, watch);
+                self.leadership.watch((term, from), watch);
             }
         }
     }
@@ -265,7 +273,7 @@ impl Peers {
     /// Records what this node, as the leader, has observed of its servers, and informs the other
     /// nodes about changes.
     pub(in crate::node) fn watch_as_leader(&mut self, watch: Watch) {
-        if self.leadership.watch(self.id(), watch) {
+        if self.leadership.watch((self.raft.term, self.id()), watch) {
             self.send_leader();
         }
     }
@@ -419,15 +427,17 @@ mod tests {
             clocks: vec![(B, ahead)],
             ..Watch::default()
         };
-        let mut known = leadership();
-        assert!(known.watch(A, watch(&[B], 600)));
+        let (mut known, old) = (leadership(), (Term(2), A));
+        assert!(known.watch(old, watch(&[B], 600)));
         assert_eq!(known.watched(), None, "it does not lead");
         known.learn(Mono::ZERO, Term(2), Some(A));
         assert_eq!(known.watched(), Some(&watch(&[B], 600)));
-        assert!(!known.watch(A, watch(&[B], 601)), "a second is no news");
-        assert!(known.watch(A, watch(&[], 600)) && known.watch(A, watch(&[], 700)));
+        assert!(!known.watch(old, watch(&[B], 601)), "a second is no news");
+        assert!(known.watch(old, watch(&[], 600)) && known.watch(old, watch(&[], 700)));
         known.learn(Mono::ZERO, Term(3), Some(B));
         assert_eq!(known.watched(), None);
+        assert!(known.watch((Term(3), B), watch(&[], 0)) && !known.watch(old, watch(&[B], 0)));
+        assert_eq!(known.watched(), Some(&watch(&[], 0)));
     }
 
     #[test]
