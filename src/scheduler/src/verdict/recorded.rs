@@ -122,9 +122,8 @@ impl Accounts {
     fn may_outlive_reruns(&self, run: &RecordedRun) -> bool {
         let is_cut = |time: Wall| Some(time) < self.scan.complete_from;
         run.records.iter().any(|it| {
-            let is_late = matches!(it.course.absence, Some(Absence::Silent | Absence::Replaced));
             let seems_first = run.results.is_regular && it.trigger == Trigger::Parent;
-            (is_late && is_cut(it.claimed_at)) || (seems_first && is_cut(it.time()))
+            (has_late_result(it) && is_cut(it.claimed_at)) || (seems_first && is_cut(it.time()))
         })
     }
 
@@ -144,6 +143,11 @@ impl RecordedRun {
         let first = &self.records[0];
         self.results.is_regular && (first.span.is_some() || first.time() == time)
     }
+}
+
+/// Returns whether a record has replaced that of a lost execution.
+pub(crate) fn has_late_result(record: &Execution) -> bool {
+    matches!(record.course.absence, Some(Absence::Silent | Absence::Replaced))
 }
 
 /// Returns a record, and one for each of its earlier rounds.

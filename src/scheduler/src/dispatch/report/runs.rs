@@ -8,7 +8,7 @@ use super::findings::Finding;
 use crate::id::NodeName;
 use crate::jobs::execution::{Execution, Outcome};
 use crate::schedule::format_go_duration;
-use crate::verdict::recorded::RecordedRun;
+use crate::verdict::recorded::{RecordedRun, has_late_result};
 use crate::verdict::{Account, Verdict};
 
 /// The delay beyond which a run is late, if neither the report nor the job sets one.
@@ -24,10 +24,12 @@ pub(super) fn describe(run: &RecordedRun, late_after: Option<Duration>) -> Findi
     let nodes: BTreeSet<_> =
         placed().filter(|it| !it.0.is_left_out()).map(|(_, node)| &node.name).collect();
     let has_ended = results.has_run && records.iter().all(|it| !it.outcome.is_open());
+    // Once a retry has done the work, the return of a lost node does not make the run late.
+    let awaited = records.iter().filter(|it| !(it.is_spare() && has_late_result(it)));
     let mut finding = Finding {
         run: Some(results.id),
         started_at: records.iter().filter_map(|it| it.started_at).min(),
-        finished_at: records.iter().filter_map(|it| it.finished_at).max().filter(|_| has_ended),
+        finished_at: awaited.filter_map(|it| it.finished_at).max().filter(|_| has_ended),
         delay: *delay,
         attempts: placed().map(|(it, _)| it.attempt).max().unwrap_or(0),
         nodes: nodes.into_iter().cloned().collect(),

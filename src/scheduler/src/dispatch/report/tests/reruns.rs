@@ -158,6 +158,26 @@ fn failure_of_a_child_that_outlives_its_earlier_success_is_unknown() {
 }
 
 #[test]
+fn late_result_makes_a_run_late_only_if_no_retry_has_done_its_work() {
+    for (retry, late, expected) in [
+        (Succeeded, Succeeded, "on_time 1"),
+        (Succeeded, Failed, "on_time 1"),
+        (Failed, Succeeded, "late 1"),
+    ] {
+        let mut world = world(json!({ "retries": 1, "expect_end_by": "5m" }));
+        world.wall = minute(10);
+        world.work(&mut |_| None);
+        let execution = world.state.open().next().unwrap().id;
+        let result = RunResult::new(Lost, "its node did not answer for 60 s".to_owned());
+        world.apply(Command::Finished { execution, result });
+        world.end_at(11, retry);
+        world.wall = minute(19);
+        world.finish(execution, late);
+        assert_eq!(counts(&world.report(10, 10).jobs[0]), expected);
+    }
+}
+
+#[test]
 fn nodes_add_up_and_children_wait_for_the_last() {
     let mut world = world(json!({ "tags": {} }));
     world.put("b", &json!({ "parents": ["a"] }));
