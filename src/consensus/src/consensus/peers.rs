@@ -214,9 +214,21 @@ impl View<'_> {
         };
         let is_ordered = id.leader_id <= agreed.leader_id;
         check(is_ordered, Inadmissible::ContradictsItself)?;
-        match self.log.at(id.index) {
+        match self.entry_at(id.index) {
             Known::Is(known) => check(known == id, Inadmissible::ContradictsItself),
             Known::Purged | Known::Absent => Ok(()),
+        }
+    }
+
+    /// Returns the entry at `index`. While a snapshot is being installed, its entries are committed
+    /// already, but the log still has those that it replaces.
+    fn entry_at(&self, index: u64) -> Known {
+        match self.committed {
+            Some(last) if index == last.index => Known::Is(last),
+            Some(last) if index < last.index && self.log.at(last.index) != Known::Is(last) => {
+                Known::Purged
+            }
+            Some(_) | None => self.log.at(index),
         }
     }
 
@@ -265,7 +277,7 @@ impl View<'_> {
         let is_later =
             self.committed.is_some_and(|committed| id.index <= committed.index && id > committed);
         check(!is_later, Inadmissible::ContradictsCommitted)?;
-        match self.log.at(id.index) {
+        match self.entry_at(id.index) {
             Known::Is(known) => check(known == id, Inadmissible::ContradictsCommitted),
             Known::Purged | Known::Absent => Ok(()),
         }

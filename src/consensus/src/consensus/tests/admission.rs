@@ -117,6 +117,17 @@ fn a_vote_must_be_the_senders_and_fit_the_message() {
 }
 
 #[test]
+fn entries_that_a_snapshot_is_replacing_accuse_no_leader() {
+    let (log, ours, last) = (ten_entries(), leader(6, PEER), log_id(5, 12));
+    let (vote, committed, agreed) = (Some(ours), Some(last), Some((ours, last)));
+    let view = View { me: ME, vote, committed, floor: Some(12), agreed, log: &log };
+    let admit = |prev| view.admit(PEER, &append(ours, Some(prev), Vec::new(), None));
+    assert_eq!(admit(log_id(5, 8)), Ok(()));
+    assert_eq!(admit(log_id(6, 8)), Err(Inadmissible::ContradictsCommitted));
+    assert_eq!(admit(log_id(4, 12)), Err(Inadmissible::ContradictsCommitted));
+}
+
+#[test]
 fn a_term_has_one_leader() {
     let log = LogStore::recover(&Recovered::default(), None, LIMITS, Sync::Immediate).unwrap();
     let vote = Some(leader(5, NodeId(3)));
