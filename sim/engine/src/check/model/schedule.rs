@@ -92,6 +92,11 @@ struct Zone {
     updates: Vec<(i64, i64)>,
 }
 
+/// Returns the offset of [`CHANGING_ZONE`] at a second, after these updates of its rules.
+pub(super) fn offset_after(updates: &[(i64, i64)], secs: i64) -> i64 {
+    Zone { updates: updates.to_vec(), ..Zone::named(CHANGING_ZONE) }.offset(secs)
+}
+
 impl Zone {
     fn named(name: &str) -> Self {
         Self { name: name.to_owned(), updates: Vec::new() }

@@ -7,6 +7,7 @@ use cronclave_core::schedule::{Replaces, ZoneUpdate, Zones};
 use cronclave_core::time::Wall;
 
 use super::job_times::ask_anew;
+use super::schedule::offset_after;
 use super::state::Model;
 use super::steps::EntryContext;
 use crate::plan::CHANGING_ZONE;
@@ -39,8 +40,10 @@ impl Model {
         let zone = Zones::of(update.rules.clone()).get_or_utc(CHANGING_ZONE);
         let offset = i64::from(zone.local(context.stamp).offset().local_minus_utc());
         let from = context.stamp.as_secs() + 1;
-        let present = rules.offsets.iter().rposition(|(since, _)| *since <= from);
-        let stays = present.is_some_and(|at| rules.offsets[at..].iter().all(|it| it.1 == offset));
+        // After the clock was set back, earlier updates can lie ahead.
+        let stays = !rules.offsets.is_empty()
+            && offset_after(&rules.offsets, from) == offset
+            && rules.offsets.iter().all(|it| it.0 <= from || it.1 == offset);
         rules.offsets.retain(|(since, _)| *since < from);
         rules.offsets.push((from, offset));
         if !self.jobs.values().any(|job| *job.spec.timezone == CHANGING_ZONE) {
