@@ -571,7 +571,8 @@ impl<'a> Promise<'a> {
             && self.state.level() >= Level::VERDICTS
             && runs.all(|it| it.is_rerun());
         // It also ends the wait of an earlier run for an absent node.
-        let waits = waits || live().all(|it| it.awaits_node());
+        let mut work = live().filter(|it| it.course.workflow.is_none()).peekable();
+        let waits = waits || (work.peek().is_some() && work.all(|it| it.awaits_node()));
         let is_forbidden = is_active && !waits && job.spec.concurrency == Concurrency::Forbid;
         if asked.is_forced {
             let locked = self.state.pauses().open().filter(|it| it.is_locked);
