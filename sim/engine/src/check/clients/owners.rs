@@ -6,7 +6,7 @@ use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 use cronclave_core::state::command::Stamped;
 
-use super::transactions::{differences, is_detached};
+use super::transactions::{differences, is_detached, is_pause_after_failures};
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -38,6 +38,7 @@ impl Owners {
                 _ if is_detached(&edit) && after.owner() == before.owner() => true,
                 // The pause of a job ends with the job.
                 _ if is_pause_of_deleted => true,
+                _ if is_pause_after_failures(&edit) => true,
                 ("", _) => after.owner() == before.owner(),
                 (_, false) => before.owner() == owner,
                 (_, true) => {

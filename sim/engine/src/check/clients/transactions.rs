@@ -295,11 +295,7 @@ impl Transactions {
         });
         left.retain(|edit| !undo.kept.iter().any(|(key, _)| *key == edit.after.key()));
         // A run that the change has made fail stays failed, and so does its job stay paused.
-        left.retain(|edit| {
-            !matches!((&edit.before.definition, &edit.after.definition),
-                (Definition::Pause(_, None), Definition::Pause(_, Some(it)))
-                    if it.reason.contains("pause_after_failures"))
-        });
+        left.retain(|edit| !is_pause_after_failures(edit));
         left.retain(|edit| ended_pause(&edit.before.definition, plan.now).is_none());
 
         // Like any change, it is refused if it deletes a job whose steps are running.
@@ -476,6 +472,13 @@ pub(crate) fn differences(before: &State, after: &State) -> Vec<Edit> {
     let all = everything(before).chain(everything(after)).filter(|item| seen.insert(item.key()));
     let edits = all.map(|it| Edit::new(before.item(&it.definition), after.item(&it.definition)));
     edits.filter(|edit| edit.before != edit.after).collect()
+}
+
+/// Returns whether a job has paused itself, which it does if a change makes its runs fail.
+pub(super) fn is_pause_after_failures(edit: &Edit) -> bool {
+    matches!((&edit.before.definition, &edit.after.definition),
+        (Definition::Pause(_, None), Definition::Pause(_, Some(it)))
+            if it.reason.contains("pause_after_failures"))
 }
 
 /// Returns whether a job has lost a parent, and was disabled with that.
