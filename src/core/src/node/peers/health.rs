@@ -19,6 +19,10 @@ use crate::node::ailment::{Ailment, HEALTHY_WITHIN};
 use crate::state::level::Level;
 use crate::time::Mono;
 
+/// A server that the leader has not heard for this long gets new time to open its sessions. Shorter
+/// breaks must not count, or frequent ones would hide a session that never comes.
+const AWAY_AFTER: Duration = Duration::from_secs(1);
+
 /// The servers with which this node should have a session, and has none.
 #[derive(Debug, Default)]
 pub(super) struct MissingSessions(BTreeMap<NodeId, MissingSession>);
@@ -26,6 +30,8 @@ pub(super) struct MissingSessions(BTreeMap<NodeId, MissingSession>);
 #[derive(Clone, Copy, Debug)]
 struct MissingSession {
     since: Mono,
+    /// Since when the server does not answer the leader either.
+    silent_since: Option<Mono>,
     /// When the first and the last gossip of the server arrived since then.
     gossip: Option<(Mono, Mono)>,
 }
@@ -68,7 +74,8 @@ impl Peers {
             let since = known.map_or(self.now - hung_for, |it| it.since);
             let gossip =
                 if self.roster.is_alive(id) { known.and_then(|it| it.gossip) } else { None };
-            (id, MissingSession { since, gossip })
+            let silent_since = known.and_then(|it| it.silent_since);
+            (id, MissingSession { since, silent_since, gossip })
         });
         self.missing_sessions = MissingSessions(missing.collect());
     }
@@ -90,8 +97,12 @@ impl Peers {
         let Some(watch) = watch else { return };
         let mut unreached = Vec::new();
         for (id, missing) in &mut self.missing_sessions.0 {
-            if watch.silent.contains(id) {
+            let silent_since = missing.silent_since.take().unwrap_or(self.now);
+            if self.now >= silent_since + AWAY_AFTER {
                 missing.since = self.now;
+            }
+            if watch.silent.contains(id) {
+                missing.silent_since = Some(silent_since);
             } else if self.raft.voters.contains(id) && self.now >= missing.since + HEALTHY_WITHIN {
                 unreached.push(*id);
             }
