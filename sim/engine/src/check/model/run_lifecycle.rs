@@ -107,8 +107,10 @@ impl Model {
         let ended = ended.filter(|it| it.job == *job && it.is_step() && it.outcome.is_open());
         // A step ends after the run that it has called, at the end of the entry.
         let ended = ended.filter(|it| it.copy.as_ref().and_then(|it| it.link()?.called).is_none());
-        let is_full =
-            self.executions.open_named(job) - ended.count() >= limit(Limit::OpenPerJob, OPEN_MAX);
+        // After the end of a workflow, the copies also have cleanups that begin behind this run.
+        let later = self.executions.open_of(&self.jobs[job]).filter(|it| it.id > context.next_id());
+        let open = self.executions.open_named(job).saturating_sub(ended.count() + later.count());
+        let is_full = open >= limit(Limit::OpenPerJob, OPEN_MAX);
         // A job with `replace` always has room for one waiting run.
         let mut runs = self.executions.open_of(&self.jobs[job]).filter(|it| !it.is_step());
         let has_room = !is_full
