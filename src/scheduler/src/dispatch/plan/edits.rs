@@ -258,8 +258,11 @@ pub fn with_timings_after<'a>(
     edits: &'a [Edit],
     stamp: Wall,
 ) -> Result<Vec<(Edit, Timing)>, TimingError> {
-    // Renames, the time zone and the calendars come before the first job that is saved.
-    let is_early = |edit: &&Edit| edit.after.job().is_none() || edit.renames().is_some();
+    // Renames, the time zone and the calendars come before the first job that is changed. An undo
+    // can begin with jobs that it saves as they are.
+    let is_kept = |edit: &Edit| edit.progress.is_none() && edit.before == edit.after;
+    let is_early =
+        |edit: &&Edit| edit.after.job().is_none() || edit.renames().is_some() || is_kept(edit);
     let all = staged.take_while(is_early).chain(edits);
     let (calendars, old_names) = (state.calendars_after(all.clone()), old_names(all));
     let timed = edits.iter().map(|edit| {

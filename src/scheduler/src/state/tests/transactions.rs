@@ -143,6 +143,19 @@ fn role_counts_as_it_is_at_the_commit() {
 }
 
 #[test]
+fn job_of_a_later_part_gets_a_time_zone_that_comes_after_an_unchanged_job() {
+    let mut bench = Bench::newest_level();
+    bench.put(spec("child"));
+    let nightly = JobSpec { schedule: "0 0 3 * * *".into(), ..spec("nightly") };
+    let wanted =
+        [Item::from(Definition::Timezone("Asia/Kolkata".into())), Arc::new(nightly).into()];
+    let [zone, job] = wanted.map(|it| Edit::new(bench.state.item(&it.definition), it));
+    bench.commit(&[bench.saving("child"), zone, job]);
+    let next = bench.state.job(&name("nightly")).unwrap().next.unwrap().to_string();
+    assert!(next.ends_with("T21:30:00Z"), "{next}");
+}
+
+#[test]
 fn job_outside_of_the_role_cannot_be_touched_or_renamed_into_it() {
     let mut bench = Bench::newest_level();
     bench.give_role(Rank::Admin, "web-*");
