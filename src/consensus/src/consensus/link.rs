@@ -149,12 +149,19 @@ impl RaftNetworkV2<C> for Link {
         self.ask_vote(Ballot::Binding, rpc, option).await
     }
 
+    /// Two servers whose pre-votes cross would both become candidates and split the vote, which is
+    /// likely if they are far apart. So the one with the higher id waits for another round trip.
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        self.ask_vote(Ballot::Pre, rpc, option).await
+        let sent = Instant::now();
+        let response = self.ask_vote(Ballot::Pre, rpc, option).await?;
+        if response.vote_granted && self.net.has_rival_since(sent) {
+            Host::sleep_until(Instant::now() + sent.elapsed()).await;
+        }
+        Ok(response)
     }
 
     async fn full_snapshot(

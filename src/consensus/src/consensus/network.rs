@@ -72,6 +72,8 @@ struct Inner {
     reverting: BTreeSet<NodeId>,
     /// When a read or a change of the voters last began to ask a quorum.
     last_quorum_check: Option<Instant>,
+    /// When a server that goes first in an election last asked for a pre-vote.
+    last_rival: Option<Instant>,
     /// When a write of each connected peer was last proposed.
     last_writes: BTreeMap<NodeId, Instant>,
     outbox: VecDeque<(NodeId, Message)>,
@@ -119,6 +121,7 @@ impl Net {
             matched: BTreeMap::new(),
             reverting: BTreeSet::new(),
             last_quorum_check: None,
+            last_rival: None,
             last_writes: BTreeMap::new(),
             outbox: VecDeque::new(),
             rejected: Vec::new(),
@@ -345,6 +348,16 @@ impl Net {
     /// Returns whether the leader has begun to ask a quorum at this time or later.
     pub(super) fn has_quorum_check_since(&self, at: Instant) -> bool {
         lock(&self.inner).last_quorum_check >= Some(at)
+    }
+
+    /// Records a pre-vote of a server that goes first in an election. The host must be entered.
+    pub(super) fn note_rival(&self) {
+        lock(&self.inner).last_rival = Some(openraft::rt::Instant::now());
+    }
+
+    /// Returns whether a server that goes first has asked for a pre-vote at this time or later.
+    pub(super) fn has_rival_since(&self, at: Instant) -> bool {
+        lock(&self.inner).last_rival >= Some(at)
     }
 
     /// Records that a write of `node` is proposed. The host must be entered.

@@ -109,6 +109,9 @@ impl<M: Machine> Engine<M> {
         self.turn.is_dirty = true;
         match message {
             Message::Vote { rpc, ballot, vote, last, transfer } => {
+                if ballot == Ballot::Pre && peer < self.config.id && last >= self.store.last() {
+                    self.net.note_rival();
+                }
                 let own = self.store.last().filter(|_| self.is_promoted_by(peer, last));
                 let mut request = VoteRequest::new(vote, last.max(own));
                 request.leadership_transfer = transfer;

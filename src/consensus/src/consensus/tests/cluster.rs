@@ -52,6 +52,23 @@ fn a_commit_travels_with_the_next_write_unless_the_follower_has_clients() {
 }
 
 #[test]
+fn distant_servers_seldom_split_the_vote() {
+    let is_split = |seed: &u64| {
+        let (mut world, leader) = World::founded(3, *seed);
+        world.latency = 25_000;
+        world.run_for(Duration::from_secs(1));
+        let term = world.status(leader).term;
+        world
+            .mute
+            .extend(others(&world, leader).iter().flat_map(|&it| [(it, leader), (leader, it)]));
+        let next = world.until("another leader", |world| world.leader().filter(|it| *it != leader));
+        world.status(next).term.0 > term.0 + 1
+    };
+    let split = (0..40).filter(is_split).count();
+    assert!(split <= 2, "{split} of 40 elections");
+}
+
+#[test]
 fn a_single_server_leads_and_stays_alive() {
     let (mut world, leader) = World::founded(1, 3);
     world.run_for(Duration::from_secs(5));

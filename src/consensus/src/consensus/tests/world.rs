@@ -63,6 +63,8 @@ pub(super) struct World {
     /// order.
     arrivals: BTreeMap<(NodeId, NodeId), u64>,
     pub(super) cut: BTreeSet<(NodeId, NodeId)>,
+    /// Least time that a message takes, in microseconds.
+    pub(super) latency: u64,
     /// Links that are open but deliver nothing.
     pub(super) mute: BTreeSet<(NodeId, NodeId)>,
     /// Nodes whose disk does not finish its writes.
@@ -117,6 +119,7 @@ impl World {
             seed,
             arrivals: BTreeMap::new(),
             cut: BTreeSet::new(),
+            latency: 200,
             mute: BTreeSet::new(),
             stuck: BTreeSet::new(),
             log: Vec::new(),
@@ -357,7 +360,7 @@ impl World {
         if self.mute.contains(&(from, to)) {
             return None;
         }
-        let at = last.max(self.now + 200 + self.chance.below(800));
+        let at = last.max(self.now + self.latency + self.chance.below(800));
         self.arrivals.insert((from, to), at);
         Some(at)
     }
