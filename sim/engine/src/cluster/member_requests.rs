@@ -115,17 +115,19 @@ impl Sim {
                 && running.values().all(reaches)
                 && machine.level >= Level::RULES
         };
+        let healthy = running.values().filter(|it| !is_ill(**it)).count();
         let is_certain = changed.max(self.voter_changes.unled)
             + self.lease_max() * (ANSWER_LEASES + 1)
             <= self.now
             && (options.loss, options.tail, options.work) == (0, 0, 0)
             && options.sync.to.max(options.latency.to) <= HOP_MAX
             && !status.is_joint
+            // A new leader answers nothing until a quorum has stored its first entry.
+            && (status.is_fresh || healthy > status.voters.len() / 2)
             && running.iter().all(|(id, host)| status.voters.contains(id) && is_ready(host));
         if !is_certain {
             return None;
         }
-        let healthy = running.values().filter(|it| !is_ill(**it)).count();
         let Some(host) = subject else { return Some(healthy > 1) };
         let id = self.machines[host].config.id();
         let is_alive = running.contains_key(&id);
