@@ -34,6 +34,8 @@ pub(crate) struct DataFiles {
     superblock: Option<Vec<u8>>,
     /// The superblock as it is on the disk for certain, and the time of the next periodic sync.
     synced: (Vec<u8>, Mono),
+    /// Whether a power cut has taken the last writes of the superblock, until the next start.
+    is_behind: bool,
     writer: Option<SuperblockWriter>,
     truncated: BTreeSet<SegmentNumber>,
     /// The synced content of the log before files were lost, until the next start.
@@ -52,6 +54,7 @@ impl DataFiles {
     pub(super) fn crash(&mut self, keep: Keep) {
         let Some(bytes) = &mut self.superblock else { return };
         if keep != Keep::All {
+            self.is_behind |= *bytes != self.synced.0;
             let lost =
                 bytes.iter_mut().zip(&self.synced.0).step_by(1 + usize::from(keep == Keep::Torn));
             lost.for_each(|(byte, synced)| *byte = *synced);
@@ -143,9 +146,13 @@ impl Sim {
                 }
             }
             Files::NewerLog => {
-                for (number, _) in segments {
+                for &(number, _) in &segments {
                     let older = machine.image.as_ref().and_then(|it| it.1.disk.file(number));
                     machine.disk.replace_file(number, older.map(<[u8]>::to_vec));
+                }
+                // To lack only the last second before a power cut is beyond `identity.md`.
+                if machine.files.is_behind && machine.start_error().is_none() {
+                    segments.iter().for_each(|it| machine.disk.replace_file(it.0, None));
                 }
             }
             Files::Snapshot => machine.snapshots = empty_snapshots(&machine.config),
@@ -185,7 +192,7 @@ impl Sim {
         let node = files.node.get_or_insert(StoredNode::new(owner, boot));
         (node.boot, node.has_superblock) = (boot, true);
         let (writer, bytes) = SuperblockWriter::new(machine.disk.writer(), boot, ALLOCATED);
-        (files.writer, files.superblock) = (Some(writer), Some(bytes));
+        (files.writer, files.superblock, files.is_behind) = (Some(writer), Some(bytes), false);
         files.sync();
         // A server in doubt fetches its last entries again before it votes.
         let may_lack_end = recovered.doubt.is_some() && files.truncated.is_empty();
