@@ -113,8 +113,13 @@ impl AdmissionView<'_> {
             Some(Hold::NodeTurn)
         } else if !state.has_room(node, run.slots()) {
             Some(Hold::Slots { node: Some(node.name.clone()) })
-        } else if run.course.is_forced || state.runs.groups().contains_key(&run.group) {
+        } else if run.course.is_forced {
             None
+        } else if state.runs.groups().contains_key(&run.group) {
+            // A run without a place takes one now, if its job has got a label since it began.
+            let shares = state.limit_shares(run);
+            let mut new = shares.iter().filter(|(id, _)| !state.limits().held().contains_key(id));
+            new.find_map(|(id, spec)| self.limit(spec, *id, run.lent_labels()))
         } else if policy != Concurrency::Allow
             && let Some(other) = others.find(|it| it.group != run.group)
         {

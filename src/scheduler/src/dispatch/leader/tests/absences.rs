@@ -21,6 +21,7 @@ struct World {
     history: BTreeMap<ExecutionId, Arc<Execution>>,
     /// The executions that `b` has launched.
     launched: Vec<ExecutionId>,
+    hangs_on_a: bool,
 }
 
 impl World {
@@ -31,7 +32,7 @@ impl World {
         };
         let described = bench.nodes.iter().map(profile).collect();
         let (agents, history, launched) = Default::default();
-        let mut world = Self { bench, agents, history, launched };
+        let mut world = Self { bench, agents, history, launched, hangs_on_a: false };
         world.apply(Command::Nodes(Box::new(changed!(NodeNews::default(), described = described))));
         let mut all = json!({ "name": "job", "schedule": "@manually", "executor": "shell" });
         all.as_object_mut().unwrap().extend(job.as_object().unwrap().clone());
@@ -116,6 +117,7 @@ impl World {
                     self.agents[node].on_started(self.bench.now.wall, spec.execution);
                     // What runs on `a` succeeds at once.
                     match node {
+                        0 if self.hangs_on_a => {}
                         0 => self.agents[0].on_finished(spec.execution, success()),
                         _ => self.launched.push(spec.execution),
                     }
@@ -284,6 +286,27 @@ fn lost_execution_that_never_started_follows_the_misfire_policy() {
         }
         assert_eq!(world.outcomes_on_b(), [outcome], "{job}");
     }
+}
+
+#[test]
+fn late_start_in_an_active_run_waits_for_a_limit_that_its_job_has_got_since() {
+    let limit = |max| Command::Rule(ClusterRule::Limit { label: "db".into(), max: Some(max) });
+    let mut world = World::new(&json!({}));
+    world.hangs_on_a = true;
+    world.apply(limit(1));
+    world.run();
+    world.lose();
+    let mut spec = JobSpec::clone(&world.bench.state.jobs().next().unwrap().spec);
+    spec.metadata = StringMap::from([("db".into(), String::new())]);
+    world.bench.put_with("", |_| spec.clone());
+    spec.tags = StringMap::from([("host".into(), "a".into())]);
+    world.bench.put_with("", |_| JobSpec { name: JobName::new("another").unwrap(), ..spec });
+    world.run();
+    world.come_back();
+    assert_eq!(world.launched, []);
+    world.apply(limit(2));
+    world.after(1);
+    assert_eq!(world.launched.len(), 1);
 }
 
 #[test]
