@@ -41,4 +41,5 @@ def reporting(op, work):
         'report() { read -r up _ </proc/uptime; echo "$1 $up $ROBUSTNESS_NODE $CRONCLAVE_EXECUTION '
         f'$CRONCLAVE_JOB $CRONCLAVE_DUE $CRONCLAVE_ATTEMPT {op} $2" >>"$ROBUSTNESS_PROCESSES"; }}'
     )
-    return f"{report}; report started 0; {work}; code=$?; report ended $code; exit $code"
+    # The times are rounded up by 10 ms, so no client may see the result before those have passed.
+    return f"{report}; report started 0; {work}; code=$?; report ended $code; sleep 0.01; exit $code"
