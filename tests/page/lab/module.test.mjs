@@ -23,9 +23,12 @@ const reach = async (run, seconds = 1e6, pace = "skip") => {
 
 const said = (run) => `${health(run).headline} ${health(run).reason}`;
 
-/** Returns the beginning of a plan. */
-const shorten = (plan, seconds) =>
-  [...plan.split("\n").filter((line) => !(line.match(/^t=(\S+)/)?.[1] >= seconds)), `t=${seconds} end`].join("\n");
+/** Returns the beginning of a plan, or all of a shorter one. */
+const shorten = (plan, seconds) => {
+  const lines = plan.split("\n");
+  const early = lines.filter((line) => !(line.match(/^t=(\S+)/)?.[1] >= seconds));
+  return early.length === lines.length ? plan : [...early, `t=${seconds} end`].join("\n");
+};
 
 test("a seed has the native plan, and its first 20 seconds have the native hash", async () => {
   const [here, there] = [await Run.open(ask, "12"), native("plan", "12")];
