@@ -276,18 +276,22 @@ impl Sim {
         let store = store.ok_or_else(|| format!("n{} has no history", index + 1))?;
         let mut rows = Vec::new();
         for job in state.jobs() {
-            let select = Select::Part {
-                sort: Sort::Id,
-                order: Order::Ascending,
-                skip: 0,
-                limit: u64::MAX,
-                output_len_max: 64,
-            };
-            let query = Query { job: job.spec.name.clone(), open: Vec::new(), select };
-            let page = store.page(&query).map_err(|error| {
-                format!("the history of n{} cannot be read: {error}", index + 1)
-            })?;
-            rows.extend(page.rows);
+            let (mut skip, mut total) = (0, 1);
+            while skip < total {
+                let select = Select::Part {
+                    sort: Sort::Id,
+                    order: Order::Ascending,
+                    skip,
+                    limit: u64::MAX,
+                    output_len_max: 64,
+                };
+                let query = Query { job: job.spec.name.clone(), open: Vec::new(), select };
+                let page = store.page(&query).map_err(|error| {
+                    format!("the history of n{} cannot be read: {error}", index + 1)
+                })?;
+                (skip, total) = (skip + page.rows.len().max(1) as u64, page.total);
+                rows.extend(page.rows);
+            }
         }
         Ok(rows)
     }
