@@ -117,9 +117,8 @@ impl AdmissionView<'_> {
             None
         } else if state.runs.groups().contains_key(&run.group) {
             // A run without a place takes one now, if its job has got a label since it began.
-            let shares = state.limit_shares(run);
-            let mut new = shares.iter().filter(|(id, _)| !state.limits().held().contains_key(id));
-            new.find_map(|(id, spec)| self.limit(spec, *id, run.lent_labels()))
+            let shares = state.uncounted_shares(run);
+            shares.iter().find_map(|(id, spec)| self.limit(spec, *id, run.lent_labels()))
         } else if policy != Concurrency::Allow
             && let Some(other) = others.find(|it| it.group != run.group)
         {

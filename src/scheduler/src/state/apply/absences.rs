@@ -83,10 +83,8 @@ impl State {
         if !self.runs.found().contains_key(&id) {
             self.release_limits(&record);
         } else if !was_found {
-            for (run, spec) in self.limit_shares(&record) {
-                if !self.limits().held().contains_key(&run) {
-                    self.capacity.begin_run(&spec, run, record.lent_labels());
-                }
+            for (run, spec) in self.uncounted_shares(&record) {
+                self.capacity.begin_run(&spec, run, record.lent_labels());
             }
         }
     }

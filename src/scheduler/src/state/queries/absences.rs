@@ -97,6 +97,13 @@ impl State {
         });
         of_step.into_iter().chain([(found.run(), Arc::clone(spec))]).collect()
     }
+
+    /// Returns those of these runs that begin to count for limits when the execution is found.
+    pub(crate) fn uncounted_shares(&self, found: &Execution) -> Vec<(ExecutionId, Arc<JobSpec>)> {
+        let mut shares = self.limit_shares(found);
+        shares.retain(|(run, _)| !self.limits().held().contains_key(run));
+        shares
+    }
 }
 
 /// Runs for all nodes.
