@@ -36,6 +36,9 @@ pub(crate) struct DataFiles {
     synced: (Vec<u8>, Mono),
     /// Whether a power cut has taken the last writes of the superblock, until the next start.
     is_behind: bool,
+    /// The number of writes of the superblock, and of those before its last sync.
+    writes: u64,
+    synced_writes: u64,
     writer: Option<SuperblockWriter>,
     truncated: BTreeSet<SegmentNumber>,
     /// The synced content of the log before files were lost, until the next start.
@@ -46,6 +49,7 @@ impl DataFiles {
     fn sync(&mut self) {
         if let (Some(writer), Some(bytes)) = (&mut self.writer, &self.superblock) {
             writer.on_synced();
+            self.synced_writes = self.writes;
             self.synced.0.clone_from(bytes);
         }
     }
@@ -95,6 +99,7 @@ impl Machine {
         };
         let Some(write) = writer.follow(self.disk.writer(), ALLOCATED) else { return };
         bytes[write.at..][..write.bytes.len()].copy_from_slice(&write.bytes);
+        files.writes += 1;
         if write.needs_sync {
             files.sync();
         }
@@ -151,7 +156,9 @@ impl Sim {
                     machine.disk.replace_file(number, older.map(<[u8]>::to_vec));
                 }
                 // To lack only the last second before a power cut is beyond `identity.md`.
-                if machine.files.is_behind && machine.start_error().is_none() {
+                // The copy also has the write that was in progress.
+                let copied = machine.image.as_ref().map_or(0, |it| it.1.files.writes + 1);
+                if machine.files.is_behind && copied >= machine.files.synced_writes {
                     segments.iter().for_each(|it| machine.disk.replace_file(it.0, None));
                 }
             }

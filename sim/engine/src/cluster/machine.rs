@@ -114,7 +114,7 @@ pub(crate) struct DiskFaults {
 /// A copy of a disk.
 pub(crate) struct Image {
     pub(super) disk: MemoryDisk,
-    files: DataFiles,
+    pub(super) files: DataFiles,
     snapshots: MemorySnapshots,
     /// The history, unless a node can rebuild it from snapshot and log.
     history: Option<MemoryBackend>,

@@ -123,7 +123,7 @@ impl Sim {
             && options.sync.to.max(options.latency.to) <= HOP_MAX
             && !status.is_joint
             // A new leader answers nothing until a quorum has stored its first entry.
-            && (status.is_fresh || healthy > status.voters.len() / 2)
+            && (self.checkers.has_commit_in(status.term) || healthy > status.voters.len() / 2)
             && running.iter().all(|(id, host)| status.voters.contains(id) && is_ready(host));
         if !is_certain {
             return None;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_core::id::{LogIndex, NodeId, NodeName};
+use cronclave_core::id::{LogIndex, NodeId, NodeName, Term};
 use cronclave_core::state::level::Level;
 
 use super::Checkers;
@@ -35,6 +35,11 @@ impl Checkers {
     /// Returns whether a node has synced a committed entry, also on a disk that is lost by now.
     pub(crate) fn had_durably(&self, id: NodeId, index: LogIndex) -> bool {
         self.disks.has_durably(id, index, self.commits.at(index))
+    }
+
+    /// Returns whether an entry was committed in this term or a later one.
+    pub(crate) fn has_commit_in(&self, term: Term) -> bool {
+        self.commits.last_before(term) < self.commits.watermark()
     }
 
     /// Returns the last configuration in a machine's log, and the later ones in any log.
