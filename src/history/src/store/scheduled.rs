@@ -10,7 +10,7 @@ use super::tables::{BareRow, ENDS, JobRecord, end_of, id_of, read_sort_value};
 use super::{Store, rerun_index, step_index};
 use crate::history::query::{Page, Sort};
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX};
+use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, Outcome, Trigger};
 use crate::time::{TICK, Wall};
 
 /// The most records that one query reads, whether they match or not. Writes wait meanwhile.
@@ -38,6 +38,8 @@ impl Store {
         };
         let mut page = Page::default();
         page.scan.complete_from = self.complete_from(txn, job)?;
+        let next = txn.open_table(ENDS)?.first()?.map(|(key, _)| key.value().2);
+        let edge = self.complete_from(txn, None)?.zip(next);
         if let Some(job) = job {
             page.scan.reruns_from =
                 rerun_index::complete_from(txn, job.number, self.limits.rows_per_job)?;
@@ -49,7 +51,11 @@ impl Store {
                 let due = read_sort_value(value, Sort::Due)?;
                 if due.max(read_sort_value(value, Sort::FinishedAt)?) >= Some(from.as_micros()) {
                     let record = BareRow::decode(key, value)?.execution;
-                    page.rows.extend(matches(&record).then(|| Arc::new(record)));
+                    if matches(&record) {
+                        let outlived = edge.and_then(|it| outlived_reruns(&record, it));
+                        page.scan.reruns_from = page.scan.reruns_from.max(outlived);
+                        page.rows.push(Arc::new(record));
+                    }
                 }
                 if count == EXAMINED_MAX {
                     page.scan.next = Some(id_of(key));
@@ -90,4 +96,15 @@ impl Store {
         }
         Ok(Some(from))
     }
+}
+
+/// Returns the scheduled time before which reruns for a record may be deleted, although the record
+/// is not: after the clock was set back, they can have an earlier end. All that ended before `cut`
+/// may be deleted, and the log entry `next` has created the record that goes next.
+fn outlived_reruns(record: &Execution, (cut, next): (Wall, u64)) -> Option<Wall> {
+    // The end of a process under a fast clock looks like that of a long one.
+    let may_be_ahead = record.node.is_some() || record.id.claim.0 < next;
+    let is_undone = record.trigger == Trigger::Schedule && record.outcome != Outcome::Succeeded;
+    let last = record.span.map_or(record.time(), |span| span.last);
+    (may_be_ahead && is_undone && record.time() < cut).then(|| cut.min(last + TICK))
 }

@@ -144,6 +144,22 @@ fn late_failure_that_outlives_its_rerun_in_the_history_is_unknown() {
 }
 
 #[test]
+fn failure_under_a_fast_clock_that_outlives_its_rerun_is_unknown() {
+    let cases = [(15, "1h", "unknown 1"), (15, "1m", "unknown 1"), (60, "1h", "made_up 1")];
+    for (minutes, grace, expected) in cases {
+        let limits = Limits { age: Duration::from_secs(minutes * 60), ..Limits::default() };
+        let mut world = world_with(limits, json!({ "misfire_grace": grace }));
+        world.put("b", &json!({ "schedule": "0 17 * * * *", "misfire_grace": "1m" }));
+        world.end_at(19, Failed);
+        world.apply(Command::SetClock { to: minute(11) });
+        world.wall = minute(11);
+        world.ask("a", 10, RunRequest::default());
+        world.succeed_at([11, 17, 30]);
+        assert_eq!(counts(&world.report(10, 10).jobs[0]), expected);
+    }
+}
+
+#[test]
 fn failure_of_a_child_that_outlives_its_earlier_success_is_unknown() {
     for (minutes, expected) in [(5, "unknown 1"), (60, "on_time 1")] {
         let age = Duration::from_secs(minutes * 60);
