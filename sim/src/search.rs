@@ -90,7 +90,11 @@ impl Search {
         let least = is_full.then(|| self.weights().min_by(|a, b| a.1.total_cmp(&b.1))).flatten();
         if let Some((seed, _)) = least {
             self.entries.remove(&seed);
-            self.path_of(seed).map_or(Ok(()), fs::remove_file)?;
+            match self.path_of(seed).map_or(Ok(()), fs::remove_file) {
+                // Another hunt in this directory has made the same choice.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed?,
+            }
         }
         let entry = Entry { plan: plan.clone(), states: states.clone(), cost, variants: 0 };
         self.path_of(plan.options.seed).map_or(Ok(()), |path| fs::write(path, entry.text()))?;
@@ -150,6 +154,18 @@ mod tests {
         assert_eq!(search.size(), (2, 3));
         let servers = (100..120).map(|seed| search.propose(seed).unwrap().options.servers);
         assert!(servers.filter(|servers| *servers == 5).count() >= 16);
+    }
+
+    #[test]
+    fn two_full_searches_share_a_directory() {
+        let (directory, full) = (tempfile::tempdir().unwrap(), PLANS_MAX as u64);
+        let (mut one, _) = Search::open(directory.path()).unwrap();
+        (0..full).for_each(|seed| one.add(&plan(seed, 3), &[seed].into(), 100).unwrap());
+        let (other, _) = Search::open(directory.path()).unwrap();
+        for (seed, mut search) in (full..).zip([one, other]) {
+            search.add(&plan(seed, 3), &[seed].into(), 100).unwrap();
+            assert_eq!(search.size(), (PLANS_MAX, PLANS_MAX + 1));
+        }
     }
 
     #[test]
