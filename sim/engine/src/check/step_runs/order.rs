@@ -36,7 +36,11 @@ impl StepRuns {
         for (record, place) in all() {
             let is_new = self.records.insert(record.id, Arc::clone(record)).is_none();
             let wrong = self.add(record, place, is_new).err();
-            self.report(judge, record, wrong.or_else(|| unapproved(record, command)));
+            let round = self.runs.get(&place.run).and_then(|it| it.rounds.get(&place.round));
+            let step = round.and_then(|it| it.steps.get(&place.name));
+            let unapproved =
+                unapproved(record, command).filter(|_| !step.is_some_and(|it| it.was_marked));
+            self.report(judge, record, wrong.or(unapproved));
             self.check_result(judge, record);
             new.push(is_new);
         }

@@ -44,6 +44,8 @@ pub(super) struct StepRecords {
     pub(super) unfinished: BTreeMap<usize, PartRecords>,
     /// Whether a person has marked it as done.
     pub(super) is_marked: bool,
+    /// Whether that was in an earlier round, in which it may have been another kind of step.
+    pub(super) was_marked: bool,
     /// Whether a success has arrived after the end of its part, when others may have read it.
     pub(super) is_corrected: bool,
     /// Whether it gives the results of its good parts if others fail.
@@ -103,7 +105,8 @@ impl Round {
                 }
                 kept.passed = None;
             }
-            kept.is_marked = next.marks().any(|it| it.step == step.name);
+            let is_marked = next.marks().any(|it| it.step == step.name);
+            (kept.was_marked, kept.is_marked) = (kept.is_marked && is_marked, is_marked);
             kept.parts
                 .values_mut()
                 .chain(kept.unfinished.values_mut())
