@@ -5,7 +5,8 @@
 //!   new leader decides the same with it.
 //! - `spare limits`: a limit or quota that is never reached changes nothing. The same waiting runs
 //!   of the cluster start, and a job has the same [trial].
-//! - `same job`: a job has the same trial as a workflow with one step, and in a team.
+//! - `same job`: a job has the same trial as a workflow with one step, and in a team. All
+//!   forms can be wrong alike, so none may give up for lack of a node while all nodes are there.
 
 mod trial;
 
@@ -24,7 +25,7 @@ use cronclave_core::state::command_result::Applied;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Now, Wall};
 
-use self::trial::{Form, Trial};
+use self::trial::{Bench, Form, Trial};
 
 use super::violations::{Count, Judge, Verdict, say};
 use crate::random::RandomStream;
@@ -164,7 +165,10 @@ impl Twins {
 
     fn try_job(&mut self, judge: &mut Judge, spec: &JobSpec, seed: u64) {
         let trial = Trial::new(spec, seed);
-        let plain = trial.run(Form::Plain).facts;
+        let Bench { facts: plain, given_up, .. } = trial.run(Form::Plain);
+        self.same_job.check(judge, given_up.is_empty(), || {
+            format!("{given_up:?} run out of node_wait while all nodes are there: {trial}")
+        });
         for form in [Form::Workflow, Form::InTeam, Form::SpareLimits] {
             let is_limit = form == Form::SpareLimits;
             let count = if is_limit { &mut self.spare_limits } else { &mut self.same_job };

@@ -198,6 +198,10 @@ impl Trial {
 pub(super) struct Bench {
     /// What users have seen, and when: processes, alerts, the job's status, verdicts.
     pub(super) facts: BTreeSet<(Duration, String)>,
+    /// The executions that were given up for lack of a node, although all nodes were there.
+    pub(super) given_up: Vec<ExecutionId>,
+    /// When a node or the leader was last missing.
+    lacked: Duration,
     seed: u64,
     now: Duration,
     state: State,
@@ -214,6 +218,9 @@ impl Bench {
         let (answer, changes) = apply(&mut self.state, BEGIN + self.now, command);
         for change in changes {
             if let Change::Put(record) = change {
+                if record.reason.contains("node_wait") && self.now > self.lacked {
+                    self.given_up.push(record.id);
+                }
                 self.history.insert(record.id, record);
             }
         }
@@ -284,6 +291,10 @@ impl Bench {
     }
 
     fn run_until(&mut self, end: Duration) {
+        let lacks = [Incident::Away, Incident::Drained, Incident::Leaderless];
+        if lacks.iter().any(|it| self.lasting.contains(it)) {
+            self.lacked = end;
+        }
         if let Some(mut leader) = self.leader.take() {
             while self.now < end {
                 let applied = self.state.applied();
@@ -440,7 +451,9 @@ impl Bench {
             reporter.read(Page { rows, ..Page::default() }).expect("the report is small");
         }
         for line in reporter.finish().jobs.into_iter().flat_map(|job| job.times).flatten() {
-            let fact = format!("{} from {} are {}", line.count, line.due, line.verdict.as_str());
+            let end = line.finished_at.filter(|_| line.verdict.is_success());
+            let (count, due, verdict) = (line.count, line.due, line.verdict.as_str());
+            let fact = format!("{count} from {due} are {verdict}, done at {end:?}");
             self.facts.insert((self.now, fact));
         }
     }
