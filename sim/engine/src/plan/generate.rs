@@ -186,6 +186,13 @@ fn favour_runs(options: &mut Options, rng: &mut StdRng) {
     for name in changes.split(' ') {
         options.features.set(name, options.features.get(name).div_ceil(8));
     }
+    // What becomes of a late start depends on these.
+    let mut draws = RandomStream::new(options.seed, "runs");
+    for name in ["cron", "tags", "parents", "metadata", "limit", "cancel"] {
+        if options.features.get(name) == 0 && draws.chance(500_000) {
+            options.features.set(name, 50);
+        }
+    }
 }
 
 fn feature_value(rng: &mut StdRng, name: &str) -> u32 {
@@ -284,18 +291,25 @@ impl Outages<'_> {
         }
     }
 
-    /// Takes agents away for seconds, and sometimes the only server.
+    /// Takes agents away for seconds, and sometimes the only server. In half of the plans the
+    /// agents go at about the same time, so that one run loses several of them.
     fn add_absences(&mut self, begin: Duration, span: u64) {
+        let mut draws = RandomStream::new(self.options.seed, "absences");
+        let common = draws.chance(500_000).then(|| draws.number(2_000..=span / 2));
         for host in usize::from(self.rng.random::<bool>())..=self.options.agents {
             let (it, way) = (Target::Host(host), pick(self.rng, &[Way::Out, Way::Both]));
-            let at = begin + Duration::from_millis(self.rng.random_range(0..span));
+            let own = self.rng.random_range(0..span);
+            let common = common.filter(|_| host > 0).map(|it| it + draws.number(0..=2_000));
+            let at = begin + Duration::from_millis(common.unwrap_or(own));
             let outages = [
                 (Action::Isolate(it, way), Action::Rejoin(it)),
                 (Action::KillAndReset(it), Action::Restart(it)),
                 (Action::Pause(it), Action::Resume(it)),
             ];
             let ((away, back), lasts) = (pick(self.rng, &outages), millis(self.rng, 2_000, 16_000));
-            self.push(at, [away]);
+            let lasts = lasts + Duration::from_secs(common.map_or(0, |_| 4));
+            let is_replaced = host > 0 && back == Action::Restart(it) && draws.chance(300_000);
+            self.push(at, [away].into_iter().chain(is_replaced.then_some(Action::Wipe(it))));
             self.push(at + lasts, [back]);
         }
     }

@@ -13,6 +13,7 @@ use super::{
     Action, Aim, Clock, Disk, During, Files, Keep, Options, Place, Range, Setting, Step, Strike,
     Target, Trigger, Way,
 };
+use crate::random::RandomStream;
 
 macro_rules! fault_kinds {
     ($($kind:ident)+) => {
@@ -32,6 +33,12 @@ fault_kinds! {
     DiskFull DiskHang DiskSlow FailSync FailRead FailExec Wipe Rot Forget Lose
     Lead Join Leave Remove Expel
 }
+
+/// The outages that can return several times, like a crash loop or a flapping link.
+const RECURRING: [FaultKind; 9] = {
+    use FaultKind::*;
+    [Crash, Kill, Pause, Isolate, Cut, Hang, Break, DiskFull, DiskHang]
+};
 
 /// Draws a number whose order of magnitude is uniform.
 pub(super) fn wide(rng: &mut StdRng, from: u64, to: u64) -> u64 {
@@ -80,6 +87,16 @@ impl Outages<'_> {
         let half =
             half + self.options.election_max() * 3 * u32::from(kind == FaultKind::FallBehind);
         let turn = pick(self.rng, &[Duration::ZERO, Duration::ZERO, half / 4, half * 3]);
+        let mut draws = RandomStream::new(self.options.seed ^ at.as_micros() as u64, "outage");
+        let (victims, turn) = match RECURRING.contains(&kind) && draws.chance(100_000) {
+            true => (victims.repeat(2 + draws.index(4)), half * 3),
+            false => (victims, turn),
+        };
+        // The victim meets another leader than the one that it knew.
+        if self.options.servers > 2 && draws.chance(100_000) {
+            let back = half * 2 + draws.span(Range::micros(0, 8 * self.options.sync.to));
+            self.push(at + [half, back][draws.index(2)], [Action::LeadAny]);
+        }
         if matches!(victims.first(), Some(Target::After(_))) {
             self.push(at, (at >= self.marked_until).then_some(Action::Mark));
             self.marked_until = self.marked_until.max(at + turn * victims.len() as u32 + half * 2);
