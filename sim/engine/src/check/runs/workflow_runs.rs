@@ -6,8 +6,8 @@
 //! - A job reads one run: when it starts for a time, each of its parents has ended for that time,
 //!   and has succeeded if the job runs on success.
 //! - Every job after a run has a record of it, as soon as none of them is active for its time.
-//! - A run on one node that starts only after it was given up, and succeeds, is followed by each
-//!   job that waits for its success alone.
+//! - A run that starts on a node only after it was given up there, and succeeds on all nodes
+//!   without a retry, is followed by each job that waits for its success alone.
 //!
 //! This holds for jobs with one first job, and for runs that began after the last change of the
 //! parents between the two.
@@ -38,9 +38,11 @@ pub(crate) struct WorkflowRuns {
     begun: BTreeMap<(JobName, Wall), LogIndex>,
     /// Those of these runs that have ended, and whose records are not checked yet.
     unchecked: BTreeSet<(JobName, Wall)>,
-    /// When each lost execution was given up, and the runs that have had more than one execution.
-    lost: BTreeMap<ExecutionId, Wall>,
-    several: BTreeSet<ExecutionId>,
+    /// When each lost execution of a run was given up.
+    lost: BTreeMap<ExecutionId, BTreeMap<ExecutionId, Wall>>,
+    /// The runs with a late start, and those with a failure or a retry.
+    started_late: BTreeSet<ExecutionId>,
+    troubled: BTreeSet<ExecutionId>,
 }
 
 impl WorkflowRuns {
@@ -53,7 +55,8 @@ impl WorkflowRuns {
             begun: BTreeMap::new(),
             unchecked: BTreeSet::new(),
             lost: BTreeMap::new(),
-            several: BTreeSet::new(),
+            started_late: BTreeSet::new(),
+            troubled: BTreeSet::new(),
         }
     }
 
@@ -117,15 +120,21 @@ impl WorkflowRuns {
     fn check_late_start(&mut self, judge: &mut Judge, entry: &AppliedEntry<'_>, row: &Execution) {
         let state = entry.state;
         let open = || state.job(&row.job).into_iter().flat_map(|job| state.open_of(job));
-        if row.id != row.group || open().any(|it| it.group == row.group) {
-            self.several.insert(row.group);
+        if row.is_retry() || !matches!(row.outcome, Outcome::Succeeded | Outcome::Lost) {
+            self.troubled.insert(row.group);
         }
         if row.outcome == Outcome::Lost && state.level() >= Level::VERDICTS {
-            self.lost.extend(row.finished_at.map(|at| (row.id, at)));
-        } else if self.lost.remove(&row.id).is_some_and(|at| row.not_before > at)
-            && row.outcome == Outcome::Succeeded
+            self.lost.entry(row.group).or_default().extend(row.finished_at.map(|at| (row.id, at)));
+            return;
+        }
+        let Some(lost) = self.lost.get_mut(&row.group) else { return };
+        let Some(lost_at) = lost.remove(&row.id) else { return };
+        self.started_late.extend((row.not_before > lost_at).then_some(row.group));
+        if lost.is_empty()
             && row.course.request.is_none()
-            && !self.several.contains(&row.group)
+            && self.started_late.contains(&row.group)
+            && !self.troubled.contains(&row.group)
+            && open().all(|it| it.group != row.group)
         {
             for child in state.children_of(&row.job).filter_map(|name| state.job(name)) {
                 let (name, rules) = (&child.spec.name, child.spec.rules());
@@ -136,7 +145,7 @@ impl WorkflowRuns {
                     || state.open_of(child).any(|it| follows(it))
                     || entry.changes.iter().any(is_recorded);
                 self.count.check(judge, holds, || {
-                    format!("{} has started late and succeeded, and {name} does not follow", row.id)
+                    format!("{} succeeds after a late start, and {name} does not follow", row.group)
                 });
             }
         }
