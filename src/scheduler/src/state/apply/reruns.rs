@@ -17,7 +17,7 @@ use crate::id::{ExecutionId, JobName};
 use crate::jobs::backfill::{AT_ONCE_MAX, Backfill};
 use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::Job;
-use crate::jobs::lineage::{Lineage, Origins};
+use crate::jobs::lineage::{Lineage, Origins, Purpose};
 use crate::jobs::options::RunOn;
 use crate::jobs::rerun::{PlannedRun, RerunPart};
 use crate::jobs::run_values::Values;
@@ -212,7 +212,7 @@ impl State {
             if let Change::Put(record) = &turn.changes[at]
                 && record.course.step.is_none()
                 && record.outcome != Outcome::Skipped
-                && (record.is_rerun() || self.has_planned_run(record))
+                && (may_be_for_past_time(record) || self.has_planned_run(record))
             {
                 let record = Arc::clone(record);
                 self.note_amendment(turn, &record);
@@ -243,4 +243,10 @@ impl State {
             turn.stirred.insert(record.job.clone());
         }
     }
+}
+
+/// Besides reruns, these are a child that is run by hand, which takes the time of its parent's last
+/// run, and the runs that follow it.
+fn may_be_for_past_time(record: &Execution) -> bool {
+    record.is_rerun() || (record.purpose() == Purpose::Manual && !record.is_for_now())
 }

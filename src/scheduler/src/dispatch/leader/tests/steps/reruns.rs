@@ -235,6 +235,23 @@ fn work_that_is_done_after_the_plan_does_not_run_again() {
 }
 
 #[test]
+fn work_of_a_child_that_is_run_by_hand_after_the_plan_does_not_run_again() {
+    // Such a run is for the time of its parent's last run, and so are those that follow it.
+    for (before, failed) in [(&["first"][..], "job"), (&["first", "job"], "last")] {
+        let mut cluster =
+            night(&[daily("first", 13), child("job", &["first"]), child("last", &["job"])]);
+        before.iter().for_each(|it| cluster.succeed(it));
+        cluster.fail(failed);
+        let plan = RunCommand::Rerun(cluster.missing(|_| ()).command);
+        cluster.pass(HOUR);
+        cluster.ask(&json!({}));
+        ["job", "last"].into_iter().for_each(|it| cluster.succeed(it));
+        assert_eq!(cluster.missing(|_| ()).total, 0);
+        assert_eq!(cluster.command(plan), Err(Reject::Changed), "{failed}");
+    }
+}
+
+#[test]
 fn rerun_goes_past_jobs_that_are_deleted_changed_or_paused_and_can_be_cancelled() {
     let names = ["a", "b", "c", "d", "e"];
     let mut cluster = night(&names.map(|name| daily(name, 13)));
