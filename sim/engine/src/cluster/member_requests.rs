@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cronclave_core::id::LogIndex;
 use cronclave_core::node::request::{Reply, Request, RequestError};
+use cronclave_core::planted::stress::Limit;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
@@ -121,6 +122,8 @@ impl Sim {
             <= self.now
             && (options.loss, options.tail, options.work) == (0, 0, 0)
             && options.sync.to.max(options.latency.to) <= HOP_MAX
+            // With a small backlog, a follower can refuse entries for seconds.
+            && !options.stress.limits.contains_key(&Limit::BacklogBytes)
             && !status.is_joint
             // A new leader answers nothing until a quorum has stored its first entry.
             && (self.checkers.has_commit_in(status.term) || healthy > status.voters.len() / 2)
