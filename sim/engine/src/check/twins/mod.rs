@@ -165,11 +165,14 @@ impl Twins {
 
     fn try_job(&mut self, judge: &mut Judge, spec: &JobSpec, seed: u64) {
         let trial = Trial::new(spec, seed);
-        let Bench { facts: plain, given_up, .. } = trial.run(Form::Plain);
+        let Bench { facts: plain, given_up, is_paused_at_claim, .. } = trial.run(Form::Plain);
         self.same_job.check(judge, given_up.is_empty(), || {
             format!("{given_up:?} run out of node_wait while all nodes are there: {trial}")
         });
         for form in [Form::Workflow, Form::InTeam, Form::SpareLimits] {
+            if form == Form::Workflow && is_paused_at_claim {
+                continue;
+            }
             let is_limit = form == Form::SpareLimits;
             let count = if is_limit { &mut self.spare_limits } else { &mut self.same_job };
             count.check(judge, plain == trial.run(form).facts, || {

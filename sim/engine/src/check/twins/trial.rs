@@ -200,6 +200,9 @@ pub(super) struct Bench {
     pub(super) facts: BTreeSet<(Duration, String)>,
     /// The executions that were given up for lack of a node, although all nodes were there.
     pub(super) given_up: Vec<ExecutionId>,
+    /// Whether a new run has ended an earlier one, whose failure has paused the job. A plain job
+    /// has begun by then, and a workflow has not.
+    pub(super) is_paused_at_claim: bool,
     /// When a node or the leader was last missing.
     lacked: Duration,
     seed: u64,
@@ -215,7 +218,10 @@ pub(super) struct Bench {
 
 impl Bench {
     fn apply(&mut self, command: Command) -> Applied {
-        let (answer, changes) = apply(&mut self.state, BEGIN + self.now, command);
+        let (now, pauses) = (BEGIN + self.now, self.state.pauses().len());
+        let (answer, changes) = apply(&mut self.state, now, command);
+        self.is_paused_at_claim |=
+            self.state.pauses().len() > pauses && self.state.open().any(|it| it.claimed_at == now);
         for change in changes {
             if let Change::Put(record) = change {
                 if record.reason.contains("node_wait") && self.now > self.lacked {
