@@ -279,7 +279,8 @@ impl Model {
         true
     }
 
-    /// Renames a job in the steps of the jobs whose teams own it, or with which it is `shared`.
+    /// Renames a job in its own steps, and in those of the jobs whose teams own it, or with which
+    /// it is `shared`.
     fn relink(
         &mut self,
         context: &mut EntryContext<'_>,
@@ -288,7 +289,8 @@ impl Model {
     ) {
         let teams = self.rules.teams.clone();
         let follows = |job: &&Job| {
-            owner(&teams, job.spec.name.as_str()).is_none_or(|team| {
+            let team = owner(&teams, job.spec.name.as_str()).filter(|_| job.spec.name != *to);
+            team.is_none_or(|team| {
                 owner(&teams, from.as_str()) == Some(team) || shared.iter().any(|it| it == team)
             })
         };

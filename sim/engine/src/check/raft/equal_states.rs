@@ -159,11 +159,11 @@ impl EqualStates {
     ) {
         let theirs = state.job(name).map(|job| {
             let times = (job.anchor, job.cursor, job.next, &job.late.spans);
-            (job.created, job.revision, job.spec.disabled, times)
+            (job.created, job.revision, times, &job.spec)
         });
         let ours = model.jobs.get(name).map(|job| {
             let times = (job.anchor, job.cursor, job.next, &job.late);
-            (job.created, job.revision, job.spec.disabled, times)
+            (job.created, job.revision, times, &job.spec)
         });
         self.states.check(judge, theirs == ours, || {
             format!("after entry {index}, {name} is {theirs:?}, but the rules say {ours:?}")
