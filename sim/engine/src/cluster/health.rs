@@ -80,9 +80,11 @@ impl Sim {
         let is_whole = is_sound && !hosts.is_empty() && self.machines.iter().all(is_there);
         let whole_since = is_whole.then(|| self.health.whole_since.unwrap_or(now));
         self.checkers.on_network(self.since_begin(), is_sound);
-        // The faults of a server also affect the agents for which it relays.
-        for host in self.options.servers..self.options.servers + self.options.dial_out {
-            if !hosts.contains(&host) {
+        // The faults of a server also affect the agents for which it relays. A server that has
+        // lost its vote can be rejected for its version.
+        for host in 0..self.machines.len() {
+            let is_rejected = self.machines[host].host.is_some() && self.is_too_old(host);
+            if is_rejected || (self.options.dials_out(host) && !hosts.contains(&host)) {
                 self.checkers.disturb(self.since_begin(), host);
             }
         }
