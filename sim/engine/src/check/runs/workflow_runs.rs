@@ -38,7 +38,7 @@ pub(crate) struct WorkflowRuns {
     begun: BTreeMap<(JobName, Wall), LogIndex>,
     /// Those of these runs that have ended, and whose records are not checked yet.
     unchecked: BTreeSet<(JobName, Wall)>,
-    /// When each lost execution of a run was given up.
+    /// The lost executions of each run, with the times at which the leader gave them up.
     lost: BTreeMap<ExecutionId, BTreeMap<ExecutionId, Wall>>,
     /// The runs with a late start, and those with a failure or a retry.
     started_late: BTreeSet<ExecutionId>,

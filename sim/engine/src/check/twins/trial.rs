@@ -203,7 +203,7 @@ pub(super) struct Bench {
     /// Whether a new run has ended an earlier one, whose failure has paused the job. A plain job
     /// has begun by then, and a workflow has not.
     pub(super) is_paused_at_claim: bool,
-    /// When a node or the leader was last missing.
+    /// The end of the last period in which a node or the leader was missing.
     lacked: Duration,
     seed: u64,
     now: Duration,
