@@ -147,9 +147,14 @@ impl Summary {
 /// Runs the lattice. Prints each unexpected result, with the command that repeats it.
 ///
 /// # Errors
-/// If the output cannot be written, a plan cannot be saved, or a planted fault cannot be built.
+/// If no experiment is selected, the output cannot be written, a plan cannot be saved, or a planted
+/// fault cannot be built.
 pub fn run(options: &Options, out: &mut dyn Write) -> io::Result<Summary> {
     let all = cases(options, out)?;
+    if let ([], Some(only)) = (all.as_slice(), &options.only) {
+        let reason = format!("no experiment begins with {only:?}: use a prefix such as C2/n5");
+        return Err(io::Error::other(reason));
+    }
     let mut summary = Summary::default();
     let mut result = Ok(());
     writeln!(out, "{} experiments", all.len())?;

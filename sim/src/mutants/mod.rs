@@ -73,10 +73,7 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<bool, Str
     let last = read_fates(&fs::read_to_string(&memory).unwrap_or_default());
     let schema = Schema::write(&options.workspace, &options.dir, out);
     let schema = schema.map_err(|error| error.to_string())?;
-    let chosen = match options.again {
-        true => schema.places.iter().filter(|place| last.contains_key(&place.name)).collect(),
-        false => sample(&schema.places, options),
-    };
+    let chosen = choose(&schema.places, &last, options)?;
     let last = if options.again { last } else { BTreeMap::new() };
     let fates = match &options.blind {
         Some(hunt) => blind::judge(&schema, &chosen, (hunt, &last), options, out)?,
@@ -94,6 +91,28 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<bool, Str
         matches!(fate, Fate::Tests | Fate::Simulator(_)) || excuses.contains_key(&place.name)
     };
     Ok(trials.iter().all(is_fine))
+}
+
+/// Returns the faults to try. A run without any would pass, so that is an error.
+fn choose<'a>(
+    places: &'a [Place],
+    last: &BTreeMap<String, Fate>,
+    options: &Options,
+) -> Result<Vec<&'a Place>, String> {
+    let modules: BTreeSet<&str> = places.iter().map(Place::module).collect();
+    if let Some(name) = options.modules.iter().find(|name| !modules.contains(name.as_str())) {
+        let known = Vec::from_iter(modules).join(", ");
+        return Err(format!("there is no module {name:?}: use one of {known}"));
+    }
+    let chosen = match options.again {
+        true => places.iter().filter(|place| last.contains_key(&place.name)).collect(),
+        false => sample(places, options),
+    };
+    match (chosen.is_empty(), options.again) {
+        (true, true) => Err("there is no earlier run to continue: leave out --again".to_owned()),
+        (true, false) => Err("no fault is selected: --count must be at least 1".to_owned()),
+        (false, _) => Ok(chosen),
+    }
 }
 
 /// Builds a simulator that counts the branches of the core, and returns its path.

@@ -153,5 +153,13 @@ fn a_sample_has_a_share_of_every_module() {
     let modules: Vec<&str> = sample(&places, &options).iter().map(|place| place.module()).collect();
     assert_eq!(modules, MODULES.map(|module| [module; 2]).concat());
     let one = Options { count: None, modules: vec!["jobs".to_owned()], ..options };
-    assert_eq!(sample(&places, &one).len(), 10);
+    let chosen = |options| super::choose(&places, &Default::default(), &options).map(|it| it.len());
+    assert_eq!(chosen(one.clone()), Ok(10));
+    for (options, reason) in [
+        (Options { modules: vec!["jobs".to_owned(), "job".to_owned()], ..one.clone() }, "\"job\""),
+        (Options { again: true, ..one.clone() }, "--again"),
+        (Options { count: Some(0), ..one }, "--count"),
+    ] {
+        assert!(chosen(options).is_err_and(|it| it.contains(reason)), "{reason}");
+    }
 }

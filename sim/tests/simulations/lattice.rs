@@ -6,9 +6,8 @@ use std::path::PathBuf;
 use cronclave_sim::lattice::{Options, Planted, Slice, page, run};
 use cronclave_sim_engine::run::World;
 
-#[test]
-fn a_slice_of_the_lattice_is_as_it_has_to_be() {
-    let options = Options {
+fn options() -> Options {
+    Options {
         slice: Slice::Test,
         only: None,
         planted: vec![Planted::OldIdentity],
@@ -16,9 +15,20 @@ fn a_slice_of_the_lattice_is_as_it_has_to_be() {
         world: World::Heap,
         jobs: 2,
         plans: PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("lattice"),
-    };
+    }
+}
+
+#[test]
+fn a_selection_without_experiments_is_refused() {
+    let options = Options { only: Some("C2/n9".to_owned()), ..options() };
+    let error = run(&options, &mut Vec::new()).expect_err("no cluster has nine servers");
+    assert!(error.to_string().contains("no experiment begins with \"C2/n9\""), "{error}");
+}
+
+#[test]
+fn a_slice_of_the_lattice_is_as_it_has_to_be() {
     let mut told = Vec::new();
-    let summary = run(&options, &mut told).expect("a vector takes everything");
+    let summary = run(&options(), &mut told).expect("a vector takes everything");
     let told = String::from_utf8(told).expect("it is text");
     assert!(summary.is_green(), "{told}");
     assert_eq!(summary.planted_rows.len(), 2, "{told}");
