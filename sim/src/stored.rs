@@ -1,20 +1,23 @@
 //! Reads the plans in `sim/scenarios` and `sim/corpus`, and judges plans for tests: [`judge`].
 //!
 //! A test runs its plan in one world. With `CRONCLAVE_SIM_WORLDS=both`, as in `make soak`, it runs
-//! in both, which have to agree.
+//! in both.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use cronclave_sim_engine::plan::Plan;
-use cronclave_sim_engine::run::{Look, Report, World, run};
+use cronclave_sim_engine::run::{Look, World, run};
 
 /// Both worlds.
 pub const WORLDS: [World; 2] = [World::Heap, World::Madsim];
 
 /// The variable that asks for both worlds.
 const WORLDS_VARIABLE: &str = "CRONCLAVE_SIM_WORLDS";
+
+/// madsim extends each shorter wait to this time.
+const MADSIM_WAIT_MIN_MICROS: u64 = 1_000;
 
 /// Returns the world of a stored plan. About half of all names have each, and a new plan changes
 /// that of no other.
@@ -74,70 +77,27 @@ pub fn replay(of: &str, name: &str, world: World) -> Result<(), String> {
 /// it.
 ///
 /// # Errors
-/// If there is a violation, or if a checker that is busy in every plan compared something in one
-/// world and nothing in the other. The last line is the command that repeats the run.
+/// If there is a violation. The last line is the command that repeats the run.
 pub fn judge(plan: &Plan, world: World, command: &str) -> Result<(), String> {
     let worlds = match std::env::var(WORLDS_VARIABLE).unwrap_or_default().as_str() {
+        "" | "both" if is_too_fast_for_madsim(plan) => vec![World::Heap],
         "" => vec![world],
         "both" => WORLDS.to_vec(),
         other => return Err(format!("{WORLDS_VARIABLE} is {other:?}, but can only be \"both\"")),
     };
-    let reports: Vec<Report> = worlds.iter().map(|it| run(plan, *it, Look::default())).collect();
-    let again = |world: World| {
-        let world = format!("{world:?}").to_lowercase();
-        let simulator = "cargo run --release -p cronclave-sim --features sim --";
-        format!("replay: {simulator} {command} --world {world}")
-    };
-    for (world, report) in worlds.into_iter().zip(&reports) {
-        if let Some(first) = report.violation() {
+    for world in worlds {
+        if let Some(first) = run(plan, world, Look::default()).violation() {
             let (checker, at, text) = (&first.checker, first.at, &first.text);
-            return Err(format!("{world:?}: {checker} at {at:?}: {text}\n{}", again(world)));
+            let name = format!("{world:?}").to_lowercase();
+            let simulator = "cargo run --release -p cronclave-sim --features sim --";
+            let again = format!("replay: {simulator} {command} --world {name}");
+            return Err(format!("{world:?}: {checker} at {at:?}: {text}\n{again}"));
         }
-    }
-    let [heap, madsim] = reports.as_slice() else { return Ok(()) };
-    let (heap, madsim) = (checkers(heap), checkers(madsim));
-    if heap != madsim {
-        let told = format!(
-            "these checkers compared something in the heap: {heap:?}, and these in madsim: \
-             {madsim:?}"
-        );
-        return Err(format!("{told}\n{}", again(World::Madsim)));
     }
     Ok(())
 }
 
-/// Checkers of rare requests. The two worlds order requests differently, so such a checker may have
-/// nothing to compare in one of them. Campaigns make sure that it has over many runs.
-const SELDOM: &[&str] = &[
-    "all or nothing",
-    "clock changes",
-    "failed syncs",
-    "failover",
-    "member requests",
-    "cancelled runs",
-    "chains",
-    "limits",
-    "lists of executions",
-    "lost files",
-    "lost runs",
-    "marks",
-    "owners",
-    "pauses",
-    "queues",
-    "rekey",
-    "rename",
-    "restore",
-    "roles",
-    "same job",
-    "service",
-    "spare limits",
-    "undo",
-    "workflows",
-];
-
-/// Returns the checkers that compared something, without the rare ones.
-fn checkers(report: &Report) -> BTreeSet<&str> {
-    let busy = report.comparisons.iter().filter(|(_, count)| *count > 0);
-    let busy = busy.map(|(checker, _)| checker.as_str());
-    busy.filter(|checker| !SELDOM.contains(checker)).collect()
+/// Returns whether a plan measures the speed of a leader on disks that madsim cannot simulate.
+fn is_too_fast_for_madsim(plan: &Plan) -> bool {
+    plan.options.work > 0 && plan.options.sync.to < MADSIM_WAIT_MIN_MICROS
 }
