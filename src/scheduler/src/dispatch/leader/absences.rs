@@ -20,7 +20,7 @@ use super::{
 };
 use crate::dispatch::agent::lost;
 use crate::dispatch::message::Message;
-use crate::id::{ExecutionId, JobName, NodeName, SessionId};
+use crate::id::{ExecutionId, JobName, NodeId, NodeName, SessionId};
 use crate::jobs::absence::Absence;
 use crate::jobs::execution::{Execution, Outcome, RunResult};
 use crate::jobs::job::{Concurrency, Job};
@@ -37,6 +37,8 @@ pub(super) struct Absences {
     asked: BTreeMap<ExecutionId, (Option<SessionId>, Mono)>,
     /// The lost executions that are not in the journals of their nodes.
     unstarted: BTreeSet<ExecutionId>,
+    /// The nodes that can answer an inquiry, and have not yet.
+    pub(super) unanswered: BTreeSet<NodeId>,
     /// Since when runs have waited for each node.
     awaited_since: BTreeMap<NodeName, Mono>,
     look_at: Mono,
@@ -150,12 +152,14 @@ impl Leader {
         step: &mut Step,
     ) -> Vec<(&'a Execution, &'a NodeView)> {
         self.absences.asked.retain(|id, _| state.cancellable(*id).is_some());
+        self.absences.unanswered.clear();
         let mut unstarted = Vec::new();
         for node in nodes.iter().filter(|it| can_answer(it)) {
             for record in state.unsettled_on(node.id) {
                 let (term, execution) = (self.term, record.id);
                 if !self.absences.unstarted.contains(&execution) || record.started_at.is_some() {
                     self.ask(now, (node, execution), Message::Inquire { term, execution }, step);
+                    self.absences.unanswered.insert(node.id);
                 } else {
                     unstarted.push((&**record, node));
                 }

@@ -1,7 +1,8 @@
-//! A leader whose node has just started waits for the other nodes to find it.
+//! A new leader waits a moment for nodes that work, but that it cannot use yet.
 //!
 //! Nodes that have lost all servers look for them only every few seconds. A run for a number of
 //! nodes would get too few, or those that refuse it, and one for all nodes would be late on some.
+//! A node with lost executions has to tell each new leader again that it has not started them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,11 +18,14 @@ use crate::time::{Mono, Now, Wall};
 /// A node that runs has connected to a server within this time of the server's start.
 const FOUND_WITHIN: Duration = Duration::from_secs(8);
 
+/// A node that works has answered the first inquiries of a leader within this time.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
+
 /// A run stops waiting for nodes this long before it would be missed.
 const MARGIN: Duration = Duration::from_secs(1);
 
 impl Leader {
-    /// Returns until when a run that has a node waits for more of them; `None` if it does not wait.
+    /// Returns until when a run waits for more nodes; `None` if it does not wait.
     /// `deadline` is the time after which the run is missed.
     pub(super) fn awaits_nodes(
         &self,
@@ -31,6 +35,10 @@ impl Leader {
         nodes: &[NodeView],
     ) -> Option<Mono> {
         let affordable = now.mono + (deadline - MARGIN).saturating_since(now.wall);
+        let until = affordable.min(self.since + ANSWERED_WITHIN);
+        if now.mono < until && self.lacks_answer(spec, nodes) {
+            return Some(until);
+        }
         let until = affordable.min(self.booted + FOUND_WITHIN);
         if now.mono >= until || spec.is_workflow() {
             return None;
@@ -49,5 +57,19 @@ impl Leader {
                     .is_some_and(|it| it.gone_since.is_none() && state.expects(it, spec))
         };
         state.nodes().any(|(name, _)| !met.contains(name) && is_expected(name)).then_some(until)
+    }
+
+    /// Returns whether a run has too few nodes without one that has yet to answer an inquiry. One
+    /// node is enough for a run on all of them, because the others start it later.
+    fn lacks_answer(&self, spec: &JobSpec, nodes: &[NodeView]) -> bool {
+        let unanswered = &self.absences.unanswered;
+        if unanswered.is_empty() {
+            return false;
+        }
+        let first = spec.of_first_step();
+        let spec = first.as_ref().unwrap_or(spec);
+        let ((found, count), demand) = (matching(spec, nodes), Demand::of(spec));
+        found.len() < count.unwrap_or(1)
+            && nodes.iter().any(|node| unanswered.contains(&node.id) && demand.matches(&node))
     }
 }

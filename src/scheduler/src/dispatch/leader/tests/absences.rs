@@ -288,6 +288,41 @@ fn lost_execution_that_never_started_follows_the_misfire_policy() {
     }
 }
 
+/// Returns a new leader with a due run for two nodes. `b` has been back for long, but one of its
+/// lost executions still waits for its turn.
+fn after_election() -> World {
+    let mut world =
+        World::new(&json!({ "schedule": "@every 100s", "tags": { "role": "dkron:2" } }));
+    for _ in 0..2 {
+        world.bench.pass(Duration::from_secs(100));
+        world.bench.claim();
+    }
+    world.lose();
+    world.come_back();
+    assert_eq!((world.outcomes_on_b().len(), world.launched.len()), (2, 1));
+    let booted = world.bench.now.mono;
+    world.bench.pass(Duration::from_secs(40));
+    world.bench.leader = Leader::new(Term(4), world.bench.now, booted, Patience::default(), 7);
+    world
+}
+
+#[test]
+fn new_leader_leaves_out_no_node_that_it_has_to_ask_again() {
+    let mut world = after_election();
+    world.after(0);
+    assert_eq!(world.launched.len(), 2);
+}
+
+#[test]
+fn new_leader_waits_one_second_for_that_answer() {
+    let mut world = after_election();
+    for (millis, runs) in [(999, 0), (1, 1)] {
+        world.bench.pass(Duration::from_millis(millis));
+        let claims = [world.bench.claim(), world.bench.claim()].into_iter().flatten();
+        assert_eq!(claims.filter(|it| matches!(it.plan, Plan::Run(_))).count(), runs);
+    }
+}
+
 #[test]
 fn late_start_in_an_active_run_waits_for_a_limit_that_its_job_has_got_since() {
     let limit = |max| Command::Rule(ClusterRule::Limit { label: "db".into(), max: Some(max) });
