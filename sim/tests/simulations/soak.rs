@@ -33,19 +33,18 @@ fn every_checker_compares_something_in_each_world() {
 #[ignore = "longer: make soak"]
 fn plans_that_guard_a_fix_hold_at_further_seeds() {
     // Several faults may have the same plan.
-    let mut held = BTreeSet::new();
+    let (mut tried, mut failed) = (BTreeSet::new(), Vec::new());
     for runs in Mutant::all().map(|mutant| Detection::from(mutant).runs) {
         let Runs::Plan(path) = &runs else { continue };
         let cases = runs.cases().expect("it is a plan");
         for seed in cases.seeds.clone().skip(1).take(5) {
-            if held.insert((*path, seed)) {
+            if tried.insert((*path, seed)) {
                 let command = format!("replay sim/{path}.plan --seed {seed}");
-                assert_eq!(
-                    stored::judge(&cases.at(seed), stored::world_of(&command), &command),
-                    Ok(())
-                );
+                let world = stored::world_of(&command);
+                failed.extend(stored::judge(&cases.at(seed), world, &command).err());
             }
         }
     }
-    assert!(!held.is_empty());
+    assert!(!tried.is_empty());
+    assert!(failed.is_empty(), "{}", failed.join("\n\n"));
 }
