@@ -300,6 +300,9 @@ test-release: ## Build the files of a release from the test binary, and install 
 	$(BUILD)
 	tests/release.sh
 
+# Most crates build those below them again, with other features of libraries. Nothing of it is used afterwards.
+test-package: export CARGO_PROFILE_DEV_DEBUG = false
+test-package: export CARGO_INCREMENTAL = 0
 test-package: ## Build each crate from the package that would be published
 	$(CARGO) package --locked --workspace --exclude cronclave-sim --exclude cronclave-lab
 
