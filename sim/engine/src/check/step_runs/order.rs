@@ -187,8 +187,16 @@ impl StepRuns {
             && outcome == Outcome::Failed
             && round.iter().any(|it| it.1.has_failed());
         let is_unknown = outcome == Outcome::Lost && (round.is_cancelled || round.has_timed_out);
-        let is_good = bad.is_none() && !is_cut && !is_late && !is_unknown;
         let mut own = self.records.range(record.id..).filter(|it| it.1.run() == record.id).skip(1);
+        // A run whose work was stopped is no success, whatever else its step tolerates.
+        let has_victim = (round.is_cancelled || round.has_timed_out)
+            && own.clone().any(|(_, it)| {
+                let place = it.course.step.as_ref().filter(|it| it.round == progress.round);
+                let step = place.and_then(|place| round.steps.get(&place.name));
+                (it.attempt, it.outcome) == (1, Outcome::Cancelled)
+                    && step.is_some_and(|step| step.has_failed() && !step.is_marked)
+            });
+        let is_good = bad.is_none() && !is_cut && !is_late && !is_unknown && !has_victim;
         let is_unfounded = outcome == Outcome::Lost && own.all(|it| it.1.outcome != Outcome::Lost);
         let wrong = wrong.or(is_unfounded.then(|| "is lost, but none of its steps".to_owned()));
         let wrong = wrong.or_else(|| {

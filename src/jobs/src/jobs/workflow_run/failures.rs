@@ -108,7 +108,8 @@ impl WorkflowRun {
     }
 
     fn failure_of_steps(&self) -> Option<(FailureKind, String)> {
-        let kinds = self.failures().map(|(step, it)| (self.kind_of(it), &step.name, &it.reason));
+        let kinds =
+            self.failures().map(|(step, it)| (self.kind_of(step, it), &step.name, &it.reason));
         if let Some((kind, name, why)) = kinds.min_by_key(|(kind, ..)| *kind) {
             let what = match (kind, self.failures().count() - 1) {
                 (FailureKind::Failed, 0) => "has failed".to_owned(),
@@ -122,8 +123,8 @@ impl WorkflowRun {
             return Some((FailureKind::Cancelled, String::new()));
         }
         // Such a step may fail, but only its node knows whether the stop has ended it.
-        let is_lost = |(_, it): &(&Step, &StepProgress)| {
-            it.status == StepStatus::Failed && self.kind_of(it) == FailureKind::Lost
+        let is_lost = |(step, it): &(&Step, &StepProgress)| {
+            it.status == StepStatus::Failed && self.kind_of(step, it) == FailureKind::Lost
         };
         if let Some((step, it)) = self.iter().find(is_lost).filter(|_| self.is_stopped()) {
             return Some((
@@ -145,17 +146,27 @@ impl WorkflowRun {
     pub(super) fn is_cut_short(&self, counts: impl Fn(&Step) -> bool) -> bool {
         let is_cut = |(step, it): (&Step, &StepProgress)| {
             let is_stopped =
-                it.status == StepStatus::Failed && self.kind_of(it) == FailureKind::Cancelled;
+                it.status == StepStatus::Failed && self.kind_of(step, it) == FailureKind::Cancelled;
             counts(step) && (is_stopped || it.status == StepStatus::Blocked)
         };
         self.is_stopped() && (self.edition == Edition::Level9 || self.iter().any(is_cut))
     }
 
     /// Returns how a step has failed. Without an execution, it is a victim of the cancel, if any.
-    fn kind_of(&self, progress: &StepProgress) -> FailureKind {
+    fn kind_of(&self, step: &Step, progress: &StepProgress) -> FailureKind {
         let unrun = if self.is_stopped() { FailureKind::Cancelled } else { FailureKind::Failed };
         let failures = progress.parts.iter().flat_map(|part| &part.failures);
-        failures.map(|it| it.kind).min().unwrap_or(unrun)
+        let kinds = failures.map(|it| it.kind);
+        if step.may_fail && self.is_stopped() {
+            // The tolerated failure of one item or node must not hide what became of the others.
+            let reason = self.stop_reason();
+            let left_out = progress.parts.iter().any(|it| it.reason == reason).then_some(unrun);
+            let others = kinds.clone().filter(|kind| *kind != FailureKind::Failed);
+            if let Some(kind) = others.chain(left_out).min() {
+                return kind;
+            }
+        }
+        kinds.min().unwrap_or(unrun)
     }
 
     /// Returns the part that still lacks the work of a lost attempt. That attempt can be of an

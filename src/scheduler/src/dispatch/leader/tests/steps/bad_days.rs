@@ -295,6 +295,26 @@ fn cancelled_run_is_no_success_while_an_optional_step_is_lost() {
 }
 
 #[test]
+fn tolerated_failure_of_one_item_does_not_hide_the_stop_of_the_others() {
+    let succeed: fn(&mut Cluster, &str) = Cluster::succeed;
+    let outcomes =
+        [(2, succeed), (3, succeed), (2, Cluster::fail), (2, Cluster::lose)].map(|(count, end)| {
+            let items = &["x", "y", "z"][..count];
+            let step = json!({ "name": "a", "may_fail": true, "for_each": items, "at_once": 1 });
+            let mut cluster = Cluster::new(json!({ "steps": [step] }));
+            let run = cluster.run();
+            cluster.fail("a[x]");
+            cluster.record(Command::Cancel { execution: run, reason: "no need".to_owned() });
+            end(&mut cluster, "a[y]");
+            cluster.row(run).outcome
+        });
+    assert_eq!(
+        outcomes,
+        [Outcome::Succeeded, Outcome::Cancelled, Outcome::Cancelled, Outcome::Lost]
+    );
+}
+
+#[test]
 fn only_a_second_cancel_reaches_a_lost_cleanup() {
     let cleanup = |name: &str| json!({ "name": name, "run_on": "always" });
     let steps = json!([{ "name": "work" }, cleanup("start"), cleanup("mail")]);
