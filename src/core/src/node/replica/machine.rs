@@ -56,14 +56,16 @@ impl Outcome {
             }
             // A job that was saved without a change has not changed.
             Ok(Applied::Put { job, .. } | Applied::Toggled(job))
-                if job.revision == Revision(index.0) || !forgotten.is_empty() =>
+                if job.revision == Revision(index.0) || forgotten.contains(&&job.spec.name) =>
             {
+                // It has lost only its history.
+                forgotten.retain(|name| **name != job.spec.name);
                 events.push(Event::JobStored(Arc::clone(job)));
             }
-            Ok(_) | Err(_) => {
-                events.extend(forgotten.into_iter().map(|name| Event::JobDeleted(name.clone())));
-            }
+            Ok(_) | Err(_) => {}
         }
+        // Any entry that ends a run can delete an ephemeral job.
+        events.extend(forgotten.into_iter().map(|name| Event::JobDeleted(name.clone())));
         events
     }
 }
@@ -137,5 +139,30 @@ impl Machine for Replicated {
 
     fn read_snapshot(source: &mut dyn Read) -> io::Result<Self> {
         State::read_pieces(source).map(Arc::new).map(Self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::time::Wall;
+
+    #[test]
+    fn deletion_is_reported_whatever_the_entry_answers() {
+        let json = br#"{"name": "kept", "schedule": "@manually", "executor": "shell",
+            "executor_config": {"command": "true"}}"#;
+        let spec = Arc::new(jobs::json::parse_job(json, &|_| Ok(())).unwrap());
+        let job = Arc::new(Job::new(spec, LogIndex(1), Wall::from_micros(0)));
+        let put = || Applied::Put { job: Arc::clone(&job), created: false };
+        for (applied, name, deletions) in
+            [(Applied::Marked(Vec::new()), "gone", 1), (put(), "gone", 1), (put(), "kept", 0)]
+        {
+            let changes = vec![Change::Forget(JobName::new(name).unwrap())];
+            let (id, started, saved) = Default::default();
+            let outcome = Outcome { id, applied: Ok(applied), changes, started, saved };
+            let events = outcome.events(LogIndex(1));
+            let deleted = events.iter().filter(|it| matches!(it, Event::JobDeleted(_)));
+            assert_eq!(deleted.count(), deletions, "{events:?}");
+        }
     }
 }
