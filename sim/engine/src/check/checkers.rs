@@ -756,7 +756,8 @@ impl Checkers {
             (machine.id, &before, committed_term, status.committed)
             && (before.role, before.term) == (Role::Leader, status.term)
             && status.role == Role::Leader
-            && before.committed < Some(index)
+            // It can still learn what an earlier leader has committed.
+            && before.committed.max(self.commits.last_before(status.term)) < Some(index)
         {
             let leader = (id, status.term);
             self.leader_completeness.on_advance(&mut self.judge, leader, index, entry_term);
