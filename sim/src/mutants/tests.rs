@@ -153,7 +153,7 @@ fn a_sample_has_a_share_of_every_module() {
     let modules: Vec<&str> = sample(&places, &options).iter().map(|place| place.module()).collect();
     assert_eq!(modules, MODULES.map(|module| [module; 2]).concat());
     let one = Options { count: None, modules: vec!["jobs".to_owned()], ..options };
-    let chosen = |options| super::choose(&places, &Default::default(), &options).map(|it| it.len());
+    let chosen = |options| choose(&places, &Default::default(), &options).map(|it| it.len());
     assert_eq!(chosen(one.clone()), Ok(10));
     for (options, reason) in [
         (Options { modules: vec!["jobs".to_owned(), "job".to_owned()], ..one.clone() }, "\"job\""),
