@@ -352,7 +352,8 @@ impl WorkflowRun {
         let is_incomplete = self.edition == Edition::Level10
             && (self.rolled_back_by.is_some()
                 || self.steps.iter().any(|it| it.status == StepStatus::Blocked));
-        match is_incomplete || self.failures().any(|(step, _)| step.run_on != StepRunOn::Always) {
+        let mut failures = self.failures().chain(self.lost_in_stop());
+        match is_incomplete || failures.any(|(step, _)| step.run_on != StepRunOn::Always) {
             _ if self.is_cut_short(|step| step.run_on != StepRunOn::Always) => {
                 if self.has_timed_out { "failed" } else { "cancelled" }
             }

@@ -55,6 +55,7 @@ impl StepRuns {
             wrong = wrong.or_else(|| (*first != previous).then(differs));
             wrong = wrong
                 .or_else(|| wrong_for_step(round, place, spec))
+                .or_else(|| self.wrong_after_stop(round, place, spec))
                 .or_else(|| wrong_settings(spec, round.has_defaults));
             most = round.named(&place.name).and_then(|(step, _)| step.at_once);
         }
@@ -67,6 +68,29 @@ impl StepRuns {
         let exceeded = most.filter(|most| beside.len() > *most as usize);
         let exceeded = exceeded.map(|most| format!("makes {beside:?} run, with at_once {most}"));
         self.report(judge, &record, wrong.or(exceeded));
+    }
+
+    /// The cleanup of a stopped run is not told of a success if work was cancelled or is lost.
+    fn wrong_after_stop(
+        &self,
+        round: &Round,
+        place: &StepExecution,
+        spec: &LaunchSpec,
+    ) -> Option<String> {
+        let told = spec.run.variables.get("CRONCLAVE_OUTCOME")?;
+        if told != "succeeded" || !round.is_stopped_early {
+            return None;
+        }
+        let work = round.iter().filter(|it| it.0.run_on != StepRunOn::Always && it.1.has_failed());
+        let parts = work.flat_map(|(_, it)| it.parts.values()).filter(|it| !it.is_kept);
+        let mut unretried = parts
+            .filter(|part| part.firsts.iter().all(|(id, first)| id == first))
+            .flat_map(|part| part.firsts.keys().filter_map(|id| self.records.get(id)));
+        let cut = unretried.find(|it| matches!(it.outcome, Outcome::Cancelled | Outcome::Lost))?;
+        Some(format!(
+            "is told that {} has succeeded, though {} is {:?}",
+            place.run, cut.id, cut.outcome
+        ))
     }
 
     /// A process has ended.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cronclave_core::id::{ExecutionId, NodeName, Revision};
 use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::options::steps::{Step, Steps};
+use cronclave_core::jobs::options::steps::{Step, StepRunOn, Steps};
 use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
 use serde_json::Value;
 
@@ -23,6 +23,8 @@ pub(super) struct Round {
     /// Whether its version is known to have `step_defaults`.
     pub(super) has_defaults: bool,
     pub(super) has_timed_out: bool,
+    /// Whether a cancel or the timeout came before the turn of the cleanup.
+    pub(super) is_stopped_early: bool,
     pub(super) timeout: Timeout,
     /// Whether it has begun at level 10.
     pub(super) has_details: bool,
@@ -79,6 +81,7 @@ impl Round {
             is_cancelled_twice: false,
             has_defaults: false,
             has_timed_out: false,
+            is_stopped_early: false,
             timeout: Timeout::default(),
             has_details: false,
             has_ended: false,
@@ -126,6 +129,8 @@ impl Round {
         self.has_details = progress.start.is_some();
         for (step, progress) in progress.iter() {
             let Some(records) = self.steps.get_mut(&step.name) else { continue };
+            let has_work = step.run_on != StepRunOn::Always && !progress.status.has_ended();
+            self.is_stopped_early |= has_work && (self.is_cancelled || self.has_timed_out);
             records.is_tolerant = step.may_fail && self.has_details;
             if !records.is_kept {
                 records.part_count = progress.parts.len();

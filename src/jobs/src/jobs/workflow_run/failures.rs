@@ -122,11 +122,7 @@ impl WorkflowRun {
         if self.is_cut_short(|_| true) {
             return Some((FailureKind::Cancelled, String::new()));
         }
-        // Such a step may fail, but only its node knows whether the stop has ended it.
-        let is_lost = |(step, it): &(&Step, &StepProgress)| {
-            it.status == StepStatus::Failed && self.kind_of(step, it) == FailureKind::Lost
-        };
-        if let Some((step, it)) = self.iter().find(is_lost).filter(|_| self.is_stopped()) {
+        if let Some((step, it)) = self.lost_in_stop().next() {
             return Some((
                 FailureKind::Lost,
                 format!("step {} was lost: {}", step.name, it.reason),
@@ -140,6 +136,14 @@ impl WorkflowRun {
         let (step, _) = self.iter().find(|(_, it)| it.status == StepStatus::Blocked)?;
         let why = format!("step {} has not run: repeat the run from that step", step.name);
         Some((FailureKind::Failed, why))
+    }
+
+    /// Returns the lost steps of a stopped run. They count even if they may fail, because only
+    /// their nodes know whether the stop has ended them.
+    pub(super) fn lost_in_stop(&self) -> impl Iterator<Item = (&Step, &StepProgress)> {
+        let failed =
+            self.iter().filter(|it| self.is_stopped() && it.1.status == StepStatus::Failed);
+        failed.filter(|(step, it)| self.kind_of(step, it) == FailureKind::Lost)
     }
 
     /// Returns whether the run was stopped before all of these steps had done their work.

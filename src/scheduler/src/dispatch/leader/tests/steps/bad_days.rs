@@ -295,6 +295,24 @@ fn cancelled_run_is_no_success_while_an_optional_step_is_lost() {
 }
 
 #[test]
+fn cleanup_is_told_of_a_success_only_if_the_run_has_one() {
+    let ends: [fn(&mut Cluster, &str); 3] = [Cluster::succeed, Cluster::fail, Cluster::lose];
+    let steps = json!([{ "name": "a", "may_fail": true }, { "name": "z", "run_on": "always" }]);
+    for (is_cancelled, end) in [false, true].into_iter().flat_map(|it| ends.map(|end| (it, end))) {
+        let mut cluster = Cluster::new(json!({ "steps": steps }));
+        let run = cluster.run();
+        if is_cancelled {
+            cluster.record(Command::Cancel { execution: run, reason: "no need".to_owned() });
+        }
+        end(&mut cluster, "a");
+        let told = cluster.variable("z", "OUTCOME").to_owned();
+        cluster.succeed("z");
+        let outcome = cluster.row(run).outcome;
+        assert_eq!(told == "succeeded", outcome == Outcome::Succeeded, "{told}, {outcome:?}");
+    }
+}
+
+#[test]
 fn tolerated_failure_of_one_item_does_not_hide_the_stop_of_the_others() {
     let succeed: fn(&mut Cluster, &str) = Cluster::succeed;
     let outcomes =
