@@ -316,3 +316,33 @@ fn change_of_a_job_waits_for_the_rename_that_gives_it_its_name() {
     write(&mut bench, 3, Write::PutJob(spec("b", "@hourly")));
     assert_eq!(bench.refusal(), Refusal::NotYet);
 }
+
+#[test]
+fn manual_run_waits_a_second_for_a_node_that_a_new_leader_has_to_ask() {
+    let mut bench = Bench::lead();
+    let write = |bench: &mut Bench, seq, write: &Write| {
+        let id = CommandId { node: OTHER, boot: Boot(1), seq };
+        bench.ask(|lead, context| lead.on_forward(context, OTHER, id, write, None));
+        id
+    };
+    let job = br#"{"name": "a", "schedule": "@manually", "command": "true"}"#;
+    let spec = crate::jobs::json::parse_job(job, &|_| Ok(())).unwrap();
+    let run = Write::RunJob(spec.name.clone());
+    for (seq, it) in [(1, &Write::PutJob(Arc::new(spec))), (2, &run)] {
+        let id = write(&mut bench, seq, it);
+        bench.effects();
+        bench.lead.on_applied(id, Applied::Repeated);
+    }
+    let execution = bench.state.open().next().unwrap().id;
+    let result = lost("its node did not answer for 60 s");
+    let command = crate::state::command::Command::Finished { execution, result };
+    bench.index.0 += 1;
+    bench.state.apply(bench.index, &Stamped { stamp: bench.now.wall, id: None, command, by: None });
+    bench.ask(Lead::run);
+    write(&mut bench, 3, &run);
+    assert_eq!(bench.refusal(), Refusal::NotYet);
+    let second = Duration::from_secs(1);
+    bench.now = Now { mono: bench.now.mono + second, wall: bench.now.wall + second };
+    write(&mut bench, 3, &run);
+    assert!(matches!(bench.refusal(), Refusal::Failed(_)));
+}

@@ -148,7 +148,7 @@ impl Lead {
 
     /// Returns whether a manual run should wait for a node: none can run the job now, but one with
     /// fitting tags has just joined or is reconnecting. Members are listed as alive a moment before
-    /// they accept orders.
+    /// they accept orders. It also waits for the nodes that a new leader asks about lost runs.
     fn awaits_node(&mut self, context: &Context<'_>, write: &Write) -> bool {
         let Some(job) = write.runs().and_then(|name| context.state.job(name)) else { return false };
         if job.spec.is_workflow() {
@@ -156,6 +156,11 @@ impl Lead {
         }
         let is_fit = |tags: &BTreeMap<String, String>| fits(&job.spec.tags, tags);
         let nodes = self.nodes.of(context);
+        if let Some(Leading { stage: Fresh::Yes(leader), .. }) = &self.leading
+            && leader.lacks_answer(context.now.mono + self.skipped, &job.spec, &nodes)
+        {
+            return true;
+        }
         let mut own = nodes.iter().filter(|node| node.audience.takes(&job.spec.name));
         if own.any(|node| node.session.is_some() && is_fit(&node.tags)) {
             return false;

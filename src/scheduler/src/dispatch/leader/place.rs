@@ -262,8 +262,11 @@ impl Leader {
             return too_late.or_else(|| Some(start(self, Vec::new())));
         };
         let nodes = &*past_drains(state, record, nodes);
-        let awaited = self.awaits_nodes(now, state, (&job.spec, deadline.at()), nodes);
-        if let Some(until) = awaited.filter(|_| !record.is_retry()) {
+        let awaited = match record.is_retry() {
+            true => self.awaits_answer(now, (&job.spec, deadline.at()), nodes),
+            false => self.awaits_nodes(now, state, (&job.spec, deadline.at()), nodes),
+        };
+        if let Some(until) = awaited {
             wake_at(step, until);
             return None;
         }

@@ -34,12 +34,10 @@ impl Leader {
         (spec, deadline): (&JobSpec, Wall),
         nodes: &[NodeView],
     ) -> Option<Mono> {
-        let affordable = now.mono + (deadline - MARGIN).saturating_since(now.wall);
-        let until = affordable.min(self.since + ANSWERED_WITHIN);
-        if now.mono < until && self.lacks_answer(spec, nodes) {
+        if let Some(until) = self.awaits_answer(now, (spec, deadline), nodes) {
             return Some(until);
         }
-        let until = affordable.min(self.booted + FOUND_WITHIN);
+        let until = affordable(now, deadline).min(self.booted + FOUND_WITHIN);
         if now.mono >= until || spec.is_workflow() {
             return None;
         }
@@ -59,17 +57,32 @@ impl Leader {
         state.nodes().any(|(name, _)| !met.contains(name) && is_expected(name)).then_some(until)
     }
 
-    /// Returns whether a run has too few nodes without one that has yet to answer an inquiry. One
-    /// node is enough for a run on all of them, because the others start it later.
-    fn lacks_answer(&self, spec: &JobSpec, nodes: &[NodeView]) -> bool {
+    /// Returns until when a node of a job may take to answer an inquiry, if one has yet to.
+    pub(super) fn awaits_answer(
+        &self,
+        now: Now,
+        (spec, deadline): (&JobSpec, Wall),
+        nodes: &[NodeView],
+    ) -> Option<Mono> {
+        let until = affordable(now, deadline).min(self.since + ANSWERED_WITHIN);
+        (now.mono < until && self.lacks_answer(now.mono, spec, nodes)).then_some(until)
+    }
+
+    /// Returns whether a new leader still expects the answer of a node on which a job can run.
+    /// Even if there are enough others, a run may prefer that node, or be meant for it.
+    #[doc(hidden)]
+    pub fn lacks_answer(&self, now: Mono, spec: &JobSpec, nodes: &[NodeView]) -> bool {
         let unanswered = &self.absences.unanswered;
-        if unanswered.is_empty() {
+        if unanswered.is_empty() || now >= self.since + ANSWERED_WITHIN {
             return false;
         }
         let first = spec.of_first_step();
-        let spec = first.as_ref().unwrap_or(spec);
-        let ((found, count), demand) = (matching(spec, nodes), Demand::of(spec));
-        found.len() < count.unwrap_or(1)
-            && nodes.iter().any(|node| unanswered.contains(&node.id) && demand.matches(&node))
+        let demand = Demand::of(first.as_ref().unwrap_or(spec));
+        nodes.iter().any(|node| unanswered.contains(&node.id) && demand.matches(&node))
     }
+}
+
+/// Returns until when a run can wait that is missed after `deadline`.
+fn affordable(now: Now, deadline: Wall) -> Mono {
+    now.mono + (deadline - MARGIN).saturating_since(now.wall)
 }

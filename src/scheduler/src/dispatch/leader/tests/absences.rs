@@ -12,6 +12,7 @@ use crate::jobs::json::parse_job;
 use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
 use crate::jobs::run_status::JobStatus;
 use crate::jobs::teams::Team;
+use crate::state::admission::Reason;
 use crate::state::command::ClusterRule;
 
 /// The nodes `a` and `b`, of which `b` comes and goes.
@@ -321,6 +322,27 @@ fn new_leader_waits_one_second_for_that_answer() {
         let claims = [world.bench.claim(), world.bench.claim()].into_iter().flatten();
         assert_eq!(claims.filter(|it| matches!(it.plan, Plan::Run(_))).count(), runs);
     }
+}
+
+#[test]
+fn retry_stays_on_a_node_that_a_new_leader_has_to_ask_again() {
+    let mut world = World::new(&json!({ "tags": { "role": "dkron:2" }, "retries": 1 }));
+    world.run();
+    world.after(0);
+    // The order of a second run has not reached the node.
+    world.run();
+    let execution = world.bench.state.open().last().unwrap().id;
+    let result = lost(&Reason::Silence(Duration::from_secs(60)).to_string());
+    world.apply(Command::Finished { execution, result });
+    let result = RunResult::new(Outcome::Failed, String::new());
+    world.apply(Command::Finished { execution: world.launched[0], result });
+    let booted = world.bench.now.mono;
+    world.bench.pass(Duration::from_secs(40));
+    world.bench.leader = Leader::new(Term(4), world.bench.now, booted, Patience::default(), 7);
+    world.hangs_on_a = true;
+    world.after(0);
+    let retry = world.bench.state.open().find(|it| it.course.after == Some(world.launched[0]));
+    assert_eq!(retry.unwrap().node.as_ref().map(|it| it.id), Some(NodeId(2)));
 }
 
 #[test]
