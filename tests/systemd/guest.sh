@@ -26,8 +26,17 @@ used=$(run burn | grep -o 'usage_usec [0-9]*' | cut -d' ' -f2)
 [ "$used" -lt 4000000 ]
 echo "ok: two busy processes with half a processor took $used us of it in 6 s"
 
+# The node measures the memory too, once a second, and is sometimes first. Its reason has the bytes that were used.
+is_killed_by_kernel() {
+  for _ in 1 2 3 4; do
+    result=$(run eat)
+    [[ $result == *'bytes used, 67108864 allowed'* ]] || break
+    echo "the node was first: $result"
+  done
+  [[ $result == *'mem_limit exceeded: 67108864 bytes allowed'* ]] || { echo "$result"; return 1; }
+}
 shell eat "sleep 0.5; head -c 300000000 /dev/zero | tail -c 300000000 | wc -c" ',"mem_limit":"64M"'
-run eat | grep -q 'mem_limit exceeded: 67108864 bytes allowed'
+is_killed_by_kernel
 echo "ok: a run that takes too much memory ends, with the reason"
 
 shell stray 'sleep 1; setsid sleep 1000 & sleep 600' ',"timeout":"3s"'
@@ -57,7 +66,7 @@ for step in 'systemctl restart cronclave' 'dpkg -i /root/cronclave.deb' 'kill -U
   eventually is_limited
   echo "ok: a run keeps going, with its limits, after $step"
 done
-run eat | grep -q 'mem_limit exceeded: 67108864 bytes allowed'
+is_killed_by_kernel
 touch /tmp/end
 eventually shows jobs/long/executions '"exit_code":7'
 shows jobs/long/executions 'before\\nafter'
