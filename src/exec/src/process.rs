@@ -470,11 +470,19 @@ async fn over_memory(group: &Group, max: Option<u64>) -> Stop {
         sleep(MEMORY_INTERVAL).await;
         // If memory cannot be measured, it does not count as over the limit.
         let group = group.clone();
-        let used = spawn_blocking(move || group.memory()).await.unwrap_or(0);
-        if used > max {
+        if let Ok(Some(used)) = spawn_blocking(move || group.memory_above(max)).await {
             return Stop::Memory { used, max };
         }
     }
+}
+
+/// Returns the resident memory of a process, with each shared page divided among those that have
+/// it. Linux hides that for a process with other rights, whose shared pages then count in full.
+fn memory_share(id: i32) -> Option<u64> {
+    let process = Process::new(id).ok()?;
+    let maps = process.smaps_rollup().ok().map(|it| it.memory_map_rollup);
+    let share = maps.and_then(|maps| maps.iter().next()?.extension.map.get("Pss").copied());
+    share.or_else(|| Some(process.stat().ok()?.rss_bytes().get()))
 }
 
 /// A process with everything that it has started: its process group, and its control group, which
@@ -487,16 +495,19 @@ struct Group {
 }
 
 impl Group {
-    /// Returns the resident memory of all its processes, in bytes.
-    fn memory(&self) -> u64 {
-        let Ok(processes) = procfs::process::all_processes() else {
-            return 0;
-        };
+    /// Returns the resident memory of all its processes, in bytes, if it is more than `max`.
+    fn memory_above(&self, max: u64) -> Option<u64> {
+        let processes = procfs::process::all_processes().ok()?;
         let members = self.members();
         // A process may end while the list is read.
         let stats = processes.filter_map(|process| process.ok()?.stat().ok());
         let is_of = |stat: &Stat| stat.pgrp == self.leader.as_raw() || members.contains(&stat.pid);
-        stats.filter(is_of).map(|stat| stat.rss_bytes().get()).sum()
+        let own: Vec<Stat> = stats.filter(is_of).collect();
+        // This sum is cheap, but has a shared page once for each process.
+        if own.iter().map(|stat| stat.rss_bytes().get()).sum::<u64>() <= max {
+            return None;
+        }
+        Some(own.iter().filter_map(|stat| memory_share(stat.pid)).sum()).filter(|used| *used > max)
     }
 
     fn members(&self) -> Vec<i32> {

@@ -215,6 +215,13 @@ async fn a_process_within_its_memory_is_left_alone() {
 }
 
 #[tokio::test]
+async fn memory_that_forked_workers_share_counts_once() {
+    let command = "data=$(seq 600000); for _ in $(seq 30); do (sleep 2.2; :) & done; wait";
+    let result = run_shell(command, &[("mem_limit", "64MB")]).await;
+    assert_eq!((result.outcome, result.reason.as_str()), (Outcome::Succeeded, ""));
+}
+
+#[tokio::test]
 async fn a_command_that_cannot_be_started_is_named_with_the_cause() {
     let result = run_one(&[("command", "no-such-program --flag")]).await;
     assert_eq!(result.outcome, Outcome::Failed);
