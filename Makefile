@@ -333,10 +333,9 @@ bench-reads: ## Reads per second of one server
 bench-turns: ## Longest time for which each kind of request blocks the leader
 	$(CARGO) bench --locked -p cronclave --bench turns
 
-# How much memory jobs at rest take, how long none starts when the leader dies, and how late jobs
-# start that are due together: three servers, real processes. A million jobs need 3 GiB of memory.
-bench-runs: ## Memory of idle jobs, and start delays (N_JOBS=100000)
-	$(CARGO) bench --locked -p cronclave --bench runs -- --jobs $(N_JOBS)
+# Three servers with real processes. A million jobs need 3 GiB of memory. The options of benches/runs/main.rs go into WITH.
+bench-runs: ## HTTP jobs, workflows, teams, memory of idle jobs, and start delays (N_JOBS=100000)
+	$(CARGO) bench --locked -p cronclave --bench runs -- --jobs $(N_JOBS) $(WITH)
 
 # What depends on the number of jobs, and how late other jobs are meanwhile. Ten million need 20 GiB.
 bench-many: ## Snapshots, restarts and changes of settings with many jobs (N_JOBS=100000)
