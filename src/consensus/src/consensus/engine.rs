@@ -399,7 +399,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Changes the voters through a joint membership. Voters that are not in the new set are
-    /// removed from the cluster. A leader that is among them must ask for no further change.
+    /// removed from the cluster. It is refused until an earlier change of voters is complete.
     pub fn change_voters(&mut self, voters: BTreeSet<NodeId>) {
         let members = ChangeMembers::ReplaceAllVoters(voters.clone());
         self.change(Change::Voters(voters), members, Removed::Go);
@@ -418,9 +418,26 @@ impl<M: Machine> Engine<M> {
         self.change(Change::Readdress(id), members, Removed::StayLearners);
     }
 
+    /// Returns why a leader must not begin a change. openraft lets one that is no longer a member
+    /// append a membership, against its own assertion. From a joint membership, the first half of a
+    /// new change of voters can already remove the leader.
+    fn refusal_of(&self, change: &Change) -> Option<ChangeError> {
+        let status = &self.status;
+        if status.role != Role::Leader {
+            return None;
+        }
+        if !status.voters.contains(&self.config.id) {
+            return Some(ChangeError::NotLeader { leader: None });
+        }
+        (status.is_joint && matches!(change, Change::Voters(_))).then_some(ChangeError::InProgress)
+    }
+
     fn change(&mut self, change: Change, members: ChangeMembers<NodeId, Peer>, removed: Removed) {
         self.quiet_at = None;
         let Some(raft) = self.raft() else { return };
+        if let Some(error) = self.refusal_of(&change) {
+            return self.effects.push(Effect::MembershipDone { change, result: Err(error) });
+        }
         let _entered = self.host.enter();
         let effects = self.effects.clone();
         self.host.spawn(async move {

@@ -118,12 +118,9 @@ impl Cluster {
     /// Asks the leader's engine for any change, however unwise.
     pub(super) fn change_members(&mut self, slot: usize, with: &mut Choices) {
         let (id, leader) = (self.servers[slot].id, self.leader());
-        let (peer, me) = (self.peer(id), self.servers[leader].id);
+        let peer = self.peer(id);
         let Some(process) = self.servers[leader].wake() else { return };
         let (status, engine) = (process.engine.status().clone(), &mut process.engine);
-        if !status.voters.contains(&me) {
-            return;
-        }
         if !status.members.contains_key(&id) && !with.one_in(8) {
             return engine.add_learner(id, peer);
         }
