@@ -148,22 +148,32 @@ pub(super) fn outlook(
     let is_quorum = |half: &BTreeSet<NodeId>| {
         quorum::is_reached(half.iter().filter(is_sure).count(), half.len())
     };
-    // A server that never had an entry does not know that it is a voter, and does not campaign.
-    let can_stand = |id: &NodeId| {
-        let membership = peers.get(id).and_then(|standing| standing.membership.as_ref());
-        membership.is_some_and(|known| known.halves.iter().any(|half| half.contains(id)))
-    };
-    let someone_stands = voters.iter().filter(is_sure).any(can_stand);
+    let someone_wins = voters.iter().filter(is_sure).any(|id| can_win(*id, peers));
     // A log that was cut further on may be the only one with an entry that this one has lost.
     let others = voters.iter().filter(|id| **id != me).filter_map(|id| peers.get(id));
     let reaches = others.map(|it| it.reach);
     match reaches.max().unwrap_or_default() {
         Reach::Growing => Err(Waiting::Leader),
-        Reach::Empty | Reach::Upto(..) if halves.iter().all(is_quorum) && someone_stands => {
+        Reach::Empty | Reach::Upto(..) if halves.iter().all(is_quorum) && someone_wins => {
             Err(Waiting::Election)
         }
         least @ (Reach::Empty | Reach::Upto(..)) => Ok(least),
     }
+}
+
+/// Returns whether the peers that are not in doubt can elect `candidate`. It counts votes by the
+/// membership in its own log, which may be an older one, and does not campaign without being in it.
+fn can_win(candidate: NodeId, peers: &BTreeMap<NodeId, PeerLogState>) -> bool {
+    let Some(PeerLogState { membership: Some(known), reach, .. }) = peers.get(&candidate) else {
+        return false;
+    };
+    let grants = |id: &&NodeId| {
+        peers.get(id).is_some_and(|it| it.trust == Trust::Sure && it.reach <= *reach)
+    };
+    let agrees = |half: &BTreeSet<NodeId>| {
+        quorum::is_reached(half.iter().filter(grants).count(), half.len())
+    };
+    known.halves.iter().any(|half| half.contains(&candidate)) && known.halves.iter().all(agrees)
 }
 
 #[cfg(test)]
@@ -240,6 +250,24 @@ mod tests {
         assert_eq!(look(ABC, &[(2, Sure, &[]), (3, Sure, &[])]), ANY);
         assert_eq!(look(ABC, &[(2, Sure, &[]), (3, Sure, ABC)]), Err(Waiting::Election));
         assert_eq!(look(&[], &[(2, Sure, &[])]), Err(Waiting::Leader));
+    }
+
+    #[test]
+    fn a_candidate_needs_the_voters_that_it_knows_and_a_log_that_they_accept() {
+        let at = |index, trust, voters| {
+            let mut it = standing(trust, voters);
+            it.membership.as_mut().unwrap().index = LogIndex(index);
+            PeerLogState { reach: Reach::Upto(Term(1), LogIndex(index)), ..it }
+        };
+        let look = |own, b, c| {
+            let peers = [(NodeId(2), at(2, Sure, b)), (NodeId(3), at(1, Sure, c))];
+            outlook(NodeId(1), &at(3, InDoubt, own), &peers.into())
+        };
+        let joint: &[&[u64]] = &[&[1, 2], &[1, 2, 3]];
+        let least = Ok(Reach::Upto(Term(1), LogIndex(2)));
+        assert_eq!(look(ABC, joint, &[&[1, 2]]), least);
+        assert_eq!(look(ABC, joint, ABC), least);
+        assert_eq!(look(ABC, ABC, joint), Err(Waiting::Election));
     }
 
     #[test]
