@@ -4,6 +4,7 @@ mod admission;
 mod chaos;
 mod cluster;
 mod determinism;
+mod doubt_in_change;
 mod forge;
 mod rescue;
 mod runtime;
