@@ -399,7 +399,8 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Changes the voters through a joint membership. Voters that are not in the new set are
-    /// removed from the cluster. It is refused until an earlier change of voters is complete.
+    /// removed from the cluster. It is refused if both it and an unfinished change remove the
+    /// leader.
     pub fn change_voters(&mut self, voters: BTreeSet<NodeId>) {
         let members = ChangeMembers::ReplaceAllVoters(voters.clone());
         self.change(Change::Voters(voters), members, Removed::Go);
@@ -429,7 +430,12 @@ impl<M: Machine> Engine<M> {
         if !status.voters.contains(&self.config.id) {
             return Some(ChangeError::NotLeader { leader: None });
         }
-        (status.is_joint && matches!(change, Change::Voters(_))).then_some(ChangeError::InProgress)
+        let Change::Voters(goal) = change else { return None };
+        let halves = self.reading()?.membership_config.get_joint_config();
+        // A change to one of the present halves takes a single step.
+        let can_finish = halves.contains(goal)
+            || [halves.last()?, goal].iter().any(|half| half.contains(&self.config.id));
+        (!can_finish).then_some(ChangeError::InProgress)
     }
 
     fn change(&mut self, change: Change, members: ChangeMembers<NodeId, Peer>, removed: Removed) {

@@ -379,6 +379,42 @@ fn a_change_of_voters_is_finished_by_the_next_leader() {
 }
 
 #[test]
+fn a_stalled_change_of_voters_is_replaced_unless_both_remove_the_leader() {
+    // Positions in a list that begins with the leader.
+    let cases: [(&[usize], &[usize], _); 5] = [
+        (&[0, 1], &[0, 2], Ok(())),
+        (&[0, 1], &[1], Ok(())),
+        (&[1, 2], &[0, 2], Ok(())),
+        (&[1, 2], &[1, 2], Ok(())),
+        (&[1, 2], &[1], Err(ChangeError::InProgress)),
+    ];
+    for (first, second, expected) in cases {
+        let (mut world, leader) = World::founded(3, 13);
+        world.commit(leader, 1, b"x");
+        let all = [vec![leader], others(&world, leader)].concat();
+        let voters = |some: &[usize]| BTreeSet::from_iter(some.iter().map(|at| all[*at]));
+        // The answers come after the end of the lease, so the second half cannot be appended.
+        let slow = world.engine(leader).lease().as_micros() as u64 * 6 / 10;
+        let usual = std::mem::replace(&mut world.latency, slow);
+        world.engine(leader).change_voters(voters(first));
+        world.touch(leader);
+        world.until("the change stalls", |w| {
+            (w.status(leader).is_joint && w.status(leader).is_settled).then_some(())
+        });
+        world.latency = usual;
+        world.run_for(Duration::from_micros(2 * slow));
+        assert!(world.status(leader).is_joint);
+        world.log.retain(|(_, note)| !matches!(note, Note::Change(..)));
+        world.engine(leader).change_voters(voters(second));
+        world.touch(leader);
+        world.run_for(Duration::from_secs(2));
+        let answer = (leader, Note::Change(Change::Voters(voters(second)), expected));
+        assert!(world.log.contains(&answer), "{first:?}, {second:?}: {:?}", world.log);
+        world.assert_no_trouble();
+    }
+}
+
+#[test]
 fn a_learner_with_the_newest_log_does_not_block_the_election() {
     let (mut world, first) = World::founded(3, 13);
     let voters = others(&world, first);
