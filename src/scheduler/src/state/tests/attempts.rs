@@ -92,6 +92,20 @@ fn lost_attempt_that_is_cancelled_later_decides_over_its_retry_without_a_node() 
 }
 
 #[test]
+fn retry_of_the_first_release_makes_up_only_for_the_failure_on_its_node() {
+    let mut bench = Bench::retrying(1, Retry::default());
+    let runs = bench.fire("a", &["n1", "n2"]);
+    bench.finish(runs[0], Outcome::Failed);
+    let retry = bench.finish(runs[1], Outcome::Failed).unwrap();
+    bench.place_on(retry, "n2");
+    bench.finish(retry, Outcome::Succeeded);
+    let unlinked = Execution { course: Default::default(), ..bench.row(retry).clone() };
+    let records = [bench.row(runs[0]), bench.row(runs[1]), &unlinked];
+    let decisive = |records| crate::verdict::decisive_execution(records).unwrap().id;
+    assert_eq!((decisive(&records[..]), decisive(&records[1..])), (runs[0], retry));
+}
+
+#[test]
 fn a_success_that_is_heard_of_late_takes_the_place_of_the_retry_that_waits() {
     let mut bench = Bench::retrying(2, Retry::default());
     let run = bench.at(3).fire("a", &["n1"])[0];
