@@ -121,10 +121,16 @@ impl Executor {
         if sources.is_empty() {
             return Vec::new();
         }
-        let exposed = flow::exposed(&self.script(config, kinds, &sources));
+        let (script, is_assumed) = self.script(config, kinds, &sources);
+        let exposed = flow::exposed(&script);
         let exposures = sources.into_iter().filter_map(|source| {
             let danger = exposed.as_ref().map_or(Some(&Danger::Unclear), |all| all.get(source))?;
-            Some(Exposure { source: source.to_owned(), danger: danger.clone() })
+            let danger = match danger.clone() {
+                // Other programs have an option `-c` too, so the job is not rejected.
+                Danger::InScript(shell) if is_assumed => Danger::Code(shell),
+                other => other,
+            };
+            Some(Exposure { source: source.to_owned(), danger })
         });
         exposures.collect()
     }
@@ -134,8 +140,9 @@ impl Executor {
         if self == Self::Ecs { "overrides" } else { "command" }
     }
 
-    /// Returns the command and the variables in `config` as a script. `sources` is sorted.
-    fn script(self, config: &Config, kinds: Kinds, sources: &[&str]) -> Script {
+    /// Returns the command and the variables in `config` as a script, and whether that assumes a
+    /// shell as the entry point of an image. `sources` is sorted.
+    fn script(self, config: &Config, kinds: Kinds, sources: &[&str]) -> (Script, bool) {
         let text = |key: &str| config.get(key).map_or("", String::as_str);
         let marked = |text: &str| {
             references::replace(&text.replace(MARK, ""), kinds, |found| {
@@ -155,10 +162,9 @@ impl Executor {
         if self == Self::Kubernetes && words.is_empty() {
             words = words_of_pod(config).unwrap_or_default();
         }
-        // The entry point of an image may be a shell.
-        if words.first().is_some_and(|first| first == "-c") {
-            words.splice(..1, ["eval".to_owned()]);
-            words.truncate(2);
+        let is_assumed = may_be_for_shell(&words);
+        if is_assumed {
+            words.insert(0, "sh".to_owned());
         }
         let variables = match variables::object(text("env")) {
             Some(all) => all.into_iter().map(|(name, it)| (name, marked(&it))).collect(),
@@ -170,7 +176,7 @@ impl Executor {
             words: words.iter().map(|it| self.word(it, sources)).collect(),
             ..Command::default()
         }]);
-        script
+        (script, is_assumed)
     }
 
     /// Returns the parts of an argument with marks.
@@ -198,6 +204,14 @@ impl Executor {
     }
 }
 
+/// Returns whether `words` begin with usual options of a shell, and `-c` is among them.
+fn may_be_for_shell(words: &[String]) -> bool {
+    const LONG: [&str; 6] = ["--login", "--noprofile", "--norc", "errexit", "nounset", "pipefail"];
+    let short = words.iter().filter(|word| !LONG.contains(&word.as_str()));
+    let groups = short.map_while(|word| word.strip_prefix('-'));
+    groups.take_while(|it| it.chars().all(|c| "ceEilouvx".contains(c))).any(|it| it.contains('c'))
+}
+
 /// Returns the command in the setting `pod`, of the container that gets the variables of the run.
 fn words_of_pod(config: &Config) -> Option<Vec<String>> {
     let settings = PodSettings::parse(config).ok()?;
@@ -205,4 +219,42 @@ fn words_of_pod(config: &Config) -> Option<Vec<String>> {
     let main = containers.iter().find(|it| it["name"] == settings.container)?;
     let words = ["command", "args"].into_iter().filter_map(|key| main[key].as_array()).flatten();
     Some(words.filter_map(Value::as_str).map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn arguments_for_an_entry_point_are_checked_as_those_of_a_shell() {
+        for (words, is_exposed) in [
+            ("-c, eval $1, sh, VALUE", true),
+            ("-c, ssh host load $0, VALUE", true),
+            ("-c, load VALUE", true),
+            ("-ec, load VALUE", true),
+            ("-euo, pipefail, -c, load VALUE", true),
+            ("--login, -c, load VALUE", true),
+            ("-c, load $1, sh, VALUE", false),
+            ("-czf, VALUE", false),
+            ("-v, logs, -c, VALUE", false),
+            ("-e, VALUE", false),
+        ] {
+            let args = Vec::from_iter(words.split(", ").map(|it| it.replace("VALUE", "$(A)")));
+            let pod = json!({"spec": {"containers": [{"name": "a", "image": "a", "args": args}]}});
+            let command = words.replace("VALUE", "${param:p}");
+            for (executor, key, text) in [
+                (Executor::Docker, "command", &command),
+                (Executor::Ecs, "overrides", &command),
+                (Executor::Kubernetes, "pod", &pod.to_string()),
+            ] {
+                let config = [(key, text.as_str()), ("env", "A=${param:a}")];
+                let config = config.map(|(key, text)| (key.to_owned(), text.to_owned())).into();
+                let found = executor.exposures(&config, Kinds::ALL);
+                assert_eq!(found.len(), usize::from(is_exposed), "{text}");
+                assert_eq!(found.iter().find_map(Exposure::refusal), None, "{text}");
+            }
+        }
+    }
 }
