@@ -125,10 +125,10 @@ impl Executor {
         let exposed = flow::exposed(&script);
         let exposures = sources.into_iter().filter_map(|source| {
             let danger = exposed.as_ref().map_or(Some(&Danger::Unclear), |all| all.get(source))?;
-            let danger = match danger.clone() {
+            let danger = match (danger.clone(), is_assumed) {
                 // Other programs have an option `-c` too, so the job is not rejected.
-                Danger::InScript(shell) if is_assumed => Danger::Code(shell),
-                other => other,
+                (Danger::InScript(shell), true) => Danger::Code(shell),
+                (other, _) => other,
             };
             Some(Exposure { source: source.to_owned(), danger })
         });
