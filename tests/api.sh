@@ -27,12 +27,22 @@ curl -fsS -o "$dir/job" -d '{"name":"example","schedule":"@manually","executor":
 cd "$dir"
 # A server keeps a request open for as long as it asks for.
 printf '[parameters]\n"query.wait" = "100ms"\n' > schemathesis.toml
+# One of the requests pauses the cluster, which then answers changes of jobs with 503, as Dkron does.
+cat > hooks.py <<'END'
+import schemathesis
+
+@schemathesis.check
+def no_server_error_but_paused(context, response, case):
+    is_paused = response.status_code == 503 and response.json()["code"] == "paused"
+    assert response.status_code < 500 or is_paused, "server error"
+END
+export SCHEMATHESIS_HOOKS=hooks
 # What stops a server or never ends is left out. One of the requests creates a token, after which all need one.
 # Several workers would parse Python code in several threads, which fails in Python 3.11.
 "$venv/bin/schemathesis" run http://127.71.0.1:8080/v1/openapi.json --url http://127.71.0.1:8080 \
   --header "Authorization: Bearer $(cat s1/local-token)" \
   --workers 1 --max-examples "${EXAMPLES:-25}" --max-time "${SECONDS_MAX:-150}" --seed 1 --no-shrink \
   --request-timeout 40 --continue-on-failure \
-  --checks not_a_server_error,status_code_conformance,content_type_conformance \
+  --checks no_server_error_but_paused,status_code_conformance,content_type_conformance \
   --checks response_schema_conformance,response_headers_conformance \
   --exclude-path /v1/leave --exclude-path /v1/events --exclude-path-regex 'remove$'
