@@ -51,7 +51,7 @@ use crate::check::nodes::resource_limits::ResourceLimits;
 use crate::check::raft::committed_entries::CommittedEntries;
 use crate::check::raft::committed_log::CommittedLog;
 use crate::check::raft::committed_on_quorum::CommittedOnQuorum;
-use crate::check::raft::disks::{Disks, Image, Op};
+use crate::check::raft::disks::{Disks, Image, Op, ServerStatus};
 use crate::check::raft::election::Election;
 use crate::check::raft::equal_states::EqualStates;
 use crate::check::raft::leader_completeness::LeaderCompleteness;
@@ -745,12 +745,7 @@ impl Checkers {
         if !self.is_one_log {
             return;
         }
-        while status.committed >= Some(self.commits.next()) {
-            let index = self.commits.next();
-            let world = (&self.disks, &self.entries, &mut self.commits);
-            self.committed_on_quorum.on_commit(&mut self.judge, world, host, before.as_ref());
-            self.replay(index);
-        }
+        self.on_commits(host, status.committed, before.as_ref());
         let machine = self.disks.machine(host);
         if let (Some(id), Some(before), Some(entry_term), Some(index)) =
             (machine.id, &before, committed_term, status.committed)
@@ -764,6 +759,22 @@ impl Checkers {
         }
         let own = (machine, committed_term);
         self.committed_entries.on_status(&mut self.judge, &self.commits, own, before.as_ref());
+    }
+
+    /// A server has applied entries that its status does not show as committed yet.
+    pub(crate) fn on_applied(&mut self, now: (Mono, Wall), host: usize, upto: Option<LogIndex>) {
+        (self.judge.at, self.judge.wall) = now;
+        self.note(Situation::AppliedBeforeStatus);
+        self.on_commits(host, upto, None);
+    }
+
+    fn on_commits(&mut self, host: usize, upto: Option<LogIndex>, before: Option<&ServerStatus>) {
+        while self.is_one_log && upto >= Some(self.commits.next()) {
+            let index = self.commits.next();
+            let world = (&self.disks, &self.entries, &mut self.commits);
+            self.committed_on_quorum.on_commit(&mut self.judge, world, host, before);
+            self.replay(index);
+        }
     }
 
     fn on_role(&mut self, host: usize, role: Role, term: Term) {

@@ -367,6 +367,7 @@ impl Sim {
         self.send_all(index);
         self.tell_voters(index);
         self.show_status(index);
+        self.show_applied(index);
         self.check_voters(index);
         self.check_member_replies(index);
         self.spring_ambush(index);
@@ -465,6 +466,24 @@ impl Sim {
                 committed: shown.committed,
                 applied: shown.applied,
             });
+        }
+    }
+
+    /// openraft publishes no status while it waits for the sync of a vote. A leader can have
+    /// committed and applied entries just before, and acts on them.
+    fn show_applied(&mut self, index: usize) {
+        let machine = &self.machines[index];
+        let Some(node) = machine.host.as_ref().and_then(|host| host.node.as_deref()) else {
+            return;
+        };
+        let status = node.raft();
+        let may_lag = status.role == Role::Leader && status.unsynced_since.is_some();
+        if !may_lag || !self.is_watched || machine.is_copy() {
+            return;
+        }
+        let applied = node.state().and_then(|state| state.applied());
+        if applied > status.committed {
+            self.checkers.on_applied((self.since_begin(), self.wall()), index, applied);
         }
     }
 

@@ -11,7 +11,7 @@ fn every_plan_names_the_situation_of_its_bug() {
         assert!(
             steps.iter().any(|step| matches!(step.action, Action::Expect(Expect::Situation(_)))),
             "sim/corpus/{name}.plan needs a step `expect situation`: see \"Regression plans\" in \
-             docs/internals/simulation.md"
+             sim/README.md"
         );
     }
 }

@@ -267,7 +267,7 @@ situations! {
     AgentMetDoubt = "agent met a server whose log is in doubt",
     CancelledRunFound = "cancelled and lost execution still runs",
     LostRunStartsLate = "lost execution starts late",
-AwaitedNodeIsBack = "run starts late on a node that was away",
+    AwaitedNodeIsBack = "run starts late on a node that was away",
 
 RunBesideFound = "run is due while a lost execution of its job runs",
 ChangedTwiceWhileDue = "job changed twice while several times are due",
@@ -305,6 +305,7 @@ ChangedTwiceWhileDue = "job changed twice while several times are due",
     StoppedBeforeStart = "node stopped while it syncs an order",
     StoppedWithProposal = "server stopped with a proposed write",
     WrongClocksOutvote = "minority of wrong clocks outnumbers the others at an election",
+    AppliedBeforeStatus = "leader applied an entry before its status shows the commit",
 }
 
 /// Counts of all situations.
