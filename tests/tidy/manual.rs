@@ -158,7 +158,7 @@ fn nothing_links_to_a_repository_or_registry_of_the_project() {
 #[test]
 fn the_quorum_table_of_the_readme_is_that_of_the_simulations() {
     let page = read("docs/internals/quorum.md");
-    let table = page.split("\n## ").find(|it| it.starts_with("Deployment")).unwrap_or_default();
+    let table = page.split("\n## ").find(|it| it.starts_with("Cluster sizes")).unwrap_or_default();
     let rows = table.lines().filter(|line| line.ends_with("| green |"));
     let rows: Vec<Vec<&str>> = rows.map(|row| row.split('|').map(str::trim).collect()).collect();
     assert_eq!(rows.len(), 7, "the table was not found");
