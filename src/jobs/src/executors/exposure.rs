@@ -11,6 +11,7 @@ use super::kubernetes::PodSettings;
 use super::references::{self, Kinds, Subject};
 use super::script::flow::{self, Danger};
 use super::script::parser::parse;
+use super::script::programs::may_be_for_shell;
 use super::script::syntax::{Command, Part, Script, Word, leading_name};
 use super::secret_refs;
 use super::values::{Config, Quoted};
@@ -162,7 +163,7 @@ impl Executor {
         if self == Self::Kubernetes && words.is_empty() {
             words = words_of_pod(config).unwrap_or_default();
         }
-        let is_assumed = may_be_for_shell(&words);
+        let is_assumed = may_be_for_shell(&Vec::from_iter(words.iter().map(String::as_str)));
         if is_assumed {
             words.insert(0, "sh".to_owned());
         }
@@ -204,14 +205,6 @@ impl Executor {
     }
 }
 
-/// Returns whether `words` begin with usual options of a shell, and `-c` is among them.
-fn may_be_for_shell(words: &[String]) -> bool {
-    const LONG: [&str; 6] = ["--login", "--noprofile", "--norc", "errexit", "nounset", "pipefail"];
-    let short = words.iter().filter(|word| !LONG.contains(&word.as_str()));
-    let groups = short.map_while(|word| word.strip_prefix('-'));
-    groups.take_while(|it| it.chars().all(|c| "ceEilouvx".contains(c))).any(|it| it.contains('c'))
-}
-
 /// Returns the command in the setting `pod`, of the container that gets the variables of the run.
 fn words_of_pod(config: &Config) -> Option<Vec<String>> {
     let settings = PodSettings::parse(config).ok()?;
@@ -228,6 +221,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_script_is_found_after_the_names_of_shell_options() {
+        for shell in [
+            "bash -euo pipefail -c",
+            "bash -ouex pipefail -c",
+            "bash -oc pipefail",
+            "bash -oO pipefail extglob -c",
+            "zsh -opipefail -c",
+            "zsh -c -opipefail",
+        ] {
+            for (rest, count) in [("'eval $1' sh", 1), ("'load \"$1\"' sh", 0)] {
+                let command = format!("{shell} {rest} ${{param:p}}");
+                let config = [("command".to_owned(), command.clone())].into();
+                let found = Executor::Shell.exposures(&config, Kinds::ALL);
+                assert_eq!(found.len(), count, "{command}");
+            }
+        }
+    }
+
+    #[test]
     fn arguments_for_an_entry_point_are_checked_as_those_of_a_shell() {
         for (words, is_exposed) in [
             ("-c, eval $1, sh, VALUE", true),
@@ -236,6 +248,13 @@ mod tests {
             ("-ec, load VALUE", true),
             ("-euo, pipefail, -c, load VALUE", true),
             ("--login, -c, load VALUE", true),
+            ("-fc, load VALUE", true),
+            ("-eufo, pipefail, -c, load VALUE", true),
+            ("-o, xtrace, -c, load VALUE", true),
+            ("-O, extglob, +e, -c, load VALUE", true),
+            ("--posix, -c, load VALUE", true),
+            ("--rcfile, /etc/profile, -ic, load VALUE", true),
+            ("--output, -c, VALUE", false),
             ("-c, load $1, sh, VALUE", false),
             ("-czf, VALUE", false),
             ("-v, logs, -c, VALUE", false),

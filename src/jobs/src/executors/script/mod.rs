@@ -6,5 +6,5 @@
 pub(super) mod flow;
 mod graph;
 pub(super) mod parser;
-mod programs;
+pub(super) mod programs;
 pub(super) mod syntax;

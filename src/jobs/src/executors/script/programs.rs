@@ -90,9 +90,8 @@ pub(super) fn has_option(word: &str, letters: &str) -> bool {
 /// Returns the position of the word after the options and a number of `operands`. `valued` has the
 /// letters of the options that take a value.
 pub(super) fn after_options(words: &[&str], valued: &str, mut operands: usize) -> usize {
-    const VALUED: &str = "--adjustment --chdir --class --delimiter --group --init-file \
-        --kill-after --max-args --max-procs --rcfile --regid --reuid --signal --timeout --unset \
-        --user --wait";
+    const VALUED: &str = "--adjustment --chdir --class --delimiter --group --kill-after \
+        --max-args --max-procs --regid --reuid --signal --timeout --unset --user --wait";
     let mut at = 0;
     while let Some(word) = words.get(at) {
         if word.starts_with("--") {
@@ -107,6 +106,37 @@ pub(super) fn after_options(words: &[&str], valued: &str, mut operands: usize) -
         at += 1;
     }
     at.min(words.len())
+}
+
+/// Returns the position of the word after the options of a shell. In Bash and Dash, each `o` in a
+/// group takes a name from the next words, as in `-ouex pipefail`.
+pub(super) fn after_shell_options(words: &[&str]) -> usize {
+    let is_name = |word: &&&str| word.chars().all(|c| c.is_ascii_alphabetic() || c == '_');
+    let mut at = 0;
+    while let Some(word) = words.get(at).filter(|it| it.starts_with(['-', '+'])) {
+        at += 1;
+        if word.starts_with("--") {
+            at += usize::from(is_among(word, "--init-file --rcfile"));
+        } else {
+            let count = word.matches(['o', 'O']).count();
+            let names = words[at..].iter().take(count).take_while(is_name).count();
+            at += names.max(usize::from(word.find(['o', 'O']) == Some(word.len() - 1)));
+        }
+    }
+    at.min(words.len())
+}
+
+/// Returns whether `words` begin with options that Bash or Dash would accept, up to a `-c`.
+pub(in crate::executors) fn may_be_for_shell(words: &[&str]) -> bool {
+    const SHORT: &str = "aBbCcEefHhIiklmnOoPprsTtuVvx";
+    const LONG: &str =
+        "debug debugger init-file login noediting noprofile norc posix rcfile restricted verbose";
+    let is_known = |option: &&&str| match option.strip_prefix("--") {
+        Some(name) => is_among(name, LONG),
+        None => option[1..].chars().all(|letter| SHORT.contains(letter)),
+    };
+    let options = words[..after_shell_options(words)].iter().filter(|it| it.starts_with('-'));
+    options.take_while(is_known).any(|it| has_option(it, "c"))
 }
 
 /// For a program that starts another one, returns the position of that one among the arguments.

@@ -3,7 +3,8 @@
 use super::{Argument, Context, Danger, Flow, IndirectCall};
 use crate::executors::script::graph::{Name, Node};
 use crate::executors::script::programs::{
-    HARMLESS, Runner, WRITERS, after_options, base_name, has_option, is_among, wrapped,
+    HARMLESS, Runner, WRITERS, after_options, after_shell_options, base_name, has_option, is_among,
+    wrapped,
 };
 use crate::executors::script::syntax::leading_name;
 
@@ -102,7 +103,7 @@ impl Flow {
         let has = |letters| texts.iter().any(|it| has_option(it, letters));
         match name {
             "alias" => self.is_unclear = true,
-            "set" => self.bind(&arguments[after_options(texts, "o", 0)..], 1, context.scope),
+            "set" => self.bind(&arguments[after_shell_options(texts)..], 1, context.scope),
             "shift" => {
                 let all = self.variable("@", context);
                 self.graph.store(all, Name::Shifted(context.scope));
@@ -259,7 +260,7 @@ impl Flow {
 
     fn shell(&mut self, call: Call<'_>) {
         let Call { name, arguments, texts, .. } = call;
-        let at = after_options(texts, "oO", 0);
+        let at = after_shell_options(texts);
         let has = |letter| texts[..at].iter().any(|it| has_option(it, letter));
         let context = Context { scope: self.graph.join([]), ..call.context };
         let (options, operands) = arguments.split_at(at);
