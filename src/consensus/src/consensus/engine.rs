@@ -235,7 +235,7 @@ impl<M: Machine> Engine<M> {
             append: Duration::from_secs(1).max(config.heartbeat * config.multiplier * 4),
             snapshot: Duration::from_secs(10) * config.multiplier,
         };
-        let net = Net::new(config.id, host.draw(), limits, tasks.clone());
+        let net = Net::new(config.id, host.draw(), limits, tasks.clone(), store.clone());
         if let Some(found) = &recovered.snapshot
             && may_omit
             && found.ends_with_state(u64::MAX - state.limit())

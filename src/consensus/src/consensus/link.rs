@@ -246,6 +246,13 @@ where
                 Poll::Pending => break,
                 Poll::Ready(None) => self.input = None,
                 Poll::Ready(Some(request)) => {
+                    // When a follower turns out to need a snapshot, openraft 0.10.0-alpha.37 may
+                    // purge the log, but does not end this stream, which could never advance.
+                    if self.link.kind == Kind::Log
+                        && self.link.net.log.has_purged_after(request.prev_log_id)
+                    {
+                        return Err(NetworkError::from_string("the entries were purged").into());
+                    }
                     let last = last_of(&request);
                     let same = self.window.iter_mut().rev().take_while(|it| it.last == last);
                     same.for_each(|it| it.repeated = Some(Instant::now()));

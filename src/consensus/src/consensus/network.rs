@@ -20,6 +20,7 @@ use super::peer_log_state::Trust;
 use super::peers::Inadmissible;
 use super::runtime::{Host, Instant};
 use super::snapshots::{SnapshotTask, TaskId, TaskIds};
+use super::store::LogStore;
 use super::types::{LogId, TypeConfig, Vote};
 use crate::codec::snapshot::SnapshotFile;
 use crate::id::NodeId;
@@ -36,6 +37,8 @@ pub(crate) struct Net {
     me: NodeId,
     limits: Limits,
     ids: TaskIds,
+    /// The log that is replicated.
+    pub(super) log: LogStore,
 }
 
 /// Timeouts for answers of peers.
@@ -105,7 +108,13 @@ pub(crate) enum Progress {
 impl Net {
     /// Returns a network without sessions. `first_rpc` is random, so that request ids differ after
     /// a restart.
-    pub(crate) fn new(me: NodeId, first_rpc: u64, limits: Limits, ids: TaskIds) -> Self {
+    pub(crate) fn new(
+        me: NodeId,
+        first_rpc: u64,
+        limits: Limits,
+        ids: TaskIds,
+        log: LogStore,
+    ) -> Self {
         let inner = Inner {
             sessions: BTreeMap::new(),
             next_session: 1,
@@ -126,7 +135,7 @@ impl Net {
             outbox: VecDeque::new(),
             rejected: Vec::new(),
         };
-        Self { inner: Arc::new(Mutex::new(inner)), me, limits, ids }
+        Self { inner: Arc::new(Mutex::new(inner)), me, limits, ids, log }
     }
 
     /// Starts a new session with `peer`.

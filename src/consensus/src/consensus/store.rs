@@ -302,6 +302,11 @@ impl LogStore {
         lock(&self.inner).purged.is_some()
     }
 
+    /// Returns whether the entry after `prev` has been purged.
+    pub(crate) fn has_purged_after(&self, prev: Option<LogId>) -> bool {
+        lock(&self.inner).is_purged(prev.map_or(0, |prev| prev.index + 1))
+    }
+
     /// Returns the vote that Raft has accepted, whether it is durable or not.
     pub(crate) fn vote(&self) -> Option<Vote> {
         lock(&self.inner).vote
@@ -395,6 +400,10 @@ impl Inner {
             Some(first) => first.log_id.index,
             None => self.purged.map_or(0, |purged| purged.index + 1),
         }
+    }
+
+    fn is_purged(&self, index: u64) -> bool {
+        self.purged.is_some_and(|purged| index <= purged.index)
     }
 
     fn next_index(&self) -> u64 {
@@ -594,6 +603,10 @@ impl RaftLogReader<TypeConfig> for LogStore {
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
         let inner = lock(&self.inner);
+        // Later entries would be sent as if they followed the one before `start`.
+        if inner.is_purged(start) {
+            return Ok(Vec::new());
+        }
         let (start, end) = inner.slice(&(start..end));
         let (begin, most) =
             (inner.end_before(start), limit(Limit::AppendBytes, inner.limits.batch_bytes));
