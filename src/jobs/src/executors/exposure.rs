@@ -240,6 +240,20 @@ mod tests {
     }
 
     #[test]
+    fn words_after_the_end_of_options_keep_their_positions() {
+        for (script, count) in [
+            (r#"set -- -x "$1"; eval echo $2"#, 1),
+            (r#"set - -x "$1"; eval echo $2"#, 1),
+            (r#"set -- -out f "$1"; eval echo $3"#, 1),
+            (r#"set -- -x "$1"; load "$2""#, 0),
+        ] {
+            let command = format!("sh -c '{script}' sh ${{param:p}}");
+            let config = [("command".to_owned(), command)].into();
+            assert_eq!(Executor::Shell.exposures(&config, Kinds::ALL).len(), count, "{script}");
+        }
+    }
+
+    #[test]
     fn arguments_for_an_entry_point_are_checked_as_those_of_a_shell() {
         for (words, is_exposed) in [
             ("-c, eval $1, sh, VALUE", true),

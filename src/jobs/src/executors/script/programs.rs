@@ -115,6 +115,9 @@ pub(super) fn after_shell_options(words: &[&str]) -> usize {
     let mut at = 0;
     while let Some(word) = words.get(at).filter(|it| it.starts_with(['-', '+'])) {
         at += 1;
+        if is_among(word, "- --") {
+            break;
+        }
         if word.starts_with("--") {
             at += usize::from(is_among(word, "--init-file --rcfile"));
         } else {
