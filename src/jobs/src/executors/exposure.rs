@@ -254,6 +254,46 @@ mod tests {
     }
 
     #[test]
+    fn code_of_an_interpreter_is_told_from_its_options() {
+        let wrong = [
+            ("awk -- '-$1 > VALUE' a", true),
+            ("awk '+$1 > VALUE' a", true),
+            ("gawk --source='$1 > VALUE' a", true),
+            ("gawk -e 'BEGIN { n = 1 }' -e '$n > VALUE' a", true),
+            ("gawk -e 'BEGIN { n = 1 }' --source '$n > VALUE' a", true),
+            ("gawk -i inplace '/VALUE/' a", true),
+            ("gawk --assign n=1 '/VALUE/' a", true),
+            ("mawk -W interactive '/VALUE/'", true),
+            ("ruby -r json -e 'p VALUE'", true),
+            ("node -r fs -e 'f(VALUE)'", true),
+            ("node --require fs --eval 'f(VALUE)'", true),
+            ("node --eval='f(VALUE)'", true),
+            ("node --print 'f(VALUE)'", true),
+            ("node -pe 'f(VALUE)'", true),
+            ("perl -Mautodie -e 'print VALUE'", true),
+            ("node -p -e 'f(VALUE)'", true),
+            ("perl -pi.save -e 'print VALUE' a", true),
+            ("perl -W -e 'print VALUE'", true),
+            ("python3 -I -c 'print(VALUE)'", true),
+            ("php -d memory_limit=1G -r 'f(VALUE);'", true),
+            ("python3 -I load.py VALUE", false),
+            ("python3 -m load -c VALUE", false),
+            ("php -d memory_limit=1G load.php -r VALUE", false),
+            ("node --eval 'f(process.argv)' VALUE", false),
+            ("flock -- lock -c 'load VALUE'", true),
+            ("awk -vlevel=VALUE -- '-$1 > level' VALUE", false),
+            ("gawk --source=1 -v a=VALUE a", false),
+            ("perl -se 'print $day' -- -day=VALUE", false),
+        ]
+        .into_iter()
+        .filter(|(command, is_exposed)| {
+            let config = [("command".to_owned(), command.replace("VALUE", "${param:p}"))].into();
+            Executor::Shell.exposures(&config, Kinds::ALL).is_empty() == *is_exposed
+        });
+        assert_eq!(Vec::from_iter(wrong), []);
+    }
+
+    #[test]
     fn arguments_for_an_entry_point_are_checked_as_those_of_a_shell() {
         for (words, is_exposed) in [
             ("-c, eval $1, sh, VALUE", true),

@@ -283,7 +283,7 @@ impl Flow {
         for name in done.text.split([' ', '\t', '\n', '=']).map(base_name) {
             let kind = match Runner::of(name) {
                 None | Some(Runner::Source | Runner::Copy) => continue,
-                Some(Runner::Interpreter(_)) => self.graph.named(Name::Interpreter),
+                Some(Runner::Interpreter(..)) => self.graph.named(Name::Interpreter),
                 Some(_) => self.graph.named(Name::Runner),
             };
             self.graph.link(kind, node);

@@ -16,9 +16,10 @@ pub(super) enum Runner {
     Source,
     /// The program passes remote paths to a shell.
     Copy,
-    /// It runs the code after one of these options, a file, or its input.
-    Interpreter(&'static str),
-    /// Its first operand is code.
+    /// It runs the value of an option, a file, or its input. With the options whose value is code,
+    /// and all that have a value.
+    Interpreter(&'static str, &'static str),
+    /// Its first operand is code, and so is the value of `-e`.
     Awk,
 }
 
@@ -40,10 +41,11 @@ impl Runner {
             "scp" | "rsync" => Self::Copy,
             "awk" | "gawk" | "mawk" => Self::Awk,
             _ => match name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.') {
-                "python" => Self::Interpreter("c"),
-                "perl" | "ruby" => Self::Interpreter("eE"),
-                "node" | "nodejs" => Self::Interpreter("ep"),
-                "php" => Self::Interpreter("r"),
+                "python" => Self::Interpreter("c", "cWX"),
+                "perl" => Self::Interpreter("eE", "eEIMm"),
+                "ruby" => Self::Interpreter("e", "CeEIrX"),
+                "node" | "nodejs" => Self::Interpreter("ep", "Cepr"),
+                "php" => Self::Interpreter("BErR", "BcdErRz"),
                 _ => return None,
             },
         })
@@ -54,7 +56,7 @@ impl Runner {
     pub(super) fn is_unmistakable(name: &str, next: &str) -> bool {
         match Self::of(name) {
             Some(Self::Shell) => true,
-            Some(Self::Interpreter(_)) => next.starts_with('-'),
+            Some(Self::Interpreter(..)) => next.starts_with('-'),
             Some(_) | None => is_among(name, "ssh autossh su runuser flock xargs"),
         }
     }
@@ -87,17 +89,29 @@ pub(super) fn has_option(word: &str, letters: &str) -> bool {
     group.take_while(char::is_ascii_alphanumeric).any(|letter| letters.contains(letter))
 }
 
+/// Returns a group of short options from the first letter on that is in `valued`. The rest of the
+/// word, if any, is the value of that option.
+pub(super) fn valued_option<'a>(word: &'a str, valued: &str) -> Option<&'a str> {
+    let is_flag = |letter: char| letter.is_ascii_alphanumeric() && !valued.contains(letter);
+    let rest = word.strip_prefix('-')?.trim_start_matches(is_flag);
+    rest.starts_with(|letter| valued.contains(letter)).then_some(rest)
+}
+
 /// Returns the position of the word after the options and a number of `operands`. `valued` has the
 /// letters of the options that take a value.
 pub(super) fn after_options(words: &[&str], valued: &str, mut operands: usize) -> usize {
-    const VALUED: &str = "--adjustment --chdir --class --delimiter --group --kill-after \
-        --max-args --max-procs --regid --reuid --signal --timeout --unset --user --wait";
+    const VALUED: &str = "--adjustment --assign --chdir --class --delimiter --eval \
+        --field-separator --group --import --include --kill-after --load --max-args --max-procs \
+        --print --regid --require --reuid --signal --timeout --unset --user --wait";
     let mut at = 0;
     while let Some(word) = words.get(at) {
-        if word.starts_with("--") {
+        // Before an operand, `--` may not be the end: `flock -- FILE -c SCRIPT` starts a shell.
+        if *word == "--" && operands == 0 {
+            return at + 1;
+        } else if word.starts_with("--") {
             at += usize::from(is_among(word, VALUED));
-        } else if word.starts_with(['-', '+']) {
-            at += usize::from(word.find(|c| valued.contains(c)) == Some(word.len() - 1));
+        } else if word.starts_with('-') {
+            at += usize::from(valued_option(word, valued).is_some_and(|it| it.len() == 1));
         } else if operands == 0 {
             break;
         } else {

@@ -4,7 +4,7 @@ use super::{Argument, Context, Danger, Flow, IndirectCall};
 use crate::executors::script::graph::{Name, Node};
 use crate::executors::script::programs::{
     HARMLESS, Runner, WRITERS, after_options, after_shell_options, base_name, has_option, is_among,
-    wrapped,
+    valued_option, wrapped,
 };
 use crate::executors::script::syntax::leading_name;
 
@@ -232,10 +232,17 @@ impl Flow {
                     }
                 }
             }
-            Runner::Interpreter(letters) => {
-                let at = after_options(texts, &format!("{letters}IWX"), 0);
+            Runner::Interpreter(letters, valued) => {
+                let mut at = after_options(texts, valued, 0);
+                // In Node.js, `-p` takes no value if `-e` follows.
+                if at < texts.len() && matches!(texts[..at], [.., "-pe" | "-e" | "--eval"]) {
+                    at += 1;
+                }
                 let at = texts[..at].iter().position(|it| *it == "-").unwrap_or(at);
-                let is_code = |it: &&str| has_option(it, letters) || it.starts_with("--eval");
+                let is_code = |it: &&str| match valued_option(it, valued) {
+                    Some(option) => option.starts_with(|letter| letters.contains(letter)),
+                    None => it.starts_with("--eval") || *it == "--print",
+                };
                 let code = match texts[..at].iter().position(is_code) {
                     Some(first) => self.graph.join(arguments[first..at].iter().map(|it| it.node)),
                     None => self.code_in(arguments.get(at), context),
@@ -243,8 +250,14 @@ impl Flow {
                 self.sink(code, danger());
             }
             Runner::Awk => {
-                let code = arguments.get(after_options(texts, "Fv", 0));
-                code.into_iter().for_each(|it| self.sink(it.node, danger()));
+                let first = after_options(texts, "FilvW", 0);
+                for (at, text) in texts.iter().enumerate() {
+                    let is_attached = text.starts_with("-e") || text.starts_with("--source=");
+                    if at == first || is_attached || matches!(texts[..at], [.., "-e" | "--source"])
+                    {
+                        self.sink(arguments[at].node, danger());
+                    }
+                }
             }
         }
     }
