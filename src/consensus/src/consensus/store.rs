@@ -190,7 +190,7 @@ impl LogStore {
     /// a crash between them, the log ends before the snapshot or contradicts it.
     pub(crate) fn follow_snapshot(&self, last: LogId) {
         let mut inner = lock(&self.inner);
-        let is_purged = inner.purged.is_some_and(|purged| last.index <= purged.index);
+        let is_purged = inner.is_purged(last.index);
         if !is_purged && inner.get(last.index).is_none_or(|stored| stored.log_id != last) {
             inner.truncate(last.index);
             inner.purge(last);
