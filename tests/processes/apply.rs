@@ -117,7 +117,8 @@ fn a_whole_cluster_is_planned_applied_exported_and_undone() {
     it.run("cronclave timezone UTC && cronclave job delete a", 0, &[]);
     let parts = ["- Europe/Vienna", "+ UTC", "- a was deleted", "2 jobs and settings differ"];
     it.run(&format!("cronclave diff --at {time}"), 0, &parts);
-    it.run(&format!("cronclave undo {}", zone["change"]), 1, &["changed again by change"]);
+    let parts = ["changed again by change", " by 127."];
+    it.run(&format!("cronclave undo {}", zone["change"]), 1, &parts);
     it.run("cronclave undo", 0, &["+ a is new", "1 entry saved"]);
     it.run(&format!("cronclave undo --at {time}cronclave apply c --dry-run"), 0, &[]);
     it.run("cronclave undo --at '2 days ago' --yes", 0, &["2 entries saved, 7 deleted"]);
