@@ -146,14 +146,15 @@ def report(program, before, after):
 def main():
     """Runs the command line."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("target", choices=TARGETS)
+    parser.add_argument("target", choices=TARGETS, nargs="?", default="cluster")
     parser.add_argument("--seconds", type=int, default=60, help="duration (60)")
     parser.add_argument("--asan", action="store_true", help="build with the address sanitizer")
     parser.add_argument("--minimize", action="store_true", help="only delete found inputs that add nothing")
-    parser.add_argument("--check", action="store_true", help="first check that all targets share their libraries")
+    parser.add_argument("--check", action="store_true", help="only check that all targets share their libraries")
     options = parser.parse_args()
     if options.check:
         check_shared_build()
+        return
     if options.seconds < 1:
         parser.error(f"--seconds is {options.seconds}, but must be at least 1")
     program = build(options.target, is_sanitized=options.asan)
