@@ -33,7 +33,8 @@ use super::peers::Inadmissible;
 use super::runtime::Host;
 use super::sending::{CHUNK_BYTES, CHUNK_WINDOW};
 use super::snapshots::{Restore, SnapshotDone, SnapshotTask, TaskId};
-use super::types::{Snapshot, Vote, index_of};
+use super::store::Known;
+use super::types::{LogId, Snapshot, Vote, index_of};
 use crate::codec::encode;
 use crate::codec::snapshot::{HEADER_LEN, SnapshotFile};
 use crate::id::NodeId;
@@ -270,10 +271,16 @@ impl<M: Machine> Engine<M> {
         let (machine, net, effects) =
             (self.machine.clone(), self.net.clone(), self.effects.clone());
         let discard = self.tasks.draw();
+        let in_log = meta.last_log_id.filter(|last| self.has_entry(vote, *last));
         let snapshot = Snapshot { meta, snapshot: file };
         // The answer goes to the sender at that time, since the session may have changed.
         self.serve(peer, session, async move {
-            let installed = install(&raft, vote, snapshot).await;
+            // A snapshot of a part of the log only commits that part. openraft 0.10.0-alpha.37
+            // would install it, and move its position of written entries backwards.
+            let installed = match in_log {
+                Some(_) => confirm(&raft, vote, in_log, in_log).await,
+                None => install(&raft, vote, snapshot).await,
+            };
             machine.forget_decoded();
             let task = SnapshotTask::Discard { file };
             effects.push(Effect::Snapshot { id: discard, task });
@@ -285,6 +292,12 @@ impl<M: Machine> Engine<M> {
             None
         });
         Ok(())
+    }
+
+    /// Returns whether an entry of the leader with this vote is in the log, or on its way there.
+    fn has_entry(&self, vote: Vote, id: LogId) -> bool {
+        self.store.at(id.index) == Known::Is(id)
+            || self.agreed.is_some_and(|(under, upto)| under == vote && id <= upto)
     }
 
     /// Drops a snapshot that openraft has finished with, or that is no longer needed.
@@ -335,15 +348,25 @@ impl<M: Machine> Engine<M> {
 /// is durable here.
 ///
 /// If those entries are committed, openraft 0.10.0-alpha.37 answers at once, even while they still
-/// wait for this disk. Its answer to an append waits for all earlier writes.
+/// wait for this disk.
 async fn install<M: Machine>(raft: &Raft<M>, vote: Vote, snapshot: Snapshot) -> Option<Vote> {
     let prev_log_id = snapshot.meta.last_log_id;
     let known = raft.install_full_snapshot(vote, snapshot).await.ok()?.vote;
     if known != vote {
         return Some(known);
     }
-    let empty =
-        AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
+    confirm(raft, vote, prev_log_id, None).await
+}
+
+/// Returns this server's vote when its log is durable up to an entry. openraft's answer to an empty
+/// append waits for all earlier writes.
+async fn confirm<M: Machine>(
+    raft: &Raft<M>,
+    vote: Vote,
+    prev_log_id: Option<LogId>,
+    leader_commit: Option<LogId>,
+) -> Option<Vote> {
+    let empty = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit };
     match raft.append_entries(empty).await.ok()? {
         AppendEntriesResponse::Success => Some(vote),
         AppendEntriesResponse::HigherVote(higher) => Some(higher),

@@ -211,7 +211,7 @@ impl<M: Machine> Engine<M> {
         let floor = committed.map(|committed| committed.index).max(self.turn.commit);
         let view = View {
             me: self.config.id,
-            vote: self.store.vote(),
+            vote: self.accepted_vote(),
             committed,
             floor,
             agreed: self.agreed,
@@ -220,10 +220,20 @@ impl<M: Machine> Engine<M> {
         view.admit(peer, message)
     }
 
+    /// Returns the vote by which openraft judges requests. During the installation of a snapshot it
+    /// goes on accepting votes, but stores them only afterwards. Their term is all that is known,
+    /// so an uncommitted vote of that term stands in for them. It must not be sent.
+    fn accepted_vote(&self) -> Option<Vote> {
+        let stored = self.store.vote();
+        let term = self.reading().map_or(0, |reading| reading.current_term);
+        let is_behind = stored.is_some_and(|stored| stored.leader_id.term < term);
+        if is_behind { Some(Vote::new(term, self.config.id)) } else { stored }
+    }
+
     /// Returns the commit position, or `None` if the vote is that of a former leader: openraft
     /// would accept the position even from a message that it rejects.
     fn current(&self, vote: Vote, commit: Option<LogId>) -> Option<LogId> {
-        commit.filter(|_| self.store.vote().is_none_or(|known| vote >= known))
+        commit.filter(|_| self.accepted_vote().is_none_or(|known| vote >= known))
     }
 
     fn note_commit(&mut self, commit: Option<LogId>) {
@@ -245,7 +255,7 @@ impl<M: Machine> Engine<M> {
 
     /// Records that the leader of `vote` is alive, unless a later leader is known.
     pub(crate) fn heard(&mut self, peer: NodeId, vote: Vote) {
-        if self.store.vote().is_none_or(|known| vote >= known) {
+        if self.accepted_vote().is_none_or(|known| vote >= known) {
             self.heard = Some((peer, self.now));
         }
     }

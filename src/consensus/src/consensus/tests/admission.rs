@@ -8,7 +8,9 @@ use openraft::EntryPayload;
 
 use super::store::LIMITS;
 use super::world::{Note, Tally, World, id};
+use crate::codec::memory_snapshots::MemorySnapshots;
 use crate::codec::record::Recovered;
+use crate::codec::snapshot::History;
 use crate::codec::{decode, encode};
 use crate::consensus::peers::View;
 use crate::consensus::store::{LogStore, Sync};
@@ -380,4 +382,79 @@ fn snapshot_of_committed_entries_is_confirmed_only_when_they_are_synced() {
     engine.on_message(now, PEER, Message::SnapshotBegin { rpc: RPC, vote, meta, len: 999, crc: 0 });
     assert!(!turn(&mut engine, false), "the entries are not on the disk yet");
     assert!((0..3).any(|_| turn(&mut engine, true)));
+}
+
+/// Returns the messages with which a leader sends a snapshot up to entry 3 of term 1.
+fn transfer(vote: Vote) -> [(NodeId, Message); 2] {
+    let last_membership = StoredMembership::new(Some(log_id(0, 0)), members());
+    let meta = SnapshotMeta { last_log_id: Some(log_id(1, 3)), last_membership };
+    let (mut files, history) = (MemorySnapshots::default(), History::default());
+    let file = files.build(LogIndex(3), &encode(&meta), &encode(&Tally::default().0), &history);
+    let read = SnapshotTask::Read { file, offset: 0, len: 10_000 }.perform(&mut files, &history);
+    let Some(SnapshotDone::Read(Some(data))) = read else { panic!("{read:?}") };
+    let begin = Message::SnapshotBegin { rpc: RPC, vote, meta, len: file.len, crc: file.crc };
+    let chunk = Message::SnapshotChunk { rpc: RPC, offset: 0, data };
+    [begin, chunk].map(|message| (vote.leader_id.voted_for, message))
+}
+
+/// Delivers messages to an empty server whose disk hangs when it installs a snapshot. None may be
+/// rejected. Returns its status, and whether it has confirmed a snapshot.
+fn receive(messages: &[&[(NodeId, Message)]]) -> (Status, bool) {
+    let (now, mut files, mut is_confirmed) = (Mono::ZERO, MemorySnapshots::default(), false);
+    let mut engine =
+        Engine::<Tally>::boot(EngineConfig::new(ME), 1, &Recovered::default(), now).unwrap();
+    [PEER, id(3)].into_iter().for_each(|peer| engine.on_connected(peer));
+    for (peer, message) in messages.concat() {
+        engine.on_message(now, peer, message);
+        for _ in 0..6 {
+            engine.run(now);
+            while let Some(effect) = engine.poll_effect() {
+                assert!(!matches!(effect, Effect::Rejected { .. }), "{effect:?}");
+                if let Effect::Persist { write, .. } = effect {
+                    engine.on_persisted(write);
+                } else if let Effect::Send { message, .. } = effect {
+                    is_confirmed |=
+                        matches!(message, Message::SnapshotReply { installed: Some(_), .. });
+                } else if let Effect::Snapshot { id, task } = effect
+                    && !matches!(task, SnapshotTask::Install { .. })
+                    && let Some(done) = task.perform(&mut files, &History::default())
+                {
+                    engine.on_snapshot_done(id, done);
+                }
+            }
+        }
+    }
+    (Status::clone(engine.status()), is_confirmed)
+}
+
+fn five_uncommitted_entries() -> [(NodeId, Message); 1] {
+    [(PEER, append(leader(1, PEER), None, (0..=5).map(|at| entry(at.min(1), at)).collect(), None))]
+}
+
+#[test]
+fn former_leader_is_not_blamed_while_a_snapshot_is_installed() {
+    let (prev, commit) = (Some(log_id(1, 3)), Some(log_id(2, 4)));
+    let rivals = [
+        (id(3), append(leader(2, id(3)), prev, vec![entry(2, 4)], commit)),
+        (PEER, append(leader(1, PEER), prev, vec![entry(1, 4)], None)),
+    ];
+    let (status, is_confirmed) = receive(&[&transfer(leader(1, PEER)), &rivals]);
+    assert_eq!((status.committed, is_confirmed), (Some(LogIndex(4)), false));
+}
+
+#[test]
+fn snapshot_of_a_part_of_the_log_commits_that_part() {
+    let (status, is_confirmed) =
+        receive(&[&five_uncommitted_entries(), &transfer(leader(1, PEER))]);
+    assert_eq!((status.applied, status.last), (Some(LogIndex(3)), Some(LogIndex(5))));
+    assert!(is_confirmed);
+}
+
+#[test]
+fn next_leader_may_replace_the_entries_after_a_snapshot() {
+    let next = |prev, at| (PEER, append(leader(3, PEER), Some(prev), vec![entry(3, at)], None));
+    let appends = [next(log_id(1, 3), 4), next(log_id(3, 4), 5), next(log_id(3, 5), 6)];
+    let (status, _) =
+        receive(&[&five_uncommitted_entries(), &transfer(leader(2, id(3))), &appends]);
+    assert_eq!((status.committed, status.last), (Some(LogIndex(3)), Some(LogIndex(6))));
 }
