@@ -136,7 +136,14 @@ impl RaftNetworkV2<C> for Link {
         // Without a session the stream fails at its first request and not earlier, since that is
         // the failure after which openraft waits before it tries again.
         let (window, notices) = (VecDeque::new(), CommitNotices::default());
-        let appends = Appends { link: self, input: Some(input), window, notices, alarm: None };
+        let appends = Appends {
+            link: self,
+            input: Some(input),
+            window,
+            notices,
+            is_behind_purge: false,
+            alarm: None,
+        };
         let stream = Ok(Box::pin(appends) as base::BoxStream<'s, _>);
         Box::pin(std::future::ready(stream))
     }
@@ -212,6 +219,8 @@ struct Appends<'s, S> {
     input: Option<S>,
     window: VecDeque<UnderWay>,
     notices: CommitNotices,
+    /// Whether a request has begun in the purged part of the log.
+    is_behind_purge: bool,
     /// Timeout of the oldest unanswered request.
     alarm: Option<(RpcId, Pin<Box<<Host as AsyncRuntime>::Sleep>>)>,
 }
@@ -248,8 +257,11 @@ where
                 Poll::Ready(Some(request)) => {
                     // When a follower turns out to need a snapshot, openraft 0.10.0-alpha.37 may
                     // purge the log, but does not end this stream, which could never advance.
+                    // A single such request only tells the commit position. Failing those would
+                    // make openraft pause after the snapshot.
                     if self.link.kind == Kind::Log
                         && self.link.net.log.has_purged_after(request.prev_log_id)
+                        && std::mem::replace(&mut self.is_behind_purge, true)
                     {
                         return Err(NetworkError::from_string("the entries were purged").into());
                     }

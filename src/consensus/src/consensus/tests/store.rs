@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt};
 use openraft::errors::RPCError;
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::AppendEntriesRequest;
@@ -162,8 +162,14 @@ fn replication_from_a_purged_entry_reads_nothing_and_fails() {
                 entries,
                 leader_commit: None,
             };
-            let reply = link.append_entries(request, RPCOption::new(timeout)).now_or_never();
-            assert_eq!(matches!(reply, Some(Err(RPCError::Network(_)))), is_purged, "from {start}");
+            // A single request tells a follower that waits for a snapshot what is committed.
+            for (count, fails) in [(1, false), (2, is_purged)] {
+                let requests = futures_util::stream::iter(vec![request.clone(); count]);
+                let replies = link.stream_append(requests, RPCOption::new(timeout)).await;
+                let reply = replies.unwrap().next().now_or_never().flatten();
+                let has_failed = matches!(reply, Some(Err(RPCError::Network(_))));
+                assert_eq!(has_failed, fails, "{count} from {start}");
+            }
         }
     });
 }
