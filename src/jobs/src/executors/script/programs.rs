@@ -101,13 +101,14 @@ pub(super) fn valued_option<'a>(word: &'a str, valued: &str) -> Option<&'a str> 
 /// letters of the options that take a value.
 pub(super) fn after_options(words: &[&str], valued: &str, mut operands: usize) -> usize {
     const VALUED: &str = "--adjustment --assign --chdir --class --delimiter --eval \
-        --field-separator --group --import --include --kill-after --load --max-args --max-procs \
-        --print --regid --require --reuid --signal --timeout --unset --user --wait";
+        --field-separator --group --import --include --input-type --kill-after --load --max-args \
+        --max-procs --print --regid --require --reuid --signal --timeout --unset --user --wait";
     let mut at = 0;
     while let Some(word) = words.get(at) {
         // Before an operand, `--` may not be the end: `flock -- FILE -c SCRIPT` starts a shell.
         if *word == "--" && operands == 0 {
-            return at + 1;
+            // For `env`, a single dash is an option even here.
+            return at + 1 + usize::from(words.get(at + 1) == Some(&"-"));
         } else if word.starts_with("--") {
             at += usize::from(is_among(word, VALUED));
         } else if word.starts_with('-') {
