@@ -1,4 +1,6 @@
 //! What well-known programs do with their arguments: [`Runner`], [`wrapped`].
+//!
+//! A list of options with a value has the letters first, then the long names: `Cu --chdir`.
 
 /// The way in which a program runs code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,8 +35,11 @@ impl Runner {
             "ssh" | "autossh" | "rsh" => Self::Joins("BbcDEeFIiJLlmOoPpQRSWw", 1),
             "sg" | "tmux" => Self::Joins("nst", 1),
             "eval" | "trap" => Self::Joins("", 0),
-            "watch" | "parallel" | "pdsh" | "pssh" | "parallel-ssh" | "clush" => {
-                Self::Joins("hjlnw", 0)
+            "watch" => Self::Joins("nq --equexit --interval", 0),
+            "parallel" | "pdsh" | "pssh" | "parallel-ssh" | "clush" => {
+                let valued = "hjlnw --delimiter --group --hosts --jobs --load --max-args \
+                    --max-procs --timeout --user";
+                Self::Joins(valued, 0)
             }
             "at" | "batch" | "crontab" => Self::Input,
             "." | "source" => Self::Source,
@@ -44,7 +49,9 @@ impl Runner {
                 "python" => Self::Interpreter("c", "cWX"),
                 "perl" => Self::Interpreter("eE", "eEIMm"),
                 "ruby" => Self::Interpreter("e", "CeEIrX"),
-                "node" | "nodejs" => Self::Interpreter("ep", "Cepr"),
+                "node" | "nodejs" => {
+                    Self::Interpreter("ep", "Cepr --eval --import --print --require")
+                }
                 "php" => Self::Interpreter("BErR", "BcdErRz"),
                 _ => return None,
             },
@@ -92,17 +99,15 @@ pub(super) fn has_option(word: &str, letters: &str) -> bool {
 /// Returns a group of short options from the first letter on that is in `valued`. The rest of the
 /// word, if any, is the value of that option.
 pub(super) fn valued_option<'a>(word: &'a str, valued: &str) -> Option<&'a str> {
+    let valued = valued.split(' ').next()?;
     let is_flag = |letter: char| letter.is_ascii_alphanumeric() && !valued.contains(letter);
     let rest = word.strip_prefix('-')?.trim_start_matches(is_flag);
     rest.starts_with(|letter| valued.contains(letter)).then_some(rest)
 }
 
 /// Returns the position of the word after the options and a number of `operands`. `valued` has the
-/// letters of the options that take a value.
+/// options that take a value.
 pub(super) fn after_options(words: &[&str], valued: &str, mut operands: usize) -> usize {
-    const VALUED: &str = "--adjustment --assign --chdir --class --delimiter --eval \
-        --field-separator --group --import --include --input-type --kill-after --load --max-args \
-        --max-procs --print --regid --require --reuid --signal --timeout --unset --user --wait";
     let mut at = 0;
     while let Some(word) = words.get(at) {
         // Before an operand, `--` may not be the end: `flock -- FILE -c SCRIPT` starts a shell.
@@ -110,7 +115,7 @@ pub(super) fn after_options(words: &[&str], valued: &str, mut operands: usize) -
             // For `env`, a single dash is an option even here.
             return at + 1 + usize::from(words.get(at + 1) == Some(&"-"));
         } else if word.starts_with("--") {
-            at += usize::from(is_among(word, VALUED));
+            at += usize::from(is_among(word, valued));
         } else if word.starts_with('-') {
             at += usize::from(valued_option(word, valued).is_some_and(|it| it.len() == 1));
         } else if operands == 0 {
@@ -121,6 +126,24 @@ pub(super) fn after_options(words: &[&str], valued: &str, mut operands: usize) -
         at += 1;
     }
     at.min(words.len())
+}
+
+/// Returns the earliest and the latest position of the word after the options of an interpreter.
+/// They differ after an unknown long option, which may have a value: Node.js has hundreds.
+pub(super) fn after_interpreter_options(words: &[&str], valued: &str) -> [usize; 2] {
+    let words = &words[..words.iter().position(|it| *it == "-").unwrap_or(words.len())];
+    let after = |from: usize| {
+        let at = from + after_options(&words[from..], valued, 0);
+        // In Node.js, `-p` takes no value if `-e` follows.
+        words.len().min(at + usize::from(matches!(words[..at], [.., "-pe" | "-e" | "--eval"])))
+    };
+    let may_have_value = |it: &&str| it.starts_with("--") && *it != "--" && !it.contains('=');
+    let earliest = after(0);
+    let mut latest = earliest;
+    while latest < words.len() && words[..latest].last().is_some_and(may_have_value) {
+        latest = after(latest + 1);
+    }
+    [earliest, latest]
 }
 
 /// Returns the position of the word after the options of a shell. In Bash and Dash, each `o` in a
@@ -160,20 +183,32 @@ pub(in crate::executors) fn may_be_for_shell(words: &[&str]) -> bool {
 /// For a program that starts another one, returns the position of that one among the arguments.
 /// Assignments to variables may come first.
 pub(super) fn wrapped(name: &str, arguments: &[&str]) -> Option<usize> {
+    const SETPRIV: &str = " --ambient-caps --apparmor-profile --bounding-set --egid --euid \
+        --groups --inh-caps --pdeathsig --regid --reuid --rgid --ruid --securebits --selinux-label";
+    const SUDO: &str = "CDghpRrTtUu --chdir --chroot --close-from --command-timeout --group --host \
+        --other-user --prompt --role --type --user";
+    const UNSHARE: &str = "GRSw --boottime --map-group --map-groups --map-user --map-users \
+        --monotonic --propagation --root --setgid --setgroups --setuid --wd";
+    const XARGS: &str =
+        "adEILnPs --arg-file --delimiter --max-args --max-chars --max-procs --process-slot-var";
     let (valued, operands) = match name {
         "command" if arguments.first().is_some_and(|it| has_option(it, "vV")) => return None,
-        "builtin" | "busybox" | "chronic" | "command" | "coproc" | "nohup" | "setpriv"
-        | "setsid" | "unshare" => ("", 0),
-        "chroot" | "chrt" | "gosu" | "su-exec" | "taskset" => ("", 1),
-        "sudo" | "doas" | "runuser" => ("CDghpRrTtUu", 0),
-        "env" => ("Cu", 0),
+        "builtin" | "busybox" | "chronic" | "command" | "coproc" | "nohup" | "setsid" => ("", 0),
+        "gosu" | "su-exec" | "taskset" => ("", 1),
+        "chroot" => (" --groups --userspec", 1),
+        "chrt" => ("DPT --sched-deadline --sched-period --sched-runtime", 1),
+        "env" => ("aCu --argv0 --chdir --unset", 0),
         "exec" => ("a", 0),
-        "flock" => ("Ew", 1),
-        "nice" | "ionice" => ("cnp", 0),
-        "stdbuf" => ("eio", 0),
-        "time" => ("fo", 0),
-        "timeout" => ("ks", 1),
-        "xargs" => ("adEILnPs", 0),
+        "flock" => ("Ew --conflict-exit-code --timeout --wait", 1),
+        "nice" | "ionice" => ("cnp --adjustment --class --classdata", 0),
+        "runuser" => ("Gguw --group --supp-group --user --whitelist-environment", 0),
+        "setpriv" => (SETPRIV, 0),
+        "stdbuf" => ("eio --error --input --output", 0),
+        "sudo" | "doas" => (SUDO, 0),
+        "time" => ("fo --format --output", 0),
+        "timeout" => ("ks --kill-after --signal", 1),
+        "unshare" => (UNSHARE, 0),
+        "xargs" => (XARGS, 0),
         "find" => {
             return arguments.iter().position(|it| is_among(it, "-exec -execdir")).map(|at| at + 1);
         }

@@ -3,8 +3,8 @@
 use super::{Argument, Context, Danger, Flow, IndirectCall};
 use crate::executors::script::graph::{Name, Node};
 use crate::executors::script::programs::{
-    HARMLESS, Runner, WRITERS, after_options, after_shell_options, base_name, has_option, is_among,
-    valued_option, wrapped,
+    HARMLESS, Runner, WRITERS, after_interpreter_options, after_options, after_shell_options,
+    base_name, has_option, is_among, valued_option, wrapped,
 };
 use crate::executors::script::syntax::leading_name;
 
@@ -232,25 +232,10 @@ impl Flow {
                     }
                 }
             }
-            Runner::Interpreter(letters, valued) => {
-                let mut at = after_options(texts, valued, 0);
-                // In Node.js, `-p` takes no value if `-e` follows.
-                if at < texts.len() && matches!(texts[..at], [.., "-pe" | "-e" | "--eval"]) {
-                    at += 1;
-                }
-                let at = texts[..at].iter().position(|it| *it == "-").unwrap_or(at);
-                let is_code = |it: &&str| match valued_option(it, valued) {
-                    Some(option) => option.starts_with(|letter| letters.contains(letter)),
-                    None => it.starts_with("--eval") || *it == "--print",
-                };
-                let code = match texts[..at].iter().position(is_code) {
-                    Some(first) => self.graph.join(arguments[first..at].iter().map(|it| it.node)),
-                    None => self.code_in(arguments.get(at), context),
-                };
-                self.sink(code, danger());
-            }
+            Runner::Interpreter(letters, valued) => self.interpreter(letters, valued, call),
             Runner::Awk => {
-                let first = after_options(texts, "FilvW", 0);
+                let valued = "FilvW --assign --field-separator --include --load";
+                let first = after_options(texts, valued, 0);
                 for (at, text) in texts.iter().enumerate() {
                     let is_attached = text.starts_with("-e") || text.starts_with("--source=");
                     if at == first || is_attached || matches!(texts[..at], [.., "-e" | "--source"])
@@ -259,6 +244,28 @@ impl Flow {
                     }
                 }
             }
+        }
+    }
+
+    /// Follows an interpreter. `letters` are its options whose value is code.
+    fn interpreter(&mut self, letters: &str, valued: &str, call: Call<'_>) {
+        let Call { name, arguments, texts, context, .. } = call;
+        let is_code = |it: &&str| match valued_option(it, valued) {
+            Some(option) => option.starts_with(|letter| letters.contains(letter)),
+            None => it.starts_with("--eval") || is_among(it, "--print --run"),
+        };
+        let is_script = |it: &&str| {
+            it.rsplit_once('.').is_some_and(|(_, end)| is_among(end, "cjs js mjs php pl py rb ts"))
+        };
+        let [earliest, latest] = after_interpreter_options(texts, valued);
+        for at in [earliest, latest] {
+            let code = match texts[..at].iter().position(is_code) {
+                Some(first) => self.graph.join(arguments[first..at].iter().map(|it| it.node)),
+                // As in `node --no-warnings app.js ARGUMENT`.
+                None if texts[earliest..at].iter().any(is_script) => continue,
+                None => self.code_in(arguments.get(at), context),
+            };
+            self.sink(code, Danger::Code(name.to_owned()));
         }
     }
 
