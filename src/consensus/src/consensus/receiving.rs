@@ -3,7 +3,8 @@
 //! Chunks are written to disk as they arrive, and acknowledged when they are written; only then may
 //! the leader send more. The complete file is checked and its state decoded outside of the turn.
 //! openraft is informed only after that, so a damaged snapshot does no harm. openraft then decides
-//! whether the snapshot is still needed, since many entries may have been committed meanwhile.
+//! whether the snapshot is still needed, since many entries may have been committed meanwhile. A
+//! snapshot whose last entry is already in the log is not installed: it only commits that entry.
 //!
 //! If its session ends, a transfer is kept as it is. When the same leader or another one announces
 //! the same file again, the reply says how much of it has arrived, and the transfer continues from
