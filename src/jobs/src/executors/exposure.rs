@@ -284,6 +284,8 @@ mod tests {
             ("node --title a --env-file .env --loader ./a.mjs -e 'f(VALUE)'", true),
             ("ruby --encoding utf-8 -e 'p VALUE'", true),
             ("php --define a=1 --run 'f(VALUE);'", true),
+            ("php --process-code 'f(VALUE);'", true),
+            ("php --run='f(VALUE);'", true),
             ("node --no-warnings app.js --day VALUE", false),
             ("node --title a app.js VALUE", false),
             ("setsid --wait perl -w -I lib -e 'print VALUE'", true),

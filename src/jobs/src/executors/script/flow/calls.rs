@@ -249,10 +249,11 @@ impl Flow {
 
     /// Follows an interpreter. `letters` are its options whose value is code.
     fn interpreter(&mut self, letters: &str, valued: &str, call: Call<'_>) {
+        const LONG: &str = "--eval --print --process-begin --process-code --process-end --run";
         let Call { name, arguments, texts, context, .. } = call;
         let is_code = |it: &&str| match valued_option(it, valued) {
             Some(option) => option.starts_with(|letter| letters.contains(letter)),
-            None => it.starts_with("--eval") || is_among(it, "--print --run"),
+            None => is_among(it.split_once('=').map_or(it, |(name, _)| name), LONG),
         };
         let is_script = |it: &&str| {
             it.rsplit_once('.').is_some_and(|(_, end)| is_among(end, "cjs js mjs php pl py rb ts"))
