@@ -44,7 +44,11 @@ pub struct Shrunk {
 
 /// Runs a plan. A panic of the simulator is returned as an error.
 pub fn run_safely(plan: &Plan, world: World, look: Look) -> Result<Report, String> {
-    catch_unwind(AssertUnwindSafe(|| run(plan, world, look))).map_err(|panic| {
+    catch(|| run(plan, world, look))
+}
+
+fn catch(run: impl FnOnce() -> Report) -> Result<Report, String> {
+    catch_unwind(AssertUnwindSafe(run)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
         text.unwrap_or("a panic without a text").to_owned()
@@ -53,7 +57,12 @@ pub fn run_safely(plan: &Plan, world: World, look: Look) -> Result<Report, Strin
 
 /// Returns the first violation in a run of the plan, with its checker.
 pub fn complaint(plan: &Plan, world: World) -> Option<(String, String)> {
-    match run_safely(plan, world, Look::default()) {
+    complaint_of(|| run(plan, world, Look::default()))
+}
+
+/// Returns the first violation in a run, with its checker.
+pub fn complaint_of(run: impl FnOnce() -> Report) -> Option<(String, String)> {
+    match catch(run) {
         Ok(report) => report.violation().map(|found| (found.checker.clone(), found.text.clone())),
         Err(text) => Some(("unwinds".to_owned(), text)),
     }

@@ -1,8 +1,10 @@
 //! Runs a plan and returns a [`Report`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use cronclave_core::time::Mono;
 
 use crate::check::coverage::Coverage;
@@ -126,7 +128,7 @@ impl Report {
 /// If the simulator itself has an error. Errors of nodes are in the report.
 pub fn run(plan: &Plan, world: World, look: Look) -> Report {
     match world {
-        World::Heap => on_heap(plan, look, look.traced.then(Trace::default)),
+        World::Heap => on_heap(plan, look, look.traced.then(Trace::default), None),
         #[cfg(all(feature = "sim", madsim))]
         World::Madsim => crate::madsim_world::run(plan, look),
     }
@@ -137,24 +139,53 @@ pub fn run(plan: &Plan, world: World, look: Look) -> Report {
 /// # Panics
 /// See [`run`].
 pub fn run_traced(plan: &Plan, listener: impl FnMut(&TraceEntry<'_>) + Send + 'static) -> Report {
-    on_heap(plan, Look::default(), Some(Trace::with_listener(Box::new(listener))))
+    on_heap(plan, Look::default(), Some(Trace::with_listener(Box::new(listener))), None)
 }
 
-fn on_heap(plan: &Plan, look: Look, trace: Option<Trace>) -> Report {
+/// Runs of similar plans on the event heap.
+///
+/// A run ends with trials of its jobs, which do not depend on its faults and can take longer than
+/// the run itself. Plans that begin alike draw the same trials, so a series runs each only once,
+/// and only the first of these plans reports a violation in it.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Series {
+    /// The seed and the encoded job of each trial so far.
+    tried: Mutex<BTreeSet<(u64, Bytes)>>,
+}
+
+impl Series {
+    /// Runs a plan.
+    ///
+    /// # Panics
+    /// See [`run`].
+    pub fn run(&self, plan: &Plan) -> Report {
+        // A planted fault can change the result of a trial.
+        on_heap(plan, Look::default(), None, plan.options.mutant.is_none().then_some(self))
+    }
+}
+
+fn on_heap(plan: &Plan, look: Look, trace: Option<Trace>, series: Option<&Series>) -> Report {
     #[cfg(feature = "planted-faults")]
     let _planted = crate::planted::plant(plan);
     let mut sim = Sim::with_trace(plan, look, trace);
     let mut heap = Heap::default();
     while !sim.is_finished() && heap.advance(&mut sim) {}
+    if let Some(series) = series.filter(|_| sim.is_watched && !sim.has_violation()) {
+        let mut tried = series.tried.lock().unwrap_or_else(PoisonError::into_inner);
+        sim.checkers.equal_states.twins.keep_new_trials(&mut tried);
+    }
     finish(sim)
 }
 
 impl Sim {
     /// Returns whether the run is over: its end has come, or there is a violation.
     pub(crate) fn is_finished(&self) -> bool {
-        self.is_over
-            || !self.checkers.violations().is_empty()
-            || !self.own_checks.failed().is_empty()
+        self.is_over || self.has_violation()
+    }
+
+    fn has_violation(&self) -> bool {
+        !self.checkers.violations().is_empty() || !self.own_checks.failed().is_empty()
     }
 }
 

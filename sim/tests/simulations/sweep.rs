@@ -3,7 +3,7 @@
 use cronclave_sim::shrink::complaint;
 use cronclave_sim::sweep::scripts;
 use cronclave_sim_engine::plan::Plan;
-use cronclave_sim_engine::run::World;
+use cronclave_sim_engine::run::{Look, Report, Series, World, run};
 
 #[test]
 fn each_script_holds_under_a_pair_of_faults() {
@@ -18,4 +18,18 @@ fn each_script_holds_under_a_pair_of_faults() {
 fn each_script_reaches_its_situations() {
     let all = scripts().into_iter().map(|script| (script.name, script.unreached()));
     assert_eq!(Vec::from_iter(all.filter(|(_, unreached)| !unreached.is_empty())), []);
+}
+
+#[test]
+fn series_leaves_out_only_the_trials_that_it_has_run() {
+    let trials = |it: &Report| it.comparisons.iter().find(|it| it.0 == "same job").unwrap().1;
+    let (series, mut all) = (Series::default(), 0);
+    for plan in (1..=4).map(|seed| scripts()[0].draw(seed, 1)) {
+        let alone = run(&plan, World::Heap, Look::default());
+        assert_eq!(series.run(&plan).comparisons, alone.comparisons);
+        let again = series.run(&plan);
+        assert_eq!((again.hash, trials(&again)), (alone.hash, 0));
+        all += trials(&alone);
+    }
+    assert!(all > 0);
 }

@@ -91,7 +91,7 @@ pub struct Checkers {
     leader_completeness: LeaderCompleteness,
     committed_on_quorum: CommittedOnQuorum,
     committed_entries: CommittedEntries,
-    equal_states: EqualStates,
+    pub(crate) equal_states: EqualStates,
     durability: Durability,
     linearizability: Linearizability,
     availability: Availability,

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::{fs, thread};
 
-use cronclave_sim::shrink::complaint;
+use cronclave_sim::shrink::{complaint, complaint_of};
 use cronclave_sim::sweep;
 use cronclave_sim_engine::plan::Plan;
-use cronclave_sim_engine::run::Class;
+use cronclave_sim_engine::run::{Class, Series, World};
 
 use crate::one::SELF;
 use crate::{WorldName, refuse};
@@ -46,6 +46,7 @@ impl Sweep {
             return refuse(&format!("no script begins with {:?}: {}", self.only, names.join(", ")));
         }
         let (seed, code) = (u64::from(self.seed.unwrap_or_else(rand::random)), &AtomicU8::new(0));
+        let series = &Series::default();
         for script in scripts {
             let pairs = (0..self.pairs.into()).map(|number: u64| script.draw(seed + number, 2));
             let cases = script.cases(seed, self.world.into()).into_iter().chain(pairs);
@@ -56,7 +57,7 @@ impl Sweep {
                     scope.spawn(move || {
                         for (number, plan) in cases.iter().skip(job).step_by(self.jobs.get()) {
                             let file = format!("{}-{seed}-{number}.plan", script.name);
-                            code.fetch_max(self.judge(plan, &file), Ordering::Relaxed);
+                            code.fetch_max(self.judge(series, plan, &file), Ordering::Relaxed);
                         }
                     });
                 }
@@ -66,8 +67,13 @@ impl Sweep {
     }
 
     /// Runs a plan, keeps it in `file` if it fails, and returns its exit code.
-    fn judge(&self, plan: &Plan, file: &str) -> u8 {
-        let Some((checker, text)) = complaint(plan, self.world.into()) else { return 0 };
+    fn judge(&self, series: &Series, plan: &Plan, file: &str) -> u8 {
+        let found = if World::Heap == self.world.into() {
+            complaint_of(|| series.run(plan))
+        } else {
+            complaint(plan, self.world.into())
+        };
+        let Some((checker, text)) = found else { return 0 };
         let (path, world) = (self.directory.join(file), format!("{:?}", self.world).to_lowercase());
         println!(
             "violated {checker}: {text}\nreplay: {SELF} replay {} --world {world}",

@@ -10,10 +10,13 @@
 
 mod trial;
 
+use std::collections::BTreeSet;
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use cronclave_core::codec::encode;
 use cronclave_core::dispatch::leader::{Leader, NodeView, Patience, Step};
 use cronclave_core::history::change::Change;
 use cronclave_core::id::{ExecutionId, LogIndex, SessionId, Term};
@@ -151,6 +154,11 @@ impl Twins {
             let index = say(state.applied());
             format!("after entry {index}, {without:?} start; with a limit for {label}, {with:?}")
         });
+    }
+
+    /// Drops the trials that are in `tried`, and adds the others to it.
+    pub(crate) fn keep_new_trials(&mut self, tried: &mut BTreeSet<(u64, Bytes)>) {
+        self.trials.retain(|(spec, seed)| tried.insert((*seed, encode(spec))));
     }
 
     /// Runs the trials when all else is checked, because it lifts the plan's small limits: a
