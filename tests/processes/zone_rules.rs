@@ -88,8 +88,9 @@ pub(crate) fn move_many_jobs(count: usize) {
     let leader = cluster.leader();
     let zone = |number: usize| if number % 100 == 1 { "UTC" } else { VANCOUVER };
     let jobs: Value = (0..count).map(|it| job(&format!("job-{it:05}"), zone(it))).collect();
-    let restored = cluster.post(leader, "/v1/restore", &jobs.to_string());
-    assert!(restored.is_none_or(|it| it.status == 200));
+    // A request that times out may have restored nothing.
+    let restored = wait("the restore", || cluster.post(leader, "/v1/restore", &jobs.to_string()));
+    assert_eq!(restored.status, 200, "{}", restored.text);
     let last = format!("job-{:05}", count - 1);
     await_next(&cluster, leader, &last, 16);
     // The steps wait in a pause of the cluster.
