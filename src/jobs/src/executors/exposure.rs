@@ -288,6 +288,12 @@ mod tests {
             ("php --run='f(VALUE);'", true),
             ("node --no-warnings app.js --day VALUE", false),
             ("node --title a app.js VALUE", false),
+            ("node --no-warnings app.js -p VALUE", false),
+            ("node --loader ./a.mjs app.js VALUE", false),
+            ("node --import 'data:text/javascript,f(VALUE)' app.js", true),
+            ("node --loader=VALUE app.js", true),
+            ("perl '-Mconstant DAY => VALUE' load.pl", true),
+            ("perl -Mstrict -I VALUE load.pl VALUE", false),
             ("setsid --wait perl -w -I lib -e 'print VALUE'", true),
             ("unshare --user -w /tmp awk '/VALUE/'", true),
             ("stdbuf --output L python3 -I -c 'print(VALUE)'", true),
@@ -304,6 +310,27 @@ mod tests {
         .into_iter()
         .filter(|(command, is_exposed)| {
             let config = [("command".to_owned(), command.replace("VALUE", "${param:p}"))].into();
+            Executor::Shell.exposures(&config, Kinds::ALL).is_empty() == *is_exposed
+        });
+        assert_eq!(Vec::from_iter(wrong), []);
+    }
+
+    #[test]
+    fn value_of_an_option_is_not_taken_for_the_script() {
+        let wrong = [
+            ("echo $V | node --loader ./a.mjs", true),
+            ("echo $V | node --watch-path a.js", true),
+            ("node --title a.js \"$V\"", true),
+            ("node --title a --jitless \"$V\" now", true),
+            ("echo $V | node --import ./a.mjs app.js", false),
+            ("echo $V | node --enable-source-maps app \"$V\"", false),
+            ("echo $V | node --title a.js -- app.js \"$V\"", false),
+            ("echo $V | php --file load.php \"$V\"", false),
+        ]
+        .into_iter()
+        .filter(|(script, is_exposed)| {
+            let command = script.replace("$V", "$CRONCLAVE_PARAM_P");
+            let config = [("command".into(), command), ("shell".into(), "true".into())].into();
             Executor::Shell.exposures(&config, Kinds::ALL).is_empty() == *is_exposed
         });
         assert_eq!(Vec::from_iter(wrong), []);

@@ -18,9 +18,8 @@ pub(super) enum Runner {
     Source,
     /// The program passes remote paths to a shell.
     Copy,
-    /// It runs the value of an option, a file, or its input. With the options whose value is code,
-    /// and all that have a value.
-    Interpreter(&'static str, &'static str),
+    /// It runs the value of an option, a file, or its input.
+    Interpreter(&'static Options),
     /// Its first operand is code, and so is the value of `-e`.
     Awk,
 }
@@ -46,13 +45,11 @@ impl Runner {
             "scp" | "rsync" => Self::Copy,
             "awk" | "gawk" | "mawk" => Self::Awk,
             _ => match name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.') {
-                "python" => Self::Interpreter("c", "cWX"),
-                "perl" => Self::Interpreter("eE", "eEIMm"),
-                "ruby" => Self::Interpreter("e", "CeEIrX"),
-                "node" | "nodejs" => {
-                    Self::Interpreter("ep", "Cepr --eval --import --print --require")
-                }
-                "php" => Self::Interpreter("BErR", "BcdErRz"),
+                "python" => Self::Interpreter(&PYTHON),
+                "perl" => Self::Interpreter(&PERL),
+                "ruby" => Self::Interpreter(&RUBY),
+                "node" | "nodejs" => Self::Interpreter(&NODE),
+                "php" => Self::Interpreter(&PHP),
                 _ => return None,
             },
         })
@@ -65,6 +62,55 @@ impl Runner {
             Some(Self::Shell) => true,
             Some(Self::Interpreter(..)) => next.starts_with('-'),
             Some(_) | None => is_among(name, "ssh autossh su runuser flock xargs"),
+        }
+    }
+}
+
+/// The options of an interpreter.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Options {
+    /// Options that are known to have a value.
+    valued: &'static str,
+    /// Options whose value is code that runs instead of a script.
+    pub(super) code: &'static str,
+    /// Options whose value may be code that runs before the script, as in `--import data:...`.
+    pub(super) preludes: &'static str,
+    /// Common long options that the script may follow directly, besides all with `--no-`.
+    flags: &'static str,
+}
+
+const PYTHON: Options = Options { valued: "cWX", code: "c", preludes: "", flags: "" };
+
+const PERL: Options = Options { valued: "eEIMm", code: "eE", preludes: "M", flags: "" };
+
+const RUBY: Options =
+    Options { valued: "CeEIrX", code: "e", preludes: "", flags: "--disable-gems --jit --yjit" };
+
+const NODE: Options = Options {
+    valued: "Cepr --eval --experimental-loader --import --loader --print --require --test-reporter",
+    code: "ep --eval --print",
+    preludes: " --experimental-loader --import --loader --test-reporter",
+    flags: "--enable-source-maps --experimental-strip-types --experimental-vm-modules --expose-gc \
+        --openssl-legacy-provider --preserve-symlinks --trace-deprecation --trace-uncaught \
+        --trace-warnings --use-openssl-ca",
+};
+
+const PHP: Options = Options {
+    valued: "BcdErRz",
+    code: "BErR --process-begin --process-code --process-end --run",
+    preludes: "",
+    flags: "--file",
+};
+
+impl Options {
+    /// Returns whether a word has one of the options in `list`, with or without its value.
+    pub(super) fn is_in(&self, word: &str, list: &str) -> bool {
+        let (letters, names) = list.split_once(' ').unwrap_or((list, ""));
+        match valued_option(word, self.valued) {
+            Some(option) => option.starts_with(|letter| letters.contains(letter)),
+            None => {
+                word.starts_with("--") && is_among(word.split('=').next().unwrap_or(word), names)
+            }
         }
     }
 }
@@ -98,7 +144,7 @@ pub(super) fn has_option(word: &str, letters: &str) -> bool {
 
 /// Returns a group of short options from the first letter on that is in `valued`. The rest of the
 /// word, if any, is the value of that option.
-pub(super) fn valued_option<'a>(word: &'a str, valued: &str) -> Option<&'a str> {
+fn valued_option<'a>(word: &'a str, valued: &str) -> Option<&'a str> {
     let valued = valued.split(' ').next()?;
     let is_flag = |letter: char| letter.is_ascii_alphanumeric() && !valued.contains(letter);
     let rest = word.strip_prefix('-')?.trim_start_matches(is_flag);
@@ -128,22 +174,20 @@ pub(super) fn after_options(words: &[&str], valued: &str, mut operands: usize) -
     at.min(words.len())
 }
 
-/// Returns the earliest and the latest position of the word after the options of an interpreter.
-/// They differ after an unknown long option, which may have a value: Node.js has hundreds.
-pub(super) fn after_interpreter_options(words: &[&str], valued: &str) -> [usize; 2] {
+/// Returns the possible positions of the word after the options of an interpreter, in order.
+/// There are several after an unknown long option, which may have a value: Node.js has hundreds.
+pub(super) fn after_interpreter_options(words: &[&str], options: &Options) -> Vec<usize> {
     let words = &words[..words.iter().position(|it| *it == "-").unwrap_or(words.len())];
     let after = |from: usize| {
-        let at = from + after_options(&words[from..], valued, 0);
+        let at = from + after_options(&words[from..], options.valued, 0);
         // In Node.js, `-p` takes no value if `-e` follows.
         words.len().min(at + usize::from(matches!(words[..at], [.., "-pe" | "-e" | "--eval"])))
     };
-    let may_have_value = |it: &&str| it.starts_with("--") && *it != "--" && !it.contains('=');
-    let earliest = after(0);
-    let mut latest = earliest;
-    while latest < words.len() && words[..latest].last().is_some_and(may_have_value) {
-        latest = after(latest + 1);
-    }
-    [earliest, latest]
+    let is_flag = |it: &str| it == "--" || it.starts_with("--no-") || is_among(it, options.flags);
+    let may_have_value = |it: &&str| it.starts_with("--") && !it.contains('=') && !is_flag(it);
+    let may_continue =
+        |at: usize| at < words.len() && words[..at].last().is_some_and(may_have_value);
+    std::iter::successors(Some(after(0)), |at| may_continue(*at).then(|| after(at + 1))).collect()
 }
 
 /// Returns the position of the word after the options of a shell. In Bash and Dash, each `o` in a

@@ -3,8 +3,8 @@
 use super::{Argument, Context, Danger, Flow, IndirectCall};
 use crate::executors::script::graph::{Name, Node};
 use crate::executors::script::programs::{
-    HARMLESS, Runner, WRITERS, after_interpreter_options, after_options, after_shell_options,
-    base_name, has_option, is_among, valued_option, wrapped,
+    HARMLESS, Options, Runner, WRITERS, after_interpreter_options, after_options,
+    after_shell_options, base_name, has_option, is_among, wrapped,
 };
 use crate::executors::script::syntax::leading_name;
 
@@ -232,7 +232,7 @@ impl Flow {
                     }
                 }
             }
-            Runner::Interpreter(letters, valued) => self.interpreter(letters, valued, call),
+            Runner::Interpreter(options) => self.interpreter(options, call),
             Runner::Awk => {
                 let valued = "FilvW --assign --field-separator --include --load";
                 let first = after_options(texts, valued, 0);
@@ -247,26 +247,24 @@ impl Flow {
         }
     }
 
-    /// Follows an interpreter. `letters` are its options whose value is code.
-    fn interpreter(&mut self, letters: &str, valued: &str, call: Call<'_>) {
-        const LONG: &str = "--eval --print --process-begin --process-code --process-end --run";
+    /// Follows an interpreter, for each place where its options may end.
+    fn interpreter(&mut self, options: &Options, call: Call<'_>) {
         let Call { name, arguments, texts, context, .. } = call;
-        let is_code = |it: &&str| match valued_option(it, valued) {
-            Some(option) => option.starts_with(|letter| letters.contains(letter)),
-            None => is_among(it.split_once('=').map_or(it, |(name, _)| name), LONG),
-        };
-        let is_script = |it: &&str| {
-            it.rsplit_once('.').is_some_and(|(_, end)| is_among(end, "cjs js mjs php pl py rb ts"))
-        };
-        let [earliest, latest] = after_interpreter_options(texts, valued);
-        for at in [earliest, latest] {
-            let code = match texts[..at].iter().position(is_code) {
-                Some(first) => self.graph.join(arguments[first..at].iter().map(|it| it.node)),
-                // As in `node --no-warnings app.js ARGUMENT`.
-                None if texts[earliest..at].iter().any(is_script) => continue,
-                None => self.code_in(arguments.get(at), context),
-            };
-            self.sink(code, Danger::Code(name.to_owned()));
+        let danger = || Danger::Code(name.to_owned());
+        let ends = after_interpreter_options(texts, options);
+        let latest = ends.last().copied().unwrap_or_default();
+        for at in (0..latest).filter(|at| options.is_in(texts[*at], options.preludes)) {
+            let is_separate = is_among(texts[at], options.preludes);
+            if let Some(value) = arguments.get(at + usize::from(is_separate)) {
+                self.sink(value.node, danger());
+            }
+        }
+        let first =
+            (0..latest).find(|at| options.is_in(texts[*at], options.code)).unwrap_or(latest);
+        arguments[first..latest].iter().for_each(|it| self.sink(it.node, danger()));
+        for at in ends.into_iter().take_while(|at| *at <= first) {
+            let code = self.code_in(arguments.get(at), context);
+            self.sink(code, danger());
         }
     }
 
