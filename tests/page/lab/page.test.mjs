@@ -30,7 +30,7 @@ before(async () => {
   await once(server.listen(0, HOST), "listening");
   site = `http://${HOST}:${server.address().port}/docs/lab/index.html`;
   const args = ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args });
+  browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium-headless-shell", args });
   page = await browser.newPage({ viewport: { width: 1366, height: 680 }, hasTouch: true, permissions: ["clipboard-read", "clipboard-write"] });
   page.setDefaultTimeout(120_000);
   page.on("pageerror", (error) => faults.push(error.message));
