@@ -188,7 +188,7 @@ settings! {
     region: Text = "global";
     /// Default time zone of a new cluster.
     /// A name such as Europe/Vienna, for jobs without a time zone. It counts only when this server
-    /// founds a cluster. `cronclave timezone` changes it later.
+    /// bootstraps a cluster. `cronclave timezone` changes it later.
     timezone: Zone = "UTC";
     /// How late a run can start.
     /// A run that is later than this is missed, unless its job or the cluster has its own

@@ -176,7 +176,7 @@ options! {
         default "`tail`", level 3, section "What the job does", field keeps,
         see "[output of a run](#output-of-a-run)";
 
-    /// Typed parameters by name, up to 64. A run by hand can set them.
+    /// Typed parameters by name, up to 64. A manual run can set them.
     params: Params => Option<Value>,
         default "none", level 9, section "What the job does", stored "params@2",
         see "[parameters](../guides/workflows.md#parameters)";
