@@ -10,7 +10,7 @@ use std::time::Duration;
 use cronclave_scheduler::admission::{AdmissionView, Hold};
 
 use crate::id::{JobName, NodeId};
-use crate::jobs::execution::Execution;
+use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::Job;
 use crate::jobs::run_status::JobStatus;
 use crate::node::request::{Member, MemberStatus};
@@ -25,9 +25,10 @@ const WAITING_AFTER: Duration = Duration::from_secs(10);
 pub fn find(state: &State, members: &[Member], now: Wall) -> Vec<JobProblem> {
     let alive = Alive::of(members);
     let mut names: BTreeSet<&JobName> = state.jobs_with_problems().collect();
-    let open = state.open().filter(|record| alive.problems_of(record).next().is_some());
+    let open = state.open().filter(|record| {
+        alive.problems_of(record).next().is_some() || is_unplaced_step(record, now)
+    });
     names.extend(open.map(|record| &record.job));
-    names.extend(state.waiting().filter(|it| it.course.step.is_some()).map(|it| &it.job));
     let least = JobName::least();
     names.extend(state.late_from(&least).chain(state.failing_jobs()).map(|job| &job.spec.name));
     let jobs = names.into_iter().filter_map(|name| state.job(name));
@@ -78,10 +79,18 @@ fn collect(state: &State, job: &Job, alive: &Alive, now: Wall) -> Vec<JobProblem
     problems
 }
 
+/// Returns whether an execution is a step that has had no node for [`WAITING_AFTER`]. One that
+/// waits for the return of its node does not count, as for a job without steps.
+fn is_unplaced_step(record: &Execution, now: Wall) -> bool {
+    record.course.step.is_some()
+        && record.outcome == Outcome::Waiting
+        && record.ready_at() + WAITING_AFTER <= now
+}
+
 /// Returns the problem of the oldest step that no node can run.
 fn step_without_node(state: &State, job: &Job, now: Wall) -> Option<JobProblem> {
     let mut view = AdmissionView::new(state, now);
-    state.open_of(job).filter(|it| it.ready_at() + WAITING_AFTER <= now).find_map(|record| {
+    state.open_of(job).filter(|it| is_unplaced_step(it, now)).find_map(|record| {
         let step = &record.course.step.as_ref()?.name;
         let hold = view.hold(record)?;
         matches!(hold, Hold::NoNode { .. } | Hold::Drained(_) | Hold::TooLarge { .. }).then(|| {
