@@ -38,7 +38,7 @@ impl Content {
             EntryPayload::Normal(Payload(bytes)) => Self::Command(bytes),
             EntryPayload::Membership(membership) => Self::Membership {
                 halves: membership.get_joint_config().clone(),
-                learners: membership.learner_ids().collect(),
+                learners: membership.non_write_voter_ids().collect(),
             },
         })
     }

@@ -1,6 +1,6 @@
 //! The engine: Raft for one server, driven by inputs, with effects as its outputs.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::io::Read;
 use std::sync::{Arc, Mutex};
@@ -8,16 +8,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::errors::{
-    ChangeMembershipError, ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError,
-    RaftError,
+    ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError,
 };
 use openraft::rt::{MpscReceiver as _, WatchReceiver as _};
-use openraft::{ChangeMembers, Config, RaftMetrics, ReadPolicy};
+use openraft::{Config, RaftMetrics, ReadPolicy};
 
 use super::channels::{lock, mpsc, watch};
 use super::config::{BootError, EngineConfig, MULTIPLIER_MAX};
 use super::durable_position::{DurablePosition, Promise};
-use super::effect::{Change, ChangeError, Effect, Effects, NotLeader, ProposeError};
+use super::effect::{Effect, Effects, NotLeader, ProposeError};
 use super::fast_election::Campaign;
 use super::incoming::Incoming;
 use super::machine::Machine;
@@ -31,7 +30,7 @@ use super::state_machine::{Phase, StateMachine};
 use super::status::{Role, Status};
 use super::store::{LogStore, StoreLimits, Sync};
 use super::types::{
-    Callback, LogId, Payload, Peer, Snapshot, SnapshotMeta, TypeConfig, Vote, index_of, term_of,
+    Callback, LogId, Payload, Snapshot, SnapshotMeta, TypeConfig, Vote, index_of, term_of,
 };
 use crate::codec::log::LogReader;
 use crate::codec::record::Recovered;
@@ -54,7 +53,6 @@ pub(crate) type Raft<M> = Arc<openraft::Raft<TypeConfig, StateMachine<M>>>;
 /// Raft for one server. See the documentation of the module [`consensus`](super).
 pub struct Engine<M: Machine> {
     pub(crate) config: EngineConfig,
-    raft_config: Arc<Config>,
     /// Present factor for all times: that of `config`, or more.
     pub(crate) multiplier: u32,
     pub(crate) host: Host,
@@ -96,9 +94,7 @@ pub(crate) enum RaftTasks<M: Machine> {
         metrics: watch::Receiver<RaftMetrics<TypeConfig>>,
         reading: Arc<Reading>,
     },
-    /// Raft was stopped, and starts again when every write is durable.
-    Restarting,
-    /// The engine cannot continue.
+    /// Raft has not started, or cannot continue.
     Halted,
 }
 
@@ -123,8 +119,8 @@ pub(crate) struct Upkeep {
     pub(super) next_snapshot: Mono,
     /// Last entry for which a purge was requested.
     pub(super) purged_upto: Option<u64>,
-    /// The leadership transfer that is under way: its term and its deadline.
-    pub(super) transfer: Option<(Term, Mono)>,
+    /// The term of the leadership transfer that is under way.
+    pub(super) transfer: Option<Term>,
     /// Earliest time of the next leadership transfer because of a slow disk.
     pub(super) next_handover: Mono,
     /// Earliest time of the next snapshot because the current one may be damaged.
@@ -137,19 +133,8 @@ pub(crate) struct Upkeep {
     pub(super) unanswered: Option<(u64, NodeId, RpcId)>,
     /// Earliest time of the next attempt to complete a joint membership.
     pub(super) next_flatten: Mono,
-    pub(super) time: Time,
-}
-
-/// How openraft's timers are driven.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Time {
-    /// By openraft's own clock.
-    #[default]
-    Ticks,
-    /// Not at all until this time, or until something happens.
-    Rests(Option<Mono>),
-    /// By this engine: the server is the leader, and sent its last heartbeats at this time.
-    Beats(Mono),
+    /// Whether openraft's heartbeat timer is stopped, because there is no other server.
+    pub(super) is_alone: bool,
 }
 
 impl<M: Machine> fmt::Debug for Engine<M> {
@@ -210,7 +195,7 @@ impl<M: Machine> Engine<M> {
         told: Option<LogIndex>,
         now: Mono,
     ) -> Result<Self, BootError> {
-        let raft_config = Arc::new(config.raft()?);
+        let raft_config = config.raft()?;
         let host = Host::with_seed(seed);
         host.set_now(now);
         let entered = host.enter();
@@ -245,9 +230,8 @@ impl<M: Machine> Engine<M> {
         let mut engine = Self {
             multiplier: config.multiplier,
             config,
-            raft_config,
             host,
-            raft_tasks: RaftTasks::Restarting,
+            raft_tasks: RaftTasks::Halted,
             net,
             store,
             machine,
@@ -268,7 +252,7 @@ impl<M: Machine> Engine<M> {
             quiet_at: None,
         };
         engine.store.settle_if_fresh();
-        engine.start()?;
+        engine.start(raft_config)?;
         engine.machine.set_phase(Phase::Live);
         engine.read_status();
         drop(entered);
@@ -276,11 +260,11 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Starts the tasks of Raft. The host must be entered.
-    pub(crate) fn start(&mut self) -> Result<(), BootError> {
+    fn start(&mut self, config: Config) -> Result<(), BootError> {
         let started = Arc::new(Mutex::new(None));
         let slot = Arc::clone(&started);
         let enable_elect = self.store.doubt().is_none();
-        let config = Arc::new(Config { enable_elect, ..Config::clone(&self.raft_config) });
+        let config = Arc::new(Config { enable_elect, ..config });
         let id = self.config.id;
         let (net, store) = (self.net.clone(), self.store.clone());
         let machine = self.machine.clone();
@@ -336,7 +320,6 @@ impl<M: Machine> Engine<M> {
     pub fn on_persisted(&mut self, write: WriteId) {
         self.quiet_at = None;
         let _entered = self.host.enter();
-        // A write that is unknown here was given up when Raft was restarted.
         self.store.on_persisted(write);
     }
 
@@ -351,9 +334,7 @@ impl<M: Machine> Engine<M> {
                 self.net.note_write(id.node);
                 proposals.try_send((id, payload)).map_err(|_| ProposeError::Busy)
             }
-            (RaftTasks::Restarting | RaftTasks::Halted, None) => {
-                Err(ProposeError::NotLeader { leader: None })
-            }
+            (RaftTasks::Halted, None) => Err(ProposeError::NotLeader { leader: None }),
         };
         if let Err(error) = result {
             self.effects.push(Effect::Proposed { id, result: Err(error) });
@@ -377,81 +358,6 @@ impl<M: Machine> Engine<M> {
             }
             None => self.turn.reads.push(id),
         }
-    }
-
-    /// Founds the cluster with these members. Only one of them may do this, and only once.
-    pub fn initialize(&mut self, members: BTreeMap<NodeId, Peer>) {
-        self.quiet_at = None;
-        let Some(raft) = self.raft() else { return };
-        let _entered = self.host.enter();
-        let effects = self.effects.clone();
-        self.host.spawn(async move {
-            let result = raft.initialize(members).await;
-            let result = result.map_err(|error| ChangeError::Refused(error.to_string()));
-            effects.push(Effect::MembershipDone { change: Change::Initialize, result });
-        });
-    }
-
-    /// Adds a server as a learner.
-    pub fn add_learner(&mut self, id: NodeId, peer: Peer) {
-        let members = ChangeMembers::AddNodes(BTreeMap::from([(id, peer)]));
-        self.change(Change::AddLearner(id), members, Removed::StayLearners);
-    }
-
-    /// Changes the voters through a joint membership. Voters that are not in the new set are
-    /// removed from the cluster. It is refused if both it and an unfinished change remove the
-    /// leader.
-    pub fn change_voters(&mut self, voters: BTreeSet<NodeId>) {
-        let members = ChangeMembers::ReplaceAllVoters(voters.clone());
-        self.change(Change::Voters(voters), members, Removed::Go);
-    }
-
-    /// Removes a learner.
-    pub fn remove_learner(&mut self, id: NodeId) {
-        let members = ChangeMembers::RemoveNodes(BTreeSet::from([id]));
-        self.change(Change::RemoveLearner(id), members, Removed::StayLearners);
-    }
-
-    /// Changes the address of a member. Each session begins with the identity of the peer, so a
-    /// wrong address cannot connect this server to another one unnoticed.
-    pub fn readdress(&mut self, id: NodeId, peer: Peer) {
-        let members = ChangeMembers::SetNodes(BTreeMap::from([(id, peer)]));
-        self.change(Change::Readdress(id), members, Removed::StayLearners);
-    }
-
-    /// Returns why a leader must not begin a change. openraft lets one that is no longer a member
-    /// append a membership, against its own assertion. From a joint membership, the first half of a
-    /// new change of voters can already remove the leader.
-    fn refusal_of(&self, change: &Change) -> Option<ChangeError> {
-        let status = &self.status;
-        if status.role != Role::Leader {
-            return None;
-        }
-        if !status.voters.contains(&self.config.id) {
-            return Some(ChangeError::NotLeader { leader: None });
-        }
-        let Change::Voters(goal) = change else { return None };
-        let halves = self.reading()?.membership_config.get_joint_config();
-        // A change to one of the present halves takes a single step.
-        let can_finish = halves.contains(goal)
-            || [halves.last()?, goal].iter().any(|half| half.contains(&self.config.id));
-        (!can_finish).then_some(ChangeError::InProgress)
-    }
-
-    fn change(&mut self, change: Change, members: ChangeMembers<NodeId, Peer>, removed: Removed) {
-        self.quiet_at = None;
-        let Some(raft) = self.raft() else { return };
-        if let Some(error) = self.refusal_of(&change) {
-            return self.effects.push(Effect::MembershipDone { change, result: Err(error) });
-        }
-        let _entered = self.host.enter();
-        let effects = self.effects.clone();
-        self.host.spawn(async move {
-            let retain = removed == Removed::StayLearners;
-            let result = raft.change_membership(members, retain).await;
-            let result = result.map(drop).map_err(change_error);
-            effects.push(Effect::MembershipDone { change, result });
-        });
     }
 
     #[doc(hidden)]
@@ -489,9 +395,6 @@ impl<M: Machine> Engine<M> {
         let host = self.host.clone();
         let _entered = host.enter();
         self.set_now(now);
-        if matches!(self.raft_tasks, RaftTasks::Restarting) {
-            self.restart_when_synced();
-        }
         self.start_reads();
         self.settle();
         self.take_held();
@@ -532,9 +435,9 @@ impl<M: Machine> Engine<M> {
     pub fn poll_timeout(&self) -> Option<Mono> {
         match self.raft_tasks {
             RaftTasks::On { .. } => {
-                self.host.next_deadline().into_iter().chain(self.next_beat()).min()
+                self.host.next_deadline().into_iter().chain(self.next_upkeep()).min()
             }
-            RaftTasks::Restarting | RaftTasks::Halted => None,
+            RaftTasks::Halted => None,
         }
     }
 
@@ -579,7 +482,7 @@ impl<M: Machine> Engine<M> {
     pub(crate) fn raft(&self) -> Option<Raft<M>> {
         match &self.raft_tasks {
             RaftTasks::On { raft, .. } => Some(Arc::clone(raft)),
-            RaftTasks::Restarting | RaftTasks::Halted => None,
+            RaftTasks::Halted => None,
         }
     }
 
@@ -587,7 +490,7 @@ impl<M: Machine> Engine<M> {
     pub(crate) fn reading(&self) -> Option<&Arc<Reading>> {
         match &self.raft_tasks {
             RaftTasks::On { reading, .. } => Some(reading),
-            RaftTasks::Restarting | RaftTasks::Halted => None,
+            RaftTasks::Halted => None,
         }
     }
 
@@ -632,14 +535,6 @@ impl<M: Machine> Engine<M> {
         is_full.then_some(ProposeError::LogFull)
     }
 
-    /// Ensures that a follower counts as having answered after this moment only if it has answered
-    /// a later request. A change of the voters relies on that.
-    #[doc(hidden)]
-    pub fn require_fresh_answers(&self) {
-        let _entered = self.host.enter();
-        self.net.note_quorum_check();
-    }
-
     /// Starts one round of the ReadIndex protocol for all reads of a turn.
     fn start_reads(&mut self) {
         let reads = std::mem::take(&mut self.turn.reads);
@@ -651,7 +546,6 @@ impl<M: Machine> Engine<M> {
             answer_reads(&effects, &reads, Err(NotLeader { leader: None }));
             return;
         };
-        self.net.note_quorum_check();
         self.host.spawn(async move {
             let result = match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
                 Ok(linearizer) => Ok(LogIndex(linearizer.read_log_id().index())),
@@ -674,13 +568,6 @@ impl<M: Machine> Drop for Engine<M> {
         self.raft_tasks = RaftTasks::Halted;
         self.host.clear();
     }
-}
-
-/// What happens to servers that are no longer voters.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Removed {
-    Go,
-    StayLearners,
 }
 
 type Decoded<M> = (Snapshot, (SnapshotMeta, M));
@@ -751,29 +638,5 @@ fn propose_error(error: ClientWriteError<TypeConfig>) -> ProposeError {
         ClientWriteError::LogEntryDiscarded(_)
         | ClientWriteError::ChangeMembershipError(_)
         | ClientWriteError::PreconditionFailed(_) => ProposeError::Unknown,
-    }
-}
-
-fn change_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ChangeError {
-    match error {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            ChangeError::NotLeader { leader: forward.leader_id }
-        }
-        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) | RaftError::Fatal(_) => {
-            ChangeError::Unknown
-        }
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => match error {
-            ChangeMembershipError::InProgress(_)
-            | ChangeMembershipError::UncommittedLeaderLog(_) => ChangeError::InProgress,
-            error @ (ChangeMembershipError::EmptyMembership(_)
-            | ChangeMembershipError::LearnerNotFound(_)
-            | ChangeMembershipError::UnsupportedMembershipTransition(_)
-            | ChangeMembershipError::NodeMetadataChanged(_)) => {
-                ChangeError::Refused(error.to_string())
-            }
-        },
-        RaftError::APIError(ClientWriteError::PreconditionFailed(error)) => {
-            ChangeError::Refused(error.to_string())
-        }
     }
 }

@@ -16,9 +16,8 @@ use openraft::errors::{
 };
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::rt::{AsyncRuntime, Instant as _, Select2};
 use openraft::{Config, OptionalSend, base};
@@ -34,9 +33,6 @@ use super::types::{LogId, Peer, Snapshot, TypeConfig, Vote};
 use crate::codec::snapshot::SnapshotFile;
 use crate::id::NodeId;
 use crate::planted::stress::{Limit, limit};
-
-/// How much later than its own request a reply may count for the lease.
-const LEASE_EXCESS_MAX: Duration = Duration::from_millis(50);
 
 /// Maximum number of appends to one follower that may be unanswered.
 const APPEND_WINDOW: usize = 16;
@@ -91,7 +87,8 @@ impl Link {
         rpc: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        let VoteRequest { vote, last_log_id: last, leadership_transfer: transfer } = rpc;
+        let VoteRequest { vote, last_log_id: last, leadership_transfer_from } = rpc;
+        let transfer = leadership_transfer_from.is_some();
         let make = |rpc| Message::Vote { rpc, ballot, vote, last, transfer };
         match self.net.call(self.peer, option.hard_ttl(), RPCTypes::Vote, make).await? {
             Reply::Vote(response) => Ok(response),
@@ -113,22 +110,19 @@ impl RaftNetworkV2<C> for Link {
         &mut self,
         rpc: AppendEntriesRequest<C>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
+    ) -> Result<AppendResult<C>, RPCError<C>> {
         let requests = futures_util::stream::iter([rpc]);
         let mut replies = self.stream_append(requests, option).await?;
-        match replies.next().await {
-            Some(reply) => reply.map(AppendEntriesResponse::from),
-            None => Err(no_session().into()),
-        }
+        replies.next().await.unwrap_or_else(|| Err(no_session().into()))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> base::BoxFuture<
         's,
-        Result<base::BoxStream<'s, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>,
+        Result<base::BoxStream<'s, Result<AppendResult<C>, RPCError<C>>>, RPCError<C>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<C>> + OptionalSend + Unpin + 'static,
@@ -136,14 +130,13 @@ impl RaftNetworkV2<C> for Link {
         // Without a session the stream fails at its first request and not earlier, since that is
         // the failure after which openraft waits before it tries again.
         let (window, notices) = (VecDeque::new(), CommitNotices::default());
-        let appends = Appends {
-            link: self,
-            input: Some(input),
-            window,
-            notices,
-            is_behind_purge: false,
-            alarm: None,
+        // openraft sends no heartbeat while the last one is unanswered.
+        let limit = match self.kind {
+            Kind::Heartbeat => option.hard_ttl(),
+            Kind::Log => self.net.limits().append,
         };
+        let appends =
+            Appends { link: self, input: Some(input), window, notices, limit, alarm: None };
         let stream = Ok(Box::pin(appends) as base::BoxStream<'s, _>);
         Box::pin(std::future::ready(stream))
     }
@@ -219,8 +212,7 @@ struct Appends<'s, S> {
     input: Option<S>,
     window: VecDeque<UnderWay>,
     notices: CommitNotices,
-    /// Whether a request has begun in the purged part of the log.
-    is_behind_purge: bool,
+    limit: Duration,
     /// Timeout of the oldest unanswered request.
     alarm: Option<(RpcId, Pin<Box<<Host as AsyncRuntime>::Sleep>>)>,
 }
@@ -231,8 +223,6 @@ struct UnderWay {
     prev: Option<LogId>,
     last: Option<LogId>,
     sent: Instant,
-    /// When openraft last made another request with the same last entry, sent or not.
-    repeated: Option<Instant>,
     reply: oneshot::Receiver<Reply>,
 }
 
@@ -240,7 +230,7 @@ fn last_of(request: &AppendEntriesRequest<C>) -> Option<LogId> {
     request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
 }
 
-type AppendItem = Result<StreamAppendResult<C>, RPCError<C>>;
+type AppendItem = Result<AppendResult<C>, RPCError<C>>;
 
 impl<S> Appends<'_, S>
 where
@@ -255,19 +245,6 @@ where
                 Poll::Pending => break,
                 Poll::Ready(None) => self.input = None,
                 Poll::Ready(Some(request)) => {
-                    // When a follower turns out to need a snapshot, openraft 0.10.0-alpha.37 may
-                    // purge the log, but does not end this stream, which could never advance.
-                    // A single such request only tells the commit position. Failing those would
-                    // make openraft pause after the snapshot.
-                    if self.link.kind == Kind::Log
-                        && self.link.net.log.has_purged_after(request.prev_log_id)
-                        && std::mem::replace(&mut self.is_behind_purge, true)
-                    {
-                        return Err(NetworkError::from_string("the entries were purged").into());
-                    }
-                    let last = last_of(&request);
-                    let same = self.window.iter_mut().rev().take_while(|it| it.last == last);
-                    same.for_each(|it| it.repeated = Some(Instant::now()));
                     let is_awaited = self.link.net.has_clients(self.link.peer);
                     if let Some(request) = self.notices.pass(request, is_awaited) {
                         self.send(request)?;
@@ -282,7 +259,7 @@ where
         let (vote, prev, last) = (request.vote, request.prev_log_id, last_of(&request));
         let sent = Instant::now();
         let (rpc, reply) = self.link.send_append(request)?;
-        self.window.push_back(UnderWay { rpc, vote, prev, last, sent, repeated: None, reply });
+        self.window.push_back(UnderWay { rpc, vote, prev, last, sent, reply });
         Ok(())
     }
 
@@ -306,7 +283,7 @@ where
                 let may_conflict = self.link.kind == Kind::Log || net.may_have_lost(peer);
                 match request.prev {
                     Some(prev) if may_conflict && !net.has_confirmed(peer, request.vote, prev) => {
-                        Ok(Err(StreamAppendError::Conflict(prev)))
+                        Ok(Err(AppendError::Conflict { log_id: prev, hint: None }))
                     }
                     Some(_) | None => {
                         net.reject(peer, Inadmissible::LostEntries);
@@ -314,13 +291,13 @@ where
                     }
                 }
             }
-            Appended::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(vote))),
+            Appended::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote))),
         }
     }
 
     fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<RPCError<C>> {
         let Some(oldest) = self.window.front() else { return Poll::Pending };
-        let limit = self.link.net.limits().append;
+        let limit = self.limit;
         let alarm = match &mut self.alarm {
             Some((rpc, alarm)) if *rpc == oldest.rpc => alarm,
             Some(_) | None => {
@@ -370,15 +347,7 @@ where
         if let Poll::Ready(reply) = oldest.reply.poll_unpin(cx) {
             let request = this.window.pop_front().expect("it was just polled");
             let item = this.judge(&request, reply);
-            // openraft 0.10.0-alpha.37 takes a reply for that of all requests with the same last
-            // entry. An older reply must not confirm a read or a change of the voters, or renew
-            // the lease, so the later one has to come.
-            let is_ambiguous = request.repeated.is_some_and(|later| {
-                later > request.sent + LEASE_EXCESS_MAX
-                    || this.link.net.has_quorum_check_since(request.sent)
-            });
             return match item {
-                Ok(Ok(_)) if is_ambiguous => self.poll_next(cx),
                 Ok(Ok(_)) => Poll::Ready(Some(item)),
                 Ok(Err(_)) | Err(_) => this.fail(item),
             };

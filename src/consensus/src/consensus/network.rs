@@ -73,8 +73,6 @@ struct Inner {
     matched: BTreeMap<NodeId, (Vote, LogId)>,
     /// Followers in doubt about their logs, which may have lost entries that they confirmed.
     reverting: BTreeSet<NodeId>,
-    /// When a read or a change of the voters last began to ask a quorum.
-    last_quorum_check: Option<Instant>,
     /// When a server that goes first in an election last asked for a pre-vote.
     last_rival: Option<Instant>,
     /// When a write of each connected peer was last proposed.
@@ -129,7 +127,6 @@ impl Net {
             is_snapshot_wanted: false,
             matched: BTreeMap::new(),
             reverting: BTreeSet::new(),
-            last_quorum_check: None,
             last_rival: None,
             last_writes: BTreeMap::new(),
             outbox: VecDeque::new(),
@@ -156,16 +153,6 @@ impl Net {
             inner.last_writes.remove(&peer);
             inner.outbox.retain(|(to, _)| *to != peer);
             (take_of(&mut inner.waiting, peer), take_of(&mut inner.snapshots, peer))
-        };
-        drop((waiting, snapshots));
-    }
-
-    /// Gives up all requests, as after a restart. Sessions stay.
-    pub(crate) fn forget_all(&self) {
-        let (waiting, snapshots) = {
-            let mut inner = lock(&self.inner);
-            inner.matched.clear();
-            (std::mem::take(&mut inner.waiting), std::mem::take(&mut inner.snapshots))
         };
         drop((waiting, snapshots));
     }
@@ -347,16 +334,6 @@ impl Net {
     pub(super) fn has_confirmed(&self, peer: NodeId, vote: Vote, entry: LogId) -> bool {
         let known = lock(&self.inner).matched.get(&peer).copied();
         known.is_some_and(|(under, upto)| under == vote && entry <= upto)
-    }
-
-    /// Records that the leader begins to ask a quorum. The host must be entered.
-    pub(super) fn note_quorum_check(&self) {
-        lock(&self.inner).last_quorum_check = Some(openraft::rt::Instant::now());
-    }
-
-    /// Returns whether the leader has begun to ask a quorum at this time or later.
-    pub(super) fn has_quorum_check_since(&self, at: Instant) -> bool {
-        lock(&self.inner).last_quorum_check >= Some(at)
     }
 
     /// Records a pre-vote of a server that goes first in an election. The host must be entered.

@@ -54,13 +54,8 @@ pub(crate) struct Members {
 impl Members {
     fn new(of: Arc<StoredMembership>) -> Self {
         let all = of.nodes().map(|(id, peer)| (*id, peer.clone())).collect();
-        let learners = of.membership().learner_ids().collect();
+        let learners = of.membership().non_write_voter_ids().collect();
         let voters = of.voter_ids().collect();
         Self { of, voters: Arc::new(voters), learners: Arc::new(learners), all: Arc::new(all) }
-    }
-
-    /// Returns whether `id` is the only voter.
-    pub(crate) fn votes_alone(&self, id: NodeId) -> bool {
-        self.voters.len() == 1 && self.voters.contains(&id)
     }
 }

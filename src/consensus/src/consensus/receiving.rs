@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft::rt::AsyncRuntime as _;
 
 use super::channels::lock;
@@ -276,10 +276,10 @@ impl<M: Machine> Engine<M> {
         let snapshot = Snapshot { meta, snapshot: file };
         // The answer goes to the sender at that time, since the session may have changed.
         self.serve(peer, session, async move {
-            // A snapshot of a part of the log only commits that part. openraft 0.10.0-alpha.37
-            // would install it, and move its position of written entries backwards.
+            // A snapshot of a part of the log only commits that part. Installing it would replace
+            // the state and the history by what the log gives anyway.
             let installed = match in_log {
-                Some(_) => confirm(&raft, vote, in_log, in_log).await,
+                Some(last) => commit(&raft, vote, last).await,
                 None => install(&raft, vote, snapshot).await,
             };
             machine.forget_decoded();
@@ -318,17 +318,6 @@ impl<M: Machine> Engine<M> {
         }
     }
 
-    /// Drops a snapshot that was passed to openraft before Raft was restarted.
-    pub(crate) fn drop_installing(&mut self) {
-        let is_installing = |incoming: &Incoming<M>| match &incoming.stage {
-            Stage::Installing(_) => true,
-            Stage::Receiving(_) | Stage::Verifying { .. } | Stage::Verified(_) => false,
-        };
-        if self.incoming.as_ref().is_some_and(is_installing) {
-            self.drop_incoming();
-        }
-    }
-
     /// Drops everything received of the current snapshot.
     pub(crate) fn drop_incoming(&mut self) {
         let Some(Incoming { file, .. }) = self.incoming.take() else { return };
@@ -347,31 +336,19 @@ impl<M: Machine> Engine<M> {
 
 /// Passes a snapshot to openraft, and returns this server's vote when all that the snapshot covers
 /// is durable here.
-///
-/// If those entries are committed, openraft 0.10.0-alpha.37 answers at once, even while they still
-/// wait for this disk.
 async fn install<M: Machine>(raft: &Raft<M>, vote: Vote, snapshot: Snapshot) -> Option<Vote> {
-    let prev_log_id = snapshot.meta.last_log_id;
-    let known = raft.install_full_snapshot(vote, snapshot).await.ok()?.vote;
-    if known != vote {
-        return Some(known);
-    }
-    confirm(raft, vote, prev_log_id, None).await
+    Some(raft.install_full_snapshot(vote, snapshot).await.ok()?.vote)
 }
 
-/// Returns this server's vote when its log is durable up to an entry. openraft's answer to an empty
-/// append waits for all earlier writes.
-async fn confirm<M: Machine>(
-    raft: &Raft<M>,
-    vote: Vote,
-    prev_log_id: Option<LogId>,
-    leader_commit: Option<LogId>,
-) -> Option<Vote> {
+/// Commits the log up to `last`, and returns this server's vote when that part is durable.
+/// openraft's answer to an empty append waits for the entry before it.
+async fn commit<M: Machine>(raft: &Raft<M>, vote: Vote, last: LogId) -> Option<Vote> {
+    let (prev_log_id, leader_commit) = (Some(last), Some(last));
     let empty = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit };
     match raft.append_entries(empty).await.ok()? {
-        AppendEntriesResponse::Success => Some(vote),
-        AppendEntriesResponse::HigherVote(higher) => Some(higher),
-        AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => None,
+        Ok(_) => Some(vote),
+        Err(AppendError::HigherVote(higher)) => Some(higher),
+        Err(AppendError::Conflict { .. }) => None,
     }
 }
 

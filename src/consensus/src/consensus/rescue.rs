@@ -180,7 +180,8 @@ pub fn describe(body: &[u8]) -> Result<Described, DecodeError> {
             let half =
                 |ids: &BTreeSet<NodeId>| ids.iter().map(named).collect::<Vec<_>>().join(", ");
             let halves: Vec<String> = membership.get_joint_config().iter().map(half).collect();
-            let learners: Vec<String> = membership.learner_ids().map(|id| named(&id)).collect();
+            let learners: Vec<String> =
+                membership.non_write_voter_ids().map(|id| named(&id)).collect();
             let mut text = format!("voters: {}", halves.join(" and "));
             if !learners.is_empty() {
                 text.push_str("; learners: ");

@@ -352,6 +352,14 @@ impl rt::Instant for Instant {
     fn now() -> Self {
         lock(&current().state).now
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(u64::try_from(duration.as_nanos()).ok()?).map(Self)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(u64::try_from(duration.as_nanos()).ok()?).map(Self)
+    }
 }
 
 /// Future that ends at a certain time.

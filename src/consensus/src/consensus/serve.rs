@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 
 use super::effect::Effect;
@@ -114,7 +114,7 @@ impl<M: Machine> Engine<M> {
                 }
                 let own = self.store.last().filter(|_| self.is_promoted_by(peer, last));
                 let mut request = VoteRequest::new(vote, last.max(own));
-                request.leadership_transfer = transfer;
+                request.leadership_transfer_from = self.transferring_leader(vote, transfer);
                 self.serve(peer, session, serve_vote(raft, rpc, ballot, request));
             }
             Message::Transfer { rpc, vote, to, last } => {
@@ -149,9 +149,6 @@ impl<M: Machine> Engine<M> {
                 self.on_snapshot_chunk(peer, rpc, offset, data)?;
             }
             Message::VoteReply { rpc, vote, granted, last } => {
-                // openraft 0.10.0-alpha.37 gives up a pre-vote for a higher vote, but adopts that
-                // as uncommitted. A committed one would stay higher, and end every later round too.
-                let vote = Vote { committed: false, ..vote };
                 let response = VoteResponse::new(vote, last, granted);
                 self.net.on_reply(peer, rpc, NetReply::Vote(response));
             }
@@ -236,6 +233,14 @@ impl<M: Machine> Engine<M> {
         commit.filter(|_| self.accepted_vote().is_none_or(|known| vote >= known))
     }
 
+    /// Returns the vote of the leader that has asked a candidate to run, if this server follows
+    /// that leader. Such a candidate runs for the very next term, and a term has only one leader.
+    fn transferring_leader(&self, candidate: Vote, is_transfer: bool) -> Option<Vote> {
+        let known = self.store.vote()?;
+        let is_next = known.committed && known.leader_id.term + 1 == candidate.leader_id.term;
+        (is_transfer && is_next).then_some(known)
+    }
+
     fn note_commit(&mut self, commit: Option<LogId>) {
         self.turn.commit = self.turn.commit.max(commit.map(|commit| commit.index));
     }
@@ -286,7 +291,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Handles a heartbeat. If it comes from the current leader, it is answered at once: openraft's
-    /// answer waits for all earlier writes, and a slow disk would look like a dead follower.
+    /// answer can wait behind the installation of a snapshot, which would look like a dead follower.
     fn on_heartbeat(
         &mut self,
         peer: NodeId,
@@ -310,22 +315,15 @@ impl<M: Machine> Engine<M> {
             entries: Vec::new(),
             leader_commit: commit,
         };
-        let is_answered = is_followed && is_matched;
-        if is_answered {
+        if is_followed && is_matched {
             let reply = Message::HeartbeatReply { rpc, outcome: Appended::Success };
             self.net.send_in(session, peer, reply);
-            if self.store.is_synced() {
-                // openraft receives the request with the first poll, and keeps no state for a
-                // caller that is gone.
-                drop(raft.append_entries(request).now_or_never());
-                return;
-            }
+            // openraft receives the request with the first poll, and needs no caller that waits.
+            drop(raft.append_entries(request).now_or_never());
+            return;
         }
-        let reply = serve_append(raft, request).map(move |outcome| {
-            let outcome = outcome.filter(|_| !is_answered)?;
-            Some(Message::HeartbeatReply { rpc, outcome })
-        });
-        self.serve(peer, session, reply);
+        let reply = move |outcome| Message::HeartbeatReply { rpc, outcome };
+        self.serve(peer, session, serve_append(raft, request).map(move |it| it.map(reply)));
     }
 
     /// Returns the rejection of a pre-vote request if this voter still hears a leader. openraft
@@ -396,11 +394,8 @@ async fn serve_append<M: Machine>(
     request: AppendEntriesRequest<TypeConfig>,
 ) -> Option<Appended> {
     match raft.append_entries(request).await.ok()? {
-        AppendEntriesResponse::Success => Some(Appended::Success),
-        AppendEntriesResponse::Conflict => Some(Appended::Conflict),
-        AppendEntriesResponse::HigherVote(vote) => Some(Appended::HigherVote(vote)),
-        // A follower of this version accepts all entries or none. Without an answer, the leader
-        // asks again.
-        AppendEntriesResponse::PartialSuccess(_) => None,
+        Ok(_) => Some(Appended::Success),
+        Err(AppendError::Conflict { .. }) => Some(Appended::Conflict),
+        Err(AppendError::HigherVote(vote)) => Some(Appended::HigherVote(vote)),
     }
 }

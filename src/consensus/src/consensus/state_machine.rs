@@ -142,11 +142,6 @@ impl<M: Machine> StateMachine<M> {
         !lock(&self.inner).building.is_empty()
     }
 
-    /// Returns whether a snapshot from the leader is being made durable.
-    pub(crate) fn is_installing(&self) -> bool {
-        lock(&self.inner).installing.is_some()
-    }
-
     /// Keeps the decoded state of a snapshot that is about to be installed.
     pub(crate) fn keep_decoded(&self, meta: SnapshotMeta, machine: M) {
         lock(&self.inner).decoded = Some((meta, machine));
@@ -175,7 +170,7 @@ impl<M: Machine> StateMachine<M> {
                     lock(&self.inner).installing.take_if(|installing| installing.task == task);
                 let Some(Installing { snapshot, state, done, .. }) = installing else { return };
                 self.restore(snapshot, state);
-                // If Raft was restarted meanwhile, nothing waits for this.
+                // If Raft has stopped meanwhile, nothing waits for this.
                 let _dropped = rt::OneshotSender::send(done, ());
             }
             SnapshotDone::Read(_) | SnapshotDone::Received(_) | SnapshotDone::Verified(_) => {}

@@ -23,16 +23,16 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
-use openraft::{EntryPayload, OptionalSend, rt};
+use openraft::{OptionalSend, rt};
 
 use super::channels::{lock, oneshot};
 use super::durable_position::DurablePosition;
 use super::runtime::Instant;
-use super::types::{Entry, LogId, Payload, Peer, TypeConfig, Vote, index_of, term_of};
+use super::types::{Entry, EntryPayload, LogId, TypeConfig, Vote, index_of, term_of};
 use crate::codec::log::LogReader;
 use crate::codec::record::{Doubt, Record, Recovered};
 use crate::codec::{DecodeError, decode, encode};
-use crate::id::{LogIndex, NodeId, Term, WriteId};
+use crate::id::{LogIndex, Term, WriteId};
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 
@@ -49,7 +49,7 @@ struct Inner {
     purged: Option<LogId>,
     entries: VecDeque<Stored>,
     /// The payloads of the last ones of `entries`.
-    cached: VecDeque<EntryPayload<Payload, NodeId, Peer>>,
+    cached: VecDeque<EntryPayload>,
     reader: Option<LogReader>,
     /// The entries below this index are on the disk.
     durable_below: u64,
@@ -278,12 +278,6 @@ impl LogStore {
         under_way.or(open)
     }
 
-    /// Returns whether every write is durable.
-    pub(crate) fn is_synced(&self) -> bool {
-        let inner = lock(&self.inner);
-        inner.under_way.is_none() && inner.open.records.is_empty()
-    }
-
     /// Returns whether a vote is not durable yet. openraft's core task waits for that, and
     /// processes nothing meanwhile.
     pub(crate) fn is_vote_pending(&self) -> bool {
@@ -300,11 +294,6 @@ impl LogStore {
     /// Returns whether entries were purged, so that a snapshot must exist in their place.
     pub(crate) fn has_purged(&self) -> bool {
         lock(&self.inner).purged.is_some()
-    }
-
-    /// Returns whether the entry after `prev` has been purged.
-    pub(crate) fn has_purged_after(&self, prev: Option<LogId>) -> bool {
-        lock(&self.inner).is_purged(prev.map_or(0, |prev| prev.index + 1))
     }
 
     /// Returns the vote that Raft has accepted, whether it is durable or not.

@@ -49,7 +49,9 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Payload, NodeId, Peer>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, Peer>;
+    type Payload = EntryPayload;
     type Entry = openraft::impls::Entry<CommittedLeaderId, Self::Payload>;
     type AsyncRuntime = Host;
     type Responder<T>
@@ -71,18 +73,19 @@ pub type LogId = openraft::LogId<CommittedLeaderId>;
 /// A vote: its term, its candidate or leader, and whether a quorum granted it.
 pub type Vote = openraft::impls::Vote<LeaderId>;
 /// A log entry.
-pub type Entry =
-    openraft::impls::Entry<CommittedLeaderId, openraft::EntryPayload<Payload, NodeId, Peer>>;
+pub type Entry = openraft::impls::Entry<CommittedLeaderId, EntryPayload>;
+/// The content of a log entry.
+pub(crate) type EntryPayload = openraft::EntryPayload<Payload, Membership>;
 /// Last log entry and membership that a snapshot covers.
-pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, NodeId, Peer>;
+pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 /// A membership with the log position at which it was stored.
 #[doc(hidden)]
-pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, NodeId, Peer>;
+pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
 /// Voters and learners.
 #[doc(hidden)]
 pub type Membership = openraft::Membership<NodeId, Peer>;
 /// A snapshot with its file.
-pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, NodeId, Peer, SnapshotFile>;
+pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, Membership, SnapshotFile>;
 
 /// Returns the index of a log id.
 pub(crate) fn index_of(id: &LogId) -> LogIndex {

@@ -4,13 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use openraft::raft::TransferLeaderRequest;
 use openraft::{ChangeMembers, ServerState};
 
 use super::config::LogBounds;
-use super::effect::{Effect, NotLeader, TransferError};
-use super::engine::{Engine, Raft, RaftTasks, Time};
+use super::effect::TransferError;
+use super::engine::Engine;
 use super::fast_election::Campaign;
 use super::machine::Machine;
 use super::message::Message;
@@ -72,15 +71,15 @@ impl<M: Machine> Engine<M> {
         }
     }
 
-    /// Transfers leadership to `to`.
+    /// Transfers leadership to `to`. If that has not taken over after an election timeout, this
+    /// server campaigns again.
     ///
     /// # Errors
     /// As [`Engine::check_transfer`]. Nothing has changed then.
     pub fn transfer(&mut self, to: NodeId) -> Result<(), TransferError> {
         self.check_transfer(to)?;
         let Some(raft) = self.raft() else { return Err(TransferError::NotLeader) };
-        let deadline = self.now + self.lease() * 2;
-        self.upkeep.transfer = Some((self.status.term, deadline));
+        self.upkeep.transfer = Some(self.status.term);
         self.quiet_at = None;
         let _entered = self.host.enter();
         self.host.spawn(async move {
@@ -137,53 +136,19 @@ impl<M: Machine> Engine<M> {
         self.purge(&reading);
         self.flatten(&reading);
         self.hand_over_slow_disk(&reading);
-        self.give_up_transfer(&reading);
+        self.end_transfer(&reading);
         self.run_campaign(&reading);
-        self.keep_time(&reading);
+        self.rest_if_alone(&reading);
     }
 
-    /// Stops openraft's clock while it is not needed. The clock ticks five times per heartbeat
-    /// interval, and each tick checks two things: whether a leader has to send heartbeats, and
-    /// whether a voter has waited long enough to campaign. Both can be known in advance. For a
-    /// leader, this engine triggers the heartbeats itself. A follower does not campaign before its
-    /// leader has been silent for the lease, after which it also stops naming it as the leader.
-    /// When the clock is started again, it ticks at the same times as if it had never stopped.
-    fn keep_time(&mut self, reading: &Reading) {
-        let Some(raft) = self.raft() else { return };
-        let leads = reading.state == ServerState::Leader;
-        let has_others = reading.members.all.len() > 1;
-        let heard = self.heard.filter(|(peer, _)| reading.current_leader == Some(*peer));
-        let until = heard.map(|(_, at)| self.lease_end(at));
-        let until = until.filter(|until| self.now < *until);
-        let is_alone = reading.members.votes_alone(self.config.id);
-        let time = match (leads, until) {
-            (true, _) if has_others => Time::Beats(self.beat(&raft)),
-            (true, _) => Time::Rests(None),
-            (false, Some(until)) if !is_alone => Time::Rests(Some(until)),
-            (false, _) => Time::Ticks,
-        };
-        let ticks = |time: Time| time == Time::Ticks;
-        if ticks(time) != ticks(self.upkeep.time) {
-            raft.runtime_config().tick(ticks(time));
-        }
-        self.upkeep.time = time;
-    }
-
-    /// Triggers the leader's heartbeats if they are due. Returns the time of the last ones.
-    fn beat(&self, raft: &Raft<M>) -> Mono {
-        if let Time::Beats(at) = self.upkeep.time
-            && self.now < self.beat_after(at)
+    /// Stops the heartbeat timer while there is no other server, so that an idle one sleeps.
+    fn rest_if_alone(&mut self, reading: &Reading) {
+        let is_alone = reading.members.all.len() == 1;
+        if is_alone != std::mem::replace(&mut self.upkeep.is_alone, is_alone)
+            && let Some(raft) = self.raft()
         {
-            return at;
+            raft.runtime_config().tick(!is_alone);
         }
-        // They are sent at once, unless openraft's queue is full: then they are late.
-        drop(raft.trigger().heartbeat().now_or_never());
-        self.now
-    }
-
-    /// Returns when the heartbeats after those of `last` are due.
-    fn beat_after(&self, last: Mono) -> Mono {
-        self.host.after(last, self.config.heartbeat * self.config.multiplier)
     }
 
     /// Returns the end of a lease that began at `since`, as openraft sees it.
@@ -196,15 +161,11 @@ impl<M: Machine> Engine<M> {
         self.store.oldest_unsynced().map(|at| self.host.mono(at))
     }
 
-    /// Returns when [`Engine::run`] has to be called for work that openraft's clock does not
-    /// trigger.
-    pub(crate) fn next_beat(&self) -> Option<Mono> {
-        let beat = match self.upkeep.time {
-            Time::Ticks => None,
-            Time::Rests(until) => until,
-            Time::Beats(at) => Some(self.beat_after(at)),
-        };
-        beat.into_iter().chain(self.campaign.map(|campaign| campaign.at())).min()
+    /// Returns when [`Engine::run`] has to be called for work that no timer of openraft triggers:
+    /// a silent leader is no longer named in the status, or an early election is due.
+    pub(crate) fn next_upkeep(&self) -> Option<Mono> {
+        let lease_end = self.heard.map(|(_, at)| self.lease_end(at)).filter(|end| self.now < *end);
+        lease_end.into_iter().chain(self.campaign.map(|campaign| campaign.at())).min()
     }
 
     fn take_snapshot(&mut self) {
@@ -305,47 +266,10 @@ impl<M: Machine> Engine<M> {
         }
     }
 
-    /// Restarts Raft if a leadership transfer was not completed in time: openraft would reject
-    /// proposals for ever.
-    fn give_up_transfer(&mut self, reading: &Reading) {
-        let Some((term, deadline)) = self.upkeep.transfer else { return };
-        let is_over = reading.state != ServerState::Leader || reading.current_term != term.0;
-        if is_over {
-            self.upkeep.transfer = None;
-        } else if self.now >= deadline {
-            self.upkeep.transfer = None;
-            self.restart();
-        }
-    }
-
-    /// Stops the tasks of Raft. They start again when every write is durable, since at a start Raft
-    /// takes everything in the log to be durable.
-    fn restart(&mut self) {
-        self.raft_tasks = RaftTasks::Restarting;
-        self.host.clear();
-        self.net.forget_all();
-        // A partly received snapshot stays, and continues when it is announced again.
-        self.drop_installing();
-        self.serving.clear();
-        self.held.clear();
-        self.agreed = None;
-        self.heard = None;
-        // The new clock ticks from its start.
-        self.upkeep.time = Time::Ticks;
-        let reads = std::mem::take(&mut self.turn.reads);
-        for id in reads {
-            let result = Err(NotLeader { leader: None });
-            self.effects.push(Effect::ReadIndex { id, result });
-        }
-    }
-
-    pub(crate) fn restart_when_synced(&mut self) {
-        if !self.store.is_synced() || self.machine.is_installing() {
-            return;
-        }
-        if let Err(error) = self.start() {
-            self.halt(error.to_string());
-        }
+    /// Forgets a leadership transfer when the term in which it began is over.
+    fn end_transfer(&mut self, reading: &Reading) {
+        let leads = reading.state == ServerState::Leader;
+        self.upkeep.transfer.take_if(|term| !leads || reading.current_term != term.0);
     }
 
     /// Updates the status. The host must be entered.

@@ -187,9 +187,6 @@ impl Cluster {
             let alive = status.members.keys().filter(|it| view.peer(**it).is_alive);
             lead.alive.extend(alive.map(|it| (*it, now)));
             let review = lead.changes.review(&view, lease);
-            if review.again.is_some() {
-                self.process(slot).engine.require_fresh_answers();
-            }
             if let Some(step) = review.step {
                 self.follow(slot, &lead, step);
             }

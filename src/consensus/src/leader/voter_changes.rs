@@ -54,8 +54,7 @@ pub struct Review {
     pub left: Vec<NodeId>,
     /// The next step. Unless it is a transfer, [`VoterChanges::on_change_done`] has to follow.
     pub step: Option<Step>,
-    /// When to review again, if a change waits for answers. The caller then has to call
-    /// `Engine::require_fresh_answers`.
+    /// When to review again, if a change waits for answers.
     pub again: Option<Mono>,
 }
 

@@ -515,7 +515,6 @@ fn a_reply_to_an_earlier_append_is_no_fresh_answer() {
     world.run_for(moment);
     world.mute.insert((leader, slow));
     let since = Mono::from_micros(world.now);
-    world.engine(leader).require_fresh_answers();
     for server in [leader, slow] {
         world.run_for(moment);
         world.stuck.remove(&server);

@@ -1,11 +1,5 @@
 //! Tests of the log store and the state machine.
 
-use std::time::Duration;
-
-use futures_util::{FutureExt, StreamExt};
-use openraft::errors::RPCError;
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::AppendEntriesRequest;
 use openraft::rt::AsyncRuntime;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -19,12 +13,11 @@ use crate::codec::memory_disk::MemoryDisk;
 use crate::codec::memory_reader::MemoryReader;
 use crate::codec::record::{Record, Recovered};
 use crate::consensus::effect::Effects;
-use crate::consensus::network::{Limits, Net};
 use crate::consensus::runtime::Host;
 use crate::consensus::snapshots::TaskIds;
 use crate::consensus::state_machine::{Phase, StateMachine};
 use crate::consensus::store::{LogStore, StoreLimits, Sync};
-use crate::consensus::types::{Entry, LogId, Payload, Peer, TypeConfig, Vote};
+use crate::consensus::types::{Entry, LogId, Payload, TypeConfig};
 use crate::id::{LogIndex, NodeId};
 
 /// Limits with which every entry leaves memory as soon as it can.
@@ -143,33 +136,14 @@ fn a_snapshot_beyond_the_log_counts_as_durable_at_a_start() {
 }
 
 #[test]
-fn replication_from_a_purged_entry_reads_nothing_and_fails() {
+fn replication_from_a_purged_entry_reads_nothing() {
     let (mut store, _readable) = store_on(&MemoryDisk::new(NodeId(1)));
-    let timeout = Duration::from_secs(1);
-    let limits = Limits { append: timeout, snapshot: timeout };
-    let mut net = Net::new(NodeId(1), 1, limits, TaskIds::default(), store.clone());
-    net.connect(NodeId(2));
     Host::new(1).block_on(async {
         store.append((0..9).map(|at| entry(1, at)), IOFlushed::noop()).await.unwrap();
         store.purge(entry(1, 4).log_id).await.unwrap();
-        let mut link = net.new_client(NodeId(2), &Peer::default()).await;
-        for (start, is_purged) in [(0_usize, true), (4, true), (5, false)] {
-            let entries = store.limited_get_log_entries(start as u64, 9).await.unwrap();
+        for (start, is_purged) in [(0, true), (4, true), (5, false)] {
+            let entries = store.limited_get_log_entries(start, 9).await.unwrap();
             assert_eq!(entries.is_empty(), is_purged, "from {start}");
-            let request = AppendEntriesRequest {
-                vote: Vote::new_committed(1, NodeId(1)),
-                prev_log_id: start.checked_sub(1).map(|at| entry(1, at).log_id),
-                entries,
-                leader_commit: None,
-            };
-            // A single request tells a follower that waits for a snapshot what is committed.
-            for (count, fails) in [(1, false), (2, is_purged)] {
-                let requests = futures_util::stream::iter(vec![request.clone(); count]);
-                let replies = link.stream_append(requests, RPCOption::new(timeout)).await;
-                let reply = replies.unwrap().next().now_or_never().flatten();
-                let has_failed = matches!(reply, Some(Err(RPCError::Network(_))));
-                assert_eq!(has_failed, fails, "{count} from {start}");
-            }
         }
     });
 }

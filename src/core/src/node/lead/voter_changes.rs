@@ -65,9 +65,6 @@ impl Lead {
         let (me, engine) = (self.me, context.replica.engine()?);
         let Review { silent, ailments, removed, refused, left, step, again, .. } =
             self.leading.as_mut()?.voter_changes.review(context, engine.lease());
-        if again.is_some() {
-            engine.require_fresh_answers();
-        }
         let voters: Vec<NodeId> = context.raft().voters.iter().copied().collect();
         let clocks = self.clock.off(context.now, me, &voters);
         let servers = context.connected_servers();

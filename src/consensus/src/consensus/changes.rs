@@ -1,0 +1,152 @@
+//! Changes of the membership: the bootstrap, learners, addresses and voters.
+//!
+//! **Invariants**
+//! - Every change gets one [`Effect::MembershipDone`].
+//! - The voters change through a joint membership, also where openraft could do it in one step. A
+//!   learner recognises its own interrupted promotion by the two halves (see `learner_vote`), and
+//!   so do servers of older versions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
+
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::{ChangeMembers, EntryPayload, Precondition};
+
+use super::effect::{Change, ChangeError, Effect};
+use super::engine::{Engine, Raft};
+use super::machine::Machine;
+use super::status::Role;
+use super::types::{Membership, Peer, StoredMembership, TypeConfig};
+use crate::id::NodeId;
+
+impl<M: Machine> Engine<M> {
+    /// Founds the cluster with these members. Only one of them may do this, and only once.
+    pub fn initialize(&mut self, members: BTreeMap<NodeId, Peer>) {
+        self.begin(Change::Initialize, |raft| async move {
+            raft.initialize(members).await.map_err(|error| ChangeError::Refused(error.to_string()))
+        });
+    }
+
+    /// Adds a server as a learner.
+    pub fn add_learner(&mut self, id: NodeId, peer: Peer) {
+        self.edit_nodes(Change::AddLearner(id), ChangeMembers::AddNodes([(id, peer)].into()));
+    }
+
+    /// Changes the voters through a joint membership. Voters that are not in the new set are
+    /// removed from the cluster. It is refused if both it and an unfinished change remove the
+    /// leader.
+    pub fn change_voters(&mut self, voters: BTreeSet<NodeId>) {
+        let present = self.reading().map(|reading| reading.membership_config.clone());
+        self.begin(Change::Voters(voters.clone()), |raft| async move {
+            let present = present.unwrap_or_default();
+            if !present.get_joint_config().contains(&voters) {
+                enter_joint(&raft, &present, &voters).await?;
+            }
+            let goal = ChangeMembers::ReplaceAllVoters(voters);
+            raft.change_membership(goal, false).await.map(drop).map_err(change_error)
+        });
+    }
+
+    /// Removes a learner.
+    pub fn remove_learner(&mut self, id: NodeId) {
+        self.edit_nodes(Change::RemoveLearner(id), ChangeMembers::RemoveNodes([id].into()));
+    }
+
+    /// Changes the address of a member. Each session begins with the identity of the peer, so a
+    /// wrong address cannot connect this server to another one unnoticed.
+    pub fn readdress(&mut self, id: NodeId, peer: Peer) {
+        self.edit_nodes(Change::Readdress(id), ChangeMembers::SetNodes([(id, peer)].into()));
+    }
+
+    /// Begins a change that leaves the voters as they are.
+    fn edit_nodes(&mut self, change: Change, edit: ChangeMembers<NodeId, Peer>) {
+        self.begin(change, |raft| async move {
+            raft.change_membership(edit, true).await.map(drop).map_err(change_error)
+        });
+    }
+
+    /// Runs `work`, unless the change is refused, and reports the result.
+    fn begin<F>(&mut self, change: Change, work: impl FnOnce(Raft<M>) -> F)
+    where
+        F: Future<Output = Result<(), ChangeError>> + Send + 'static,
+    {
+        self.quiet_at = None;
+        let raft = self.raft().ok_or(ChangeError::NotLeader { leader: None });
+        let work = match raft.and_then(|raft| self.check_change(&change).map(|()| raft)) {
+            Ok(raft) => work(raft),
+            Err(error) => {
+                return self.effects.push(Effect::MembershipDone { change, result: Err(error) });
+            }
+        };
+        let _entered = self.host.enter();
+        let effects = self.effects.clone();
+        self.host.spawn(async move {
+            let result = work.await;
+            effects.push(Effect::MembershipDone { change, result });
+        });
+    }
+
+    /// Checks that a change may begin. openraft lets a leader that is no longer a member append a
+    /// membership, against its own assertion. From a joint membership, the first half of a new
+    /// change of voters can already remove the leader.
+    fn check_change(&self, change: &Change) -> Result<(), ChangeError> {
+        let (status, me) = (&self.status, self.config.id);
+        let goal = match change {
+            Change::Initialize => return Ok(()),
+            Change::Voters(goal) => Some(goal),
+            Change::AddLearner(_) | Change::RemoveLearner(_) | Change::Readdress(_) => None,
+        };
+        if status.role != Role::Leader {
+            return Err(ChangeError::NotLeader { leader: status.leader });
+        }
+        if !status.voters.contains(&me) {
+            return Err(ChangeError::NotLeader { leader: None });
+        }
+        let (Some(goal), Some(reading)) = (goal, self.reading()) else { return Ok(()) };
+        let halves = reading.membership_config.get_joint_config();
+        // A change to one of the present halves takes a single step.
+        let can_finish = halves.contains(goal)
+            || halves.last().into_iter().chain([goal]).any(|half| half.contains(&me));
+        if can_finish { Ok(()) } else { Err(ChangeError::InProgress) }
+    }
+}
+
+/// Commits the joint membership of the latest voters and `goal`.
+async fn enter_joint<M: Machine>(
+    raft: &Raft<M>,
+    present: &StoredMembership,
+    goal: &BTreeSet<NodeId>,
+) -> Result<(), ChangeError> {
+    let latest = present.get_joint_config().last().cloned().unwrap_or_default();
+    // If a change is unfinished, the voters that only its older half has are removed now.
+    let voters: BTreeSet<NodeId> = present.voter_ids().collect();
+    let stays = |id: &NodeId| !voters.contains(id) || latest.contains(id) || goal.contains(id);
+    let nodes = present.nodes().filter(|(id, _)| stays(id));
+    let nodes: BTreeMap<NodeId, Peer> = nodes.map(|(id, peer)| (*id, peer.clone())).collect();
+    let joint = Membership::new(vec![latest, goal.clone()], nodes);
+    let joint = joint.map_err(|error| ChangeError::Refused(error.to_string()))?;
+    let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *present.log_id() };
+    let appended = raft.append_membership(joint, EntryPayload::Blank, [unchanged]).await;
+    appended.map(drop).map_err(change_error)
+}
+
+fn change_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ChangeError {
+    match error {
+        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
+            ChangeError::NotLeader { leader: forward.leader_id }
+        }
+        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) | RaftError::Fatal(_) => {
+            ChangeError::Unknown
+        }
+        RaftError::APIError(
+            ClientWriteError::PreconditionFailed(_)
+            | ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::InProgress(_)
+                | ChangeMembershipError::UncommittedLeaderLog(_),
+            ),
+        ) => ChangeError::InProgress,
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {
+            ChangeError::Refused(error.to_string())
+        }
+    }
+}
