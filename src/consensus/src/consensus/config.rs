@@ -27,7 +27,8 @@ pub struct EngineConfig {
     pub election_max: Duration,
     /// Size limits of the log.
     pub log: LogBounds,
-    /// Maximum number of bytes of entries in one message.
+    /// Maximum number of bytes of entries in one message, unless a single entry has more. A
+    /// heartbeat has to wait for a message that has begun to leave.
     pub batch_bytes: u64,
     /// Largest snapshot that is accepted, in bytes.
     pub snapshot_bytes_max: u64,
@@ -70,7 +71,7 @@ impl EngineConfig {
             election_min: Duration::from_millis(120),
             election_max: Duration::from_millis(250),
             log: LogBounds::default(),
-            batch_bytes: 1 << 20,
+            batch_bytes: 32 << 10,
             snapshot_bytes_max: SNAPSHOT_LEN_MAX,
         }
     }

@@ -21,7 +21,7 @@ use super::fast_election::Campaign;
 use super::incoming::Incoming;
 use super::machine::Machine;
 use super::message::{Message, RpcId};
-use super::network::{Limits, Net};
+use super::network::Net;
 use super::peer_log_state::Doubts;
 use super::reading::Reading;
 use super::runtime::{Host, Ran};
@@ -45,6 +45,8 @@ const POLLS_MAX: u32 = 2_000_000;
 const CACHED_PART: u64 = 8;
 /// Maximum number of bytes of durable entries in memory. A healthy follower needs no older ones.
 const CACHED_LEN_MAX: u64 = 8 << 20;
+/// Longest silence of the other server during a snapshot transfer.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of proposals that may wait for Raft to take them.
 const PROPOSALS_MAX: usize = 16_384;
 
@@ -216,11 +218,8 @@ impl<M: Machine> Engine<M> {
             meta.last_log_id.into_iter().for_each(|last| store.follow_snapshot(last));
             machine.keep_decoded(meta, state);
         }
-        let limits = Limits {
-            append: Duration::from_secs(1).max(config.heartbeat * config.multiplier * 4),
-            snapshot: Duration::from_secs(10) * config.multiplier,
-        };
-        let net = Net::new(config.id, host.draw(), limits, tasks.clone(), store.clone());
+        let timeout = SNAPSHOT_TIMEOUT * config.multiplier;
+        let net = Net::new(config.id, host.draw(), timeout, tasks.clone(), store.clone());
         if let Some(found) = &recovered.snapshot
             && may_omit
             && found.ends_with_state(u64::MAX - state.limit())
@@ -402,6 +401,8 @@ impl<M: Machine> Engine<M> {
         self.keep_up();
         self.settle();
         self.weigh_doubt();
+        // The end of a doubt enables elections, which wakes openraft.
+        self.settle();
         if let Some((write, records)) = self.store.flush() {
             self.effects.push(Effect::Persist { write, records });
         }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use super::channels::lock;
 use super::message::{Message, RpcId};
 use super::network::Net;
+use super::sending::WINDOW_BYTES;
 use super::snapshots::{Slot, TaskId};
 use super::types::{SnapshotMeta, Vote, index_of};
 use crate::codec::snapshot::SnapshotFile;
@@ -82,6 +83,14 @@ pub(super) struct Sender {
     pub(super) told: Told,
 }
 
+impl Sender {
+    /// Informs the sender how many bytes have arrived, and how many more may follow.
+    pub(super) fn ack(&self, net: &Net, received: u64) {
+        let ack = Message::SnapshotAck { rpc: self.rpc, received, window: Some(WINDOW_BYTES) };
+        net.send_in(self.session, self.peer, ack);
+    }
+}
+
 /// Whether the sender has been told where to begin.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Told {
@@ -93,8 +102,8 @@ pub(super) enum Told {
 impl<M> Incoming<M> {
     /// Informs the sender, if it has a session, how many bytes have arrived.
     pub(super) fn ack(&self, net: &Net, received: u64) {
-        if let Some(Sender { peer, session, rpc, .. }) = lock(&self.sender).clone() {
-            net.send_in(session, peer, Message::SnapshotAck { rpc, received });
+        if let Some(sender) = self.sender() {
+            sender.ack(net, received);
         }
     }
 

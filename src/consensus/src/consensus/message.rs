@@ -17,9 +17,9 @@ pub struct RpcId(pub u64);
 /// Priority of waiting messages, highest first, so that a heartbeat does not wait for a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// Votes, heartbeats and all replies except those to appends. They are small and go first.
+    /// Votes, heartbeats and all replies. They are small and go first.
     Control,
-    /// Log entries and their replies.
+    /// Log entries.
     Append,
     /// Snapshots.
     Bulk,
@@ -108,6 +108,10 @@ pub enum Message {
         rpc: RpcId,
         /// Result of the append.
         outcome: Appended,
+        /// After a conflict: some entries of the follower's log in their order, up to its last one.
+        /// They show the leader where to continue. Older versions do not send them.
+        #[serde(default, rename = "samples@2")]
+        samples: Option<Vec<LogId>>,
     },
     /// Start of a snapshot transfer.
     SnapshotBegin {
@@ -137,6 +141,10 @@ pub enum Message {
         rpc: RpcId,
         /// Number of bytes received so far.
         received: u64,
+        /// Number of bytes after these that may be sent. Older versions do not say, and accept
+        /// 1 MiB.
+        #[serde(default, rename = "window@2")]
+        window: Option<u64>,
     },
     /// End of a snapshot transfer.
     SnapshotReply {
@@ -196,9 +204,10 @@ impl Message {
             | Self::TransferReply { .. }
             | Self::Heartbeat { .. }
             | Self::HeartbeatReply { .. }
+            | Self::AppendReply { .. }
             | Self::SnapshotAck { .. }
             | Self::SnapshotReply { .. } => Lane::Control,
-            Self::Append { .. } | Self::AppendReply { .. } => Lane::Append,
+            Self::Append { .. } => Lane::Append,
             Self::SnapshotBegin { .. } | Self::SnapshotChunk { .. } => Lane::Bulk,
         }
     }

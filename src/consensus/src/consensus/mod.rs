@@ -27,6 +27,7 @@
 //! - Catching panics: a panic in a task unwinds out of the call, and the caller must never call the
 //!   engine again.
 
+mod appends;
 mod changes;
 pub(crate) mod channels;
 mod commit_notice;

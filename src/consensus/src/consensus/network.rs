@@ -35,19 +35,20 @@ const CLIENTS_FOR: Duration = Duration::from_secs(1);
 pub(crate) struct Net {
     inner: Arc<Mutex<Inner>>,
     me: NodeId,
-    limits: Limits,
+    /// Longest silence of the other server during a snapshot transfer.
+    pub(super) snapshot_timeout: Duration,
     ids: TaskIds,
     /// The log that is replicated.
     pub(super) log: LogStore,
 }
 
-/// Timeouts for answers of peers.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
-    /// Timeout for the answer to an append.
-    pub(crate) append: Duration,
-    /// Longest silence of a follower during a snapshot transfer.
-    pub(crate) snapshot: Duration,
+/// How urgently the engine wants to purge its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purge {
+    /// It can wait for followers that make progress.
+    Wanted,
+    /// The log has grown far beyond its bounds.
+    Overdue,
 }
 
 struct Inner {
@@ -68,6 +69,8 @@ struct Inner {
     withheld: Option<SnapshotFile>,
     /// Whether a connected follower needs a snapshot.
     is_snapshot_wanted: bool,
+    /// The last entry for which a purge was requested, and how urgent that is.
+    purge: Option<(u64, Purge)>,
     /// The last entry that each follower has confirmed to this node, and the vote under which it
     /// did.
     matched: BTreeMap<NodeId, (Vote, LogId)>,
@@ -85,7 +88,8 @@ struct Inner {
 pub(super) enum Reply {
     Vote(VoteResponse<C>),
     Transfer(Option<TransferRefused>),
-    Appended(Appended),
+    /// The result of an append or a heartbeat, and after a conflict samples of the follower's log.
+    Appended(Appended, Option<Vec<LogId>>),
 }
 
 struct Transfer {
@@ -95,8 +99,8 @@ struct Transfer {
 
 /// News for the transfer of a snapshot to a follower.
 pub(crate) enum Progress {
-    /// The follower has written this many bytes.
-    Received(u64),
+    /// The follower has written this many bytes, and accepts so many more, if it says so.
+    Received(u64, Option<u64>),
     /// A chunk was read from the local file; `None` if the file is gone.
     Read(Option<Bytes>),
     /// The follower's vote once the snapshot is installed; `None` if the snapshot was not usable.
@@ -109,7 +113,7 @@ impl Net {
     pub(crate) fn new(
         me: NodeId,
         first_rpc: u64,
-        limits: Limits,
+        snapshot_timeout: Duration,
         ids: TaskIds,
         log: LogStore,
     ) -> Self {
@@ -125,6 +129,7 @@ impl Net {
             suspect: None,
             withheld: None,
             is_snapshot_wanted: false,
+            purge: None,
             matched: BTreeMap::new(),
             reverting: BTreeSet::new(),
             last_rival: None,
@@ -132,7 +137,7 @@ impl Net {
             outbox: VecDeque::new(),
             rejected: Vec::new(),
         };
-        Self { inner: Arc::new(Mutex::new(inner)), me, limits, ids, log }
+        Self { inner: Arc::new(Mutex::new(inner)), me, snapshot_timeout, ids, log }
     }
 
     /// Starts a new session with `peer`.
@@ -187,21 +192,22 @@ impl Net {
 
     /// Passes a reply to the task that waits for it. A late reply, for which no task waits any
     /// more, is dropped.
-    pub(crate) fn on_reply(&self, peer: NodeId, rpc: RpcId, reply: NetReply) {
+    pub(super) fn on_reply(&self, peer: NodeId, rpc: RpcId, reply: Reply) {
         let waiting = lock(&self.inner).waiting.remove(&(peer, rpc));
         let Some(waiting) = waiting else { return };
-        let reply = match reply {
-            NetReply::Vote(response) => Reply::Vote(response),
-            NetReply::Transfer(refused) => Reply::Transfer(refused),
-            NetReply::Appended(outcome) => Reply::Appended(outcome),
-        };
         // The waiting task may have given up in this very turn.
         drop(waiting.send(reply));
     }
 
     /// Reports to a snapshot's sender how many bytes the receiver has written.
-    pub(crate) fn on_snapshot_ack(&self, peer: NodeId, rpc: RpcId, received: u64) {
-        self.on_snapshot(peer, rpc, Progress::Received(received));
+    pub(crate) fn on_snapshot_ack(
+        &self,
+        peer: NodeId,
+        rpc: RpcId,
+        received: u64,
+        window: Option<u64>,
+    ) {
+        self.on_snapshot(peer, rpc, Progress::Received(received, window));
     }
 
     /// Reports to a snapshot's sender how the transfer ended.
@@ -309,8 +315,17 @@ impl Net {
         self.me
     }
 
-    pub(crate) fn limits(&self) -> Limits {
-        self.limits
+    /// Records that the engine has asked for a purge up to and including the entry `upto`.
+    pub(super) fn want_purge(&self, upto: u64, urgency: Purge) {
+        lock(&self.inner).purge = Some((upto, urgency));
+    }
+
+    /// Returns the urgency of a purge that includes the entry after `prev`, if one is wanted and
+    /// has not happened yet.
+    pub(super) fn purge_beyond(&self, prev: Option<LogId>) -> Option<Purge> {
+        let (upto, urgency) = lock(&self.inner).purge?;
+        let is_held_up = prev.is_none_or(|prev| prev.index < upto) && !self.log.is_purged(upto);
+        is_held_up.then_some(urgency)
     }
 
     /// Records that `peer` has confirmed all entries up to `last` to the leader of `vote`.
@@ -424,16 +439,6 @@ impl Net {
             }
         }
     }
-}
-
-/// A reply as received from a peer.
-pub(crate) enum NetReply {
-    /// Reply to a vote request.
-    Vote(VoteResponse<C>),
-    /// Reply to a leadership transfer.
-    Transfer(Option<TransferRefused>),
-    /// Reply to an append or a heartbeat.
-    Appended(Appended),
 }
 
 fn take_of<V>(map: &mut BTreeMap<(NodeId, RpcId), V>, peer: NodeId) -> Vec<V> {

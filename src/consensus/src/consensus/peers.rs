@@ -58,7 +58,7 @@ pub enum Inadmissible {
     /// A committed entry would be overwritten.
     #[error("a committed entry would be overwritten")]
     ContradictsCommitted,
-    /// A membership without voters, or with voters that it does not list.
+    /// A membership without voters, or with more than two sets of them.
     #[error("the membership is not valid")]
     BadMembership,
     /// The peer no longer has entries that it confirmed.
@@ -122,11 +122,10 @@ impl View<'_> {
                 self.check_leader(peer, vote)?;
                 self.check_entries(vote, *prev, entries, *commit)
             }
-            Message::HeartbeatReply { outcome, .. } | Message::AppendReply { outcome, .. } => {
-                match outcome {
-                    Appended::Success | Appended::Conflict => Ok(()),
-                    Appended::HigherVote(vote) => self.check_reply(vote),
-                }
+            Message::HeartbeatReply { outcome, .. } => self.check_outcome(outcome),
+            Message::AppendReply { outcome, samples, .. } => {
+                self.check_outcome(outcome)?;
+                check_samples(samples.as_deref().unwrap_or_default())
             }
             Message::SnapshotBegin { vote, meta, .. } => {
                 self.check_leader(peer, vote)?;
@@ -170,6 +169,13 @@ impl View<'_> {
                 term > cast
             };
         check(!is_forged, Inadmissible::ForgedOwnVote)
+    }
+
+    fn check_outcome(&self, outcome: &Appended) -> Result<(), Inadmissible> {
+        match outcome {
+            Appended::Success | Appended::Conflict => Ok(()),
+            Appended::HigherVote(vote) => self.check_reply(vote),
+        }
     }
 
     fn check_entries(
@@ -305,6 +311,13 @@ fn check_bounds(id: Option<LogId>) -> Result<(), Inadmissible> {
     check(is_real, Inadmissible::NumberTooHigh)
 }
 
+/// Checks that these could be entries of one log, in their order.
+fn check_samples(samples: &[LogId]) -> Result<(), Inadmissible> {
+    samples.iter().try_for_each(|id| check_bounds(Some(*id)))?;
+    let is_ordered = samples.is_sorted_by(|one, next| one < next && one.index < next.index);
+    check(is_ordered, Inadmissible::NotConsecutive)
+}
+
 /// Checks that an entry does not have a later term than the vote.
 fn check_before(id: Option<LogId>, vote: &Vote) -> Result<(), Inadmissible> {
     check_bounds(id)?;
@@ -312,10 +325,10 @@ fn check_before(id: Option<LogId>, vote: &Vote) -> Result<(), Inadmissible> {
     check(is_before, Inadmissible::BeyondVote)
 }
 
+/// Checks the voters. That each of them has an address was checked when it was decoded.
 fn check_membership(membership: &Membership) -> Result<(), Inadmissible> {
     let configs = membership.get_joint_config();
     let is_sized = (1..=2).contains(&configs.len());
     let is_filled = configs.iter().all(|config| !config.is_empty());
-    let is_listed = configs.iter().flatten().all(|voter| membership.get_node(voter).is_some());
-    check(is_sized && is_filled && is_listed, Inadmissible::BadMembership)
+    check(is_sized && is_filled, Inadmissible::BadMembership)
 }

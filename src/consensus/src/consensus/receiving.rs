@@ -13,7 +13,7 @@
 //! **Invariants**
 //! - At most one snapshot is received at a time. A newly announced one replaces it, unless it is
 //!   already complete.
-//! - At most [`CHUNK_WINDOW`] chunks wait for the disk.
+//! - At most [`WINDOW_BYTES`] wait for the disk.
 //! - A former leader gets the higher vote as its answer, and does not disturb the transfer.
 
 use std::sync::{Arc, Mutex, Weak};
@@ -32,7 +32,7 @@ use super::message::{Message, RpcId};
 use super::network::Net;
 use super::peers::Inadmissible;
 use super::runtime::Host;
-use super::sending::{CHUNK_BYTES, CHUNK_WINDOW};
+use super::sending::{PART_BYTES, WINDOW_BYTES};
 use super::snapshots::{Restore, SnapshotDone, SnapshotTask, TaskId};
 use super::store::Known;
 use super::types::{LogId, Snapshot, Vote, index_of};
@@ -140,12 +140,11 @@ impl<M: Machine> Engine<M> {
         }
         let accepted = receiving.accepted();
         let end = accepted + data.len() as u64;
-        let window = CHUNK_WINDOW * CHUNK_BYTES as u64;
         let fits = offset == accepted
             && !data.is_empty()
-            && data.len() <= CHUNK_BYTES
+            && data.len() <= PART_BYTES
             && end <= file.len
-            && end - receiving.written <= window;
+            && end - receiving.written <= WINDOW_BYTES;
         if !fits {
             self.drop_incoming();
             return Err(Inadmissible::BadChunk);
@@ -214,7 +213,7 @@ impl<M: Machine> Engine<M> {
         let (file, meta) = (incoming.file, encode(&incoming.meta));
         let task_of = SnapshotTask::Verify { file, meta, restore };
         self.effects.push(Effect::Snapshot { id: task, task: task_of });
-        let pause = self.net.limits().snapshot / 4;
+        let pause = self.net.snapshot_timeout / 4;
         let sender = Arc::downgrade(&incoming.sender);
         self.host.spawn(say_alive(self.net.clone(), sender, file.len, pause));
     }
@@ -359,8 +358,8 @@ async fn say_alive(net: Net, sender: Weak<Mutex<Option<Sender>>>, received: u64,
         Host::sleep(Host::unslowed(pause)).await;
         let Some(sender) = sender.upgrade() else { return };
         let known = lock(&sender).clone();
-        if let Some(Sender { peer, session, rpc, .. }) = known {
-            net.send_in(session, peer, Message::SnapshotAck { rpc, received });
+        if let Some(sender) = known {
+            sender.ack(&net, received);
         }
     }
 }

@@ -14,7 +14,7 @@ use super::engine::{Engine, Raft};
 use super::incoming::Announced;
 use super::machine::Machine;
 use super::message::{Appended, Ballot, Message, RpcId, TransferRefused};
-use super::network::NetReply;
+use super::network::Reply;
 use super::peers::{Inadmissible, View};
 use super::store::Known;
 use super::types::{LogId, TypeConfig, Vote};
@@ -138,7 +138,8 @@ impl<M: Machine> Engine<M> {
                     entries,
                     leader_commit: commit,
                 };
-                let reply = move |outcome| Message::AppendReply { rpc, outcome };
+                let reply =
+                    move |(outcome, samples)| Message::AppendReply { rpc, outcome, samples };
                 self.serve(peer, session, serve_append(raft, request).map(move |it| it.map(reply)));
             }
             Message::SnapshotBegin { rpc, vote, meta, len, crc } => {
@@ -150,16 +151,19 @@ impl<M: Machine> Engine<M> {
             }
             Message::VoteReply { rpc, vote, granted, last } => {
                 let response = VoteResponse::new(vote, last, granted);
-                self.net.on_reply(peer, rpc, NetReply::Vote(response));
+                self.net.on_reply(peer, rpc, Reply::Vote(response));
             }
             Message::TransferReply { rpc, refused } => {
-                self.net.on_reply(peer, rpc, NetReply::Transfer(refused));
+                self.net.on_reply(peer, rpc, Reply::Transfer(refused));
             }
-            Message::HeartbeatReply { rpc, outcome } | Message::AppendReply { rpc, outcome } => {
-                self.net.on_reply(peer, rpc, NetReply::Appended(outcome));
+            Message::HeartbeatReply { rpc, outcome } => {
+                self.net.on_reply(peer, rpc, Reply::Appended(outcome, None));
             }
-            Message::SnapshotAck { rpc, received } => {
-                self.net.on_snapshot_ack(peer, rpc, received);
+            Message::AppendReply { rpc, outcome, samples } => {
+                self.net.on_reply(peer, rpc, Reply::Appended(outcome, samples));
+            }
+            Message::SnapshotAck { rpc, received, window } => {
+                self.net.on_snapshot_ack(peer, rpc, received, window);
             }
             Message::SnapshotReply { rpc, installed } => {
                 self.net.on_snapshot_reply(peer, rpc, installed);
@@ -266,8 +270,8 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Runs `reply` and sends the resulting message, but only in this session. While a disk hangs,
-    /// the requests of a correct leader pile up. Those beyond [`SERVING_MAX`] are not answered, and
-    /// the leader sends them again.
+    /// the requests of a correct leader pile up. Those beyond [`SERVING_MAX`] are not answered,
+    /// which a later probe of the leader shows.
     pub(crate) fn serve(
         &mut self,
         peer: NodeId,
@@ -322,7 +326,7 @@ impl<M: Machine> Engine<M> {
             drop(raft.append_entries(request).now_or_never());
             return;
         }
-        let reply = move |outcome| Message::HeartbeatReply { rpc, outcome };
+        let reply = move |(outcome, _)| Message::HeartbeatReply { rpc, outcome };
         self.serve(peer, session, serve_append(raft, request).map(move |it| it.map(reply)));
     }
 
@@ -389,13 +393,14 @@ async fn serve_transfer<M: Machine>(
     Some(Message::TransferReply { rpc, refused })
 }
 
+/// Returns the result of an append, and after a conflict samples of the log.
 async fn serve_append<M: Machine>(
     raft: Raft<M>,
     request: AppendEntriesRequest<TypeConfig>,
-) -> Option<Appended> {
-    match raft.append_entries(request).await.ok()? {
-        Ok(_) => Some(Appended::Success),
-        Err(AppendError::Conflict { .. }) => Some(Appended::Conflict),
-        Err(AppendError::HigherVote(vote)) => Some(Appended::HigherVote(vote)),
-    }
+) -> Option<(Appended, Option<Vec<LogId>>)> {
+    Some(match raft.append_entries(request).await.ok()? {
+        Ok(_) => (Appended::Success, None),
+        Err(AppendError::Conflict { hint, .. }) => (Appended::Conflict, hint.map(|it| it.log_ids)),
+        Err(AppendError::HigherVote(vote)) => (Appended::HigherVote(vote), None),
+    })
 }

@@ -296,6 +296,11 @@ impl LogStore {
         lock(&self.inner).purged.is_some()
     }
 
+    /// Returns whether the entry at `index` has been purged.
+    pub(crate) fn is_purged(&self, index: u64) -> bool {
+        lock(&self.inner).is_purged(index)
+    }
+
     /// Returns the vote that Raft has accepted, whether it is durable or not.
     pub(crate) fn vote(&self) -> Option<Vote> {
         lock(&self.inner).vote

@@ -13,6 +13,7 @@ use super::engine::Engine;
 use super::fast_election::Campaign;
 use super::machine::Machine;
 use super::message::Message;
+use super::network::Purge;
 use super::reading::{Members, Reading};
 use super::runtime::Host;
 use super::status::{Follower, Role, Status};
@@ -207,7 +208,7 @@ impl<M: Machine> Engine<M> {
 
     fn purge(&mut self, reading: &Reading) {
         let Some(covered) = reading.snapshot.as_ref().map(index_of) else { return };
-        let LogBounds { keep_bytes, keep_entries, .. } = self.config.log;
+        let LogBounds { keep_bytes, keep_entries, bytes_max, .. } = self.config.log;
         // Purging in small steps would add a record to each group.
         let is_much = self.store.bytes() > keep_bytes + keep_bytes / PURGE_PART
             || self.store.len() > keep_entries + keep_entries / PURGE_PART;
@@ -215,6 +216,8 @@ impl<M: Machine> Engine<M> {
             return;
         }
         let Some(upto) = self.store.purgeable(covered, keep_bytes, keep_entries) else { return };
+        let is_overdue = self.store.bytes() > keep_bytes.saturating_add(bytes_max);
+        self.net.want_purge(upto, if is_overdue { Purge::Overdue } else { Purge::Wanted });
         if self.upkeep.purged_upto.is_some_and(|asked| asked >= upto) {
             return;
         }

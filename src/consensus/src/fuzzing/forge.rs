@@ -104,8 +104,14 @@ pub(crate) fn forge(chance: &mut Chance, message: &mut Message) {
             forge_id(chance, commit);
             forge_entries(chance, entries);
         }
-        Message::HeartbeatReply { outcome, .. } | Message::AppendReply { outcome, .. } => {
+        Message::HeartbeatReply { outcome, .. } => forge_outcome(chance, outcome),
+        Message::AppendReply { outcome, samples, .. } => {
             forge_outcome(chance, outcome);
+            if let Some(samples) = samples {
+                let mut last = samples.pop();
+                forge_id(chance, &mut last);
+                samples.extend(last);
+            }
         }
         Message::SnapshotBegin { vote, meta, len, .. } => {
             forge_leader(chance, vote);

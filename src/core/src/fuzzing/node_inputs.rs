@@ -280,7 +280,7 @@ impl Run {
                 Kind::Vote(vote) => {
                     consensus::Message::VoteReply { rpc, vote, granted: true, last: None }
                 }
-                Kind::Entries => consensus::Message::AppendReply { rpc, outcome },
+                Kind::Entries => consensus::Message::AppendReply { rpc, outcome, samples: None },
                 Kind::Heartbeat => consensus::Message::HeartbeatReply { rpc, outcome },
                 Kind::Other => return,
             };

@@ -144,7 +144,7 @@ fn nobody_makes_this_node_a_leader_by_a_reply() {
     assert_eq!(judge(&granted(forged)), Err(Inadmissible::ForgedOwnVote));
     assert_eq!(judge(&granted(candidate(6, ME))), Err(Inadmissible::ForgedOwnVote));
     let outcome = Appended::HigherVote(forged);
-    let reply = Message::AppendReply { rpc: RPC, outcome: outcome.clone() };
+    let reply = Message::AppendReply { rpc: RPC, outcome: outcome.clone(), samples: None };
     assert_eq!(judge(&reply), Err(Inadmissible::ForgedOwnVote));
     let reply = Message::HeartbeatReply { rpc: RPC, outcome };
     assert_eq!(judge(&reply), Err(Inadmissible::ForgedOwnVote));
@@ -246,13 +246,10 @@ fn a_membership_has_voters_and_lists_them() {
         let payload = EntryPayload::Membership(membership);
         append(vote, prev, vec![Entry { log_id: log_id(5, 10), payload }], None)
     };
-    // Decoded messages can contain what the constructors would reject.
-    let unlisted: Membership = {
-        let configs = vec![BTreeSet::from([ME])];
-        decode("membership", &encode(&Unlisted { configs, nodes: BTreeMap::new() })).unwrap()
-    };
+    let unlisted =
+        encode(&Unlisted { configs: vec![BTreeSet::from([ME])], nodes: BTreeMap::new() });
+    assert!(decode::<Membership>("membership", &unlisted).is_err());
     assert_eq!(judge(&wrong(Membership::default())), Err(Inadmissible::BadMembership));
-    assert_eq!(judge(&wrong(unlisted)), Err(Inadmissible::BadMembership));
     let empty = snapshot(vote, log_id(5, 20), Membership::default());
     assert_eq!(judge(&empty), Err(Inadmissible::BadMembership));
 }

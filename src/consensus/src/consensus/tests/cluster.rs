@@ -360,6 +360,7 @@ fn a_voter_that_moved_has_its_new_address_everywhere_and_keeps_its_vote() {
 #[test]
 fn a_change_of_voters_is_finished_by_the_next_leader() {
     let (mut world, leader) = World::founded(3, 13);
+    world.run_for(Duration::from_millis(100));
     world.add(4);
     world.engine(leader).add_learner(id(4), Peer::default());
     world.touch(leader);
@@ -418,6 +419,7 @@ fn a_stalled_change_of_voters_is_replaced_unless_both_remove_the_leader() {
 fn a_learner_with_the_newest_log_does_not_block_the_election() {
     let (mut world, first) = World::founded(3, 13);
     let voters = others(&world, first);
+    world.run_for(Duration::from_millis(100));
     world.add(4);
     world.engine(first).add_learner(id(4), Peer::default());
     world.touch(first);
@@ -465,7 +467,7 @@ fn a_read_is_answered_by_the_leader_and_refused_by_followers() {
 }
 
 #[test]
-fn a_handover_that_nobody_takes_restarts_raft() {
+fn a_transfer_that_nobody_takes_is_followed_by_an_election() {
     let (mut world, leader) = World::founded(2, 15);
     let other = others(&world, leader)[0];
     world.commit(leader, 1, b"x");
@@ -476,10 +478,11 @@ fn a_handover_that_nobody_takes_restarts_raft() {
     world.engine(leader).transfer(other).unwrap();
     world.touch(leader);
     world.run_for(Duration::from_millis(700));
-    assert_ne!(world.status(leader).role, Role::Leader);
-    assert_eq!(world.fate(pending), Some(Err(ProposeError::Unknown)));
+    assert_eq!(world.status(leader).leader, None);
+    let term = world.status(leader).term;
     world.mute.clear();
-    let next = world.await_leader();
+    let next = world.until("a new term", |w| w.leader().filter(|it| w.status(*it).term > term));
+    world.until("the result of the write", |w| w.fate(pending).map(drop));
     world.commit(next, 3, b"y");
     assert_eq!(world.tally(next).0.first().unwrap(), &b"x"[..]);
     world.assert_no_trouble();

@@ -5,6 +5,7 @@ mod chaos;
 mod cluster;
 mod determinism;
 mod doubt_in_change;
+mod flow;
 mod forge;
 mod rescue;
 mod runtime;

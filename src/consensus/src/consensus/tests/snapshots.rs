@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::world::{Note, World};
-use crate::consensus::sending::{CHUNK_BYTES, CHUNK_WINDOW};
 use crate::consensus::*;
 use crate::id::{LogIndex, NodeId};
 
-const WINDOW: u64 = CHUNK_WINDOW * CHUNK_BYTES as u64;
+/// The window of a follower that names none. It is smaller than the snapshots of these tests.
+const WINDOW: u64 = 1 << 20;
 
 fn small(config: &mut EngineConfig) {
     config.log.snapshot_after_bytes = 20_000;
@@ -19,6 +19,7 @@ fn small(config: &mut EngineConfig) {
 /// needs it.
 fn lagging(seed: u64) -> (World, NodeId, NodeId) {
     let mut world = World::with(3, seed, small);
+    world.has_old_messages = true;
     world.found();
     let leader = world.await_leader();
     let late = world.servers.keys().copied().find(|node| *node != leader).unwrap();
@@ -46,7 +47,7 @@ fn a_transfer_goes_on_where_it_was_when_its_session_was_lost() {
     let (mut world, leader, late) = lagging(31);
     let len = snapshot_len(&world, leader);
     assert!(len > WINDOW, "{len}");
-    world.task_micros = 20_000;
+    world.task_micros = 5_000;
     let mut interruptions = 0;
     world.heal();
     while world.installed == 0 {
@@ -70,6 +71,17 @@ fn a_transfer_goes_on_where_it_was_when_its_session_was_lost() {
 }
 
 #[test]
+fn a_distant_follower_gets_megabytes_in_one_round_trip() {
+    let (mut world, leader, late) = lagging(30);
+    let len = snapshot_len(&world, leader);
+    (world.has_old_messages, world.latency, world.task_micros) = (false, 30_000, 100);
+    world.heal();
+    world.until("a chunk comes in", |w| (w.received > 0).then_some(()));
+    assert_eq!(world.chunk_bytes_sent, len);
+    await_equal(&mut world, leader, late, 1_000);
+}
+
+#[test]
 fn a_chunk_that_is_damaged_costs_one_more_transfer() {
     let (mut world, leader, late) = lagging(32);
     let len = snapshot_len(&world, leader);
@@ -86,7 +98,7 @@ fn a_chunk_that_is_damaged_costs_one_more_transfer() {
 #[test]
 fn another_leader_brings_the_snapshot_when_the_first_dies_in_the_middle() {
     let (mut world, leader, late) = lagging(33);
-    world.task_micros = 20_000;
+    world.task_micros = 5_000;
     world.heal();
     world.until("chunks come in", |w| (w.received > 500_000).then_some(()));
     assert_eq!(world.installed, 0);
@@ -103,7 +115,7 @@ fn another_leader_brings_the_snapshot_when_the_first_dies_in_the_middle() {
 #[test]
 fn a_receiver_that_dies_in_the_middle_begins_again() {
     let (mut world, leader, late) = lagging(34);
-    world.task_micros = 20_000;
+    world.task_micros = 5_000;
     world.heal();
     world.until("chunks come in", |w| (w.received > 500_000).then_some(()));
     world.kill(late);

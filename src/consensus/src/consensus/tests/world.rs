@@ -65,6 +65,12 @@ pub(super) struct World {
     pub(super) cut: BTreeSet<(NodeId, NodeId)>,
     /// Least time that a message takes, in microseconds.
     pub(super) latency: u64,
+    /// Bytes that each link carries in a microsecond; 0 for no limit.
+    pub(super) rate: u64,
+    /// Additional time that the syncs of these nodes take, in microseconds.
+    pub(super) slow_syncs: BTreeMap<NodeId, u64>,
+    /// Whether messages lose the fields that servers of version 0.6.0 do not send.
+    pub(super) has_old_messages: bool,
     /// Links that are open but deliver nothing.
     pub(super) mute: BTreeSet<(NodeId, NodeId)>,
     /// Nodes whose disk does not finish its writes.
@@ -74,6 +80,8 @@ pub(super) struct World {
     /// Whether the hash covers the effects of the engines, which takes time.
     pub(super) hashes_effects: bool,
     pub(super) appends_sent: usize,
+    /// Number of entries that were sent to each server.
+    pub(super) entries_sent: BTreeMap<NodeId, usize>,
     pub(super) snapshots_sent: usize,
     pub(super) chunk_bytes_sent: u64,
     /// Number of chunk bytes written to the disks.
@@ -120,12 +128,16 @@ impl World {
             arrivals: BTreeMap::new(),
             cut: BTreeSet::new(),
             latency: 200,
+            rate: 0,
+            slow_syncs: BTreeMap::new(),
+            has_old_messages: false,
             mute: BTreeSet::new(),
             stuck: BTreeSet::new(),
             log: Vec::new(),
             hash: seed,
             hashes_effects: false,
             appends_sent: 0,
+            entries_sent: BTreeMap::new(),
             snapshots_sent: 0,
             chunk_bytes_sent: 0,
             received: 0,
@@ -346,7 +358,7 @@ impl World {
 
     fn tell_standing(&mut self, node: NodeId, standing: &PeerLogState) {
         for peer in self.servers.keys().copied().collect::<Vec<_>>() {
-            if let Some(at) = self.arrival(node, peer) {
+            if let Some(at) = self.arrival(node, peer, 0) {
                 let standing = standing.clone();
                 self.schedule(at, Event::Standing { to: peer, from: node, standing });
             }
@@ -355,33 +367,44 @@ impl World {
 
     /// Returns the arrival time of a message that is sent now, which is after all earlier ones;
     /// `None` if the link is down or delivers nothing.
-    fn arrival(&mut self, from: NodeId, to: NodeId) -> Option<u64> {
+    fn arrival(&mut self, from: NodeId, to: NodeId, len: usize) -> Option<u64> {
         let last = *self.arrivals.get(&(from, to))?;
         if self.mute.contains(&(from, to)) {
             return None;
         }
         let at = last.max(self.now + self.latency + self.chance.below(800));
+        let at = at + (len as u64).checked_div(self.rate).unwrap_or(0);
         self.arrivals.insert((from, to), at);
         Some(at)
     }
 
     fn effect(&mut self, node: NodeId, effect: Effect<Tally>) {
         match effect {
-            Effect::Send { peer, message } => {
-                self.appends_sent += usize::from(matches!(message, Message::Append { .. }));
+            Effect::Send { peer, mut message } => {
+                if let Message::Append { entries, .. } = &message {
+                    self.appends_sent += 1;
+                    *self.entries_sent.entry(peer).or_default() += entries.len();
+                }
+                if let Message::SnapshotAck { window, .. } = &mut message {
+                    window.take_if(|_| self.has_old_messages);
+                }
+                if let Message::AppendReply { samples, .. } = &mut message {
+                    samples.take_if(|_| self.has_old_messages);
+                }
                 if matches!(message, Message::SnapshotBegin { .. }) {
                     self.snapshots_sent += 1;
                 }
                 if let Message::SnapshotChunk { data, .. } = &message {
                     self.chunk_bytes_sent += data.len() as u64;
                 }
-                let Some(at) = self.arrival(node, peer) else { return };
                 let bytes = encode(&message);
+                let Some(at) = self.arrival(node, peer, bytes.len()) else { return };
                 self.schedule(at, Event::Deliver { to: peer, from: node, bytes });
             }
             Effect::Persist { write, records } => {
                 let life = self.servers[&node].life;
                 let at = self.now + 500 + self.chance.below(2_000);
+                let at = at + self.slow_syncs.get(&node).unwrap_or(&0);
                 self.schedule(at, Event::Synced { node, life, write, records });
             }
             Effect::Snapshot { id, task } => {

@@ -198,7 +198,7 @@ impl Shape<'_> {
                 };
                 Message::Append { rpc, vote, prev, entries, commit }
             }
-            10 | 11 => Message::AppendReply { rpc, outcome: self.appended(choices) },
+            10 | 11 => Message::AppendReply { rpc, outcome: self.appended(choices), samples: None },
             12 => self.snapshot_begin(choices, rpc),
             13 => {
                 let data = match choices.coin() {
@@ -207,7 +207,7 @@ impl Shape<'_> {
                 };
                 Message::SnapshotChunk { rpc, offset: choices.number(3), data }
             }
-            14 => Message::SnapshotAck { rpc, received: choices.number(0) },
+            14 => Message::SnapshotAck { rpc, received: choices.number(0), window: None },
             15.. => {
                 let installed = choices.coin().then(|| self.vote(choices, true));
                 Message::SnapshotReply { rpc, installed }
