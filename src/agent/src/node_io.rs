@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use cronclave_consensus::consensus::LogEntries;
 use cronclave_core::consensus::Settled;
 use cronclave_core::driver::World;
 use cronclave_core::id::{ClusterId, LogIndex, RequestId};
@@ -25,6 +26,7 @@ use cronclave_net::trust::Vault;
 use cronclave_notify::Notifier;
 use cronclave_providers::discovery::Finder;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::{JoinError, JoinSet};
 
 use crate::call_batches::{Busy, CallBatches};
 use crate::order_secrets;
@@ -100,6 +102,8 @@ pub struct TokioWorld {
     net: Net,
     disk: Option<Disk>,
     storage: Option<ServerStorage>,
+    /// Reads of old log entries, each on a thread that may block.
+    log_reads: JoinSet<LogEntries>,
     exec: Executor,
     replies: BTreeMap<RequestId, oneshot::Sender<Reply>>,
     request_last: u64,
@@ -136,6 +140,7 @@ impl TokioWorld {
             net,
             disk: Some(disk),
             storage,
+            log_reads: JoinSet::new(),
             exec,
             replies: BTreeMap::new(),
             request_last: 0,
@@ -236,6 +241,7 @@ impl TokioWorld {
             biased;
             done = inputs.disk.recv() => Some(done.map_or_else(disk_ended, from_disk)),
             Some(event) = inputs.snapshots.recv() => Some(from_snapshots(event)),
+            Some(read) = self.log_reads.join_next() => Some(from_log_read(read)),
             Some(event) = inputs.archive.recv() => Some(from_archive(event)),
             Some(event) = inputs.net.recv() => Some(from_net(event)),
             Some(event) = inputs.exec.recv() => {
@@ -341,6 +347,9 @@ impl TokioWorld {
         if let Ok(event) = self.inputs.snapshots.try_recv() {
             return Some(from_snapshots(event));
         }
+        if let Some(read) = self.log_reads.try_join_next() {
+            return Some(from_log_read(read));
+        }
         if let Ok(event) = self.inputs.archive.try_recv() {
             return Some(from_archive(event));
         }
@@ -406,6 +415,7 @@ impl World for TokioWorld {
                     self.ready.push_back(Input::DiskFailed { reason: error.to_string() });
                 }
             }
+            Output::ReadLog(read) => drop(self.log_reads.spawn_blocking(|| read.perform())),
             Output::History { upto, changes } => self.ask(|archive| archive.apply(upto, changes)),
             Output::ReadHistory { id, query } => self.ask(|archive| archive.read(id, query)),
             Output::Launch(spec) => self.exec.launch(spec),
@@ -465,6 +475,11 @@ fn from_snapshots(event: SnapshotEvent) -> Input {
         SnapshotEvent::Done { id, done } => Input::SnapshotDone { id, done },
         SnapshotEvent::Failed { reason } => Input::DiskFailed { reason },
     }
+}
+
+fn from_log_read(read: Result<LogEntries, JoinError>) -> Input {
+    let failed = |error| Input::DiskFailed { reason: format!("a read of the log: {error}") };
+    read.map_or_else(failed, Input::LogRead)
 }
 
 fn from_archive(event: ArchiveEvent) -> Input {

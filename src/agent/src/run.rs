@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use cronclave_config::settings::MailTls;
 use cronclave_config::{AgentConfig, Mode};
 use cronclave_consensus::codec::log::LogReader;
+use cronclave_consensus::consensus::BootOptions;
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::dispatch::leader::Patience;
 use cronclave_core::driver::{Turn, World, turn};
@@ -582,8 +583,9 @@ fn boot(
     now: Now,
 ) -> Result<Node, ExitError> {
     let seed = rand::rng().random();
+    let options = BootOptions::default().replaying_through(history).with_log(Some(entries));
     let node =
-        Node::boot_on_disk(config, seed, (&recovered, &mut state, Some(entries)), history, now);
+        Node::boot_with(config, seed, &recovered, options.with_snapshot_state(&mut state), now);
     let mut node = node.map_err(|error| match error {
         BootError::Local(_) | BootError::Consensus(_) => ExitError::Damaged(error.to_string()),
     })?;

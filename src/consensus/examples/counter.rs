@@ -137,7 +137,9 @@ impl Cluster {
                 Effect::MembershipDone { result, .. } => result.expect("the cluster is new"),
                 Effect::Applied { .. } | Effect::StatusChanged | Effect::Settled { .. } => {}
                 // This example asks for no reads, and its log is too short for a snapshot.
-                Effect::ReadIndex { .. } | Effect::Snapshot { .. } => unreachable!(),
+                Effect::ReadIndex { .. } | Effect::Snapshot { .. } | Effect::ReadLog(_) => {
+                    unreachable!()
+                }
                 Effect::Rejected { .. } | Effect::Halt { .. } => panic!("{effect:?}"),
             }
         }

@@ -61,8 +61,9 @@ pub mod collections {
 /// Raft: openraft, hosted without an async runtime.
 pub mod consensus {
     items! { cronclave_consensus::consensus as in_consensus:
-        Appended Ballot BootError Change ChangeError Content Described DurablePosition Effect Engine
-        EngineConfig Entry Follower Inadmissible Lane LogBounds LogId MULTIPLIER_MAX Machine Message
+        Appended Ballot BootError BootOptions Change ChangeError Content Described DurablePosition
+        Effect Engine EngineConfig Entry Follower Inadmissible Lane LogBounds LogId MULTIPLIER_MAX
+        Machine Message
         NotLeader Payload Peer PeerLogState Position Promise ProposeError Reach RescueError Restore
         Role RpcId Settled SnapshotDone SnapshotMeta SnapshotSource SnapshotTask Status Survey
         TaskId TransferError TransferRefused Trust Vote Voters Waiting describe rescue survey

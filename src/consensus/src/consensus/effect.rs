@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use super::channels::lock;
+use super::log_reads::LogRead;
 use super::machine::Machine;
 use super::message::Message;
 use super::peer_log_state::Settled;
@@ -89,6 +90,9 @@ pub enum Effect<M: Machine> {
         /// Reason why the engine cannot continue.
         reason: String,
     },
+    /// Read old entries on another thread, then call [`super::Engine::on_log_read`] with the result.
+    /// Only an engine that was booted with a [reader](super::BootOptions::log) asks for this.
+    ReadLog(LogRead),
 }
 
 /// Reason why a proposal is not, or may not be, in the log.

@@ -13,12 +13,14 @@ use openraft::errors::{
 use openraft::rt::{MpscReceiver as _, WatchReceiver as _};
 use openraft::{Config, RaftMetrics, ReadPolicy};
 
+use super::boot::BootOptions;
 use super::channels::{lock, mpsc, watch};
 use super::config::{BootError, EngineConfig, MULTIPLIER_MAX};
 use super::durable_position::{DurablePosition, Promise};
 use super::effect::{Effect, Effects, NotLeader, ProposeError};
 use super::fast_election::Campaign;
 use super::incoming::Incoming;
+use super::log_reads::LogEntries;
 use super::machine::Machine;
 use super::message::{Message, RpcId};
 use super::network::Net;
@@ -32,7 +34,6 @@ use super::store::{LogStore, StoreLimits, Sync};
 use super::types::{
     Callback, LogId, Payload, Snapshot, SnapshotMeta, TypeConfig, Vote, index_of, term_of,
 };
-use crate::codec::log::LogReader;
 use crate::codec::record::Recovered;
 use crate::codec::{DecodeError, decode};
 use crate::id::{CommandId, LogIndex, NodeId, Term, WriteId};
@@ -156,7 +157,7 @@ impl<M: Machine> Engine<M> {
         recovered: &Recovered,
         now: Mono,
     ) -> Result<Self, BootError> {
-        Self::boot_silent(config, seed, recovered, None, now)
+        Self::boot_with(config, seed, recovered, BootOptions::default(), now)
     }
 
     /// Like [`Engine::boot`], but entries up to and including `told` are
@@ -164,6 +165,7 @@ impl<M: Machine> Engine<M> {
     ///
     /// # Errors
     /// As [`Engine::boot`].
+    #[deprecated(since = "0.7.0", note = "use `boot_with`")]
     pub fn boot_silent(
         config: EngineConfig,
         seed: u64,
@@ -171,32 +173,22 @@ impl<M: Machine> Engine<M> {
         told: Option<LogIndex>,
         now: Mono,
     ) -> Result<Self, BootError> {
-        let mut state = recovered.snapshot.as_ref().map_or(&[][..], |it| &it.data);
-        Self::boot_reading(config, seed, (recovered, &mut state), told, now)
+        let options = BootOptions::default().replaying_through(told);
+        Self::boot_with(config, seed, recovered, options, now)
     }
 
-    /// Like [`Engine::boot_silent`], but the state of the snapshot is read from `state`.
-    #[doc(hidden)]
-    pub fn boot_reading(
+    /// Like [`Engine::boot`], with options.
+    ///
+    /// # Errors
+    /// As [`Engine::boot`].
+    pub fn boot_with(
         config: EngineConfig,
         seed: u64,
-        (recovered, state): (&Recovered, &mut dyn Read),
-        told: Option<LogIndex>,
+        recovered: &Recovered,
+        options: BootOptions<'_>,
         now: Mono,
     ) -> Result<Self, BootError> {
-        Self::boot_on_disk(config, seed, (recovered, state, None), told, now)
-    }
-
-    /// Like [`Engine::boot_reading`]. With a `log`, the entries are read from there and not from
-    /// `recovered`, and old ones do not stay in memory.
-    #[doc(hidden)]
-    pub fn boot_on_disk(
-        config: EngineConfig,
-        seed: u64,
-        (recovered, state, log): (&Recovered, &mut dyn Read, Option<LogReader>),
-        told: Option<LogIndex>,
-        now: Mono,
-    ) -> Result<Self, BootError> {
+        let BootOptions { replay_through, snapshot_state, log } = options;
         let raft_config = config.raft()?;
         let host = Host::with_seed(seed);
         host.set_now(now);
@@ -207,13 +199,15 @@ impl<M: Machine> Engine<M> {
         };
         let store = LogStore::recover(recovered, log, limits, Sync::OnCompletion)
             .map_err(|error| BootError::Log(error.to_string()))?;
-        let mut state = state.take(u64::MAX);
+        let mut in_memory = recovered.snapshot.as_ref().map_or(&[][..], |it| &it.data);
+        let mut state =
+            snapshot_state.map_or(&mut in_memory as &mut dyn Read, |it| it).take(u64::MAX);
         let found = recover_snapshot::<M>(recovered, &mut state, &store)?;
         let may_omit = found.as_ref().is_some_and(|(_, (_, state))| state.may_omit_history());
         let effects = Effects::default();
         let (snapshot, decoded) = found.unzip();
         let tasks = TaskIds::default();
-        let machine = StateMachine::new(tasks.clone(), effects.clone(), snapshot, told);
+        let machine = StateMachine::new(tasks.clone(), effects.clone(), snapshot, replay_through);
         if let Some((meta, state)) = decoded {
             meta.last_log_id.into_iter().for_each(|last| store.follow_snapshot(last));
             machine.keep_decoded(meta, state);
@@ -253,6 +247,7 @@ impl<M: Machine> Engine<M> {
         engine.store.settle_if_fresh();
         engine.start(raft_config)?;
         engine.machine.set_phase(Phase::Live);
+        engine.store.reads.end_boot();
         engine.read_status();
         drop(entered);
         Ok(engine)
@@ -320,6 +315,13 @@ impl<M: Machine> Engine<M> {
         self.quiet_at = None;
         let _entered = self.host.enter();
         self.store.on_persisted(write);
+    }
+
+    /// Passes on the result of an [`Effect::ReadLog`].
+    pub fn on_log_read(&mut self, entries: LogEntries) {
+        self.quiet_at = None;
+        let _entered = self.host.enter();
+        self.store.reads.on_done(entries);
     }
 
     /// Proposes a command. [`Effect::Proposed`] reports the result.
@@ -427,6 +429,9 @@ impl<M: Machine> Engine<M> {
         }
         if let Some((id, task)) = self.net.poll_task() {
             return Some(Effect::Snapshot { id, task });
+        }
+        if let Some(read) = self.store.reads.poll() {
+            return Some(Effect::ReadLog(read));
         }
         let (peer, message) = self.net.poll_send()?;
         Some(Effect::Send { peer, message })

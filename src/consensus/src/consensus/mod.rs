@@ -16,6 +16,8 @@
 //! - Only messages that [`peers`] has checked reach openraft.
 //! - A leader whose lease has expired accepts no proposals and answers no reads, and
 //!   [`Status::leader`] is then empty.
+//! - After the boot, no call waits for a disk.
+//! - Every proposal, read and change of the membership gets a result, unless the engine halts.
 //! - A snapshot is never held in memory: it is a file, and the engine keeps only its name.
 //! - Heartbeats do not wait for writes: a follower answers its leader's heartbeats at once.
 //! - A reply is sent in the session in which its request arrived, or not at all.
@@ -28,6 +30,7 @@
 //!   engine again.
 
 mod appends;
+mod boot;
 mod changes;
 pub(crate) mod channels;
 mod commit_notice;
@@ -40,6 +43,7 @@ mod fast_election;
 mod incoming;
 mod learner_vote;
 mod link;
+mod log_reads;
 mod machine;
 mod message;
 mod network;
@@ -61,11 +65,13 @@ pub mod types;
 mod uncertain_tail;
 mod upkeep;
 
+pub use boot::BootOptions;
 pub use config::{BootError, EngineConfig, LogBounds, MULTIPLIER_MAX};
 pub use content::Content;
 pub use durable_position::{DurablePosition, Promise};
 pub use effect::{Change, ChangeError, Effect, NotLeader, ProposeError, TransferError};
 pub use engine::Engine;
+pub use log_reads::{LogEntries, LogRead};
 pub use machine::Machine;
 pub use message::{Appended, Ballot, Lane, Message, RpcId, TransferRefused};
 pub use peer_log_state::{PeerLogState, Reach, Settled, Trust, Voters, Waiting};

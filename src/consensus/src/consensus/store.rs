@@ -6,7 +6,7 @@
 //! completions, so nothing else has to hold messages back.
 //!
 //! With a [`LogReader`], only the latest entries are in memory. Of the others, the store keeps the
-//! id and the size.
+//! id and the size, and [`log_reads`](super::log_reads) fetches them.
 //!
 //! **Invariants**
 //! - Entries are consecutive, and the first one follows the last purged one.
@@ -16,17 +16,17 @@
 //!   to the next one.
 
 use std::collections::VecDeque;
-use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, rt};
 
 use super::channels::{lock, oneshot};
 use super::durable_position::DurablePosition;
+use super::log_reads::{EntryReader, LogReads, Missing, READ_BYTES};
 use super::runtime::Instant;
 use super::types::{Entry, EntryPayload, LogId, TypeConfig, Vote, index_of, term_of};
 use crate::codec::log::LogReader;
@@ -40,6 +40,7 @@ use crate::planted::{Fault, is_planted};
 #[derive(Clone)]
 pub(crate) struct LogStore {
     inner: Arc<Mutex<Inner>>,
+    pub(super) reads: LogReads,
 }
 
 struct Inner {
@@ -70,7 +71,7 @@ struct Inner {
 /// Limits of a log store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoreLimits {
-    /// Maximum number of bytes of entries that are read for a follower at once.
+    /// Maximum number of bytes of entries in one message to a follower.
     pub(crate) batch_bytes: u64,
     /// Number of bytes at the end of the log that stay in memory.
     pub(crate) cached_bytes: u64,
@@ -129,7 +130,9 @@ pub(crate) enum LogError {
 }
 
 /// Decodes an entry, and checks it against the index and the term in its frame.
-fn decode_entry((index, term, body): &(LogIndex, Term, Bytes)) -> Result<Entry, LogError> {
+pub(super) fn decode_entry(
+    (index, term, body): &(LogIndex, Term, Bytes),
+) -> Result<Entry, LogError> {
     let entry: Entry = decode("log entry", body)?;
     if index_of(&entry.log_id) != *index || term_of(&entry.log_id) != *term {
         return Err(LogError::Mislabelled(index.0));
@@ -181,7 +184,7 @@ impl LogStore {
             }
         }
         inner.footing = inner.stands();
-        Ok(Self { inner: Arc::new(Mutex::new(inner)) })
+        Ok(Self { inner: Arc::new(Mutex::new(inner)), reads: LogReads::default() })
     }
 
     /// Drops the whole log if it does not contain `last`, the last entry of the snapshot.
@@ -357,6 +360,55 @@ impl LogStore {
         }
     }
 
+    /// Returns the id of the entry at `index`, if the log has it but not in memory.
+    pub(super) fn only_on_disk(&self, index: u64) -> Option<LogId> {
+        let inner = lock(&self.inner);
+        let is_evicted = index < inner.first_index() + inner.evicted() as u64;
+        inner.get(index).map(|stored| stored.log_id).filter(|_| is_evicted)
+    }
+
+    /// Returns the part of `range` that the log has.
+    pub(super) fn kept(&self, range: &impl RangeBounds<u64>) -> Range<u64> {
+        let inner = lock(&self.inner);
+        let ((start, end), first) = (inner.slice(range), inner.first_index());
+        first + start as u64..first + end as u64
+    }
+
+    /// Returns the index after the first entries of `range` that fit into one message.
+    pub(super) fn batch_end(&self, range: Range<u64>) -> u64 {
+        let inner = lock(&self.inner);
+        inner.fitting(range, limit(Limit::AppendBytes, inner.limits.batch_bytes)).end
+    }
+
+    /// Adds the entries of `wanted` to `out`, from memory or from those that were read `ahead`, and
+    /// stops at the first one that the log lacks. If it stops at one that is only on the disk, it
+    /// returns what to read next, up to the index `until`.
+    pub(super) fn collect(
+        &self,
+        wanted: Range<u64>,
+        until: u64,
+        ahead: &mut VecDeque<Entry>,
+        out: &mut Vec<Entry>,
+    ) -> Option<Missing> {
+        let inner = lock(&self.inner);
+        let first_cached = inner.first_index() + inner.evicted() as u64;
+        for index in wanted {
+            let log_id = inner.get(index)?.log_id;
+            if let Some(at) = index.checked_sub(first_cached) {
+                ahead.clear();
+                out.push(Entry { log_id, payload: inner.cached[at as usize].clone() });
+            } else if let Some(entry) = ahead.pop_front_if(|entry| entry.log_id == log_id) {
+                out.push(entry);
+            } else {
+                let entries = inner.fitting(index..until.min(first_cached), READ_BYTES);
+                let (start, end) = inner.slice(&entries);
+                let bytes = inner.end_before(end) - inner.end_before(start);
+                return Some(Missing { reader: inner.reader.clone()?, entries, bytes });
+            }
+        }
+        None
+    }
+
     /// Returns the last entry to purge so that at most `bytes` bytes and at most `entries` entries
     /// are kept. Entries above `upto` are never purged.
     pub(crate) fn purgeable(&self, upto: LogIndex, bytes: u64, entries: u64) -> Option<u64> {
@@ -462,26 +514,13 @@ impl Inner {
         }
     }
 
-    /// Returns the entries at the positions from `start` up to `end`.
-    fn read(&self, start: usize, end: usize) -> io::Result<Vec<Entry>> {
-        let (mut entries, mut from_disk) = (Vec::with_capacity(end - start), VecDeque::new());
-        for (position, &Stored { log_id, .. }) in (start..).zip(self.entries.range(start..end)) {
-            if let Some(at) = position.checked_sub(self.evicted()) {
-                entries.push(Entry { log_id, payload: self.cached[at].clone() });
-                continue;
-            }
-            if from_disk.is_empty()
-                && let Some(reader) = &self.reader
-            {
-                from_disk = reader.read(log_id.index)?.into();
-            }
-            let found = from_disk
-                .pop_front()
-                .filter(|it| (it.0, it.1) == (index_of(&log_id), term_of(&log_id)));
-            let found = found.ok_or(LogError::Mislabelled(log_id.index));
-            entries.push(found.and_then(|it| decode_entry(&it)).map_err(io::Error::other)?);
-        }
-        Ok(entries)
+    /// Returns the indexes of the first entries of `range` that have at most `bytes` together. The
+    /// very first one is included whatever its size.
+    fn fitting(&self, range: Range<u64>, bytes: u64) -> Range<u64> {
+        let (start, end) = self.slice(&range);
+        let begin = self.end_before(start);
+        let count = self.entries.range(start..end).take_while(|it| it.end - begin <= bytes).count();
+        range.start..range.start + count.max(1).min(end - start) as u64
     }
 
     /// Removes the entries from the index `from` on.
@@ -576,41 +615,8 @@ impl Inner {
     }
 }
 
-impl RaftLogReader<TypeConfig> for LogStore {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: RB,
-    ) -> Result<Vec<Entry>, io::Error> {
-        let inner = lock(&self.inner);
-        let (start, end) = inner.slice(&range);
-        inner.read(start, end)
-    }
-
-    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(lock(&self.inner).vote)
-    }
-
-    /// Returns at least one entry, and otherwise no more bytes than `batch_bytes`.
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
-        let inner = lock(&self.inner);
-        // Later entries would be sent as if they followed the one before `start`.
-        if inner.is_purged(start) {
-            return Ok(Vec::new());
-        }
-        let (start, end) = inner.slice(&(start..end));
-        let (begin, most) =
-            (inner.end_before(start), limit(Limit::AppendBytes, inner.limits.batch_bytes));
-        let fitting = inner.entries.range(start..end).take_while(|it| it.end - begin <= most);
-        inner.read(start, end.min(start + fitting.count().max(1)))
-    }
-}
-
 impl RaftLogStorage<TypeConfig> for LogStore {
-    type LogReader = Self;
+    type LogReader = EntryReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let inner = lock(&self.inner);
@@ -618,8 +624,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(LogState { last_purged_log_id: inner.purged, last_log_id: last.or(inner.purged) })
     }
 
-    async fn get_log_reader(&mut self) -> Self {
-        self.clone()
+    async fn get_log_reader(&mut self) -> EntryReader {
+        EntryReader::new(self.clone())
     }
 
     /// Saves the vote. Completes when it is durable.

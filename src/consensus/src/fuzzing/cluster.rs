@@ -4,7 +4,7 @@ use std::fmt::Arguments;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::disk::{Disk, LOG};
+use super::disk::{Disk, LOG, TRANSFERS};
 use super::fixtures::{Chance, Tally};
 use super::gossip::Gossip;
 use super::members::{Founding, Leadership};
@@ -13,7 +13,8 @@ use super::safety::{Safety, Seen};
 use super::setup::Setup;
 use crate::codec::record::Record;
 use crate::consensus::{
-    Ballot, Effect, Engine, Inadmissible, Message, PeerLogState, Role, SnapshotTask, Status,
+    Ballot, BootOptions, Effect, Engine, Inadmissible, Message, PeerLogState, Role, SnapshotTask,
+    Status,
 };
 use crate::id::{Boot, CommandId, NodeId};
 use crate::membership::{Formation, Pledge};
@@ -204,9 +205,9 @@ impl Cluster {
             self.safety.on_synced(id, &record);
         }
         let (seed, told) = (self.chance.below(u64::MAX), log.entries.get(2).map(|it| it.0));
-        let mut state = log.snapshot.as_ref().map_or(&[][..], |it| &it.data);
-        let files = (log, &mut state as _, disk.readable.as_ref().map(|it| it.reader()));
-        let engine = Engine::boot_on_disk(self.setup.engine(id), seed, files, told, self.now);
+        let reader = disk.readable.as_ref().map(|it| it.reader());
+        let options = BootOptions::default().replaying_through(told).with_log(reader);
+        let engine = Engine::boot_with(self.setup.engine(id), seed, log, options, self.now);
         let engine = engine.expect("recovery: the engine refuses its own log");
         let peers = self.servers.iter().filter_map(|it| it.process.as_ref());
         let mut promises = peers.filter_map(|it| it.engine.promise_of(id));
@@ -291,6 +292,8 @@ impl Cluster {
         } else if syncs && let Some(pledge) = process.pledging.take() {
             disk.pledge = pledge;
             process.formation.as_mut().expect("it has pledged").on_persisted(self.now);
+        } else if let Some(read) = disk.reads.pop_front_if(|_| kinds & TRANSFERS != 0) {
+            process.engine.on_log_read(read.perform());
         } else if let Some((task_id, task)) = disk.next_task(kinds) {
             if let Some(done) = disk.perform(task, self.setup.chunk_len) {
                 process.engine.on_snapshot_done(task_id, done);
@@ -377,6 +380,7 @@ impl Cluster {
                 self.occurs(slot, Event::Install, matches!(task, SnapshotTask::Install { .. }));
                 self.servers[slot].disk.tasks.push_back((id, task));
             }
+            Effect::ReadLog(read) => self.servers[slot].disk.reads.push_back(read),
             Effect::MembershipDone { .. } => {
                 self.process(slot).leadership.iter_mut().for_each(|it| it.changes.on_change_done());
             }

@@ -17,7 +17,7 @@ use crate::codec::record::{Record, Recovered};
 use crate::codec::snapshot::{History, SnapshotFile};
 use crate::codec::startup::{Contents, StoredNode};
 use crate::codec::superblock::SuperblockWriter;
-use crate::consensus::{SnapshotDone, SnapshotTask, TaskId};
+use crate::consensus::{LogRead, SnapshotDone, SnapshotTask, TaskId};
 use crate::id::{Boot, NodeId, WriteId};
 use crate::membership::Pledge;
 
@@ -37,6 +37,8 @@ pub(super) struct Disk {
     pub(super) writing: Option<(WriteId, Vec<Record>)>,
     pub(super) pledge: Option<Pledge>,
     pub(super) tasks: VecDeque<(TaskId, SnapshotTask)>,
+    /// Reads of old entries. They are held together with transfers.
+    pub(super) reads: VecDeque<LogRead>,
     pub(super) open: BTreeSet<SnapshotFile>,
     /// The kinds of work that complete only when a step says so.
     pub(super) held: u8,
@@ -76,6 +78,7 @@ impl Disk {
             writing: None,
             pledge: None,
             tasks: VecDeque::new(),
+            reads: VecDeque::new(),
             open: BTreeSet::new(),
             held: 0,
             is_full: false,
@@ -190,6 +193,7 @@ impl Disk {
         self.log.set_snapshot(self.snapshots.newest());
         let found = self.log.recover().expect("the log was examined");
         self.readable = Some(MemoryReader::open(&self.log));
+        self.reads.clear();
         let mut is_whole = is_same(&found, &self.synced);
         let mut has_vote = self.synced.vote == found.vote;
         for record in self.writing.take().into_iter().flat_map(|(_, records)| records) {

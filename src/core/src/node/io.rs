@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cronclave_consensus::consensus::{LogEntries, LogRead};
 
 use crate::codec::frame::Lane;
 use crate::codec::record::{Doubt, Record};
@@ -223,6 +224,8 @@ pub enum Input {
     /// The driver has stored these keys and this certificate, and works with them.
     #[doc(hidden)]
     Credentials(Credentials),
+    /// The result of an [`Output::ReadLog`].
+    LogRead(LogEntries),
 }
 
 /// An effect. The driver carries them out in order.
@@ -367,6 +370,9 @@ pub enum Output {
     /// Renew the certificate, or change the keys. Only after [`Input::Credentials`].
     #[doc(hidden)]
     Keys(KeyTask),
+    /// Read old log entries on another thread, and answer with [`Input::LogRead`]. Only a node that
+    /// was booted with a reader of its log asks for this.
+    ReadLog(LogRead),
 }
 
 /// Something that matters to an operator or to a checker of the simulator.

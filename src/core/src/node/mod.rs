@@ -51,7 +51,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_consensus::codec::log::LogReader;
+use cronclave_consensus::consensus::BootOptions;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -143,7 +143,7 @@ impl Node {
         recovered: &Recovered,
         now: Now,
     ) -> Result<Self, BootError> {
-        Self::boot_beside(config, seed, recovered, None, now)
+        Self::boot_with(config, seed, recovered, BootOptions::default(), now)
     }
 
     /// Like [`Node::boot`], for a store that already holds the execution history up to and
@@ -152,6 +152,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::boot`].
+    #[deprecated(since = "0.7.0", note = "use `boot_with`")]
     pub fn boot_beside(
         config: NodeConfig,
         seed: u64,
@@ -159,8 +160,8 @@ impl Node {
         history: Option<LogIndex>,
         now: Now,
     ) -> Result<Self, BootError> {
-        let mut state = recovered.snapshot.as_ref().map_or(&[][..], |it| &it.data);
-        Self::boot_reading(config, seed, (recovered, &mut state), history, now)
+        let options = BootOptions::default().replaying_through(history);
+        Self::boot_with(config, seed, recovered, options, now)
     }
 
     /// Like [`Node::boot_beside`], but the state of the recovered snapshot is read from `state`, so
@@ -168,6 +169,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::boot`].
+    #[deprecated(since = "0.7.0", note = "use `boot_with`")]
     pub fn boot_reading(
         config: NodeConfig,
         seed: u64,
@@ -175,24 +177,27 @@ impl Node {
         history: Option<LogIndex>,
         now: Now,
     ) -> Result<Self, BootError> {
-        Self::boot_on_disk(config, seed, (recovered, state, None), history, now)
+        let options = BootOptions::default().replaying_through(history).with_snapshot_state(state);
+        Self::boot_with(config, seed, recovered, options, now)
     }
 
-    /// Like [`Node::boot_reading`]. With a `log`, the entries are read from there and not from
-    /// `recovered`, and old ones do not stay in memory.
-    #[doc(hidden)]
-    pub fn boot_on_disk(
+    /// Like [`Node::boot`], with options. [`BootOptions::replay_through`] is the last entry whose
+    /// changes the store of the execution history holds already: these are not output again.
+    ///
+    /// # Errors
+    /// As [`Node::boot`].
+    pub fn boot_with(
         config: NodeConfig,
         seed: u64,
-        (recovered, state, log): (&Recovered, &mut dyn Read, Option<LogReader>),
-        history: Option<LogIndex>,
+        recovered: &Recovered,
+        options: BootOptions<'_>,
         now: Now,
     ) -> Result<Self, BootError> {
         let mut rng = StdRng::seed_from_u64(seed);
         let config = Arc::new(config);
         let (storage, mut agent) = Storage::recover(recovered)?;
         agent.start(now.mono);
-        let replica = Replica::boot(&config, &mut rng, (recovered, state, log), history, now.mono)?;
+        let replica = Replica::boot(&config, &mut rng, recovered, options, now.mono)?;
         let is_virgin = recovered.vote.is_none()
             && recovered.entries.is_empty()
             && replica.raft().last.is_none()

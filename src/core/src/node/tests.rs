@@ -183,7 +183,8 @@ impl Bench {
         self.disk.set_snapshot(self.snapshots.newest());
         let recovered = self.disk.recover().unwrap();
         let seed = config.boot.0;
-        let node = Node::boot_beside(config, seed, &recovered, history, self.now);
+        let options = crate::consensus::BootOptions::default().replaying_through(history);
+        let node = Node::boot_with(config, seed, &recovered, options, self.now);
         self.node = node.unwrap();
         self.writes.clear();
         self.launched.clear();

@@ -89,6 +89,7 @@ impl Node {
             Input::SnapshotDone { id, done } => {
                 self.replica.with(|engine| engine.on_snapshot_done(id, done));
             }
+            Input::LogRead(entries) => self.replica.with(|engine| engine.on_log_read(entries)),
             Input::HistoryKept { upto } => self.storage.history_mut().on_kept(upto),
             Input::HistoryRead { id, page } if self.lead.is_reading(id) => {
                 self.lead.on_history_read(id, page);
@@ -288,7 +289,7 @@ impl Node {
     }
 
     /// Handles a Raft message, if the sender belongs to the same cluster. Entries for whose history
-    /// changes this node has no room are dropped. The leader gets no answer and sends them again.
+    /// changes this node has no room are dropped. The leader's next probe shows that.
     fn on_raft(&mut self, from: NodeId, message: consensus::Message) {
         let appends =
             matches!(&message, consensus::Message::Append { entries, .. } if !entries.is_empty());
@@ -385,6 +386,7 @@ impl Node {
                 }
                 self.outputs.push_back(Output::Snapshot { id, task });
             }
+            Effect::ReadLog(read) => self.outputs.push_back(Output::ReadLog(read)),
             Effect::Applied { index, reply } => self.on_applied(index, reply),
             Effect::Proposed { id, result } => {
                 let result = result.map(drop);

@@ -1,8 +1,7 @@
 //! Reads entries back from the segments of a log that is in use: [`LogReader`].
 //!
-//! With a reader, an engine keeps only the end of its log in memory. Like `Storage` in etcd's Raft,
-//! it is called synchronously: at a start, and for a follower that is far behind. It returns only
-//! what the engine itself has written, so the outputs of the engine are the same without it.
+//! With a reader, an engine keeps only the end of its log in memory. It calls the reader only while
+//! it boots. Later reads are effects, which the driver carries out on another thread.
 
 use std::fmt::Debug;
 use std::io::{self, ErrorKind};

@@ -57,7 +57,7 @@ fn a_survivor_leads_alone_with_all_that_its_log_held_and_others_join_it() {
         assert!(world.status(left).term > before.term.unwrap());
 
         // A leader changes its members only after it has committed an entry.
-        world.run_for(std::time::Duration::from_secs(1));
+        world.run_for(Duration::from_secs(1));
         for fresh in [7, 8] {
             world.add(fresh);
             world.engine(left).add_learner(id(fresh), Peer::default());

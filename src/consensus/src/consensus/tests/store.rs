@@ -1,5 +1,6 @@
 //! Tests of the log store and the state machine.
 
+use futures_util::FutureExt;
 use openraft::rt::AsyncRuntime;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -95,7 +96,8 @@ fn entries_are_read_as_they_came_whatever_the_disk_is_doing() {
                     }
                 }
             }
-            let read = store.try_get_log_entries(first as u64..).await.unwrap();
+            let read =
+                store.get_log_reader().await.try_get_log_entries(first as u64..).await.unwrap();
             assert!(read == all[first..], "an entry is another in step {term}");
         }
     });
@@ -112,11 +114,67 @@ fn old_entry_comes_from_the_disk_and_damage_to_it_is_an_error() {
         disk.finish();
         disk.rot(SegmentNumber(1), 500, 1);
         readable.follow(&disk);
-        assert_eq!(store.try_get_log_entries(..).await.unwrap().len(), 9);
+        assert_eq!(store.get_log_reader().await.try_get_log_entries(..).await.unwrap().len(), 9);
         store.on_persisted(write);
-        let error = store.try_get_log_entries(..).await.unwrap_err().to_string();
+        let error =
+            store.get_log_reader().await.try_get_log_entries(..).await.unwrap_err().to_string();
         assert!(error.starts_with("log segment 1 is damaged at byte "), "{error}");
     });
+}
+
+/// Returns a store after its boot, of whose nine entries none is in memory.
+async fn booted_store(disk: &mut MemoryDisk) -> (LogStore, MemoryReader) {
+    let (mut store, readable) = store_on(disk);
+    store.reads.end_boot();
+    store.append((0..9).map(|at| entry(1, at)), IOFlushed::noop()).await.unwrap();
+    sync(&store, disk, &readable);
+    (store, readable)
+}
+
+fn sync(store: &LogStore, disk: &mut MemoryDisk, readable: &MemoryReader) {
+    let (write, records) = store.flush().unwrap();
+    disk.write(&records, None).unwrap();
+    disk.finish();
+    readable.follow(disk);
+    store.on_persisted(write);
+}
+
+#[test]
+fn old_entries_wait_for_the_driver_and_one_read_serves_several_messages() {
+    Host::new(1).block_on(async {
+        let (mut store, _readable) = booted_store(&mut MemoryDisk::new(NodeId(1))).await;
+        let mut reader = store.get_log_reader().await;
+        let mut first = Box::pin(reader.limited_get_log_entries(2, 4));
+        assert!((&mut first).now_or_never().is_none(), "it has read on this thread");
+        store.reads.on_done(store.reads.poll().unwrap().perform());
+        assert_eq!(first.await.unwrap(), [entry(1, 2), entry(1, 3)]);
+        let second = reader.limited_get_log_entries(4, 5).now_or_never();
+        assert_eq!(second.unwrap().unwrap(), [entry(1, 4)]);
+    });
+}
+
+#[test]
+fn an_entry_that_is_replaced_or_purged_during_its_read_is_not_returned() {
+    for is_purged in [false, true] {
+        Host::new(1).block_on(async {
+            let mut disk = MemoryDisk::new(NodeId(1));
+            let (mut store, readable) = booted_store(&mut disk).await;
+            let mut reader = store.get_log_reader().await;
+            let mut read = Box::pin(reader.limited_get_log_entries(5, 6));
+            assert!((&mut read).now_or_never().is_none());
+            let asked = store.reads.poll().unwrap();
+            if is_purged {
+                store.purge(entry(1, 8).log_id).await.unwrap();
+                sync(&store, &mut disk, &readable);
+            } else {
+                store.truncate_after(Some(entry(1, 4).log_id)).await.unwrap();
+                store.append([entry(2, 5)], IOFlushed::noop()).await.unwrap();
+            }
+            store.reads.on_done(asked.perform());
+            let expected = if is_purged { vec![] } else { vec![entry(2, 5)] };
+            assert_eq!(read.await.unwrap(), expected);
+        });
+    }
 }
 
 #[test]
@@ -142,7 +200,8 @@ fn replication_from_a_purged_entry_reads_nothing() {
         store.append((0..9).map(|at| entry(1, at)), IOFlushed::noop()).await.unwrap();
         store.purge(entry(1, 4).log_id).await.unwrap();
         for (start, is_purged) in [(0, true), (4, true), (5, false)] {
-            let entries = store.limited_get_log_entries(start, 9).await.unwrap();
+            let entries =
+                store.get_log_reader().await.limited_get_log_entries(start, 9).await.unwrap();
             assert_eq!(entries.is_empty(), is_purged, "from {start}");
         }
     });

@@ -425,6 +425,7 @@ impl World {
             Effect::Rejected { peer, reason } => {
                 self.log.push((node, Note::Rejected(peer, reason)));
             }
+            Effect::ReadLog(_) => panic!("these engines have their logs in memory"),
             Effect::Halt { reason } => self.log.push((node, Note::Halt(reason))),
         }
     }

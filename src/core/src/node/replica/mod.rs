@@ -4,11 +4,10 @@
 
 mod machine;
 
-use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_consensus::codec::log::LogReader;
+use cronclave_consensus::consensus::BootOptions;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -85,23 +84,22 @@ fn transfer(engine: &mut Engine<Replicated>, to: NodeId) {
 }
 
 impl Replica {
-    /// Starts the engine from the contents of the data directory. `history` is the last entry whose
-    /// changes the store of the execution history holds already.
+    /// Starts the engine from the contents of the data directory.
     ///
     /// # Errors
     /// If records of Raft cannot be read, or contradict each other.
     pub(super) fn boot(
         config: &NodeConfig,
         rng: &mut StdRng,
-        disk: (&Recovered, &mut dyn Read, Option<LogReader>),
-        history: Option<LogIndex>,
+        recovered: &Recovered,
+        options: BootOptions<'_>,
         now: Mono,
     ) -> Result<Self, consensus::BootError> {
         if !config.is_server() {
             return Ok(Self::default());
         }
         let (config, seed) = (engine_config(config), rng.random());
-        let engine = Engine::boot_on_disk(config, seed, disk, history, now)?;
+        let engine = Engine::boot_with(config, seed, recovered, options, now)?;
         let raft = Arc::clone(engine.status());
         Ok(Self { engine: Some(engine), replayed: raft.last, raft, ..Self::default() })
     }
