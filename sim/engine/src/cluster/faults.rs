@@ -52,6 +52,7 @@ impl Sim {
         self.note_step(action);
         self.workload.usage.on_step(action);
         self.act(action);
+        self.transmit();
         self.update_health();
         self.failover.on_action(self.now, action);
     }
@@ -109,21 +110,19 @@ impl Sim {
             Action::Lag(from, to, by) => {
                 self.net.set_lag(self.target(*from), self.target(*to), *by)
             }
-            Action::Hang(from, to) => {
-                let (from, to) = (self.target(*from), self.target(*to));
-                self.hung[to][from] = true;
-                self.hang_links_of(to);
+            Action::Narrow(target, rate) => self.net.narrow(self.target(*target), *rate),
+            Action::NarrowLink(from, to, rate) => {
+                self.net.narrow_link(self.target(*from), self.target(*to), *rate);
             }
+            Action::Hang(from, to) => self.hang(self.target(*from), self.target(*to)),
             Action::Break(a, b) => self.break_sessions(self.target(*a), self.target(*b)),
             Action::Loss(ppm) => self.net.set_loss(*ppm),
             Action::Rest(rest) => self.rest(*rest),
+            Action::Output(len) => self.output_len = *len as usize,
             Action::Tick(secs) => self.set_tick(*secs),
             Action::Burst(target, count) => self.burst(self.target(*target), *count),
             Action::Ask(via, text) => self.ask_for(self.target(*via), text),
-            Action::Pause(target) => {
-                let host = self.target(*target);
-                self.machines[host].is_paused = self.machines[host].host.is_some();
-            }
+            Action::Pause(target) => self.pause(self.target(*target)),
             Action::Suspend(target) => self.suspend(self.target(*target)),
             Action::Resume(target) => self.resume(self.target(*target)),
             Action::Clock(target, clock) => self.set_clock(self.target(*target), *clock),
@@ -427,6 +426,11 @@ impl Sim {
         }
     }
 
+    fn hang(&mut self, from: usize, to: usize) {
+        self.hung[to][from] = true;
+        self.hang_links_of(to);
+    }
+
     /// A new node begins with the sessions that hung before.
     pub(super) fn hang_links_of(&mut self, host: usize) {
         let hung = self.hung[host].clone();
@@ -445,6 +449,10 @@ impl Sim {
                 self.send_all(one);
             }
         }
+    }
+
+    fn pause(&mut self, host: usize) {
+        self.machines[host].is_paused = self.machines[host].host.is_some();
     }
 
     fn suspend(&mut self, host: usize) {
@@ -526,6 +534,7 @@ impl Sim {
             self.publish(host);
             self.resume(host);
             self.heal_disk(host);
+            self.net.widen(host);
             self.set_clock(host, Clock::Well);
             for &other in hosts.iter().filter(|&&other| other != host) {
                 self.mend(host, other);

@@ -208,7 +208,7 @@ impl Sim {
         }
         let Some(process) = machine.processes.remove(&execution) else { return };
         let fails = self.draws.run.chance(self.options.fails * 10_000);
-        let result = match process.killed {
+        let mut result = match process.killed {
             Some(reason) => result(Outcome::Failed, reason, None),
             None if fails => result(Outcome::Failed, "exit status: 3".to_owned(), Some(3)),
             None if process.is_step => RunResult {
@@ -217,6 +217,10 @@ impl Sim {
             },
             None => result(Outcome::Succeeded, String::new(), Some(0)),
         };
+        // Like all faults, an overload ends with the plan.
+        if self.now < self.end {
+            result.output += &"x".repeat(self.output_len.saturating_sub(OUTPUT.len()));
+        }
         let machine = &self.machines[host];
         let is_heard = machine.host.is_some() && machine.life == process.life;
         let is_awaited = machine.host.is_some() && process.awaited == Some(machine.life);

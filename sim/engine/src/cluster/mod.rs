@@ -12,6 +12,7 @@
 //! | `running_node` | one boot of a node, a [`World`](cronclave_core::driver::World) |
 //! | `log_writer`, `snapshots`, `history_store` | how long disks take, and their faults |
 //! | `sessions`, `network` | sessions between nodes, and the fate of packets |
+//! | `bandwidth`, `send_queue` | the time that frames take on narrow links |
 //! | `data_files`, `addresses` | the decision at a start, and lost files; changes of addresses |
 //! | `tunnels` | the way of agents that only dial out |
 //! | `job_processes` | processes of jobs, which outlive their node |
@@ -39,6 +40,7 @@
 mod abstract_states;
 mod addresses;
 mod aims;
+mod bandwidth;
 mod bulk_jobs;
 mod clients;
 pub(crate) mod clock;
@@ -72,6 +74,7 @@ mod receiver;
 pub mod rehearsed;
 mod rollouts;
 mod running_node;
+mod send_queue;
 pub(crate) mod sessions;
 mod situations;
 mod snapshots;
@@ -119,6 +122,8 @@ pub(crate) enum Event {
     Wake { host: usize, life: u64, at: Mono },
     /// A packet arrives.
     Packet { from: usize, to: usize, packet: Packet },
+    /// The last byte of a frame may have left over a narrow link.
+    Transmit,
     /// A sync of the disk is done.
     Synced { host: usize, life: u64 },
     /// The log may have been idle for long enough to be sealed.
@@ -195,6 +200,7 @@ impl Event {
             | Self::Reached(..)
             | Self::Repair(_)
             | Self::Packet { .. }
+            | Self::Transmit
             | Self::NewIdentity { .. }
             | Self::ProcessEnds { .. }
             | Self::Client(_)
@@ -318,6 +324,7 @@ pub(crate) struct Sim {
     now: Mono,
     machines: Vec<Machine>,
     net: Net,
+    bandwidth: bandwidth::Bandwidth,
     tunnels: tunnels::Tunnels,
     /// The bytes that each machine has sent and received.
     traffic: Vec<u64>,
@@ -326,6 +333,8 @@ pub(crate) struct Sim {
     /// The situation in which the next server crashes, and what its disk keeps: see `ambush` in
     /// plans.
     ambush: Option<(During, Keep)>,
+    /// The length of the output that processes leave: see `output` in plans.
+    output_len: usize,
     /// The state at the plan's last `mark`.
     mark: expectations::Mark,
     /// Whether an expectation of the plan is about events of nodes.
@@ -406,6 +415,7 @@ impl Sim {
             (0..count).map(|host| Machine::new(&options, host, &mut draws.boot)).collect();
         Self {
             net: Net::new(&options),
+            bandwidth: bandwidth::Bandwidth::default(),
             tunnels: tunnels::Tunnels::default(),
             traffic: vec![0; count],
             hung: vec![vec![false; count]; count],
@@ -440,6 +450,7 @@ impl Sim {
             now: MONO_BEGIN,
             machines,
             ambush: None,
+            output_len: 0,
             mark: expectations::Mark::default(),
             hears_events: expectations::hears_events(plan),
             due: Vec::new(),
@@ -550,6 +561,7 @@ impl Sim {
             Event::Turn { host, .. } => self.on_turn(host),
             Event::Wake { host, at, .. } => self.on_wake(host, at),
             Event::Packet { from, to, packet } => self.on_packet(from, to, packet),
+            Event::Transmit => self.transmit(),
             Event::Synced { host, .. } => self.on_synced(host),
             Event::Seal { host, .. } => self.on_seal(host),
             Event::Archive { host, .. } => self.on_archive(host),

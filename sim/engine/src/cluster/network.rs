@@ -1,5 +1,6 @@
 //! The fate of packets between two machines: [`Net`].
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::plan::{Options, Range};
@@ -23,6 +24,17 @@ pub(crate) enum Kind {
     Stream,
 }
 
+/// A part of the network whose bandwidth is limited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Bottleneck {
+    /// All that a machine sends.
+    Out(usize),
+    /// One direction between two machines.
+    Link(usize, usize),
+    /// All that a machine receives.
+    In(usize),
+}
+
 /// One direction between two machines.
 #[derive(Clone, Copy, Debug, Default)]
 struct Link {
@@ -37,6 +49,8 @@ pub(crate) struct Net {
     links: Vec<Link>,
     /// Delay of each link between two regions.
     distances: Vec<Duration>,
+    /// The rate of each narrow part, in bytes per second.
+    rates: BTreeMap<Bottleneck, u64>,
     latency: Range,
     loss: u32,
     duplicate: u32,
@@ -63,6 +77,7 @@ impl Net {
             distances: (0..count * count)
                 .map(|at| options.distance(at / count, at % count))
                 .collect(),
+            rates: BTreeMap::new(),
             latency: options.latency,
             loss: options.loss,
             duplicate: options.duplicate,
@@ -84,6 +99,52 @@ impl Net {
     /// Repairs one direction of a link.
     pub(crate) fn mend(&mut self, from: usize, to: usize) {
         *self.link(from, to) = Link::default();
+        self.rates.remove(&Bottleneck::Link(from, to));
+    }
+
+    /// Limits one direction of a link to `rate` bytes per second.
+    pub(crate) fn narrow_link(&mut self, from: usize, to: usize, rate: u32) {
+        self.rates.insert(Bottleneck::Link(from, to), rate.into());
+    }
+
+    /// Limits what a machine sends, and what it receives, to `rate` bytes per second each.
+    pub(crate) fn narrow(&mut self, host: usize, rate: u32) {
+        self.rates
+            .extend([Bottleneck::Out(host), Bottleneck::In(host)].map(|it| (it, rate.into())));
+    }
+
+    /// Ends [`Net::narrow`].
+    pub(crate) fn widen(&mut self, host: usize) {
+        self.rates.remove(&Bottleneck::Out(host));
+        self.rates.remove(&Bottleneck::In(host));
+    }
+
+    /// Returns whether any link or machine is narrow.
+    pub(super) fn has_bottleneck(&self) -> bool {
+        !self.rates.is_empty()
+    }
+
+    /// Returns the narrow parts between two machines, each with its bytes per second.
+    pub(super) fn bottlenecks(
+        &self,
+        from: usize,
+        to: usize,
+    ) -> impl Iterator<Item = (Bottleneck, u64)> {
+        let parts = [Bottleneck::Out(from), Bottleneck::Link(from, to), Bottleneck::In(to)];
+        parts.into_iter().filter_map(|part| Some((part, *self.rates.get(&part)?)))
+    }
+
+    /// Returns whether the bandwidth from one machine to another is limited.
+    pub(super) fn is_narrow(&self, from: usize, to: usize) -> bool {
+        self.bottlenecks(from, to).next().is_some()
+    }
+
+    /// Returns the longest usual round trip between two machines, without the time in queues.
+    pub(super) fn round_trip(&self, a: usize, b: usize) -> Duration {
+        let way = |at: usize| self.links[at].lag + self.distances[at];
+        way(a * self.count + b)
+            + way(b * self.count + a)
+            + Duration::from_micros(self.latency.to) * 2
     }
 
     /// Sets an additional delay.
@@ -101,9 +162,11 @@ impl Net {
         self.links[from * self.count + to].is_cut
     }
 
-    /// Returns whether one direction of a link is neither cut nor slow.
+    /// Returns whether one direction of a link is not cut, slow or narrow.
     pub(crate) fn is_sound(&self, from: usize, to: usize) -> bool {
-        !self.is_cut(from, to) && self.links[from * self.count + to].lag.is_zero()
+        !self.is_cut(from, to)
+            && self.links[from * self.count + to].lag.is_zero()
+            && !self.is_narrow(from, to)
     }
 
     /// Returns how many of a million packets are lost.

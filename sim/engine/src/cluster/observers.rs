@@ -330,7 +330,7 @@ impl Sim {
                 let staying: Vec<usize> = all.filter(|it| !self.is_departing(*it)).collect();
                 staying.into_iter().for_each(|host| self.checkers.calm(now, host));
             }
-            Action::Loss(_) | Action::Partition(_) | Action::Isolate(..) => {
+            Action::Loss(_) | Action::Partition(_) | Action::Isolate(..) | Action::Narrow(..) => {
                 all.for_each(|host| self.checkers.disturb(now, host));
             }
             // Those that have to dial a server are cut off from it until its name follows.

@@ -344,7 +344,9 @@ impl Sim {
         };
         let Some(call) = self.protocol.calls.remove(&(conn, to, rpc)) else { return Ok(()) };
         let (Call { term, .. }, me) = (call, self.machines[from].config.id());
-        if call.ballot != Some(Ballot::Pre) && !self.net.is_cut(from, to) {
+        // An answer that waits for a narrow link may leave after the link is repaired.
+        let may_arrive = !self.net.is_cut(from, to) || self.net.has_bottleneck();
+        if call.ballot != Some(Ballot::Pre) && may_arrive {
             let answer = Answer { term, at: (self.now, self.clock_of(to)) };
             let known = self.protocol.answers.entry((to, me)).or_insert(answer);
             *known = Answer { term: known.term.max(term), ..answer };

@@ -493,6 +493,7 @@ impl Sim {
     }
 
     pub(super) fn send_all(&mut self, index: usize) {
+        self.queue_frames(index);
         let now = self.now;
         let Some(host) = &mut self.machines[index].host else { return };
         for (to, packet) in host.links.flush(now) {

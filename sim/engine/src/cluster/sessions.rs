@@ -2,7 +2,8 @@
 //!
 //! Everything that a turn sends over a session is one packet with a number. The receiver waits a
 //! moment for a missing packet. If it does not come, the session ends, like a broken stream. A side
-//! that hears nothing for [`SILENCE_MAX`] ends the session, too.
+//! that hears nothing for [`SILENCE_MAX`] ends the session, too. On a narrow link, frames wait
+//! in a [queue](super::bandwidth) before they become packets.
 //!
 //! **Invariants**
 //! - A session delivers frames in the order of their lanes, each once, without a gap.
@@ -31,6 +32,9 @@ const OVERTAKEN_MAX: Duration = Duration::from_millis(50);
 
 /// Id of a connection, unique in the simulation.
 pub(crate) type ConnId = u64;
+
+/// Payloads of frames, each with its lane.
+pub(crate) type Frames = Vec<(Lane, Bytes)>;
 
 /// A packet.
 #[derive(Clone, Debug)]
@@ -131,7 +135,7 @@ struct Conn {
     held: Vec<Bytes>,
     heard: Mono,
     spoke: Mono,
-    waiting: Vec<(Lane, Bytes)>,
+    waiting: Frames,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,6 +188,36 @@ impl Links {
             }
         }
         packets
+    }
+
+    /// Removes the frames that [`Links::flush`] would send over the selected connections. Returns
+    /// them by connection, with its peer.
+    pub(crate) fn take_waiting(
+        &mut self,
+        is_selected: impl Fn(ConnId, usize) -> bool,
+    ) -> Vec<(ConnId, usize, Frames)> {
+        let busy = self.conns.iter_mut().filter(|(_, conn)| !conn.waiting.is_empty());
+        let selected = busy.filter(|(id, conn)| is_selected(**id, conn.peer));
+        selected.map(|(&id, conn)| (id, conn.peer, std::mem::take(&mut conn.waiting))).collect()
+    }
+
+    /// Returns the next packet of a connection with these frames in this order, and its receiver.
+    /// Returns `None` if there are no frames.
+    pub(crate) fn packet_of(
+        &mut self,
+        now: Mono,
+        id: ConnId,
+        frames: Frames,
+    ) -> Option<(usize, Packet)> {
+        let conn = self.conns.get_mut(&id)?;
+        (!frames.is_empty()).then(|| conn.packet_of(now, id, frames))
+    }
+
+    /// Ends a connection from this side. The other side notices it.
+    pub(crate) fn abort(&mut self, id: ConnId, reason: &str) -> Vec<Input> {
+        let peer = self.conns.get(&id).map(|conn| conn.peer);
+        self.outgoing.extend(peer.map(|peer| (peer, Packet::Reset { conn: id })));
+        self.end(id, reason)
     }
 
     /// A packet has arrived from another machine.
@@ -338,13 +372,7 @@ impl Links {
                 self.outgoing.push(conn.pack(now, id));
             }
         }
-        let mut inputs = Vec::new();
-        for (id, reason) in over {
-            let peer = self.conns.get(&id).map(|conn| conn.peer);
-            self.outgoing.extend(peer.map(|peer| (peer, Packet::Reset { conn: id })));
-            inputs.extend(self.end(id, reason));
-        }
-        inputs
+        over.into_iter().flat_map(|(id, reason)| self.abort(id, reason)).collect()
     }
 
     fn end(&mut self, id: ConnId, reason: &str) -> Vec<Input> {
@@ -376,7 +404,12 @@ impl Conn {
 
     fn pack(&mut self, now: Mono, conn: ConnId) -> (usize, Packet) {
         self.waiting.sort_by_key(|(lane, _)| *lane);
-        let frames = self.waiting.drain(..).map(|(_, payload)| payload).collect();
+        let frames = std::mem::take(&mut self.waiting);
+        self.packet_of(now, conn, frames)
+    }
+
+    fn packet_of(&mut self, now: Mono, conn: ConnId, frames: Frames) -> (usize, Packet) {
+        let frames = frames.into_iter().map(|(_, payload)| payload).collect();
         let number = self.send_next;
         self.send_next += 1;
         self.spoke = now;

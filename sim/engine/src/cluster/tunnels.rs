@@ -44,6 +44,14 @@ impl Tunnels {
         }
     }
 
+    /// Returns the links that the packets of a connection cross from one of its ends to the other.
+    pub(super) fn hops(&self, conn: ConnId, from: usize, to: usize) -> Vec<(usize, usize)> {
+        match self.relayed.get(&conn) {
+            Some(&(relay, _)) => vec![(from, relay), (relay, to)],
+            None => vec![(from, to)],
+        }
+    }
+
     /// Returns the number of tunnels that a machine has opened.
     pub(super) fn opened_by(&self, host: usize) -> u64 {
         self.last.get(&host).map_or(0, |(_, count)| *count)

@@ -262,7 +262,7 @@ pub enum Action {
     Disk(Target, Disk),
     /// Cuts the link from the first to the second.
     Cut(Target, Target),
-    /// Ends [`Action::Cut`].
+    /// Ends all faults of the link from the first to the second.
     Mend(Target, Target),
     /// Only machines of the same block can reach each other. Agents and spares that are not named
     /// belong to the first block.
@@ -273,6 +273,11 @@ pub enum Action {
     Rejoin(Target),
     /// Packets from the first to the second take this much longer.
     Lag(Target, Target, Duration),
+    /// Until it is healed, the machine sends at most this many bytes per second over all its
+    /// sessions, and receives at most as many.
+    Narrow(Target, u32),
+    /// The link from the first to the second carries at most this many bytes per second.
+    NarrowLink(Target, Target, u32),
     /// Sessions from the first to the second hang: what is sent does not arrive.
     Hang(Target, Target),
     /// Ends all sessions between the two.
@@ -281,6 +286,8 @@ pub enum Action {
     Loss(u32),
     /// From now on, clients pause this long between two requests.
     Rest(Range),
+    /// From now on, each process leaves this many bytes of output, and at least one line.
+    Output(u32),
     /// From now on, the job that every run has is due at this interval in seconds. Before, it is
     /// due each second.
     Tick(u32),
@@ -331,6 +338,7 @@ impl Action {
         let is_load = matches!(
             self,
             Self::Rest(_)
+                | Self::Output(_)
                 | Self::Tick(_)
                 | Self::Burst(..)
                 | Self::Ask(..)
@@ -346,6 +354,7 @@ impl Action {
             Self::Mark
             | Self::NoAmbush
             | Self::Rest(_)
+            | Self::Output(_)
             | Self::Tick(_)
             | Self::Burst(..)
             | Self::Ask(..)
@@ -383,6 +392,8 @@ impl Action {
             | Self::Partition(_)
             | Self::Isolate(..)
             | Self::Lag(..)
+            | Self::Narrow(..)
+            | Self::NarrowLink(..)
             | Self::Hang(..)
             | Self::Break(..)
             | Self::Loss(_)

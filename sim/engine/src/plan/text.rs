@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use cronclave_core::jobs::execution::OUTPUT_LEN_MAX;
 use cronclave_core::state::level::Level;
 
 use super::options_text::number;
@@ -97,15 +98,7 @@ impl fmt::Display for Action {
             Self::Detach(target) => write!(f, "detach {target}"),
             Self::Attach(target) => write!(f, "attach {target}"),
             Self::Rot(target, place) => write!(f, "rot {target} {place}"),
-            Self::Disk(target, disk) => match disk {
-                Disk::Full => write!(f, "disk {target} full"),
-                Disk::Slow(factor) => write!(f, "disk {target} slow={factor}"),
-                Disk::Hang => write!(f, "disk {target} hang"),
-                Disk::FailSync => write!(f, "disk {target} fail-sync"),
-                Disk::FailRead => write!(f, "disk {target} fail-read"),
-                Disk::FailExec => write!(f, "disk {target} fail-exec"),
-                Disk::Well => write!(f, "disk {target} well"),
-            },
+            Self::Disk(target, disk) => write!(f, "disk {target} {disk}"),
             Self::Cut(from, to) => write!(f, "cut {from} {to}"),
             Self::Mend(from, to) => write!(f, "mend {from} {to}"),
             Self::Partition(blocks) => {
@@ -115,10 +108,13 @@ impl fmt::Display for Action {
             Self::Isolate(target, way) => write!(f, "isolate {target} {way}"),
             Self::Rejoin(target) => write!(f, "rejoin {target}"),
             Self::Lag(from, to, by) => write!(f, "lag {from} {to} {}", Seconds(*by)),
+            Self::Narrow(target, rate) => write!(f, "narrow {target} {rate}"),
+            Self::NarrowLink(from, to, rate) => write!(f, "narrow {from} {to} {rate}"),
             Self::Hang(from, to) => write!(f, "hang {from} {to}"),
             Self::Break(a, b) => write!(f, "break {a} {b}"),
             Self::Loss(ppm) => write!(f, "loss {ppm}"),
             Self::Rest(rest) => write!(f, "rest {rest}"),
+            Self::Output(len) => write!(f, "output {len}"),
             Self::Tick(secs) => write!(f, "tick {secs}"),
             Self::Burst(target, count) => write!(f, "burst {target} {count}"),
             Self::Ask(target, request) => write!(f, "ask {target} {request}"),
@@ -226,6 +222,23 @@ fn burst(count: &str) -> Result<u32, String> {
     }
 }
 
+/// Heartbeats alone need about this many bytes per second.
+const RATE_MIN: u32 = 1_000;
+
+fn rate(text: &str) -> Result<u32, String> {
+    match number(text)? {
+        rate @ RATE_MIN.. => Ok(rate),
+        rate => Err(format!("{rate} bytes per second: a link carries at least {RATE_MIN}")),
+    }
+}
+
+fn output_len(text: &str) -> Result<u32, String> {
+    match number::<u32>(text)? {
+        len if len as usize <= OUTPUT_LEN_MAX => Ok(len),
+        len => Err(format!("{len} bytes: an output has at most {OUTPUT_LEN_MAX}")),
+    }
+}
+
 impl FromStr for Action {
     type Err = String;
 
@@ -267,10 +280,15 @@ impl FromStr for Action {
             ["isolate", host, way] => Self::Isolate(target(host)?, way.parse()?),
             ["rejoin", host] => Self::Rejoin(target(host)?),
             ["lag", from, to, by] => Self::Lag(target(from)?, target(to)?, seconds(by)?),
+            ["narrow", host, bytes] => Self::Narrow(target(host)?, rate(bytes)?),
+            ["narrow", from, to, bytes] => {
+                Self::NarrowLink(target(from)?, target(to)?, rate(bytes)?)
+            }
             ["hang", from, to] => Self::Hang(target(from)?, target(to)?),
             ["break", a, b] => Self::Break(target(a)?, target(b)?),
             ["loss", ppm] => Self::Loss(number(ppm)?),
             ["rest", range] => Self::Rest(range.parse()?),
+            ["output", len] => Self::Output(output_len(len)?),
             ["tick", secs] => match number(secs)? {
                 0 => return Err("tick 0: at least 1 second".to_owned()),
                 secs => Self::Tick(secs),
@@ -328,6 +346,20 @@ impl FromStr for Setting {
                 "{text:?}: raft-multiplier=N, snapshot-kb=N, level=N, max-runs=N or \
                  upgrade-hold=true"
             )),
+        }
+    }
+}
+
+impl fmt::Display for Disk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Full => f.write_str("full"),
+            Self::Slow(factor) => write!(f, "slow={factor}"),
+            Self::Hang => f.write_str("hang"),
+            Self::FailSync => f.write_str("fail-sync"),
+            Self::FailRead => f.write_str("fail-read"),
+            Self::FailExec => f.write_str("fail-exec"),
+            Self::Well => f.write_str("well"),
         }
     }
 }
@@ -457,6 +489,7 @@ impl Action {
             | Self::LoseSpare
             | Self::Loss(_)
             | Self::Rest(_)
+            | Self::Output(_)
             | Self::Tick(_)
             | Self::Admin(_)
             | Self::Apply(_)
@@ -481,6 +514,7 @@ impl Action {
             | Self::Burst(target, _)
             | Self::Ask(target, _)
             | Self::Isolate(target, _)
+            | Self::Narrow(target, _)
             | Self::Rejoin(target)
             | Self::Pause(target)
             | Self::Suspend(target)
@@ -494,6 +528,7 @@ impl Action {
             | Self::Mend(a, b)
             | Self::Copy(a, b)
             | Self::Lag(a, b, _)
+            | Self::NarrowLink(a, b, _)
             | Self::Hang(a, b)
             | Self::Break(a, b) => vec![*a, *b],
             Self::Partition(blocks) => blocks.concat(),
@@ -575,6 +610,9 @@ t=16.000 partition @0,@1 @2,@3,@4
 t=16.000 isolate n1 in
 t=16.000 rejoin n1
 t=16.000 lag n1 n2 0.250
+t=16.000 narrow @0 2500000
+t=16.000 narrow n1 n2 125000
+t=16.000 output 200000
 t=16.000 hang n1 n2
 t=16.000 break n1 n2
 t=16.000 loss 5000
@@ -603,7 +641,7 @@ t=30.000 end
         assert_eq!(plan.to_string(), TEXT);
         assert_eq!(plan.options.servers, 5);
         assert_eq!(plan.end, Duration::from_secs(30));
-        assert_eq!(plan.steps.len(), 54);
+        assert_eq!(plan.steps.len(), 57);
     }
 
     #[test]
@@ -626,6 +664,8 @@ t=30.000 end
         assert!(told("plan 1\nservers 8\nt=3 end").contains("1 to 7"));
         assert!(told("plan 1\nt=1 config n1 raft-multiplier=11\nt=3 end").contains("1 to 10"));
         assert!(told("plan 1\nt=1 burst n1 5000\nt=3 end").contains("from 1 to 1000"));
+        assert!(told("plan 1\nt=1 narrow n1 0\nt=3 end").contains("at least 1000"));
+        assert!(told("plan 1\nt=1 output 300000\nt=3 end").contains("at most 256000"));
         assert!(told("plan 1").contains("end"));
         assert!(told("").contains("a plan begins"));
     }

@@ -131,6 +131,8 @@ fn is_lasting(action: &Action) -> bool {
         | Action::Partition(_)
         | Action::Isolate(..)
         | Action::Lag(..)
+        | Action::Narrow(..)
+        | Action::NarrowLink(..)
         | Action::Hang(..)
         | Action::Pause(_)
         | Action::Expel(_)
@@ -160,13 +162,21 @@ fn mends(action: &Action, broken: &Action) -> bool {
     match (action, broken) {
         (Action::HealAll, _) => true,
         (Action::Heal(targets), _) => broken.targets().iter().all(|it| targets.contains(it)),
-        (Action::Mend(from, to), Action::Cut(a, b) | Action::Lag(a, b, _) | Action::Hang(a, b)) => {
-            (from, to) == (a, b)
-        }
+        (
+            Action::Mend(from, to),
+            Action::Cut(a, b)
+            | Action::Lag(a, b, _)
+            | Action::NarrowLink(a, b, _)
+            | Action::Hang(a, b),
+        ) => (from, to) == (a, b),
         (Action::Rejoin(host), Action::Isolate(alone, _)) => host == alone,
         (
             Action::Rejoin(host),
-            Action::Cut(..) | Action::Lag(..) | Action::Hang(..) | Action::Partition(_),
+            Action::Cut(..)
+            | Action::Lag(..)
+            | Action::NarrowLink(..)
+            | Action::Hang(..)
+            | Action::Partition(_),
         ) => broken.targets().len() == 2 && broken.targets().contains(host),
         (Action::Resume(host), Action::Pause(paused) | Action::Suspend(paused)) => host == paused,
         (Action::Disk(host, Disk::Well), Action::Disk(faulty, _)) => host == faulty,
@@ -234,6 +244,13 @@ mod tests {
     fn a_heal_mends_what_lies_among_its_machines() {
         let lines = [(1, "cut n1 n2"), (1, "cut n1 n3"), (1, "isolate n2 both"), (3, "heal n1,n2")];
         assert_eq!(untils(&lines), [then(3), Until::Open, then(3)]);
+    }
+
+    #[test]
+    fn narrow_link_is_mended_and_narrow_machine_is_healed() {
+        let lines =
+            [(1, "narrow n1 n2 9000"), (1, "narrow n1 9000"), (2, "mend n1 n2"), (3, "heal n1")];
+        assert_eq!(untils(&lines), [then(2), then(3)]);
     }
 
     #[test]
