@@ -62,7 +62,7 @@ impl Class {
         match checker {
             "halts" | "unwinds" => Self::Crash,
             "progress" | "service" | "settles" | "answers" | "writes" | "workload" | "spins"
-            | "failover" | "promptness" | "dialling out" => Self::Liveness,
+            | "failover" | "promptness" | "dialling out" | "slow commits" => Self::Liveness,
             _ => Self::Correctness,
         }
     }

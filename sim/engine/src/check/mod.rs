@@ -56,7 +56,7 @@
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
 //! `protocol`, `voter changes`, `member requests`,
 //! `spins`, `levels`, `workload`, `failover`, `promptness`, `reports`, `history queries`, `copies`,
-//! `dialling out`, `cluster clock`, `failed syncs` and `stops`.
+//! `dialling out`, `cluster clock`, `failed syncs`, `slow commits`, `wasted traffic` and `stops`.
 
 mod applied_entry;
 mod checkers;

@@ -73,6 +73,7 @@ impl Sim {
         // Messages are compared with the state in which their sender has made them.
         let payloads = frames.iter().map(|(_, payload)| payload.clone()).collect();
         self.check_packet(host, peer, &Packet::Data { conn, number: 0, frames: payloads });
+        frames.iter().for_each(|frame| self.check_repeats(id, peer, frame));
         let new = || Flow { peer, queue: SendQueue::default(), rate: 0 };
         let queue = &mut self.bandwidth.flows.entry(id).or_insert_with(new).queue;
         queue.push(frames);
@@ -98,14 +99,28 @@ impl Sim {
         let mut flows = std::mem::take(&mut self.bandwidth.flows);
         flows.retain(|&(host, conn), flow| {
             let node = self.machines[host].host.as_mut();
-            let Some(node) = node.filter(|it| it.links.has(conn)) else { return false };
+            let Some(node) = node.filter(|it| it.links.has(conn)) else {
+                self.wasted_traffic.on_end((host, conn));
+                return false;
+            };
             let departed = flow.queue.transmit(flow.rate, elapsed);
+            for (lane, _) in &departed {
+                self.wasted_traffic.on_departure((host, conn), *lane);
+            }
             if let Some((to, packet)) = node.links.packet_of(now, conn, departed) {
                 self.send(host, to, packet);
             }
             flow.queue.len() > 0
         });
         self.bandwidth.flows = flows;
+    }
+
+    /// Returns how long the queued frames from one machine to another take at their present rate.
+    pub(super) fn time_in_queue(&self, from: usize, to: usize) -> Duration {
+        let flows =
+            self.bandwidth.flows.iter().filter(|(id, flow)| (id.0, flow.peer) == (from, to));
+        let micros = flows.map(|(_, flow)| flow.queue.len() * 1_000_000 / flow.rate.max(1));
+        Duration::from_micros(micros.max().unwrap_or(0))
     }
 
     /// Sets the rate of each queue, and schedules the next departure of a frame.

@@ -2,7 +2,8 @@
 //!
 //! The machines *in service* run, have no fault, reach each other, and include a quorum of the
 //! voters. The other machines may be broken in any way. After [`RECOVERY`], the machines in service
-//! have to do all that users wait for: see [`service`](crate::check::runs::service).
+//! have to do all that users wait for: see [`service`](crate::check::runs::service). A quorum
+//! that is only slow has [longer bounds](super::slow_commits).
 
 use std::time::Duration;
 
@@ -165,10 +166,15 @@ impl Sim {
 
     /// Returns whether a node runs on the machine, is meant to stay, and has no fault of its own.
     pub(super) fn is_well(&self, host: usize) -> bool {
+        self.machines[host].disk_faults.slow == 0 && self.works(host)
+    }
+
+    /// Returns whether a machine is well, or only has a slow disk.
+    pub(super) fn works(&self, host: usize) -> bool {
         let machine = &self.machines[host];
         let Some(node) = &machine.host else { return false };
         let disk = machine.disk_faults;
-        let has_bad_disk = disk.is_full || disk.hangs || disk.slow > 0 || disk.fails_sync;
+        let has_bad_disk = disk.is_full || disk.hangs || disk.fails_sync;
         let off_max = CLOCK_OFF_MAX + Duration::from_millis(self.options.skew.into());
         let has_bad_clock = machine.clock.drifts() || machine.clock.off(self.now) > off_max;
         let is_unwanted = self.is_departing(host) || machine.is_expelled || machine.is_copy();

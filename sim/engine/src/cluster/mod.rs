@@ -25,6 +25,7 @@
 //! | `credentials` | join tokens, certificates and keys, with their checker |
 //! | `copies` | copies of data directories |
 //! | `failover`, `promptness`, `node_checks` | checkers that know machines, links and clocks |
+//! | `slow_commits`, `wasted_traffic` | checkers of clusters with slow disks and narrow links |
 //! | `operator`, `history_queries` | whether nodes report the truth, and answer each query |
 //! | `tolerance` | whether the cluster can lose as many servers as it says |
 //! | `health` | which machines are well, and so have to work |
@@ -77,10 +78,12 @@ mod running_node;
 mod send_queue;
 pub(crate) mod sessions;
 mod situations;
+mod slow_commits;
 mod snapshots;
 mod tolerance;
 mod tunnels;
 mod voter_changes;
+mod wasted_traffic;
 pub(crate) mod workload;
 
 use std::time::Duration;
@@ -363,6 +366,8 @@ pub(crate) struct Sim {
     states: abstract_states::AbstractStates,
     health: health::Health,
     failover: failover::Failover,
+    slow_commits: slow_commits::SlowCommits,
+    wasted_traffic: wasted_traffic::WastedTraffic,
     aims: aims::Aims,
     protocol: protocol::Protocol,
     voter_changes: voter_changes::VoterChanges,
@@ -437,6 +442,8 @@ impl Sim {
             states: abstract_states::AbstractStates::default(),
             health: health::Health::default(),
             failover: failover::Failover::default(),
+            slow_commits: slow_commits::SlowCommits::default(),
+            wasted_traffic: wasted_traffic::WastedTraffic::default(),
             aims: aims::Aims::default(),
             protocol: protocol::Protocol::default(),
             voter_changes: voter_changes::VoterChanges::default(),

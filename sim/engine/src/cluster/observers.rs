@@ -379,6 +379,7 @@ impl Sim {
         if self.is_watched {
             self.update_health();
             self.check_service();
+            self.check_slow_commits();
             self.check_changes_end();
             self.check_tunnels();
             self.check_credentials();

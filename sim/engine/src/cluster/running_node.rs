@@ -53,6 +53,8 @@ pub(crate) struct RunningNode {
     pub(super) has_new_voters: bool,
     /// Whether a part of a snapshot has arrived that is not installed yet.
     pub(super) is_receiving: bool,
+    /// The position of the last part of a snapshot that has arrived.
+    pub(super) received: u64,
     /// Whether its newest snapshot is damaged, because it was read during the fault `fail-read`.
     pub(super) has_bad_snapshot: bool,
     /// Snapshots that another server is reading.
@@ -146,6 +148,7 @@ impl RunningNode {
             is_installing: false,
             has_new_voters: false,
             is_receiving: false,
+            received: 0,
             has_bad_snapshot: false,
             sending: BTreeSet::new(),
             open: BTreeMap::new(),
@@ -525,6 +528,7 @@ impl Sim {
             }
             return;
         };
+        let conn = packet.conn();
         let mut inputs = host.links.on_packet(now, from, packet);
         for input in &mut inputs {
             if let Input::Datagram { from: addr, .. } = input {
@@ -539,6 +543,7 @@ impl Sim {
             }
         }
         self.recall_inputs(to, &inputs);
+        self.note_rejections(to, conn, &inputs);
         self.give_all(to, inputs);
         self.send_all(to);
     }

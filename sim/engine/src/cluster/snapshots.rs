@@ -91,7 +91,7 @@ impl Sim {
         let Some(host) = &mut self.machines[index].host else { return };
         match task {
             SnapshotTask::Receive { offset, .. } => {
-                host.is_receiving = true;
+                (host.is_receiving, host.received) = (true, *offset);
                 if *offset > 0 {
                     self.checkers.note(Situation::SnapshotInChunks);
                 }

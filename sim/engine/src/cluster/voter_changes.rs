@@ -20,7 +20,7 @@ const REPLACED_AFTER: Duration = Duration::from_secs(4);
 /// A leader knows what a server has been telling it for this long.
 pub(super) const KNOWN_AFTER: Duration = Duration::from_millis(600);
 /// A server whose write takes longer is not healthy.
-const STALLED_AFTER: Duration = Duration::from_secs(5);
+pub(super) const STALLED_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct VoterChanges {

@@ -306,6 +306,9 @@ ChangedTwiceWhileDue = "job changed twice while several times are due",
     StoppedWithProposal = "server stopped with a proposed write",
     WrongClocksOutvote = "minority of wrong clocks outnumbers the others at an election",
     AppliedBeforeStatus = "leader applied an entry before its status shows the commit",
+    QuorumSyncsSlowly = "quorum needs a disk whose syncs take a second",
+    EntriesQueued = "entries queued behind others on a narrow link",
+    SnapshotQueued = "snapshot sent over a narrow link",
 }
 
 /// Counts of all situations.

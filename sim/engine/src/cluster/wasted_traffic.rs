@@ -1,0 +1,253 @@
+//! The checker `wasted traffic`: a node sends nothing again that still waits for a narrow link.
+//!
+//! A session delivers each frame or ends. So within one session and term, a second copy of an
+//! entry, a part of a snapshot, an order, a result or a forwarded write only makes the queue
+//! longer. A node may repeat what has left its machine, and all that follows something which the
+//! receiver has rejected.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+
+use bytes::Bytes;
+use cronclave_core::codec::decode;
+use cronclave_core::codec::frame::Lane;
+use cronclave_core::consensus::{Appended, Message as Raft};
+use cronclave_core::dispatch::message::{Message as Dispatch, Progress, Report};
+use cronclave_core::id::{CommandId, ExecutionId};
+use cronclave_core::node::io::Input;
+use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::planted::stress::Rare;
+
+use super::Sim;
+use super::bandwidth::FlowId;
+use super::machine::host_name;
+use super::sessions::ConnId;
+use crate::check::coverage::Situation;
+
+const CHECKER: &str = "wasted traffic";
+
+/// Something that a session has to carry only once in a term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Item {
+    /// The log entry with this index.
+    Entry(u64),
+    /// The announcement of the snapshot with this checksum, or its chunk at an offset.
+    Snapshot(u32, Option<u64>),
+    Order(ExecutionId),
+    /// The result of an execution, with its outcome.
+    Result(ExecutionId, &'static str),
+    Write(CommandId),
+}
+
+impl Item {
+    /// Returns the rare branch in which a node repeats it on purpose.
+    fn provoked_by(self) -> Option<Rare> {
+        match self {
+            Self::Entry(_) | Self::Snapshot(..) => None,
+            Self::Order(_) => Some(Rare::RepeatedOrder),
+            Self::Result(..) => Some(Rare::RepeatedReports),
+            Self::Write(_) => Some(Rare::RepeatedWrite),
+        }
+    }
+}
+
+impl fmt::Display for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Entry(index) => write!(f, "entry {index}"),
+            Self::Snapshot(_, None) => f.write_str("its snapshot"),
+            Self::Snapshot(_, Some(offset)) => write!(f, "its snapshot from byte {offset}"),
+            Self::Order(execution) => write!(f, "the order for {execution}"),
+            Self::Result(execution, _) => write!(f, "the result of {execution}"),
+            Self::Write(_) => f.write_str("a forwarded write"),
+        }
+    }
+}
+
+/// An item, with the term in which it was sent.
+type Sent = (u64, Item);
+
+/// The items in the queue of one session.
+#[derive(Debug, Default)]
+struct Queued {
+    /// The items of each frame, by lane.
+    frames: [VecDeque<Vec<Sent>>; Lane::COUNT],
+    /// The items that must not be sent again.
+    items: BTreeSet<Sent>,
+    /// The term and the checksum of the last snapshot that was announced.
+    snapshot: Option<(u64, u32)>,
+}
+
+impl Queued {
+    /// Returns the items of a message. `term` is the latest one that its sender knows.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most messages are none of these")]
+    fn items_of(&mut self, term: u64, message: &Message) -> Vec<Sent> {
+        match message {
+            Message::Raft(Raft::Append { vote, entries, .. }) => {
+                let term = vote.leader_id.term;
+                entries.iter().map(|it| (term, Item::Entry(it.log_id.index))).collect()
+            }
+            Message::Raft(Raft::SnapshotBegin { vote, crc, .. }) => {
+                self.snapshot = Some((vote.leader_id.term, *crc));
+                vec![(vote.leader_id.term, Item::Snapshot(*crc, None))]
+            }
+            Message::Raft(Raft::SnapshotChunk { offset, .. }) => {
+                let chunk = |(term, crc)| (term, Item::Snapshot(crc, Some(*offset)));
+                Vec::from_iter(self.snapshot.map(chunk))
+            }
+            Message::Dispatch(Dispatch::Order(order)) => {
+                vec![(order.term.0, Item::Order(order.spec.execution))]
+            }
+            Message::Dispatch(Dispatch::Report(Report {
+                execution,
+                progress: Progress::Finished(result),
+            })) => vec![(term, Item::Result(*execution, result.outcome.as_str()))],
+            Message::Forward { id, .. } => vec![(term, Item::Write(*id))],
+            _ => Vec::new(),
+        }
+    }
+
+    /// Queues a frame, and returns those of its items that were queued already.
+    fn push(&mut self, lane: Lane, items: Vec<Sent>) -> Vec<Item> {
+        let mut repeated = Vec::new();
+        for &(term, item) in &items {
+            // A transfer starts again with its announcement.
+            let last = match item {
+                Item::Snapshot(crc, None) => Item::Snapshot(crc, Some(u64::MAX)),
+                Item::Snapshot(_, Some(_))
+                | Item::Entry(_)
+                | Item::Order(_)
+                | Item::Result(..)
+                | Item::Write(_) => item,
+            };
+            repeated.extend(self.items.range((term, item)..=(term, last)).next().map(|_| item));
+            self.items.insert((term, item));
+        }
+        self.frames[lane.index()].push_back(items);
+        repeated
+    }
+
+    /// Removes the oldest frame of a lane.
+    fn pop(&mut self, lane: Lane) {
+        for item in self.frames[lane.index()].pop_front().unwrap_or_default() {
+            self.items.remove(&item);
+        }
+    }
+
+    fn has_entries(&self) -> bool {
+        self.items.iter().any(|(_, item)| matches!(item, Item::Entry(_)))
+    }
+}
+
+/// What waits for narrow links. See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct WastedTraffic {
+    sessions: BTreeMap<FlowId, Queued>,
+    /// The latest term that another node has announced to each machine.
+    terms: BTreeMap<usize, u64>,
+}
+
+impl WastedTraffic {
+    /// Notes that a frame has left its machine.
+    pub(super) fn on_departure(&mut self, id: FlowId, lane: Lane) {
+        if let Some(queued) = self.sessions.get_mut(&id) {
+            queued.pop(lane);
+        }
+    }
+
+    /// Forgets a session that has ended with frames in its queue.
+    pub(super) fn on_end(&mut self, id: FlowId) {
+        self.sessions.remove(&id);
+    }
+}
+
+fn messages(payload: &Bytes) -> Vec<Message> {
+    decode::<Envelope>("envelope", payload).map(|it| it.messages).unwrap_or_default()
+}
+
+impl Sim {
+    /// Checks a frame that is queued for a narrow link.
+    pub(super) fn check_repeats(&mut self, id: FlowId, peer: usize, frame: &(Lane, Bytes)) {
+        let ((host, _), (lane, payload)) = (id, frame);
+        if !self.is_watched {
+            return;
+        }
+        let own = self.status_of(host).map(|status| status.term.0);
+        let term = own.max(self.wasted_traffic.terms.get(&host).copied()).unwrap_or(0);
+        let queued = self.wasted_traffic.sessions.entry(id).or_default();
+        let items: Vec<Sent> =
+            messages(payload).iter().flat_map(|it| queued.items_of(term, it)).collect();
+        match items.first() {
+            Some((_, Item::Entry(_))) if queued.has_entries() => {
+                self.checkers.note(Situation::EntriesQueued);
+            }
+            Some((_, Item::Snapshot(_, Some(_)))) => self.checkers.note(Situation::SnapshotQueued),
+            Some(_) | None => {}
+        }
+        self.own_checks.compared(CHECKER, 1);
+        let provoked = &self.options.stress.rare;
+        let is_waste = |item: &Item| item.provoked_by().is_none_or(|it| !provoked.contains(&it));
+        if let Some(item) = queued.push(*lane, items).into_iter().find(is_waste) {
+            let (from, to) = (host_name(host), host_name(peer));
+            let text = format!("{from} sends {item} to {to} again, though it is still on its way");
+            self.violated(CHECKER, &text);
+        }
+    }
+
+    /// Notes the reasons to repeat something among the inputs that a node gets from a connection.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most messages are none of these")]
+    pub(super) fn note_rejections(&mut self, host: usize, conn: Option<ConnId>, inputs: &[Input]) {
+        let Some(conn) = conn.filter(|_| self.net.has_bottleneck() && self.is_watched) else {
+            return;
+        };
+        let WastedTraffic { sessions, terms } = &mut self.wasted_traffic;
+        for input in inputs {
+            let Input::Frame { payload, .. } = input else { continue };
+            for message in messages(payload) {
+                match message {
+                    Message::Leads { term, .. } => {
+                        let known = terms.entry(host).or_default();
+                        *known = term.0.max(*known);
+                    }
+                    Message::Raft(
+                        Raft::AppendReply { outcome: Appended::Conflict, .. }
+                        | Raft::HeartbeatReply { outcome: Appended::Conflict, .. }
+                        | Raft::SnapshotReply { installed: None, .. },
+                    ) => sessions.entry((host, conn)).or_default().items.clear(),
+                    _ => {}
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entries(term: u64, indexes: std::ops::Range<u64>) -> Vec<Sent> {
+        indexes.map(|index| (term, Item::Entry(index))).collect()
+    }
+
+    #[test]
+    fn entry_is_repeated_only_while_its_frame_is_queued_in_the_same_term() {
+        let mut queued = Queued::default();
+        assert_eq!(queued.push(Lane::Append, entries(1, 1..3)), []);
+        assert_eq!(queued.push(Lane::Append, entries(1, 3..5)), []);
+        assert_eq!(queued.push(Lane::Append, entries(2, 1..5)), []);
+        queued.pop(Lane::Control);
+        queued.pop(Lane::Append);
+        assert_eq!(queued.push(Lane::Append, entries(1, 2..4)), [Item::Entry(3)]);
+    }
+
+    #[test]
+    fn snapshot_must_not_start_again_while_a_chunk_is_queued() {
+        let mut queued = Queued::default();
+        let mut push = |item| queued.push(Lane::Bulk, vec![(1, item)]).len();
+        assert_eq!(push(Item::Snapshot(7, Some(0))), 0);
+        assert_eq!(push(Item::Snapshot(7, Some(1_000))), 0);
+        assert_eq!(push(Item::Snapshot(8, None)), 0);
+        assert_eq!(push(Item::Snapshot(7, Some(1_000))), 1);
+        assert_eq!(push(Item::Snapshot(7, None)), 1);
+    }
+}
