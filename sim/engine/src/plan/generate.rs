@@ -14,6 +14,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::CERTIFICATES;
 use super::outages::{FaultKind, Outages, millis, pick, wide};
+use super::slow_period::add_slow_period;
 use super::{
     ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Step,
     Target, Way,
@@ -82,7 +83,9 @@ pub fn generate(seed: u64) -> Plan {
     let end = draft.heal(healed, is_early);
     let mut steps = draft.steps;
     steps.sort_by_key(|step| step.at);
-    Plan { options, steps, end }
+    let mut plan = Plan { options, steps, end };
+    add_slow_period(&mut plan);
+    plan
 }
 
 /// Draws the machines, their settings and their network.

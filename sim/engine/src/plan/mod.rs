@@ -26,6 +26,7 @@ mod generate;
 mod options;
 mod options_text;
 mod outages;
+mod slow_period;
 mod stress;
 mod text;
 
