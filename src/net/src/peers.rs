@@ -62,9 +62,11 @@ const DATAGRAMS_MAX: usize = 1_024;
 /// Size of the receive buffer, above the longest datagram that UDP can carry.
 const DATAGRAM_LEN_MAX: usize = 64 * 1024;
 
-/// Send buffer of a session in the kernel. A frame of a higher lane cannot pass what is in it, and
-/// by default the kernel takes megabytes, which on a slow link last longer than an election.
-const SEND_BUFFER_LEN: u32 = 256 * 1024;
+/// Bytes of a session that may wait in the kernel without having been sent. A frame of a higher lane
+/// cannot pass them, and by default the kernel takes megabytes, which on a slow link last longer
+/// than an election. A small send buffer would also limit what is sent in one round trip.
+#[cfg(target_os = "linux")]
+const UNSENT_LEN_MAX: u32 = 32 * 1024;
 
 /// Number of connections that can wait to be accepted.
 const BACKLOG: u32 = 1_024;
@@ -165,7 +167,8 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 /// Creates a socket for `address` or its peers. Connections inherit the options of their listener.
 fn socket(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_send_buffer_size(SEND_BUFFER_LEN)?;
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_LEN_MAX)?;
     Ok(socket)
 }
 

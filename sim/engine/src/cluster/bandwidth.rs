@@ -21,12 +21,15 @@ use cronclave_core::codec::frame::Lane;
 use cronclave_core::time::Mono;
 
 use super::network::Bottleneck;
-use super::send_queue::{SOCKET_LEN, SendQueue};
+use super::send_queue::SendQueue;
 use super::sessions::{ConnId, Packet};
 use super::{Event, Sim};
 
 /// The rate at which a queue empties when its link is no longer narrow, in bytes per second.
 const UNLIMITED: u64 = 1 << 50;
+
+/// The size to which Linux lets the send buffer of a socket grow.
+const SEND_BUFFER_MAX: u64 = 4 << 20;
 
 /// One direction of a session: its sender and its connection.
 pub(super) type FlowId = (usize, ConnId);
@@ -154,7 +157,7 @@ impl Sim {
 
 /// Returns the most bytes per second of a session. Its socket keeps them until they are confirmed.
 fn window_rate(round_trip: Duration) -> u64 {
-    let rate = u128::from(SOCKET_LEN) * 1_000_000 / round_trip.as_micros().max(1);
+    let rate = u128::from(SEND_BUFFER_MAX) * 1_000_000 / round_trip.as_micros().max(1);
     u64::try_from(rate).unwrap_or(UNLIMITED)
 }
 
@@ -196,7 +199,7 @@ mod tests {
     #[test]
     fn session_sends_one_socket_buffer_in_a_round_trip() {
         let far = "t=3 lag n1 n2 0.5\nt=3 narrow n1 100000000";
-        assert_eq!(tenths_to_send(far), 10);
+        assert_eq!(tenths_to_send(far), 1);
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! The log of a machine and the thread that writes it: one write after the other, each synced
 //! before the next, with the duration and the faults of the disk. After a failed sync the data is
-//! lost, but the next start can still read it.
+//! lost, but the next start can still read it. Reads of old entries take time too.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use cronclave_consensus::codec::memory_reader::MemoryReader;
+use cronclave_consensus::consensus::{BootOptions, LogRead};
 use cronclave_core::codec::record::{Record, Recovered};
 use cronclave_core::history::store::Store;
 use cronclave_core::id::WriteId;
@@ -16,6 +17,12 @@ use cronclave_core::time::Mono;
 
 use super::{Event, Sim};
 use crate::check::observations::Observation;
+
+/// Bytes that a disk reads in a microsecond, unless it is slow.
+const READ_RATE: u64 = 200;
+
+/// Interval at which a read looks whether its disk still hangs.
+const HANG_POLL: Duration = Duration::from_millis(100);
 
 /// An idle log is sealed after this time, as in production.
 const SEAL_AFTER: Duration = Duration::from_millis(100);
@@ -84,11 +91,28 @@ impl Sim {
         // A disk that confirms writes too early would still show them to readers.
         let is_read = machine.config.is_server() && !self.layer.completes_early();
         let readable = is_read.then(|| MemoryReader::open(&machine.disk));
-        let mut state = recovered.snapshot.as_ref().map_or(&[][..], |it| &it.data);
-        let disk = (recovered, &mut state as _, readable.as_ref().map(MemoryReader::reader));
         let (history, now) =
             (machine.store.as_ref().and_then(Store::upto), machine.clock.now(self.now));
-        Ok((Node::boot_on_disk(config, self.draws.boot.any(), disk, history, now)?, readable))
+        let log = readable.as_ref().map(MemoryReader::reader);
+        let options = BootOptions::default().replaying_through(history).with_log(log);
+        Ok((Node::boot_with(config, self.draws.boot.any(), recovered, options, now)?, readable))
+    }
+
+    /// Begins a read of old entries. It takes as long as a sync, and longer with each byte.
+    pub(super) fn read_log(&mut self, index: usize, read: LogRead) {
+        let machine = &self.machines[index];
+        let (life, slow) = (machine.life, machine.disk_faults.slow.max(1));
+        let takes =
+            self.draws.disk.span(self.options.sync) + Duration::from_micros(read.bytes / READ_RATE);
+        self.after(takes * slow, Event::LogRead { host: index, life, read: Box::new(read) });
+    }
+
+    pub(super) fn on_log_read(&mut self, index: usize, read: Box<LogRead>) {
+        let (life, hangs) = (self.machines[index].life, self.machines[index].disk_faults.hangs);
+        match hangs {
+            true => self.after(HANG_POLL, Event::LogRead { host: index, life, read }),
+            false => self.give(index, Input::LogRead(read.perform())),
+        }
     }
 
     pub(super) fn persist(&mut self, index: usize, write: WriteId, records: Vec<Record>) {

@@ -88,6 +88,7 @@ pub(crate) mod workload;
 
 use std::time::Duration;
 
+use cronclave_consensus::consensus::LogRead;
 use cronclave_core::codec::snapshot::History;
 use cronclave_core::consensus::{SnapshotTask, TaskId};
 use cronclave_core::id::{ClusterId, ExecutionId, NodeId};
@@ -129,6 +130,8 @@ pub(crate) enum Event {
     Transmit,
     /// A sync of the disk is done.
     Synced { host: usize, life: u64 },
+    /// Old entries have been read from the disk, unless it hangs.
+    LogRead { host: usize, life: u64, read: Box<LogRead> },
     /// The log may have been idle for long enough to be sealed.
     Seal { host: usize, life: u64 },
     /// The history store has finished its tasks.
@@ -189,6 +192,7 @@ impl Event {
             Self::Turn { host, life }
             | Self::Wake { host, life, .. }
             | Self::Synced { host, life }
+            | Self::LogRead { host, life, .. }
             | Self::Seal { host, life }
             | Self::Archive { host, life }
             | Self::Commit { host, life }
@@ -570,6 +574,7 @@ impl Sim {
             Event::Packet { from, to, packet } => self.on_packet(from, to, packet),
             Event::Transmit => self.transmit(),
             Event::Synced { host, .. } => self.on_synced(host),
+            Event::LogRead { host, read, .. } => self.on_log_read(host, read),
             Event::Seal { host, .. } => self.on_seal(host),
             Event::Archive { host, .. } => self.on_archive(host),
             Event::Commit { host, .. } => self.on_commit(host),

@@ -301,6 +301,7 @@ impl Sim {
             | Output::Resolve { .. }
             | Output::Persist { .. }
             | Output::Snapshot { .. }
+            | Output::ReadLog(_)
             | Output::Reply { .. }
             | Output::Stopped
             | Output::Rehome { .. }

@@ -634,6 +634,7 @@ impl Sim {
             }
             Output::EndLeftover(id) => self.end_leftover(index, id),
             Output::TakeOver(id) => self.take_over(index, id),
+            Output::ReadLog(read) => self.read_log(index, read),
             Output::Keys(task) => self.queue_key_task(index, task),
             Output::Release(id) => drop(self.machines[index].kept.remove(&id)),
             Output::Kill { execution, reason } => self.kill_process(index, execution, reason),

@@ -9,8 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use cronclave_core::codec::frame::{HEADER_LEN, Lane};
 
-/// Send buffer of a socket. The product asks for 256 KiB, and Linux doubles that.
-pub(super) const SOCKET_LEN: u64 = 512 << 10;
+/// The bytes that TCP has passed on and that wait in the queue of the narrow link, where nothing
+/// overtakes them. Routers have queues of this size.
+const SOCKET_LEN: u64 = 512 << 10;
 
 /// A session ends if its lanes hold more bytes than this.
 const LANES_LEN_MAX: u64 = 64 << 20;

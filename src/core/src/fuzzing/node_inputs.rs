@@ -41,6 +41,7 @@ use crate::node::io::{DialId, Input};
 use crate::node::message::{Message, Refusal};
 use crate::node::request::{REQUEST_TIMEOUT, RequestError};
 use crate::state::command_result::Applied;
+use cronclave_consensus::consensus::types::Membership;
 
 /// The most orders that are carried out.
 const ORDERS_MAX: usize = 256;
@@ -502,7 +503,7 @@ impl Run {
     }
 }
 
-type Payload = openraft::EntryPayload<consensus::Payload, NodeId, consensus::Peer>;
+type Payload = openraft::EntryPayload<consensus::Payload, Membership>;
 
 /// A message at the end of a run.
 #[derive(Clone, Copy)]

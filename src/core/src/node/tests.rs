@@ -183,7 +183,7 @@ impl Bench {
         self.disk.set_snapshot(self.snapshots.newest());
         let recovered = self.disk.recover().unwrap();
         let seed = config.boot.0;
-        let options = crate::consensus::BootOptions::default().replaying_through(history);
+        let options = BootOptions::default().replaying_through(history);
         let node = Node::boot_with(config, seed, &recovered, options, self.now);
         self.node = node.unwrap();
         self.writes.clear();
@@ -232,6 +232,7 @@ impl Bench {
             | Output::Resolve { .. }
             | Output::Tell(_)
             | Output::Keys(_)
+            | Output::ReadLog(_)
             | Output::Release(_) => {}
             Output::Rehome { .. } | Output::Reincarnate { .. } => self.moved = Some(output),
             Output::EndLeftover(execution) | Output::TakeOver(execution) => {

@@ -18,13 +18,13 @@ use super::{NetEvent, NetLimits};
 use crate::trust::Wire;
 
 /// Size of one write, if that much is queued.
-const BATCH_LEN: usize = 64 * 1024;
+const BATCH_LEN: usize = 32 * 1024;
 
 /// Space that is reserved for each read. Every idle session uses that much memory.
 const READ_LEN: usize = 16 * 1024;
 
 /// Largest write buffer that is kept. A long frame can make it larger, and then it is freed.
-const BATCH_KEPT_MAX: usize = 4 * BATCH_LEN;
+const BATCH_KEPT_MAX: usize = 8 * BATCH_LEN;
 
 /// How long a closed session may take to send its queue and to see the peer's end of the stream.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -47,7 +47,7 @@ const FORGOTTEN_MAX: usize = 4_096;
 /// room.
 pub const JOURNAL_LEN_MAX: usize = 16_384;
 
-/// Interval at which results are reported again until they are acknowledged.
+/// Interval at which starts are reported again, and results that seem lost.
 pub const REPORT_EVERY: Duration = Duration::from_secs(5);
 
 /// An order that has waited for the disk this many times [`REPORT_EVERY`] is dropped: the cluster
@@ -463,11 +463,15 @@ impl Agent {
         self.report_at = now + REPORT_EVERY;
     }
 
-    /// Reports everything again if it is time to.
+    /// Reports the starts again, and the results that seem lost, if it is time to.
     pub fn on_timeout(&mut self, now: Mono) {
         if now >= self.report_at {
             self.start(now);
-            self.report_all();
+            self.report_starts();
+            let probe = self.outbox.on_timeout();
+            let probe = probe.and_then(|id| report_of(id, self.journal.get(&id)?));
+            self.effects.extend(probe.map(Effect::Report));
+            self.report_results();
             let waiting =
                 self.journal.iter().filter(|(_, it)| matches!(it.stage, Stage::Starting(_)));
             waiting.for_each(|(id, _)| *self.syncing.entry(*id).or_default() += 1);
@@ -479,14 +483,18 @@ impl Agent {
         self.has_unreported().then_some(self.report_at)
     }
 
-    /// Reports all executions in the journal, because there is a new leader or time has passed. If
-    /// the results are long, the later ones follow when the first are acknowledged.
+    /// Reports all executions in the journal, because a leader may have missed them. If the
+    /// results are long, the later ones follow when the first are acknowledged.
     pub fn report_all(&mut self) {
+        self.report_starts();
+        self.outbox.report_again();
+        self.report_results();
+    }
+
+    fn report_starts(&mut self) {
         let running = self.journal.iter().filter(|(_, entry)| entry.stage == Stage::Running);
         let reports = running.filter_map(|(&id, entry)| report_of(id, entry));
         self.effects.extend(reports.map(Effect::Report));
-        self.outbox.report_again();
-        self.report_results();
     }
 
     fn report_results(&mut self) {

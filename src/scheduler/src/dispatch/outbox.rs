@@ -4,16 +4,26 @@
 //! answers. So a node reports only [`REPORTED_LEN_MAX`] bytes at a time and accepts no orders while
 //! it has [`ORDERS_LEN_MAX`] bytes of results. Beyond [`RESULTS_LEN_MAX`] it keeps only the end of
 //! each output.
+//!
+//! A result whose acknowledgement is late usually waits in the leader's log, behind a slow link or
+//! disk. Reporting it again would make that link slower still. So time alone repeats only a few
+//! bytes, and those results that a later one has overtaken.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::id::ExecutionId;
 use crate::jobs::execution::RunResult;
 use crate::planted::stress::{Limit, limit};
 
 /// Maximum number of bytes of results on their way to the leader. More follow when these are
-/// acknowledged.
-const REPORTED_LEN_MAX: u64 = 8 << 20;
+/// acknowledged. Writes of clients wait behind them in the log.
+const REPORTED_LEN_MAX: u64 = 2 << 20;
+
+/// With at most this many bytes of reported results, all are repeated at each timeout.
+const REPEATED_LEN_MAX: u64 = 64 << 10;
+
+/// After this many timeouts without any acknowledgement, all results count as lost.
+const SILENT_TIMEOUTS_MAX: u32 = 6;
 
 /// With this many bytes of results, a node accepts no more orders.
 const ORDERS_LEN_MAX: u64 = 32 << 20;
@@ -35,8 +45,14 @@ pub(super) struct Outbox {
     len: u64,
     /// Durable results that have to be reported, in order. Some may be acknowledged by now.
     waiting: VecDeque<ExecutionId>,
-    reported: BTreeSet<ExecutionId>,
+    /// The reported results, each with the number of its first report since it counted as lost.
+    reported: BTreeMap<ExecutionId, u64>,
     reported_len: u64,
+    last_report: u64,
+    /// The greatest number of a report that was acknowledged.
+    last_acknowledged: u64,
+    /// Number of timeouts since the last acknowledgement.
+    silent_timeouts: u32,
 }
 
 impl Outbox {
@@ -78,8 +94,10 @@ impl Outbox {
         while self.reported_len < limit(Limit::ReportedBytes, REPORTED_LEN_MAX) {
             let execution = self.waiting.pop_front()?;
             if let Some(len) = self.lens.get(&execution)
-                && self.reported.insert(execution)
+                && !self.reported.contains_key(&execution)
             {
+                self.last_report += 1;
+                self.reported.insert(execution, self.last_report);
                 self.reported_len += len;
                 return Some(execution);
             }
@@ -90,16 +108,37 @@ impl Outbox {
     /// Has all reported results reported again, because they may be lost. Those that were not
     /// reported yet come first.
     pub(super) fn report_again(&mut self) {
-        self.reported_len = 0;
-        self.waiting.extend(std::mem::take(&mut self.reported));
+        (self.reported_len, self.silent_timeouts) = (0, 0);
+        self.waiting.extend(std::mem::take(&mut self.reported).into_keys());
+    }
+
+    /// Has the results reported again that seem lost by now. Returns one more that is repeated to
+    /// find that out.
+    pub(super) fn on_timeout(&mut self) -> Option<ExecutionId> {
+        self.silent_timeouts += 1;
+        if self.silent_timeouts >= SILENT_TIMEOUTS_MAX || self.reported_len <= REPEATED_LEN_MAX {
+            self.report_again();
+            return None;
+        }
+        // The leader proposes results in their order, so it has dropped the overtaken ones.
+        let overtaken = self.reported.extract_if(.., |_, number| *number < self.last_acknowledged);
+        for (execution, _) in overtaken {
+            self.reported_len -= self.lens.get(&execution).unwrap_or(&0);
+            self.waiting.push_back(execution);
+        }
+        // If the leader has dropped all, the acknowledgement of the latest one shows that.
+        let latest = self.reported.iter().max_by_key(|(_, number)| **number);
+        latest.filter(|_| self.silent_timeouts > 1).map(|(id, _)| *id)
     }
 
     /// Removes a result that was acknowledged.
     pub(super) fn forget(&mut self, execution: ExecutionId) {
         let len = self.lens.remove(&execution).unwrap_or(0);
         self.len -= len;
-        if self.reported.remove(&execution) {
+        if let Some(number) = self.reported.remove(&execution) {
             self.reported_len -= len;
+            (self.last_acknowledged, self.silent_timeouts) =
+                (self.last_acknowledged.max(number), 0);
         }
     }
 }
@@ -131,7 +170,7 @@ mod tests {
             outbox.ready(id(claim));
         }
         let first = reports(&mut outbox);
-        assert!((30..40).contains(&first.len()), "{}", first.len());
+        assert!((8..12).contains(&first.len()), "{}", first.len());
         assert_eq!(reports(&mut outbox), []);
         outbox.forget(first[0]);
         assert_eq!(reports(&mut outbox).len(), 1);
@@ -142,6 +181,23 @@ mod tests {
         (0..100).for_each(|claim| outbox.forget(id(claim)));
         outbox.report_again();
         assert_eq!((reports(&mut outbox), outbox.len()), (vec![], 0));
+    }
+
+    #[test]
+    fn time_repeats_large_results_only_if_they_seem_lost() {
+        let mut outbox = Outbox::default();
+        for claim in 0..5 {
+            outbox.hold(id(claim), &large());
+            outbox.ready(id(claim));
+        }
+        assert_eq!(reports(&mut outbox).len(), 5);
+        outbox.forget(id(0));
+        assert_eq!((outbox.on_timeout(), reports(&mut outbox)), (None, vec![]), "it is only slow");
+        assert_eq!((outbox.on_timeout(), reports(&mut outbox)), (Some(id(4)), vec![]));
+        outbox.forget(id(4));
+        assert_eq!((outbox.on_timeout(), reports(&mut outbox)), (None, [1, 2, 3].map(id).into()));
+        (1..SILENT_TIMEOUTS_MAX).for_each(|_| _ = outbox.on_timeout());
+        assert_eq!(reports(&mut outbox).len(), 3);
     }
 
     #[test]

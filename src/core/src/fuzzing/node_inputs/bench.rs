@@ -250,6 +250,7 @@ impl Bench {
             | Output::Kill { .. }
             | Output::Tell(_)
             | Output::Release(_)
+            | Output::ReadLog(_)
             | Output::Keys(_) => {}
             Output::History { upto, changes } => self.on_history(upto, &changes),
             Output::ReadHistory { id, .. } => {
@@ -444,7 +445,7 @@ impl Bench {
 
     /// The peer sends messages.
     pub(super) fn say(&mut self, place: usize, wall: Wall, messages: Vec<Message>) {
-        self.frame(place, encode(&Envelope { wall, messages, stamp: None }));
+        self.frame(place, encode(&Envelope { wall, messages, stamp: None, flow: None }));
     }
 
     /// The peer sends a frame.

@@ -103,7 +103,7 @@ impl Shape<'_> {
     }
 
     /// Returns the content of an entry, mostly a command.
-    pub(super) fn payload(&self, choices: &mut Choices<'_>) -> EntryPayload<Payload, NodeId, Peer> {
+    pub(super) fn payload(&self, choices: &mut Choices<'_>) -> EntryPayload<Payload, Membership> {
         match choices.byte() {
             0..=31 => EntryPayload::Blank,
             32..=63 => EntryPayload::Membership(self.membership(choices)),

@@ -327,6 +327,7 @@ impl Clients {
                 self.requests.pause(now, id);
                 return false;
             }
+            (Ready::ForAll, What::Write { .. }) if !peers.takes_writes(leader) => return false,
             (Ready::ForReads | Ready::ForAll, _) => {}
         }
         open.begin_attempt(leader);

@@ -79,8 +79,8 @@ impl Bench {
         let booted = Replica::boot(
             &config(1),
             &mut rng,
-            (&log, &mut std::io::empty(), None),
-            None,
+            &log,
+            crate::consensus::BootOptions::default(),
             self.now.mono,
         );
         let replica = booted.unwrap().with_status(self.raft.clone());

@@ -14,12 +14,11 @@
 //! - There is at most one session to a node; of two, the newer stays.
 //! - If this node is the side that connects, it connects again when the session ends, whichever
 //!   side began that session.
-//! - All messages of one turn to one node in one lane leave as one frame, or as several if they are
-//!   long.
+//! - Messages leave at the end of a turn, as far as the [`Outgoing`] of their session allows.
 
 mod objections;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +29,9 @@ use rand::{RngExt, SeedableRng};
 use self::objections::{Objection, impostor};
 use super::invitation::{ForeignAgent, Invitation};
 use super::message::{Envelope, Hello, Message};
+use super::outgoing::{Frame, Outgoing};
 use super::pace::Pace;
-use crate::codec::frame::{FRAME_LEN_MAX, Lane};
+use crate::codec::frame::Lane;
 use crate::codec::{decode, encode};
 use crate::consensus::{DurablePosition, PeerLogState};
 use crate::id::{Boot, ClusterId, NodeId, NodeName, SessionId};
@@ -39,7 +39,6 @@ use crate::jobs::access::Access;
 use crate::node::io::{DialId, Identity, Output};
 use crate::node::replica::Known;
 use crate::node::storage::{Met, remember};
-use crate::planted::stress::{Limit, limit};
 use crate::state::level::Level;
 use crate::time::{Mono, Now, Wall};
 
@@ -65,9 +64,6 @@ const REFUSAL_LINGER: Duration = Duration::from_secs(1);
 
 /// Maximum number of nodes to remember. The oldest of those without a session are forgotten first.
 const PEERS_MAX: usize = 20_000;
-
-/// Messages with more encoded bytes than this are split into several frames.
-const FRAME_LEN_SOFT: usize = FRAME_LEN_MAX / 4;
 
 /// The refusal that an agent gets if its certificate was revoked.
 const EXPELLED: &str = "its certificate was revoked: to let it join again, delete trust in its \
@@ -131,6 +127,7 @@ struct Session {
     /// refusal.
     deadline: Option<Mono>,
     refused: bool,
+    outgoing: Box<Outgoing>,
 }
 
 #[derive(Debug)]
@@ -164,7 +161,8 @@ pub(super) struct Links {
     met: BTreeMap<NodeId, Met>,
     dials: BTreeMap<NodeId, Dial>,
     dial_next: u64,
-    outgoing: BTreeMap<(SessionId, Lane), Vec<Message>>,
+    /// The sessions that may have something to send.
+    active: BTreeSet<SessionId>,
     version: u64,
     outputs: Vec<Output>,
     pub(super) pace: Pace,
@@ -182,7 +180,7 @@ impl Links {
             met,
             dials: BTreeMap::new(),
             dial_next: 0,
-            outgoing: BTreeMap::new(),
+            active: BTreeSet::new(),
             version: 0,
             outputs: Vec::new(),
             pace: Pace::default(),
@@ -358,7 +356,8 @@ impl Links {
             return;
         }
         let deadline = Some(now + HELLO_TIMEOUT);
-        let entry = Session { remote, dialed, peer: None, deadline, refused: false };
+        let outgoing = Box::default();
+        let entry = Session { remote, dialed, peer: None, deadline, refused: false, outgoing };
         self.sessions.insert(session, entry);
         self.say(session, Message::Hello(Box::new(self.me.clone())));
     }
@@ -395,7 +394,6 @@ impl Links {
     pub(super) fn on_disconnected(&mut self, now: Mono, session: SessionId) -> Vec<LinkEvent> {
         let Some(ended) = self.sessions.remove(&session) else { return Vec::new() };
         self.version += 1;
-        self.outgoing.retain(|(id, _), _| *id != session);
         self.pace.forget(session);
         let dialed =
             self.dials.iter().filter(|(_, dial)| dial.state == DialState::Connected(session));
@@ -438,6 +436,10 @@ impl Links {
         };
         if let Some(peer) = peer.and_then(|id| self.peers.get_mut(&id)) {
             peer.heard = now;
+        }
+        if let (Some(flow), Some(entry)) = (envelope.flow, self.sessions.get_mut(&session)) {
+            entry.outgoing.on_flow(now, flow);
+            self.active.insert(session);
         }
         for message in envelope.messages {
             let peer = self.sessions.get(&session).and_then(|entry| entry.peer);
@@ -627,8 +629,7 @@ impl Links {
         }
     }
 
-    /// Queues a message for `peer`, which leaves at the end of the turn. False if there is no
-    /// session to it.
+    /// Queues a message for `peer`. False if there is no session to it.
     pub(super) fn send(&mut self, peer: NodeId, message: Message) -> bool {
         let Some(session) = self.session_of(peer) else { return false };
         self.say(session, message);
@@ -645,7 +646,16 @@ impl Links {
 
     /// Queues a message for a session, even a refused one.
     pub(super) fn say(&mut self, session: SessionId, message: Message) {
-        self.outgoing.entry((session, message.lane())).or_default().push(message);
+        if let Some(entry) = self.sessions.get_mut(&session) {
+            entry.outgoing.push(message);
+            self.active.insert(session);
+        }
+    }
+
+    /// Returns whether the session to `peer` has room for another forwarded write.
+    pub(super) fn takes_writes(&self, peer: NodeId) -> bool {
+        let entry = self.session_of(peer).and_then(|session| self.sessions.get(&session));
+        entry.is_none_or(|entry| entry.outgoing.takes_writes())
     }
 
     /// Starts the connection attempts that are due, and closes sessions whose deadline has passed.
@@ -673,33 +683,26 @@ impl Links {
         dials.chain(self.sessions.values().filter_map(|entry| entry.deadline)).min()
     }
 
-    /// Returns the outputs of this turn: frames (one for each session and lane), connection
-    /// attempts, and sessions to close.
+    /// Returns the outputs of this turn: frames, connection attempts, and sessions to close.
     pub(super) fn flush(&mut self, now: Now) -> Vec<Output> {
         let mut outputs = Vec::new();
-        for ((session, lane), messages) in std::mem::take(&mut self.outgoing) {
-            let is_timed = lane == Lane::Control && self.me.server && self.may_be_server(session);
-            let stamp = is_timed.then(|| self.pace.stamp(now.mono, session));
-            for payload in frames(Envelope { wall: now.wall, messages, stamp }) {
+        for session in std::mem::take(&mut self.active) {
+            let is_timed = self.me.server && self.may_be_server(session);
+            let Some(entry) = self.sessions.get_mut(&session) else { continue };
+            for Frame { lane, messages, flow, .. } in entry.outgoing.take_frames(now.mono) {
+                let has_stamp = is_timed && lane == Lane::Control;
+                let stamp = has_stamp.then(|| self.pace.stamp(now.mono, session));
+                let payload = encode(&Envelope { wall: now.wall, messages, stamp, flow });
                 outputs.push(Output::Send { session, lane, payload });
+            }
+            if entry.outgoing.is_overfull() {
+                tracing::warn!(%session, "too much waits to be sent: the session ends");
+                entry.deadline = Some(now.mono);
             }
         }
         outputs.append(&mut self.outputs);
         outputs
     }
-}
-
-/// Encodes the messages as one frame, or as several if they are too long.
-fn frames(mut envelope: Envelope) -> Vec<bytes::Bytes> {
-    let whole = encode(&envelope);
-    if whole.len() <= limit(Limit::FrameBytes, FRAME_LEN_SOFT) || envelope.messages.len() < 2 {
-        return vec![whole];
-    }
-    let rest = envelope.messages.split_off(envelope.messages.len() / 2);
-    let rest = Envelope { messages: rest, ..envelope };
-    let mut halves = frames(envelope);
-    halves.extend(frames(rest));
-    halves
 }
 
 #[cfg(test)]

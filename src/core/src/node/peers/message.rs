@@ -21,7 +21,7 @@ use crate::state::level::Level;
 use crate::time::Wall;
 use crate::{dispatch, membership};
 
-/// All messages from one node to another in one turn and one lane.
+/// Messages from one node to another, in one lane.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Envelope {
     /// The sender's wall clock, a sample for the cluster's clock.
@@ -32,6 +32,20 @@ pub struct Envelope {
     /// versions do not send it.
     #[serde(default, rename = "stamp@2")]
     pub stamp: Option<Stamp>,
+    /// Flow control. The first frame of a session has it, except from older versions, and later ones
+    /// if there is something to say.
+    #[serde(default, rename = "flow@2")]
+    pub flow: Option<Flow>,
+}
+
+/// Shows the sender of a frame when it has arrived.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Flow {
+    /// A number that the receiver has to return at once.
+    pub mark: Option<u64>,
+    /// The marks that the sender has received since its last frame.
+    pub arrived: Vec<u64>,
 }
 
 /// Times from which the receiver calculates the round trip, in microseconds.

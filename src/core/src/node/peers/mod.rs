@@ -30,12 +30,14 @@ mod links;
 mod members;
 pub mod message;
 mod observed;
+mod outgoing;
 mod pace;
 pub mod problems;
 mod stalled_leader;
 mod succession;
 #[cfg(test)]
 pub(in crate::node) mod tests;
+mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -215,6 +217,11 @@ impl Peers {
     /// Returns whether there is a session to the node.
     pub(super) fn is_linked(&self, id: NodeId) -> bool {
         self.links.session_of(id).is_some()
+    }
+
+    /// Returns whether the session to the node has room for another forwarded write.
+    pub(super) fn takes_writes(&self, id: NodeId) -> bool {
+        self.links.takes_writes(id)
     }
 
     /// Returns the Hello of a node, which may be this one.

@@ -42,7 +42,7 @@ pub(in crate::node) fn meet(
     peers.on_connected(NOW, SessionId(session), None, remote);
     let hello = [Message::Hello(Box::new(hello))];
     let messages = hello.into_iter().chain(messages.iter().cloned()).collect();
-    let payload = encode(&Envelope { wall: Wall::EPOCH, messages, stamp: None });
+    let payload = encode(&Envelope { wall: Wall::EPOCH, messages, stamp: None, flow: None });
     peers.on_frame(NOW, SessionId(session), &payload, &Replica::default());
     id
 }
@@ -112,7 +112,7 @@ fn the_full_disk_of_a_node_counts_until_it_has_left_or_is_gone() {
         let id = meet(&mut peers, 1, "s1", &[]);
         let hello = Hello { left, disk_full: true, ..peers.hello_of(id).unwrap().clone() };
         let messages = vec![Message::Hello(Box::new(hello))];
-        let payload = encode(&Envelope { wall: Wall::EPOCH, messages, stamp: None });
+        let payload = encode(&Envelope { wall: Wall::EPOCH, messages, stamp: None, flow: None });
         peers.on_frame(NOW, SessionId(1), &payload, &Replica::default());
         if is_gone {
             peers.on_disconnected(NOW, SessionId(1));

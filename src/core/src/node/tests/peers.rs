@@ -29,8 +29,12 @@ impl Bench {
     }
 
     fn hear(&mut self, session: SessionId, message: Message) {
-        let payload =
-            encode(&Envelope { wall: self.now.wall, messages: vec![message], stamp: None });
+        let payload = encode(&Envelope {
+            wall: self.now.wall,
+            messages: vec![message],
+            stamp: None,
+            flow: None,
+        });
         self.input(Input::Frame { session, payload });
     }
 

@@ -214,7 +214,8 @@ fn only_a_server_of_the_same_cluster_that_speaks_of_this_boot_is_believed() {
         links.on_connected(now, session, None, somebody());
         let said = Message::SetBack { boot: Boot(boot), seen: Boot(9) };
         let messages = vec![Message::Hello(Box::new(by)), said];
-        let payload = encode(&Envelope { wall: Wall::from_micros(0), messages, stamp: None });
+        let payload =
+            encode(&Envelope { wall: Wall::from_micros(0), messages, stamp: None, flow: None });
         seen(&links.on_frame(now, session, &payload, |_| Known::default()))
     };
     assert_eq!(told(hello("b", 1, 1), 5), Some(Boot(9)));
@@ -234,7 +235,8 @@ fn who_has_to_dial_dials_again_whoever_began_the_session_that_ended() {
     links.want(now, BTreeMap::from([(other.id, other.peer_addr.clone())]));
     links.on_connected(now, session, None, somebody());
     let messages = vec![Message::Hello(Box::new(other))];
-    let payload = encode(&Envelope { wall: Wall::from_micros(0), messages, stamp: None });
+    let payload =
+        encode(&Envelope { wall: Wall::from_micros(0), messages, stamp: None, flow: None });
     assert!(is_up(&links.on_frame(now, session, &payload, |_| Known::default())));
     links.on_timeout(now);
     let dials = |outputs: Vec<Output>| {
@@ -292,7 +294,8 @@ fn a_node_that_holds_what_it_is_said_to_have_lost_does_not_believe_it() {
         links.on_connected(now, session, None, somebody());
         let said = Message::Outlived { boot: Boot(5), seen: Boot(4), promise };
         let messages = vec![Message::Hello(Box::new(hello("b", 1, 1))), said];
-        let payload = encode(&Envelope { wall: Wall::from_micros(0), messages, stamp: None });
+        let payload =
+            encode(&Envelope { wall: Wall::from_micros(0), messages, stamp: None, flow: None });
         seen(&links.on_frame(now, session, &payload, |_| Known::default()))
     };
     let upto = |index| Some((Term(3), LogIndex(index)));
