@@ -15,6 +15,9 @@ SIM = $(CARGO) run --locked --release -q -p cronclave-sim --features sim --
 AUTO = $(CARGO) run --locked -q -p cronclave-sim --features auto --bin mutants-auto --
 WASM := wasm32-unknown-unknown
 TEST = $(CARGO) test --locked --features sim
+# The same for simulations, and incremental after an edit.
+SIM_TEST = CARGO="$(CARGO)" sim/test.sh
+SIMULATOR = $(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim
 # Builds target/debug/cronclave as `test` does. `cargo build` would choose other features of libraries, and build them again.
 BUILD = $(TEST) -q --no-run --test processes
 
@@ -41,8 +44,8 @@ lab-serve: lab ## Serve a simulated cluster that you can break in the browser
 	python3 -m http.server --directory "$(LAB_DIR)" --bind $(LAB_HOST) 8642
 
 quorum: ## Verify quorum size and failure tolerance of 1 to 7 servers
-	$(TEST) -q --no-run --test simulations
-	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim quorum
+	$(SIM_TEST) -q --no-run --test simulations
+	$(SIMULATOR) quorum
 
 ##@ Develop
 
@@ -55,8 +58,8 @@ test: ## Unit tests, real processes, the fuzz corpus and fixed simulation seeds
 # The examples in tests/transcripts and sim/scenarios/examples. `git diff` shows what has changed.
 transcripts: export CRONCLAVE_TRANSCRIPTS = write
 transcripts: ## Write the expected output of all examples again
-	$(TEST) --test transcripts
-	$(TEST) --test simulations transcripts::
+	$(SIM_TEST) --test transcripts
+	$(SIM_TEST) --test simulations transcripts::
 
 # The options of sim/same.py go into WITH.
 same: ## Check that simulated nodes behave exactly as at a commit (BASE=REV)
@@ -74,7 +77,12 @@ soak: ## Run the checks that take hours (PARTS="hunt fuzz"; .ci/soak --list)
 ##@ Simulate and fuzz
 
 sim: ## Run simulated clusters (SEED=1 N=20)
-	CRONCLAVE_SIM_SEED=$(SEED) CRONCLAVE_SIM_COUNT=$(N) $(TEST) --test simulations seeds::
+	CRONCLAVE_SIM_SEED=$(SEED) CRONCLAVE_SIM_COUNT=$(N) $(SIM_TEST) --test simulations seeds::
+
+# With the simulator that the tests have built. Its options go into WITH.
+replay: ## Show the log of one simulation (SEED=7, or PLAN=FILE)
+	$(SIM_TEST) -q --no-run --test simulations
+	$(SIMULATOR) $(if $(PLAN),replay $(PLAN),run $(SEED)) $(or $(WITH),--log short)
 
 # The first half runs what ships. The second one continues with assertions, and prints the branches that it has not reached.
 HUNT = hunt --minutes $(shell expr \( $(MINUTES) + 1 \) / 2) --jobs $(JOBS)
@@ -92,11 +100,11 @@ sweep: ## Inject a fault at each disk operation and packet of short runs
 # The simulator of `test` builds an edited copy of the sources, with the same libraries.
 mutants: ## Check that the simulator finds each planted fault (FAULTS="a b")
 	$(TEST) -q --no-run --test simulations
-	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim mutants --jobs $(JOBS) $(FAULTS)
+	$(SIMULATOR) mutants --jobs $(JOBS) $(FAULTS)
 
 mutants-check: ## Check that the planted faults compile
 	$(TEST) -q --no-run --test simulations
-	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim mutants --check
+	$(SIMULATOR) mutants --check
 
 # One build holds all changes, each behind a switch. The option `--all` tries every one.
 mutants-auto: N = 200

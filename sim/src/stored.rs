@@ -89,12 +89,22 @@ pub fn judge(plan: &Plan, world: World, command: &str) -> Result<(), String> {
         if let Some(first) = run(plan, world, Look::default()).violation() {
             let (checker, at, text) = (&first.checker, first.at, &first.text);
             let name = format!("{world:?}").to_lowercase();
-            let simulator = "cargo run --release -p cronclave-sim --features sim --";
-            let again = format!("replay: {simulator} {command} --world {name}");
+            let again = format!("replay: {} {command} --world {name}", simulator());
             return Err(format!("{world:?}: {checker} at {at:?}: {text}\n{again}"));
         }
     }
     Ok(())
+}
+
+/// Returns the path of the simulator that is built already: the running program, or the one that
+/// Cargo has built together with the running test.
+pub fn simulator() -> String {
+    let running = std::env::current_exe().unwrap_or_default();
+    let path = match running.parent().filter(|folder| folder.ends_with("deps")) {
+        Some(folder) => folder.with_file_name("cronclave-sim"),
+        None => running,
+    };
+    path.display().to_string()
 }
 
 /// Returns whether a plan measures the speed of a leader on disks that madsim cannot simulate.

@@ -317,8 +317,7 @@ fn put_down(dir: &Path, id: &str, plan: &Plan) -> io::Result<PathBuf> {
 
 /// Returns the command that repeats a plan.
 fn replay(plan: &Path) -> String {
-    let plan = plan.display();
-    format!("cargo run --release -p cronclave-sim --features sim -- replay {plan}")
+    format!("{} replay {}", crate::stored::simulator(), plan.display())
 }
 
 fn tell(summary: &Summary, of: usize, out: &mut dyn Write) -> io::Result<()> {

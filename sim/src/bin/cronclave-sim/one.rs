@@ -13,8 +13,16 @@ use cronclave_sim_engine::story::{REPLAY, page};
 
 use crate::{LogLength, Show, refuse};
 
-/// The command that builds and runs this program.
-pub(crate) const SELF: &str = "cargo run --release -p cronclave-sim --features sim --";
+/// Shows the path of this program, for commands that repeat a run.
+pub(crate) const SELF: ThisProgram = ThisProgram;
+
+pub(crate) struct ThisProgram;
+
+impl std::fmt::Display for ThisProgram {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&cronclave_sim::stored::simulator())
+    }
+}
 
 /// Returns the plan of a seed, with a planted fault if one is named.
 pub(crate) fn plan_of(seed: u64, mutant: Option<String>) -> Result<Plan, String> {
