@@ -353,6 +353,11 @@ bench-change: ## One large change and its undo, also while leaders are killed (N
 	$(CARGO) build --locked --release --bin cronclave
 	benches/large_change.py target/release/cronclave $(N_JOBS)
 
+# Needs root. More programs and a choice of cases go into WITH, such as "--program 0.6.0=PATH --etcd --rates 20".
+bench-catch-up: ## Catch-up of a new server over slow links (WITH=--etcd compares with etcd)
+	$(CARGO) build --locked --release --bin cronclave
+	benches/catch_up.py --program 'this tree=target/release/cronclave' $(WITH)
+
 bench-fleet: ## Load of real agents on the leader (AGENTS=200 KIND=connect or gossip)
 	$(CARGO) build --locked --release --bin cronclave
 	benches/fleet.py target/release/cronclave $(or $(AGENTS),200) $(or $(KIND),connect)

@@ -3,6 +3,7 @@
 The router drops and delays packets itself, because many kernels are built without netem.
 """
 
+import collections
 import fcntl
 import heapq
 import itertools
@@ -32,27 +33,28 @@ class Link(NamedTuple):
 WELL, CUT = Link(), Link(loss=1)
 
 
-def address(host):
+def address(host: int) -> str:
     """Returns the address of a machine, in a range that is reserved for documentation."""
     return f"192.0.2.{host + 1}"
 
 
-def namespace(host):
+def namespace(host: int) -> str:
     """Returns the file of the network namespace of a machine."""
     return f"/run/netns/n{host + 1}"
 
 
 class Network:
-    """Passes packets between machines. `links` has the faulty links, by sender and receiver."""
+    """Passes packets between machines. `links` has the faulty links, and `carried` the bytes, by sender and receiver."""
 
-    def __init__(self, machines):
-        self.links = {}
+    def __init__(self, machines: int) -> None:
+        self.links: dict[tuple[int, int], Link] = {}
+        self.carried: collections.Counter[tuple[int, int]] = collections.Counter()
         self.dropped = self.delayed = 0
         self.devices = {host: self._plug(host) for host in [*range(machines), CLIENTS]}
         background(self._route)
 
     @staticmethod
-    def _plug(host):
+    def _plug(host: int) -> int:
         name = f"n{host + 1}"
         device = os.open("/dev/net/tun", os.O_RDWR)
         fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TUN | IFF_NO_PI))
@@ -66,9 +68,10 @@ class Network:
         run(*ip, "link", "set", "lo", "up")
         return device
 
-    def _route(self):
+    def _route(self) -> None:
         senders = {device: host for host, device in self.devices.items()}
-        held, numbers = [], itertools.count()
+        held: list[tuple[float, int, int, bytes]] = []
+        numbers = itertools.count()
         while True:
             timeout = max(0, held[0][0] - now()) if held else None
             for device in select.select(senders, [], [], timeout)[0]:
@@ -76,6 +79,7 @@ class Network:
                 receiver = packet[19] - 1
                 if packet[0] >> 4 != 4 or receiver not in self.devices:
                     continue
+                self.carried[senders[device], receiver] += len(packet)
                 link = self.links.get((senders[device], receiver), WELL)
                 if random.random() < link.loss:
                     self.dropped += 1
