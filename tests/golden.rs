@@ -6,15 +6,17 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by unwinding")]
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cronclave::codec::log::{DamageReason, LogLimits, Owner, SegmentNumber, recover_loaded};
 use cronclave::codec::memory_disk::MemoryDisk;
 use cronclave::codec::record::{Doubt, Record, Recovered, Snapshot};
-use cronclave::codec::snapshot::SnapshotFile;
-use cronclave::id::{ClusterId, LogIndex, NodeId, Term};
+use cronclave::codec::snapshot::{self, SnapshotFile};
+use cronclave::codec::startup::{Contents, DataLoss, StoredNode};
+use cronclave::id::{Boot, ClusterId, LogIndex, NodeId, Term};
 
 const NODE: NodeId = NodeId(0x0123_4567_89ab_cdef);
 const CLUSTER: ClusterId = ClusterId(0xfedc_ba98_7654_3210);
@@ -141,4 +143,38 @@ fn a_log_of_a_version_to_come_is_named_as_such() {
         *first = Bytes::from(newer);
         assert_eq!(read(&files).unwrap_err(), DamageReason::NewerFormat(version));
     }
+}
+
+/// Returns the files of a folder that have this extension, by the numbers in their names.
+fn numbered_files(dir: &Path, extension: &str) -> BTreeMap<u64, Bytes> {
+    let paths = fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());
+    let paths = paths.filter(|path| path.extension().is_some_and(|it| it == extension));
+    let number = |path: &Path| path.file_stem().unwrap().to_str().unwrap().parse().unwrap();
+    paths.map(|path| (number(&path), fs::read(path).unwrap().into())).collect()
+}
+
+#[test]
+fn the_superblock_of_version_0_6_shows_that_the_last_segment_is_missing() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/f282292f/s0");
+    let facts: serde_json::Value =
+        serde_json::from_slice(&fs::read(dir.join("node.json")).unwrap()).unwrap();
+    let id = |name: &str| u64::from_str_radix(facts[name].as_str().unwrap(), 16).unwrap();
+    let owner = Owner { node: NodeId(id("id")), cluster: Some(ClusterId(id("cluster"))) };
+    let mut node = StoredNode::new(owner, Boot(facts["boot"].as_u64().unwrap()));
+    node.has_superblock = facts["superblock"] == true;
+
+    let log = numbered_files(&dir.join("log"), "log");
+    let (_, snapshot) = numbered_files(&dir.join("snapshots"), "snap").pop_last().unwrap();
+    let examine = |contents: &Contents| {
+        let load = |number: SegmentNumber| Ok::<_, Infallible>(log[&number.0].clone());
+        let snapshot = snapshot::decode(&snapshot).unwrap();
+        contents.examine(LogLimits::default(), load, Some(snapshot)).unwrap().err()
+    };
+    let mut contents = Contents::default();
+    contents.node = Some(node);
+    contents.superblock = Some(fs::read(dir.join("superblock")).unwrap());
+    contents.segments = log.iter().map(|(at, it)| (SegmentNumber(*at), it.len() as u64)).collect();
+    assert_eq!(examine(&contents), None);
+    let (last, _) = contents.segments.pop_last().unwrap();
+    assert_eq!(examine(&contents), Some(DataLoss::Segment(last).into()));
 }

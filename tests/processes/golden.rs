@@ -10,6 +10,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde_json::Value;
 
@@ -115,6 +116,24 @@ fn the_history_of_every_version_is_made_anew_from_its_snapshot_and_its_log() {
             fs::remove_dir_all(data.join("history")).expect("the directory is ours");
         });
         answers_as_it_did(&cluster, format);
+    }
+}
+
+#[test]
+fn log_verify_accepts_the_data_of_version_0_6_only_with_its_superblock() {
+    for server in ["s0", "s1", "s2"] {
+        let dir = tempfile::tempdir().unwrap();
+        copy(&golden("f282292f").join(server), dir.path());
+        let verify = || {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_cronclave"));
+            command.env_clear().args(["log", "verify"]).arg(dir.path()).output().unwrap()
+        };
+        let whole = verify();
+        assert_eq!(whole.status.code(), Some(0), "{server}: {whole:?}");
+        fs::remove_file(dir.path().join("superblock")).unwrap();
+        let incomplete = verify();
+        assert_eq!(incomplete.status.code(), Some(3), "{server}: {incomplete:?}");
+        assert!(format!("{incomplete:?}").contains("superblock"), "{server}: {incomplete:?}");
     }
 }
 

@@ -3,11 +3,13 @@
 //!
 //! `tests/released/COMMIT.txt` holds them, one a line, as the binary of that commit gave them. The
 //! present one has to offer each, and what is gone is named. The files are never written anew; that
-//! of the latest release was written by `CRONCLAVE_RELEASED=736cc118 CRONCLAVE_UPGRADE_FROM=BINARY
+//! of the latest release was written by `CRONCLAVE_RELEASED=f282292f CRONCLAVE_UPGRADE_FROM=BINARY
 //! cargo test --test processes released`.
 
+mod called_job;
 mod data;
 mod interface;
+mod keys;
 mod nights;
 mod under_way;
 
@@ -30,10 +32,10 @@ const CORRECTED: [(&str, &str); 2] = [
 ];
 
 /// The commit of the latest release.
-const RELEASE: &str = "736cc118";
+const RELEASE: &str = "f282292f";
 
-/// The commits of the versions 0.3.0 and 0.4.0.
-const EARLIER: [&str; 2] = ["2c699db", "b210241"];
+/// The commits of the versions 0.3.0, 0.4.0 and 0.5.0.
+const EARLIER: [&str; 3] = ["2c699db", "b210241", "736cc118"];
 
 /// Every command of the first release that has flags of its own.
 const COMMANDS: [&[&str]; 9] = [

@@ -2,6 +2,7 @@
 //! does not compile if one of them is gone.
 
 #![allow(unused_imports, reason = "the imports are the test")]
+#![allow(deprecated, reason = "a released name stays when it is deprecated")]
 
 macro_rules! items {
     ($($($module:ident)::+ { $($name:ident)* })*) => {
@@ -18,12 +19,24 @@ macro_rules! methods {
     };
 }
 
+macro_rules! fields {
+    ($($($part:ident)::+ { $($name:ident)* })*) => {
+        $(const _: fn(&cronclave::$($part)::+) = |it| {
+            $(let _ = &it.$name;)*
+        };)*
+    };
+}
+
 #[path = "library_0_4.rs"]
 mod version_0_4;
 #[path = "library_0_5.rs"]
 mod version_0_5;
 #[path = "library_0_5_types.rs"]
 mod version_0_5_types;
+#[path = "library_0_6.rs"]
+mod version_0_6;
+#[path = "library_0_6_hidden.rs"]
+mod version_0_6_hidden;
 
 items! {
     cli { BOOTSTRAP_EXPECT_MAX JOIN_COUNT_MAX run }

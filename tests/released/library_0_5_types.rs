@@ -3,14 +3,6 @@
 
 #![allow(elided_lifetimes_in_paths, reason = "the list has only the names of types")]
 
-macro_rules! fields {
-    ($($($part:ident)::+ { $($name:ident)* })*) => {
-        $(const _: fn(&cronclave::$($part)::+) = |it| {
-            $(let _ = &it.$name;)*
-        };)*
-    };
-}
-
 items! {
     cli::addr::AddrError { Ambiguous HostPort NoInterface NoPublic Template }
     codec::backup::File { Backup Text }

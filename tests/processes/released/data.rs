@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{EARLIER, RELEASE, nights, old_binary, under_way};
+use super::{EARLIER, RELEASE, called_job, keys, nights, old_binary, under_way};
 use crate::cluster::{Cluster, Node, Row, wait};
 use crate::golden::{KEEP_HISTORY, copy, says_all_of};
 
@@ -101,9 +101,20 @@ const ANSWERS: [(&str, &str); 17] = [
     ("leader", "/v1"),
 ];
 
-fn answers(release: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let later = if EARLIER.contains(&release) { &[][..] } else { &under_way::ANSWERS };
-    ANSWERS.into_iter().chain(later.iter().copied())
+/// Returns the minor version of a release: 3 for 0.3.0.
+fn minor_version(release: &str) -> usize {
+    3 + EARLIER.iter().position(|it| *it == release).unwrap_or(EARLIER.len())
+}
+
+fn answers(release: &str) -> Vec<(&'static str, &'static str)> {
+    let mut all = ANSWERS.to_vec();
+    if minor_version(release) >= 5 {
+        all.extend(under_way::ANSWERS);
+    }
+    if minor_version(release) >= 6 {
+        all.extend(called_job::ANSWERS.into_iter().chain(keys::ANSWERS));
+    }
+    all
 }
 
 fn golden(release: &str) -> PathBuf {
@@ -143,6 +154,19 @@ fn run(cluster: &Cluster, job: &str) {
     ask(cluster, 0, &Method::POST, &run, &Value::Null);
 }
 
+/// Writes more than the 8,192 log entries after which a server orders its history by time.
+fn fill_first_period(cluster: &Cluster) {
+    const WRITERS: usize = 20;
+    const WRITES_EACH: usize = 415;
+    let (leader, job) = (cluster.leader(), jobs().swap_remove(5));
+    let write = || {
+        for _ in 0..WRITES_EACH {
+            ask(cluster, leader, &Method::POST, "/v1/jobs", &job);
+        }
+    };
+    std::thread::scope(|scope| (0..WRITERS).for_each(|_| drop(scope.spawn(write))));
+}
+
 /// Has the binary of the release store one thing of every kind, and keeps its data.
 fn write(binary: &Path) {
     let mut cluster = prepare();
@@ -161,12 +185,16 @@ fn write(binary: &Path) {
         ask(&cluster, 1, &Method::POST, "/v1/jobs", &job);
     }
     ["extract", "fails", "sealed"].iter().for_each(|job| run(&cluster, job));
+    fill_first_period(&cluster);
     // It ends by itself during the night that follows.
     ask(&cluster, 0, &Method::POST, "/v1/pause?job=fails&for=1s", &Value::Null);
     nights::store(&cluster);
     let owned = json!({ "limits": [{ "label": "db", "max": 1, "managed_by": "ops" }] });
     ask(&cluster, 0, &Method::POST, "/v1/apply", &owned);
+    fs::create_dir_all(golden(RELEASE).join("answers")).expect("the sources can be written");
+    keys::store(&mut cluster, binary, &golden(RELEASE));
     under_way::store(&cluster);
+    called_job::store(&cluster);
     // Enough writes for a snapshot; what follows stands in the log alone.
     let applied =
         cluster.status(0).and_then(|it| it["raft"]["applied_index"].as_str()?.parse::<u64>().ok());
@@ -176,7 +204,7 @@ fn write(binary: &Path) {
         let mut names = files.filter_map(|file| file.file_name().into_string().ok());
         names.any(|name| name.ends_with(".snap") && name > least)
     };
-    for number in (0..2_000).take_while(|_| !cluster.nodes.iter().all(has_snapshot)) {
+    for number in (0..2_000).take_while(|_| !cluster.nodes[..SERVERS].iter().all(has_snapshot)) {
         let mut job = jobs().swap_remove(5);
         job["displayname"] = format!("{number} {}", "x".repeat(1_500)).into();
         ask(&cluster, 2, &Method::POST, "/v1/jobs", &job);
@@ -188,7 +216,6 @@ fn write(binary: &Path) {
     ask(&cluster, 0, &Method::POST, "/v1/pause?label=team%3Dops&reason=move", &Value::Null);
     let token = json!({ "name": "ada", "role": "nights" });
     ask(&cluster, 0, &Method::POST, "/v1/tokens", &token);
-    fs::create_dir_all(golden(RELEASE).join("answers")).expect("the sources can be written");
     for (name, path) in answers(RELEASE) {
         let text = ask(&cluster, 0, &Method::GET, path, &Value::Null);
         let value: Value = serde_json::from_str(&text).expect("it is JSON");
@@ -218,7 +245,9 @@ fn without_the_moment(name: &str, mut value: Value) -> Value {
     if under_way::is_overdue()
         && let Some(rows) = value.as_array_mut()
     {
-        rows.retain(|row| name != "runs" && row["name"] != "flow");
+        let is_waiting =
+            |row: &Value| ["flow", "caller", "called"].iter().any(|it| row["name"] == *it);
+        rows.retain(|row| !name.ends_with("runs") && !is_waiting(row));
     }
     if let Some(rows) = value.as_array_mut().filter(|_| name == "jobs") {
         rows.iter_mut().filter_map(Value::as_object_mut).for_each(|job| drop(job.remove("paused")));
@@ -250,10 +279,17 @@ fn three_servers_go_on_with_all_that_version_0_4_stored_and_correct_its_schedule
 
 #[test]
 fn three_servers_go_on_with_all_that_version_0_5_stored_and_finish_its_runs() {
+    if old_binary().is_none() {
+        go_on_with(EARLIER[2]);
+    }
+}
+
+#[test]
+fn three_servers_go_on_with_the_called_job_join_tokens_and_rotated_key_of_version_0_6() {
     match old_binary() {
         Some(binary) if !golden(RELEASE).exists() => write(&binary),
         Some(_) => {}
-        None => drop(go_on_with(RELEASE)),
+        None => keys::check(&mut go_on_with(RELEASE), &golden(RELEASE)),
     }
 }
 
@@ -276,8 +312,14 @@ fn go_on_with(release: &str) -> Cluster {
         }
     }
 
-    if !EARLIER.contains(&release) {
+    if minor_version(release) >= 6 {
+        called_job::check_waiting(&cluster);
+    }
+    if minor_version(release) >= 5 {
         under_way::finish(&cluster);
+    }
+    if minor_version(release) >= 6 {
+        called_job::finish(&cluster);
     }
 
     // Jobs run as before, with their secrets, limits and children.

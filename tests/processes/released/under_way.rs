@@ -15,16 +15,16 @@ pub(super) fn is_overdue() -> bool {
     this_year().as_str() >= "2037"
 }
 
-fn get(cluster: &Cluster, path: &str) -> Value {
+pub(super) fn get(cluster: &Cluster, path: &str) -> Value {
     serde_json::from_str(&ask(cluster, 0, &Method::GET, path, &Value::Null)).expect("it is JSON")
 }
 
-fn post(cluster: &Cluster, path: &str, body: &Value) {
+pub(super) fn post(cluster: &Cluster, path: &str, body: &Value) {
     ask(cluster, 0, &Method::POST, path, body);
 }
 
 /// Returns the sorted outputs of the successful executions of a job that have one.
-fn outputs(cluster: &Cluster, job: &str) -> Vec<String> {
+pub(super) fn outputs(cluster: &Cluster, job: &str) -> Vec<String> {
     let all = get(cluster, &format!("/v1/jobs/{job}/executions"));
     let good = all.as_array().into_iter().flatten().filter(|it| it["outcome"] == "succeeded");
     let texts = good.filter_map(|it| it["output"].as_str()?.strip_suffix('\n'));
@@ -71,6 +71,18 @@ fn await_backfill(cluster: &Cluster, status: &str) -> Value {
     })
 }
 
+/// Waits until the stored run of a workflow has succeeded. Repeats it if it was overdue.
+pub(super) fn await_success(cluster: &Cluster, job: &str) {
+    wait(&format!("the workflow {job} to end"), || {
+        let run = get(cluster, &format!("/v1/jobs/{job}/runs"))[0].take();
+        if run["outcome"] == "failed" && is_overdue() {
+            let repeat = format!("/v1/jobs/{job}/runs/{}/repeat", run["id"].as_str()?);
+            post(cluster, &repeat, &json!({ "version": "original" }));
+        }
+        (run["outcome"] == "succeeded").then_some(())
+    });
+}
+
 /// Checks that the quota and the drain hold, and lets the workflow and the backfill end.
 pub(super) fn finish(cluster: &Cluster) {
     let second = cluster.post(0, "/v1/jobs", &shell("web-b", "true", json!({})).to_string());
@@ -84,14 +96,7 @@ pub(super) fn finish(cluster: &Cluster) {
     assert_eq!(get(cluster, "/v1/members")[2]["drain"]["reason"], "disk");
     assert_eq!(outputs(cluster, "flow"), ["counted"]);
     post(cluster, "/v1/members/s2/resume", &Value::Null);
-    wait("the workflow to end", || {
-        let run = get(cluster, "/v1/jobs/flow/runs")[0].take();
-        if run["outcome"] == "failed" && is_overdue() {
-            let repeat = format!("/v1/jobs/flow/runs/{}/repeat", run["id"].as_str()?);
-            post(cluster, &repeat, &json!({ "version": "original" }));
-        }
-        (run["outcome"] == "succeeded").then_some(())
-    });
+    await_success(cluster, "flow");
     assert_eq!(
         outputs(cluster, "flow"),
         ["count: succeeded\nload: succeeded", "counted", "full 7"]

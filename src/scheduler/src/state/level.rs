@@ -19,7 +19,8 @@
 //!
 //! **To add a command**, see [`command`](super::command). The first command, job option or
 //! executor that is added after a release begins a new level: raise [`Level::KNOWN`] and add a line
-//! to the table. Later ones share that level until the next release.
+//! to the table. Later ones share that level until the next release. Level 10 is released, so the
+//! next one begins level 11.
 //!
 //! [job options]: crate::jobs::options
 //! [tokens and roles]: crate::jobs::access
@@ -367,11 +368,11 @@ mod tests {
     #[test]
     fn released_levels_gain_no_options() {
         let count = |level| JobOption::all().filter(|it| Level(it.level) == level).count();
-        assert_eq!([Level::RULES, Level::LOST, Level::STEPS].map(count), [14, 3, 11]);
-        let later = (10..=Level::KNOWN.0).map(Level).map(count).sum::<usize>();
+        assert_eq!([Level::RULES, Level::LOST, Level::STEPS, Level(10)].map(count), [14, 3, 11, 4]);
+        let later = (1..=Level::KNOWN.0).skip(10).map(Level).map(count).sum::<usize>();
         assert_eq!(
             JobOption::all().count(),
-            14 + 3 + 11 + later,
+            14 + 3 + 11 + 4 + later,
             "a new option needs Level::KNOWN"
         );
     }

@@ -52,14 +52,28 @@ fn filled(records: u64, output_len: usize) -> MemoryBackend {
     file
 }
 
-#[test]
-fn history_of_each_release_migrates_whole_through_power_failures() {
+/// Returns the history file of a data directory in `tests/golden`.
+fn released(data_dir: &str) -> MemoryBackend {
     let here = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let golden = here.ancestors().map(|it| it.join("tests/golden")).find(|it| it.is_dir()).unwrap();
+    let bytes = std::fs::read(golden.join(data_dir).join("history/history.redb")).unwrap();
+    let file = MemoryBackend::new();
+    file.write(0, &bytes).unwrap();
+    file
+}
+
+#[test]
+fn history_of_version_0_6_needs_no_migration() {
+    let mut store = open(&released("f282292f/s0"), WIDE);
+    store.allow_migration();
+    assert_eq!((format(&store), store.needs_maintenance()), (2, false));
+    assert!(store.rows() > 0 && !blocks(&store).is_empty());
+}
+
+#[test]
+fn history_of_each_release_migrates_whole_through_power_failures() {
     for release in ["v1/data", "v2/data", "2c699db/s0", "b210241/s0", "736cc118/s0"] {
-        let file = MemoryBackend::new();
-        file.write(0, &std::fs::read(golden.join(release).join("history/history.redb")).unwrap())
-            .unwrap();
+        let file = released(release);
         let before = open(&file.copy(), WIDE);
         assert!(before.rows() > 0 && format(&before) == 1, "{release}");
         let (period_len, before) = (Some(before.rows().div_ceil(5)), blocks(&before));
