@@ -224,14 +224,14 @@
 
 mod released;
 
-#[cfg(feature = "server")]
-pub use cronclave_cli as cli;
 #[doc(hidden)]
 pub use cronclave_core::fuzzing;
 pub use cronclave_core::{
     codec, collections, driver, executors, id, membership, node, quorum, schedule, time, values,
 };
 
+#[cfg(feature = "server")]
+pub use self::released::cli;
 #[cfg(all(feature = "server", target_os = "linux"))]
 pub use self::released::shell;
 pub use self::released::{consensus, dispatch, history, jobs, state};

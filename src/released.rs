@@ -1,6 +1,9 @@
 //! The paths and names that released versions have had, for programs that use this crate as a
 //! library. No crate of the workspace needs them. Methods under old names stay beside their types,
 //! in the module `released` of each crate.
+//!
+//! No crate is exported as a whole: an item that two of our crates share would become a promise to
+//! users with the next release. `tests/tidy.rs` checks this.
 
 /// Declares a module that has all items of the one at `$path`, and some under their old names too.
 macro_rules! with_old_names {
@@ -273,31 +276,159 @@ pub mod jobs {
     }
 }
 
-/// The crates of the production shell, as modules.
+/// The command line: reads arguments and settings, sets up logging, and returns the exit code.
+#[cfg(feature = "server")]
+pub mod cli {
+    #[cfg(target_os = "linux")]
+    pub use cronclave_cli::{BOOTSTRAP_EXPECT_MAX, JOIN_COUNT_MAX};
+    pub use cronclave_cli::{read_with_each_importer, run};
+
+    /// Addresses in settings: hosts with ports, and templates that name a network interface.
+    pub mod addr {
+        pub use cronclave_cli::addr::{
+            AddrError, Interface, expand, interfaces, is_loopback_host, join_host_port, private_ip,
+            private_ips, split_host_port,
+        };
+    }
+
+    /// Fuzz targets for the files that commands read.
+    pub mod fuzzing {
+        pub use cronclave_cli::fuzzing::{fuzz_imports, fuzz_job_yaml};
+    }
+
+    /// The log of a node.
+    #[cfg(target_os = "linux")]
+    pub mod logging {
+        pub use cronclave_cli::logging::{LogHandle, init};
+    }
+}
+
+/// The production shell: everything around the node that does I/O.
 #[cfg(all(feature = "server", target_os = "linux"))]
 pub mod shell {
     pub use cronclave_agent::{node_io, run};
-    pub use cronclave_config as config;
     pub use cronclave_core::codec::{text_encoding, text_encoding as saved_text};
-    pub use cronclave_disk as disk;
-    pub use cronclave_exec as exec;
     pub use cronclave_formats::{
         cluster_file, job_definition, job_definition as definition, setting_values, yaml,
     };
     pub use cronclave_handle::{client, counters, event_feed, http_auth};
-    pub use cronclave_http as http;
     pub use cronclave_net::{peers as net, tls, trust};
-    pub use cronclave_notify as notify;
     pub use cronclave_process::{exit, process_limits, process_limits as limits, stderr};
     #[cfg(feature = "aws")]
     pub use cronclave_providers::aws;
     pub use cronclave_providers::{discovery, discovery as finder, kube, oidc};
-    pub use cronclave_telemetry as telemetry;
-    pub use cronclave_telemetry::limited_resources;
+
+    pub use self::telemetry::limited_resources;
+
+    /// The checked configuration of a node: [`AgentConfig`](config::AgentConfig).
+    pub mod config {
+        pub use cronclave_config::{
+            AgentConfig, GOSSIP_PORT, HTTP_PORT, Integrations, LogFormat, LogLevel, Mode,
+            PEER_PORT, Reload, Reloaded, Services, TAGS_LEN_MAX,
+        };
+        #[doc(hidden)]
+        pub use cronclave_config::{GossipProfile, MASK, NotAWord};
+
+        /// The declarations of all settings.
+        #[doc(hidden)]
+        pub mod settings {
+            pub use cronclave_config::settings::{
+                AllowList, BOOTSTRAP_EXPECT_MAX, Count, Duration, EncryptionKey, Found, KEYS, Key,
+                Kind, List, MailTls, Number, OptionalPort, Port, Raw, Separator, ServerUrls,
+                Setting, Settings, Size, Standing, Switch, Tags, Text, Timeout, Token, Type, Word,
+                Zone, find, nearest, split_list,
+            };
+        }
+    }
+
+    /// The data directory: identity of the node, log, snapshots, history, and tools to repair it.
+    pub mod disk {
+        #[doc(hidden)]
+        pub use cronclave_disk::ExitClass;
+        pub use cronclave_disk::{
+            At, Blocks, Completion, DataDir, DataDirError, Disk, DiskEvent, DiskStopped, FileView,
+            Held, History, Inspection, Listed, LogFiles, Offline, Place, PutBlock, RecoverPlan,
+            RepairPlan, Reserve, SnapshotEvent, SnapshotFiles, Snapshots, SnapshotsStopped,
+            ToolError, is_full, parse_cluster, recover_by_peers_file, rehome, show,
+        };
+
+        /// The file of the execution history, and the threads that write and read it.
+        pub mod history {
+            pub use cronclave_disk::history::{
+                Archive, ArchiveError, ArchiveEvent, ArchiveSnapshots, ArchiveStopped, Depth,
+                HISTORY_FILE, HistorySummary, PendingView, READS_MAX, RESERVE_LEN, Room, Space,
+                inspect, open, put_aside,
+            };
+        }
+    }
+
+    /// Runs executions: [`Executor`](exec::Executor).
+    pub mod exec {
+        #[cfg(feature = "aws")]
+        pub use cronclave_exec::Ecs;
+        #[doc(hidden)]
+        pub use cronclave_exec::Kept;
+        pub use cronclave_exec::{
+            Allowed, Confiner, DRAIN_TIMEOUT, Engine, ExecEvent, Executor, KILL_GRACE, KeepLimits,
+            OutputFiles, PluginDirs, Pods, Secrets, Supervision, Terms, reap_orphans,
+            start_confined_if_asked, supervise_if_asked,
+        };
+    }
+
+    /// The REST API and the web UI: [`router`](http::router).
+    pub mod http {
+        pub use cronclave_http::{
+            ANSWER_TIMEOUT, Backend, HttpConfig, Remote, gauges, router, serve, serve_with,
+        };
+    }
+
+    /// Sends notifications about runs: [`Notifier`](notify::Notifier).
+    pub mod notify {
+        pub use cronclave_notify::{
+            CHANNELS, MailConfig, MailOAuth, Notifier, check, check_template, fuzz_template,
+            main_setting,
+        };
+    }
+
+    /// Reports a node to other systems: metrics, traces, and its state for systemd.
+    pub mod telemetry {
+        #[doc(hidden)]
+        pub use cronclave_telemetry::Figures;
+        pub use cronclave_telemetry::{
+            Kind, Metrics, Observed, Scope, Sources, TelemetryConfig, Value,
+        };
+
+        /// Resources of a node that can run out: its certificates, and the space for the history.
+        pub mod limited_resources {
+            pub use cronclave_telemetry::limited_resources::{HistorySize, LimitedResources};
+        }
+
+        /// The name that [`systemd`] had in version 0.3.0.
+        #[doc(hidden)]
+        pub mod service {
+            pub use cronclave_telemetry::service::report;
+        }
+
+        /// Sends metrics to StatsD.
+        pub mod statsd {
+            pub use cronclave_telemetry::statsd::{Dialect, Target, push, report};
+        }
+
+        /// Reports the state of a node to systemd.
+        pub mod systemd {
+            pub use cronclave_telemetry::systemd::report;
+        }
+
+        /// Sends traces of runs to OpenTelemetry.
+        #[cfg(feature = "grpc")]
+        pub mod traces {
+            pub use cronclave_telemetry::traces::export;
+        }
+    }
 
     /// The execution history, now in [`disk::history`].
     pub mod archive {
-        pub use cronclave_disk::history::{HistorySummary as Look, inspect as look, *};
+        pub use super::disk::history::{HistorySummary as Look, inspect as look, *};
     }
 
     /// The check of HTTP callers, now in [`http_auth`].

@@ -6,6 +6,8 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+#[path = "tidy/exports.rs"]
+mod exports;
 #[path = "tidy/loops.rs"]
 mod loops;
 #[path = "tidy/manual.rs"]
