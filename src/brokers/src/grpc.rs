@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 
 use bytes::{Buf, BufMut, Bytes};
-use cronclave_core::executors::{MessageSettings, Tls};
+use cronclave_jobs::executors::{MessageSettings, Tls};
 use cronclave_net::outbound::CONNECT_TIMEOUT;
 use cronclave_net::tls::machine_verifier;
 use futures_util::StreamExt;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::Utc;
-use cronclave_core::executors::{Mechanism, MessageSettings, Server, Tls};
+use cronclave_jobs::executors::{Mechanism, MessageSettings, Server, Tls};
 use cronclave_net::tls;
 use cronclave_net::tls::ClientFiles;
 use rskafka::BackoffConfig;

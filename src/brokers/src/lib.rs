@@ -17,7 +17,7 @@ mod pubsub;
 #[cfg(feature = "rabbitmq")]
 mod rabbitmq;
 
-use cronclave_core::executors::{MessageSettings, Service};
+use cronclave_jobs::executors::{MessageSettings, Service};
 use cronclave_net::outbound::Clients;
 use futures_util::future::BoxFuture;
 

@@ -11,7 +11,7 @@
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use cronclave_core::executors::MessageSettings;
+use cronclave_jobs::executors::MessageSettings;
 use cronclave_net::outbound::CONNECT_TIMEOUT;
 use cronclave_net::tls;
 use reqwest::Url;

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use cronclave_core::executors::{MessageSettings, Server};
+use cronclave_jobs::executors::{MessageSettings, Server};
 use cronclave_net::outbound::IDLE_MAX;
 use tokio::time::{Instant, sleep};
 

@@ -10,7 +10,7 @@ use std::{env, fmt, fs};
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use cronclave_core::executors::MessageSettings;
+use cronclave_jobs::executors::MessageSettings;
 use cronclave_net::outbound::{Client, Clients, body, with_form};
 use cronclave_net::tls::{ClientFiles, pem_fault};
 use reqwest::RequestBuilder;
@@ -233,7 +233,7 @@ mod tests {
     use axum::http::{HeaderMap, StatusCode};
     use axum::routing::{get, post};
     use axum::{Json, Router};
-    use cronclave_core::executors::Service;
+    use cronclave_jobs::executors::Service;
     use tokio::net::TcpListener;
 
     use super::*;

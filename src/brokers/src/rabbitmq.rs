@@ -2,7 +2,7 @@
 
 use async_rs::util::RuntimeParts;
 use async_rs::{Runtime, Tokio};
-use cronclave_core::executors::{MessageSettings, RabbitSettings};
+use cronclave_jobs::executors::{MessageSettings, RabbitSettings};
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions};
 use lapin::types::{FieldTable, ShortString};
 use lapin::uri::{AMQPScheme, AMQPUri};

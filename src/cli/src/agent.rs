@@ -10,8 +10,8 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_pars
 use cronclave_config::settings::{KEYS, Key, Kind, Raw, Settings, Standing, split_list};
 use cronclave_config::{AgentConfig, GOSSIP_PORT, HTTP_PORT, Mode, PEER_PORT, Reload, Reloaded};
 use cronclave_core::node::policy::ZoneOrigin;
-use cronclave_core::values;
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::values;
 
 use crate::agent_config::{Place, Surroundings};
 use crate::logging::LogHandle;

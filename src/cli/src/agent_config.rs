@@ -8,18 +8,18 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cronclave_base::id::NodeName;
 pub use cronclave_config::settings::BOOTSTRAP_EXPECT_MAX;
 use cronclave_config::settings::{Found, Setting, Settings, Standing, Text};
 use cronclave_config::{
     AgentConfig, GOSSIP_PORT, HTTP_PORT, Integrations, Mode, Reload, Services, TAGS_LEN_MAX,
 };
-use cronclave_core::codec::log::LogLimits;
-use cronclave_core::consensus::LogBounds;
-use cronclave_core::executors::Executor;
-use cronclave_core::history::retention::Limits;
-use cronclave_core::id::NodeName;
+use cronclave_consensus::codec::log::LogLimits;
+use cronclave_consensus::consensus::LogBounds;
 use cronclave_core::node::policy::ZoneOrigin;
 use cronclave_exec::{Allowed, Confiner, KeepLimits, PluginDirs};
+use cronclave_jobs::executors::Executor;
+use cronclave_jobs::history::retention::Limits;
 use cronclave_net::trust::{Names, SecondKey, ServerAddrs, TrustConfig, TrustFiles};
 use cronclave_process::exit::ExitError;
 use cronclave_providers::discovery;

@@ -22,9 +22,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use cronclave_core::jobs::definitions::DefinitionKind;
 use cronclave_formats::job_definition::bare;
 use cronclave_formats::wording::counted;
+use cronclave_jobs::jobs::definitions::DefinitionKind;
 use cronclave_process::exit::ExitError;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use cronclave_consensus::quorum;
 use cronclave_core::node::problems::runbook;
-use cronclave_core::quorum;
 use cronclave_formats::wording::{counted, servers_answer};
 use cronclave_process::exit::ExitError;
 use reqwest::Method;

@@ -5,10 +5,10 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use cronclave_core::codec::text_encoding;
-use cronclave_core::executors::object_settings;
+use cronclave_base::codec::text_encoding;
 use cronclave_formats::yaml::Fault;
 use cronclave_formats::{json, yaml};
+use cronclave_jobs::executors::object_settings;
 use cronclave_process::exit::ExitError;
 use serde_json::{Map, Value};
 use toml::Spanned;

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal};
 
-use cronclave_core::id::NodeName;
+use cronclave_base::id::NodeName;
 use cronclave_process::exit::ExitError;
 
 use crate::{complain, say};

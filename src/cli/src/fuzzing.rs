@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use cronclave_core::codec::text_encoding;
-use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::json::{SpecError, parse_job};
-use cronclave_core::jobs::valid::check_schedule;
-use cronclave_core::jobs::view::JobView;
+use cronclave_base::codec::text_encoding;
 use cronclave_formats::job_definition::{bare, yaml};
 use cronclave_formats::yaml::parse as parse_yaml;
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::json::{SpecError, parse_job};
+use cronclave_jobs::jobs::valid::check_schedule;
+use cronclave_scheduler::view::JobView;
 use serde_json::{Value, json};
 
 use super::import::read_with_each_importer;

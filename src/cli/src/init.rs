@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use cronclave_core::jobs::teams::Team;
-use cronclave_core::values;
+use cronclave_jobs::jobs::teams::Team;
 use cronclave_net::trust;
 use cronclave_net::trust::{Authority, JoinToken, Role};
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::values;
 
 use crate::agent::AgentArgs;
 use crate::agent_config::Place;

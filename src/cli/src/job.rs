@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use cronclave_core::values;
 use cronclave_formats::job_definition;
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::values;
 use reqwest::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 

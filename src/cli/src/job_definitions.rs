@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cronclave_core::executors::plugins::{Plugins, TAG};
-use cronclave_core::jobs::json::{normalize, parse_job_with_plugins};
-use cronclave_core::jobs::options::MANAGER_LEN_MAX;
 use cronclave_formats::job_definition::bare;
 use cronclave_formats::wording::counted;
+use cronclave_jobs::executors::plugins::{Plugins, TAG};
+use cronclave_jobs::jobs::json::{normalize, parse_job_with_plugins};
+use cronclave_jobs::jobs::options::MANAGER_LEN_MAX;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::Value;

@@ -7,10 +7,10 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
-use cronclave_core::codec::text_encoding;
-use cronclave_core::values;
+use cronclave_base::codec::text_encoding;
 use cronclave_net::trust::parse_key;
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::values;
 use reqwest::Method;
 use serde_json::{Value, json};
 

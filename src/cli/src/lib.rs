@@ -80,7 +80,7 @@ use std::time::Duration;
 use clap::{FromArgMatches, Parser, Subcommand};
 #[cfg(target_os = "linux")]
 use cronclave_config::AgentConfig;
-use cronclave_core::executors::redact::without_password;
+use cronclave_jobs::executors::redact::without_password;
 use cronclave_process::exit::ExitError;
 use cronclave_process::stderr;
 use cronclave_process::stderr::Stderr;

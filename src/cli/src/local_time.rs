@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use cronclave_core::schedule::{Zones, format_go_duration};
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_schedule::schedule::{Zones, format_go_duration};
 use serde_json::Value;
 
 use crate::cluster_client::text;

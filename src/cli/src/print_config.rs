@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use cronclave_config::AgentConfig;
 use cronclave_config::settings::{Found, Raw, Settings, Standing};
-use cronclave_core::executors::redact::without_password;
 use cronclave_formats::setting_values::MASK;
+use cronclave_jobs::executors::redact::without_password;
 
 use crate::agent_config::without_secrets;
 

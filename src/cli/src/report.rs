@@ -4,9 +4,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use cronclave_core::dispatch::report::result::{JobReport, Line, Report, Verdict};
 use cronclave_formats::report_csv;
 use cronclave_process::exit::ExitError;
+use cronclave_scheduler::dispatch::report::result::{JobReport, Line, Report, Verdict};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use cronclave_core::values;
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::values;
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cronclave_core::codec::text_encoding;
+use cronclave_base::codec::text_encoding;
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;

@@ -6,13 +6,13 @@
 use clap::{Args, ValueEnum};
 #[cfg(target_os = "linux")]
 use cronclave_config::settings::{KEYS, Key, Kind};
-#[cfg(target_os = "linux")]
-use cronclave_core::values;
 use cronclave_formats::job_schema::job_file;
 #[cfg(target_os = "linux")]
 use cronclave_formats::value_schemas::{
     DRAFT, boolean, choice, described, duration, list, map_of, number, object, text, zone,
 };
+#[cfg(target_os = "linux")]
+use cronclave_schedule::values;
 #[cfg(target_os = "linux")]
 use serde_json::{Map, Value, json};
 
@@ -82,9 +82,9 @@ fn setting(key: &Key) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::jobs::json::{FIELDS, parse_job};
-    use cronclave_core::jobs::view::JobView;
     use cronclave_formats::yaml;
+    use cronclave_jobs::jobs::json::{FIELDS, parse_job};
+    use cronclave_scheduler::view::JobView;
 
     use super::*;
 

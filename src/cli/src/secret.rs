@@ -4,7 +4,7 @@ use std::io::{IsTerminal, Read, stdin};
 use std::time::Duration;
 
 use clap::Subcommand;
-use cronclave_core::codec::text_encoding;
+use cronclave_base::codec::text_encoding;
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
 use cronclave_process::system::read_hidden_line;

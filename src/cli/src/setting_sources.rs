@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use cronclave_config::settings::{self, Key, Kind, Raw, Settings};
-use cronclave_core::executors::redact::without_password;
-use cronclave_core::values::text_of;
 use cronclave_formats::setting_values::MASK;
+use cronclave_jobs::executors::redact::without_password;
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::values::text_of;
 use serde_json::Value;
 
 use crate::config_file;

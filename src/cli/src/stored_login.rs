@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-use cronclave_core::codec::text_encoding::plain;
+use cronclave_base::codec::text_encoding::plain;
 use cronclave_process::exit::ExitError;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};

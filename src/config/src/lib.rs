@@ -21,14 +21,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono_tz::Tz;
-use cronclave_core::codec::log::LogLimits;
-use cronclave_core::consensus::LogBounds;
-use cronclave_core::history::retention::Limits;
-use cronclave_core::id::NodeName;
-use cronclave_core::jobs::notifications::Notify;
-use cronclave_core::membership::Profile;
+use cronclave_base::id::NodeName;
+use cronclave_consensus::codec::log::LogLimits;
+use cronclave_consensus::consensus::LogBounds;
+use cronclave_consensus::membership::Profile;
 #[doc(hidden)]
-pub use cronclave_core::membership::Profile as GossipProfile;
+pub use cronclave_consensus::membership::Profile as GossipProfile;
 use cronclave_core::node::policy::ZoneOrigin;
 use cronclave_exec::{Allowed, KeepLimits};
 #[doc(hidden)]
@@ -36,6 +34,8 @@ pub use cronclave_formats::setting_values::MASK;
 use cronclave_formats::setting_values::UnknownValue;
 #[doc(hidden)]
 pub use cronclave_formats::setting_values::UnknownValue as NotAWord;
+use cronclave_jobs::history::retention::Limits;
+use cronclave_jobs::jobs::notifications::Notify;
 use cronclave_net::trust::{SecondKey, TrustConfig};
 use cronclave_notify::MailConfig;
 use cronclave_process::exit::ExitError;

@@ -18,7 +18,7 @@ mod value;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use cronclave_core::membership::Profile;
+use cronclave_consensus::membership::Profile;
 use cronclave_net::trust::Stance;
 use cronclave_process::exit::ExitError;
 

@@ -7,7 +7,7 @@ use std::os::unix::fs::fchown;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use cronclave_core::executors::{
+use cronclave_jobs::executors::{
     Account, Executor, ProgramSettings, Quoted, SettingsError, ShellSettings, secret_refs,
 };
 use cronclave_process::child_environment::hide_settings;

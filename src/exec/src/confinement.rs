@@ -22,10 +22,10 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cronclave_core::dispatch::launch::{Confinement, LaunchSpec};
-use cronclave_core::executors::{Account, Quoted};
-use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_jobs::executors::{Account, Quoted};
+use cronclave_jobs::jobs::execution::{Outcome, RunResult};
 use cronclave_jobs::jobs::restrictions::{check_closed_api, check_confined, uses_rights};
+use cronclave_scheduler::dispatch::launch::{Confinement, LaunchSpec};
 use nix::unistd::{Gid, Uid, User};
 
 pub(super) use self::files::SHARED;

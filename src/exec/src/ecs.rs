@@ -12,10 +12,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_core::dispatch::agent::lost;
-use cronclave_core::executors::{Definition, TaskSettings};
-use cronclave_core::jobs::execution::RunResult;
+use cronclave_jobs::executors::{Definition, TaskSettings};
+use cronclave_jobs::jobs::execution::RunResult;
 use cronclave_providers::aws::{Aws, AwsConfig};
+use cronclave_scheduler::dispatch::agent::lost;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -455,7 +455,7 @@ fn result(task: &Value, container: &str) -> RunResult {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::jobs::execution::Outcome;
+    use cronclave_jobs::jobs::execution::Outcome;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The environment variables that identify an execution for its process.
 
-use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 
 /// Variable that identifies the agent of a process, to distinguish agents on the same machine.
 pub(super) const AGENT: &str = "CRONCLAVE_AGENT";

@@ -11,7 +11,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cronclave_core::id::ExecutionId;
+use cronclave_schedule::id::ExecutionId;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
@@ -129,7 +129,7 @@ impl Notes {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::id::LogIndex;
+    use cronclave_base::id::LogIndex;
 
     use super::*;
 

@@ -4,10 +4,10 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::executors::{Executor as Kind, Named};
-use cronclave_core::jobs::execution::RunResult;
 use cronclave_handle::dkron_metrics::DKRON;
+use cronclave_jobs::executors::{Executor as Kind, Named};
+use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 

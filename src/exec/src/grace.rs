@@ -3,8 +3,8 @@
 use std::future::pending;
 use std::time::Duration;
 
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::executors::{Executor, kill_grace};
+use cronclave_jobs::executors::{Executor, kill_grace};
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

@@ -4,11 +4,11 @@ use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::executors::HttpSettings;
-use cronclave_core::jobs::execution::RunResult;
+use cronclave_jobs::executors::HttpSettings;
+use cronclave_jobs::jobs::execution::RunResult;
 use cronclave_net::outbound::{Client, Clients, Redirects, Route, chunk, tell, with_body};
 use cronclave_net::tls::ClientFiles;
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use reqwest::{Method, Request, Response, StatusCode};
 use tokio::sync::oneshot;
 

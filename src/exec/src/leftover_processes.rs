@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_core::id::ExecutionId;
+use cronclave_schedule::id::ExecutionId;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -241,7 +241,7 @@ fn system() -> String {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::id::LogIndex;
+    use cronclave_base::id::LogIndex;
 
     use super::*;
 

@@ -7,8 +7,8 @@ use std::future::Future;
 use std::sync::Arc;
 
 use cronclave_brokers::Brokers;
-use cronclave_core::executors::{MessageSettings, Service};
-use cronclave_core::jobs::execution::RunResult;
+use cronclave_jobs::executors::{MessageSettings, Service};
+use cronclave_jobs::jobs::execution::RunResult;
 use cronclave_net::outbound::Clients;
 use tokio::sync::oneshot;
 

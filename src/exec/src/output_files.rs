@@ -16,7 +16,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use cronclave_core::id::ExecutionId;
+use cronclave_schedule::id::ExecutionId;
 
 /// Number of bytes that outputs leave free on the disk: several segments of the log.
 const FREE_MIN: u64 = 256 << 20;
@@ -256,7 +256,7 @@ fn found_in(dir: &Path) -> Vec<(ExecutionId, u64, SystemTime)> {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::id::LogIndex;
+    use cronclave_base::id::LogIndex;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use cronclave_core::dispatch::output::Stage;
-use cronclave_core::jobs::execution::OUTPUT_LEN_MAX;
+use cronclave_jobs::jobs::execution::OUTPUT_LEN_MAX;
+use cronclave_scheduler::dispatch::output::Stage;
 
 /// The last [`OUTPUT_LEN_MAX`] bytes of a stream.
 #[derive(Clone, Debug)]

@@ -17,13 +17,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave_core::dispatch::output::{
+use cronclave_jobs::jobs::execution::OUTPUT_LEN_MAX;
+use cronclave_jobs::jobs::options::Keeps;
+use cronclave_net::outbound::Clients;
+use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::output::{
     Answer, PART_LEN_MAX, Part, Patience, Position, Question, Stage, WAIT_MAX,
 };
-use cronclave_core::id::ExecutionId;
-use cronclave_core::jobs::execution::OUTPUT_LEN_MAX;
-use cronclave_core::jobs::options::Keeps;
-use cronclave_net::outbound::Clients;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use cronclave_core::executors::plugins::PluginKind;
-use cronclave_core::executors::{Named, secret_refs};
-use cronclave_core::jobs::execution::{OUTPUT_LEN_MAX, Outcome, RunResult};
 use cronclave_handle::counters::RUNS;
+use cronclave_jobs::executors::plugins::PluginKind;
+use cronclave_jobs::executors::{Named, secret_refs};
+use cronclave_jobs::jobs::execution::{OUTPUT_LEN_MAX, Outcome, RunResult};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 

@@ -16,12 +16,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-use cronclave_core::executors::PodSettings;
-use cronclave_core::jobs::execution::{Outcome, RunResult};
-use cronclave_core::schedule::format_go_duration;
+use cronclave_jobs::executors::PodSettings;
+use cronclave_jobs::jobs::execution::{Outcome, RunResult};
 use cronclave_net::outbound::tell;
 use cronclave_net::url::escape;
 use cronclave_providers::kube::{Kube, KubeError};
+use cronclave_schedule::schedule::format_go_duration;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use tokio::sync::{Mutex, Notify, oneshot, watch};

@@ -23,13 +23,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use cronclave_core::executors::{Executor, ShellSettings};
-use cronclave_core::id::ExecutionId;
-use cronclave_core::jobs::execution::{Outcome, RunResult};
-use cronclave_core::jobs::exit_status;
 use cronclave_handle::dkron_metrics::DKRON;
+use cronclave_jobs::executors::{Executor, ShellSettings};
+use cronclave_jobs::jobs::execution::{Outcome, RunResult};
+use cronclave_jobs::jobs::exit_status;
 use cronclave_process::orphans::Awaited;
 use cronclave_process::process_limits::Inherited;
+use cronclave_schedule::id::ExecutionId;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpgid};

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::jobs::exact_numbers::ExactNumbers;
-use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_jobs::jobs::exact_numbers::ExactNumbers;
+use cronclave_jobs::jobs::execution::{Outcome, RunResult};
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use serde::{Deserialize, Serialize};
 
 use super::results::{Fields, Results};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::jobs::exact_numbers::ExactNumbers;
-use cronclave_core::jobs::execution::{Outcome, RunResult};
-use cronclave_core::jobs::run_values::{self, Datum, Values};
+use cronclave_jobs::jobs::exact_numbers::ExactNumbers;
+use cronclave_jobs::jobs::execution::{Outcome, RunResult};
+use cronclave_jobs::jobs::run_values::{self, Datum, Values};
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;

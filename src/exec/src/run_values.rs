@@ -7,10 +7,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::executors::references::{self, Kinds, Reference};
-use cronclave_core::executors::{Executor, Exposure, script_references, secret_refs};
+use cronclave_jobs::executors::references::{self, Kinds, Reference};
+use cronclave_jobs::executors::{Executor, Exposure, script_references, secret_refs};
 use cronclave_net::url::escape;
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 
 use super::Task;
 

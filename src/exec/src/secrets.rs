@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::{fmt, fs, io};
 
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::executors::secret_refs;
+use cronclave_jobs::executors::secret_refs;
 use cronclave_net::trust::Vault;
 use cronclave_providers::secret_stores::{SecretStores, without_line_end};
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use serde::{Deserialize, Serialize};
 
 use super::confinement::Confined;

@@ -5,9 +5,9 @@ use std::future::{Future, pending};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use cronclave_core::executors::{Executor, SettingsError, secret_refs};
-use cronclave_core::jobs::execution::RunResult;
-use cronclave_core::schedule::format_go_duration;
+use cronclave_jobs::executors::{Executor, SettingsError, secret_refs};
+use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_schedule::schedule::format_go_duration;
 use ring::digest::{SHA256, digest};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};

@@ -14,14 +14,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use cronclave_core::collections::string_map::StringMap;
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::executors::{Named, Processor, secret_refs};
-use cronclave_core::id::ExecutionId;
+use cronclave_base::collections::string_map::StringMap;
 use cronclave_formats::wording::counted;
 use cronclave_handle::counters::RUNS;
+use cronclave_jobs::executors::{Named, Processor, secret_refs};
 use cronclave_net::outbound::Clients;
 use cronclave_net::tls::ClientFiles;
+use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use nix::unistd::gethostname;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;

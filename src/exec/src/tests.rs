@@ -1,10 +1,11 @@
 use std::time::Duration;
 
-use cronclave_core::dispatch::trace::TraceId;
-use cronclave_core::id::{JobName, LogIndex};
-use cronclave_core::jobs::execution::OUTPUT_LEN_MAX;
-use cronclave_core::jobs::options::Keeps;
-use cronclave_core::time::Wall;
+use cronclave_base::id::LogIndex;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::OUTPUT_LEN_MAX;
+use cronclave_jobs::jobs::options::Keeps;
+use cronclave_schedule::id::JobName;
+use cronclave_scheduler::dispatch::trace::TraceId;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use tokio::time::Instant;

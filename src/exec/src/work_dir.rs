@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
-use cronclave_core::dispatch::launch::{LaunchSpec, SharedFiles};
+use cronclave_scheduler::dispatch::launch::{LaunchSpec, SharedFiles};
 
 use super::confinement::SHARED;
 use super::result_file::{self, INNER, ResultFile};

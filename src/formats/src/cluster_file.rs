@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use cronclave_core::jobs::view::MisfireView;
-use cronclave_core::values::text_of;
+use cronclave_jobs::jobs::options::table::MisfireView;
+use cronclave_schedule::values::text_of;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;

@@ -1,11 +1,11 @@
 //! The JSON Schema of files with jobs, for editors: [`job_file`].
 
-use cronclave_core::executors::{Executor, Field, FieldKind};
-use cronclave_core::jobs::job::Concurrency;
-use cronclave_core::jobs::job::Concurrency::{Allow, Forbid, Queue, Replace};
-use cronclave_core::jobs::options::steps::{APPROVAL, STEPS};
-use cronclave_core::jobs::options::{JobOption, OptionKind, PRIORITY_MAX};
-use cronclave_core::jobs::view::JobView;
+use cronclave_jobs::executors::{Executor, Field, FieldKind};
+use cronclave_jobs::jobs::job::Concurrency;
+use cronclave_jobs::jobs::job::Concurrency::{Allow, Forbid, Queue, Replace};
+use cronclave_jobs::jobs::options::steps::{APPROVAL, STEPS};
+use cronclave_jobs::jobs::options::{JobOption, OptionKind, PRIORITY_MAX};
+use cronclave_scheduler::view::JobView;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! JSON Schemas of values as people write them.
 
 use chrono_tz::TZ_VARIANTS;
-use cronclave_core::values::ValueError;
+use cronclave_schedule::values::ValueError;
 use serde_json::{Value, json};
 
 /// The version of JSON Schema that all common editors support.

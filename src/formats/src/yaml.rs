@@ -2,12 +2,12 @@
 //!
 //! YAML guesses types from spellings, which turns the region `NO` into false and the version `1.10`
 //! into 1.1. Here only `true`, `false` and plain whole numbers get a type. Everything else stays a
-//! text, which the field that it belongs to reads with [`values`](cronclave_core::values). The
+//! text, which the field that it belongs to reads with [`values`](cronclave_schedule::values). The
 //! exception are objects for other programs, such as a pod, whose fields are not known here.
 
 use std::{fmt, panic, thread};
 
-use cronclave_core::executors::object_settings;
+use cronclave_jobs::executors::object_settings;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 use serde_saphyr::{NonFiniteFloatPolicy, Options, Spanned};
@@ -159,7 +159,7 @@ fn value(node: Spanned<Node>, source: &str, is_foreign: bool) -> Value {
                 let octal = digits.and_then(|digits| u64::from_str_radix(digits, 8).ok());
                 return octal.map_or(guess, Value::from);
             }
-            let exact = cronclave_core::values::text_of(&guess);
+            let exact = cronclave_schedule::values::text_of(&guess);
             written.filter(|text| exact.as_deref() != Some(text)).map_or(guess, Value::from)
         }
         Node::List(items) => items.into_iter().map(|it| value(it, source, is_foreign)).collect(),

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use cronclave_core::codec::text_encoding;
-use cronclave_core::schedule::{TZ_VERSION, ZONE_RULES_LEN_MAX, ZoneRules};
+use cronclave_base::codec::text_encoding;
+use cronclave_schedule::schedule::{TZ_VERSION, ZONE_RULES_LEN_MAX, ZoneRules};
 
 /// The usual folder of the machine's rules.
 const USUAL: &str = "/usr/share/zoneinfo";
@@ -173,8 +173,8 @@ fn add_links(folder: &Path, zones: &mut BTreeMap<String, Vec<u8>>) {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::schedule::Zones;
-    use cronclave_core::time::Wall;
+    use cronclave_base::time::Wall;
+    use cronclave_schedule::schedule::Zones;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 use std::future::Future;
 
 use chrono::Utc;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Reply, Request, RequestError};
-use cronclave_core::time::Wall;
 use tokio::sync::{mpsc, oneshot};
 
 /// Capacity of each channel to the node. When it is full, its senders wait.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use cronclave_core::codec::record::Record;
+use cronclave_consensus::codec::record::Record;
 use serde::{Serialize, Serializer};
 
 /// A number that only increases.
@@ -159,7 +159,7 @@ impl LogCounters {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use cronclave_core::id::{LogIndex, Term};
+    use cronclave_base::id::{LogIndex, Term};
 
     use super::*;
 

@@ -8,10 +8,10 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
-use cronclave_core::id::JobName;
+use cronclave_base::time::Wall;
 use cronclave_core::node::io::Event;
 use cronclave_core::node::request::Write;
-use cronclave_core::time::Wall;
+use cronclave_schedule::id::JobName;
 
 mod text;
 

@@ -8,10 +8,11 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use cronclave_core::id::{ExecutionId, JobName, LogIndex};
-use cronclave_core::jobs::execution::Outcome;
+use cronclave_base::id::LogIndex;
+use cronclave_base::time::Wall;
 use cronclave_core::node::io::Event;
-use cronclave_core::time::Wall;
+use cronclave_jobs::jobs::execution::Outcome;
+use cronclave_schedule::id::{ExecutionId, JobName};
 use tokio::sync::broadcast;
 
 use crate::dkron_metrics::DKRON;

@@ -1,8 +1,8 @@
 //! Methods under the names that releases have had, for programs that use the library.
 
-use cronclave_core::jobs::access::Rank;
+use cronclave_base::time::Wall;
 use cronclave_core::node::io::Event;
-use cronclave_core::time::Wall;
+use cronclave_jobs::jobs::access::Rank;
 
 use crate::event_feed::{Feed, RunCall};
 use crate::http_auth::{AuthError, Caller, HttpAuth, Origin};

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Reply, Request};
-use cronclave_core::time::Wall;
 use cronclave_handle::client::Backend;
 use futures_util::future::BoxFuture;
 

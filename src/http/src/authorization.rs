@@ -2,8 +2,8 @@
 //!
 //! Each call in `calls` declares the least role that it requires, so that others are refused before
 //! their bodies are read. A restricted role can make only the calls in `restricted_calls`. What a
-//! role may do with which job is decided by the [core](cronclave_core::state::permissions): each
-//! request goes to the node with its caller.
+//! role may do with which job is decided by the [core](cronclave_scheduler::state::permissions):
+//! each request goes to the node with its caller.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,10 +12,10 @@ use std::sync::Arc;
 use axum::extract::MatchedPath;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
-use cronclave_core::history::audit_entry::Author;
-use cronclave_core::jobs::access::{AccessChange, Rank};
 use cronclave_core::node::request::{Reply, Request, Write};
 use cronclave_handle::http_auth::{Caller, Origin};
+use cronclave_jobs::history::audit_entry::Author;
+use cronclave_jobs::jobs::access::{AccessChange, Rank};
 
 use super::error::ApiError;
 use super::local_callers::{Peer, is_forwarded};

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use axum::handler::Handler;
 use axum::http::Method;
 use axum::routing::{MethodFilter, MethodRouter};
-use cronclave_core::dispatch::report::result::Report;
-use cronclave_core::jobs::access::Rank;
-use cronclave_core::jobs::view::{ExecutionView, JobView, MisfireView};
-use cronclave_core::schedule::ZoneRulesJson;
 use cronclave_formats::cluster_file::ClusterFile;
+use cronclave_jobs::jobs::access::Rank;
+use cronclave_jobs::jobs::options::table::MisfireView;
+use cronclave_schedule::schedule::ZoneRulesJson;
+use cronclave_scheduler::dispatch::report::result::Report;
 use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
+use cronclave_scheduler::view::{ExecutionView, JobView};
 use serde_json::Value;
 
 use super::acknowledgements::{self, AcknowledgeBody, Acknowledged};

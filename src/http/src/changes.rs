@@ -8,9 +8,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_core::id::{JobName, LogIndex};
+use cronclave_base::id::LogIndex;
 use cronclave_core::node::io::Event;
 use cronclave_core::node::request::{Consistency, Reply, Request, View};
+use cronclave_schedule::id::JobName;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::error::ApiError;

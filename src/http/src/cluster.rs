@@ -6,20 +6,20 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use cronclave_core::executors::plugins;
-use cronclave_core::executors::plugins::Plugins;
-use cronclave_core::id::NodeName;
-use cronclave_core::jobs::access::AccessChange;
+use cronclave_base::id::NodeName;
 use cronclave_core::node::problems::Voters;
 use cronclave_core::node::request::{
     Consistency, Member, MemberStatus, NodeStatus, RaftRole, Reply, Request, RequestError, View,
     Write,
 };
-use cronclave_core::schedule::{TZ_VERSION, Zones};
-use cronclave_core::state::command::Role;
-use cronclave_core::state::command_result::{Applied, Reject};
-use cronclave_core::state::level::Level;
-use cronclave_core::state::run_counts::Day;
+use cronclave_jobs::executors::plugins;
+use cronclave_jobs::executors::plugins::Plugins;
+use cronclave_jobs::jobs::access::AccessChange;
+use cronclave_schedule::schedule::{TZ_VERSION, Zones};
+use cronclave_scheduler::state::command::Role;
+use cronclave_scheduler::state::command_result::{Applied, Reject};
+use cronclave_scheduler::state::level::Level;
+use cronclave_scheduler::state::run_counts::Day;
 use cronclave_scheduler::state::trust::TrustChange;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

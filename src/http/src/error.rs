@@ -8,12 +8,12 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use cronclave_core::id::JobName;
 use cronclave_core::node::problems::runbook;
 use cronclave_core::node::request::RequestError;
-use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_handle::counters::REFUSALS;
 use cronclave_handle::http_auth::AuthError;
+use cronclave_schedule::id::JobName;
+use cronclave_scheduler::state::command_result::{Applied, Reject};
 use schemars::JsonSchema;
 use serde::Serialize;
 

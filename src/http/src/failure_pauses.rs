@@ -2,11 +2,11 @@
 //!
 //! They are a state of the cluster and no setting, so files neither get nor delete them.
 
-use cronclave_core::id::JobName;
-use cronclave_core::jobs::definitions::{Definition, Item};
-use cronclave_core::jobs::pause_scope::Scope;
-use cronclave_core::state::State;
+use cronclave_jobs::jobs::definitions::{Definition, Item};
+use cronclave_jobs::jobs::pause_scope::Scope;
+use cronclave_schedule::id::JobName;
 use cronclave_scheduler::admission::ReasonKind;
+use cronclave_scheduler::state::State;
 
 fn is_after_failures(reason: &str) -> bool {
     ReasonKind::of(reason) == Some(ReasonKind::FailurePause)

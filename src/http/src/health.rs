@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use cronclave_core::history::query::Select;
-use cronclave_core::id::{ExecutionId, NodeName};
+use cronclave_base::id::NodeName;
 use cronclave_core::node::ailment::Ailment;
 use cronclave_core::node::problems::{Known, Problem, Severity, Voters, find};
 use cronclave_core::node::request::{
@@ -14,6 +13,8 @@ use cronclave_core::node::request::{
 };
 use cronclave_formats::wording::counted;
 use cronclave_handle::client::Backend;
+use cronclave_jobs::history::query::Select;
+use cronclave_schedule::id::ExecutionId;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
-use cronclave_core::id::JobName;
-use cronclave_core::jobs::job::Job;
-use cronclave_core::state::State;
+use cronclave_jobs::jobs::job::Job;
+use cronclave_schedule::id::JobName;
+use cronclave_scheduler::state::State;
 
 use super::error::ApiError;
 

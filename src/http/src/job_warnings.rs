@@ -1,11 +1,11 @@
 //! Warnings about parts of a job that have no effect, or another than it seems: [`of`].
 
-use cronclave_core::executors::{Executor, Named, Quoted};
-use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::json::{FIELDS, normalize};
-use cronclave_core::jobs::options::JobOption;
-use cronclave_core::schedule::Schedule;
 use cronclave_formats::{json, yaml};
+use cronclave_jobs::executors::{Executor, Named, Quoted};
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::json::{FIELDS, normalize};
+use cronclave_jobs::jobs::options::JobOption;
+use cronclave_schedule::schedule::Schedule;
 use serde_json::Value;
 
 use super::value_warnings;

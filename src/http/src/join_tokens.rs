@@ -6,11 +6,11 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{MemberStatus, RaftRole, RequestError};
-use cronclave_core::state::command_result::Reject;
-use cronclave_core::time::Wall;
 use cronclave_net::trust::{JoinToken, ServerAddrs};
 use cronclave_scheduler::state::Registry;
+use cronclave_scheduler::state::command_result::Reject;
 use cronclave_scheduler::state::trust::{
     TokenId, TokenRecord, TokenTerms, TrustChange, TrustRefusal,
 };

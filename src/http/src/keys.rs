@@ -3,13 +3,13 @@
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Consistency, Write};
-use cronclave_core::state::State;
-use cronclave_core::state::command_result::{Applied, Reject};
-use cronclave_core::state::level::Level;
-use cronclave_core::time::Wall;
 use cronclave_net::trust::parse_key;
+use cronclave_scheduler::state::State;
+use cronclave_scheduler::state::command_result::{Applied, Reject};
 use cronclave_scheduler::state::key_ring::{KeyId, KeyStep};
+use cronclave_scheduler::state::level::Level;
 use cronclave_scheduler::state::trust::TrustChange;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -8,12 +8,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cronclave_core::jobs::access::Role;
-use cronclave_core::jobs::definitions::Definition;
-use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::pause_scope::Scope;
-use cronclave_core::jobs::wildcard::matches;
-use cronclave_core::state::State;
+use cronclave_jobs::jobs::access::Role;
+use cronclave_jobs::jobs::definitions::Definition;
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::pause_scope::Scope;
+use cronclave_jobs::jobs::wildcard::matches;
+use cronclave_scheduler::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -2,8 +2,8 @@
 
 use std::ops::Not;
 
-use cronclave_core::jobs::access::Role;
 use cronclave_core::node::request::Member;
+use cronclave_jobs::jobs::access::Role;
 use schemars::JsonSchema;
 use serde::Serialize;
 

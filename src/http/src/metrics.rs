@@ -2,8 +2,8 @@
 
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use cronclave_core::id::JobName;
 use cronclave_handle::dkron_metrics::DKRON;
+use cronclave_schedule::id::JobName;
 use cronclave_telemetry::{Metrics, Sources};
 use tokio::task::spawn_blocking;
 

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use cronclave_core::dispatch::leader::fits;
-use cronclave_core::id::NodeName;
-use cronclave_core::jobs::job::JobSpec;
+use cronclave_base::id::NodeName;
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::node_tags::fits;
 
 /// The first version with `kill_grace`: its major and minor number.
 const KILL_GRACE: (u32, u32) = (0, 5);
@@ -39,8 +39,8 @@ fn version(tags: &BTreeMap<String, String>) -> Option<(u32, u32)> {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::executors::plugins::Plugins;
-    use cronclave_core::jobs::json::parse_job_with_plugins;
+    use cronclave_jobs::executors::plugins::Plugins;
+    use cronclave_jobs::jobs::json::parse_job_with_plugins;
 
     use super::*;
 

@@ -14,12 +14,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cronclave_core::id::{JobName, NodeName};
-use cronclave_core::jobs::recent::Acknowledgement;
+use cronclave_base::id::NodeName;
+use cronclave_base::time::Wall;
 use cronclave_core::node::job_problems::{JobProblem, Kind};
 use cronclave_core::node::problems::{Problem, Severity};
-use cronclave_core::state::State;
-use cronclave_core::time::Wall;
+use cronclave_jobs::jobs::recent::Acknowledgement;
+use cronclave_schedule::id::JobName;
+use cronclave_scheduler::state::State;
 use cronclave_scheduler::verdict::Arrears;
 
 /// Number of groups that come before the failures of single jobs. More would hide those.

@@ -2,12 +2,12 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use cronclave_core::jobs::recent::Acknowledgement;
 use cronclave_core::node::job_problems;
 use cronclave_core::node::job_problems::{JobProblem, Kind};
 use cronclave_core::node::problems::{Known, Problem, find};
 use cronclave_core::node::request::{Member, NodeStatus};
-use cronclave_core::state::State;
+use cronclave_jobs::jobs::recent::Acknowledgement;
+use cronclave_scheduler::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::Consistency;
-use cronclave_core::schedule::Zone;
-use cronclave_core::schedule::format_go_duration;
-use cronclave_core::time::Wall;
-use cronclave_core::values;
+use cronclave_schedule::schedule::Zone;
+use cronclave_schedule::schedule::format_go_duration;
+use cronclave_schedule::values;
 
 use super::error::ApiError;
 

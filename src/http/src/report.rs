@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use cronclave_core::dispatch::report::result::{Report, Verdict};
-use cronclave_core::dispatch::report::{Options, ReportError, Reporter};
-use cronclave_core::history::query::{Page, Select};
-use cronclave_core::id::JobName;
 use cronclave_core::node::request::{Consistency, Reply, Request};
-use cronclave_core::state::State;
-use cronclave_core::values;
 use cronclave_formats::report_csv;
+use cronclave_jobs::history::query::{Page, Select};
+use cronclave_schedule::id::JobName;
+use cronclave_schedule::values;
+use cronclave_scheduler::dispatch::report::result::{Report, Verdict};
+use cronclave_scheduler::dispatch::report::{Options, ReportError, Reporter};
+use cronclave_scheduler::state::State;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 

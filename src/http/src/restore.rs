@@ -1,8 +1,8 @@
 //! `POST /v1/restore`: restores the jobs and settings of a [backup](super::backup), or the jobs of
 //! a saved `GET /v1/jobs` of Dkron or Cronclave.
 //!
-//! The core [plans](cronclave_core::dispatch::plan::restore) the restore, and it is saved as one
-//! transaction. The history in a backup is only for its readers and is not restored.
+//! The core [plans](cronclave_scheduler::dispatch::plan::restore) the restore, and it is saved as
+//! one transaction. The history in a backup is only for its readers and is not restored.
 
 mod lines;
 
@@ -14,19 +14,20 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, Multipart, Request as Call};
 use axum::http::{StatusCode, header};
 use axum::response::Response;
-use cronclave_core::codec::backup::{File, ReadError, Reader};
-use cronclave_core::dispatch::plan::restore::Restore;
-use cronclave_core::id::{ClusterId, JobName};
-use cronclave_core::jobs::access::{AccessChange, Rank};
-use cronclave_core::jobs::definitions::{DefinitionKind, Edit, Key};
-use cronclave_core::jobs::job::JobSpec;
+use cronclave_base::id::ClusterId;
 use cronclave_core::node::request::{Consistency, RequestError, Transaction, Write};
-use cronclave_core::state::State;
-use cronclave_core::state::command_result::{Applied, Reject};
-use cronclave_core::state::level::Level;
-use cronclave_core::state::saved_rules::zone_rules;
-use cronclave_core::state::workflows::in_levels;
+use cronclave_jobs::backup::{File, ReadError, Reader};
+use cronclave_jobs::jobs::access::{AccessChange, Rank};
+use cronclave_jobs::jobs::definitions::{DefinitionKind, Edit, Key};
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::plan::placements::{self, PlacementChange};
+use cronclave_scheduler::dispatch::plan::restore::Restore;
+use cronclave_scheduler::state::State;
+use cronclave_scheduler::state::command_result::{Applied, Reject};
+use cronclave_scheduler::state::level::Level;
+use cronclave_scheduler::state::saved_rules::zone_rules;
+use cronclave_scheduler::state::workflows::in_levels;
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Serialize;

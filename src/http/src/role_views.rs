@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use cronclave_core::jobs::access::Role;
-use cronclave_core::state::{RoleJobs, State};
+use cronclave_jobs::jobs::access::Role;
+use cronclave_scheduler::state::{RoleJobs, State};
 use tokio::task::spawn_blocking;
 
 /// Up to this number of jobs in the cluster, a view is made anew, and on the current thread.
@@ -72,11 +72,11 @@ async fn drop_unused(all: Arc<Mutex<Vec<Kept>>>) {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::id::LogIndex;
-    use cronclave_core::jobs::access::Rank;
-    use cronclave_core::jobs::json::parse_job;
-    use cronclave_core::state::command::{Command, Stamped, Timing};
-    use cronclave_core::time::Wall;
+    use cronclave_base::id::LogIndex;
+    use cronclave_base::time::Wall;
+    use cronclave_jobs::jobs::access::Rank;
+    use cronclave_jobs::jobs::json::parse_job;
+    use cronclave_scheduler::state::command::{Command, Stamped, Timing};
 
     use super::*;
 

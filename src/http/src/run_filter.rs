@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::wildcard::matches;
-use cronclave_core::schedule::Zone;
-use cronclave_core::time::Wall;
-use cronclave_core::values;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::wildcard::matches;
+use cronclave_schedule::schedule::Zone;
+use cronclave_schedule::values;
 
 use super::error::ApiError;
 use super::query::{Params, invalid};

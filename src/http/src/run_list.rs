@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use cronclave_core::node::job_problems;
-use cronclave_core::state::State;
+use cronclave_scheduler::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave_core::history::query::Select;
-use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::run_values::Values;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
-use cronclave_core::state::State;
+use cronclave_jobs::history::query::Select;
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::run_values::Values;
+use cronclave_schedule::id::{ExecutionId, JobName};
+use cronclave_scheduler::state::State;
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 

@@ -10,15 +10,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_core::history::query::{Page, Select};
-use cronclave_core::id::{ExecutionId, JobName, LogIndex};
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::job::Job;
-use cronclave_core::jobs::wildcard::matches;
+use cronclave_base::id::LogIndex;
+use cronclave_base::time::Wall;
 use cronclave_core::node::job_problems::JobProblem;
 use cronclave_core::node::request::{Consistency, Member, Reply, Request, RequestError};
-use cronclave_core::state::State;
-use cronclave_core::time::Wall;
+use cronclave_jobs::history::query::{Page, Select};
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::jobs::wildcard::matches;
+use cronclave_schedule::id::{ExecutionId, JobName};
+use cronclave_scheduler::state::State;
 
 use super::error::ApiError;
 use super::run_filter::RunFilter;

@@ -6,9 +6,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cronclave_core::id::JobName;
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_schedule::id::JobName;
 
 use super::run_filter::FAILURES;
 

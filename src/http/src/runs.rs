@@ -7,18 +7,18 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use cronclave_core::history::query::{Order, Select, Sort};
-use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::run_status::JobStatus;
-use cronclave_core::jobs::view::{ExecutionView, JobView};
 use cronclave_core::node::io::Event;
 use cronclave_core::node::request::{Consistency, Reply, Request, RunOptions, Write};
-use cronclave_core::state::State;
-use cronclave_core::state::command_result::{Applied, Fate, Rows};
 use cronclave_handle::event_feed::{Listener, RunCall};
+use cronclave_jobs::history::query::{Order, Select, Sort};
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::run_status::JobStatus;
 use cronclave_net::url::escape;
+use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::admission::AdmissionView;
+use cronclave_scheduler::state::State;
+use cronclave_scheduler::state::command_result::{Applied, Fate, Rows};
+use cronclave_scheduler::view::{ExecutionView, JobView};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -253,9 +253,10 @@ impl Ended {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::id::{LogIndex, Revision};
-    use cronclave_core::jobs::execution::{ExecutionDetails, Trigger};
-    use cronclave_core::time::Wall;
+    use cronclave_base::id::LogIndex;
+    use cronclave_base::time::Wall;
+    use cronclave_jobs::jobs::execution::{ExecutionDetails, Trigger};
+    use cronclave_schedule::id::Revision;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 //! by a variable without a value, or by the removal of its last entry from a file.
 
 use axum::body::Body;
-use cronclave_core::values;
+use cronclave_schedule::values;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

@@ -77,8 +77,8 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
 
-    use cronclave_core::id::LogIndex;
-    use cronclave_core::state::State;
+    use cronclave_base::id::LogIndex;
+    use cronclave_scheduler::state::State;
 
     use super::*;
 

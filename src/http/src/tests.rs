@@ -6,20 +6,21 @@ use std::collections::{BTreeMap, VecDeque};
 use std::future::pending;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use cronclave_core::dispatch::output::Answer as Output;
-use cronclave_core::history::memory_backend::MemoryBackend;
-use cronclave_core::history::query::{Query, Select};
-use cronclave_core::history::retention::Limits;
-use cronclave_core::history::store::Store;
-use cronclave_core::id::{ExecutionId, LogIndex, NodeId, Term};
-use cronclave_core::jobs::execution::{Outcome, RunResult, Target, Trigger};
+use cronclave_base::id::{LogIndex, NodeId, Term};
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{
     Division, Member, MemberStatus, NodeStatus, Observed, RaftRole,
 };
-use cronclave_core::state::State as Jobs;
-use cronclave_core::state::claim::{Claim, Plan};
-use cronclave_core::state::command::{Command, Stamped, Timing};
-use cronclave_core::time::Wall;
+use cronclave_history::memory_backend::MemoryBackend;
+use cronclave_history::store::Store;
+use cronclave_jobs::history::query::{Query, Select};
+use cronclave_jobs::history::retention::Limits;
+use cronclave_jobs::jobs::execution::{Outcome, RunResult, Target, Trigger};
+use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::output::Answer as Output;
+use cronclave_scheduler::state::State as Jobs;
+use cronclave_scheduler::state::claim::{Claim, Plan};
+use cronclave_scheduler::state::command::{Command, Stamped, Timing};
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,10 +1,10 @@
 //! Sends [transactions](Transaction) to the node.
 
-use cronclave_core::dispatch::plan::edits::Plan;
-use cronclave_core::jobs::definitions::{Definition, Edit, Item};
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Transaction};
-use cronclave_core::state::State;
-use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_jobs::jobs::definitions::{Definition, Edit, Item};
+use cronclave_scheduler::dispatch::plan::edits::Plan;
+use cronclave_scheduler::state::State;
+use cronclave_scheduler::state::command_result::{Applied, Reject};
 use tokio::time::timeout_at;
 
 use super::authorization::author;

@@ -1,10 +1,10 @@
 //! Warnings about the way in which a job uses the values of its runs: [`of`].
 
-use cronclave_core::executors::references::{self, Kinds};
-use cronclave_core::executors::{Executor, Exposure, Quoted, secret_refs};
-use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::options::parameters::{Param, ParamType};
-use cronclave_core::jobs::options::steps::Elements;
+use cronclave_jobs::executors::references::{self, Kinds};
+use cronclave_jobs::executors::{Executor, Exposure, Quoted, secret_refs};
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::options::parameters::{Param, ParamType};
+use cronclave_jobs::jobs::options::steps::Elements;
 
 /// The kinds of references, each with its spelling.
 const KINDS: [(&str, &str); 4] = [

@@ -5,15 +5,16 @@
 
 use std::sync::Arc;
 
-use cronclave_core::history::audit_entry::{Act, AuditEntry, Author};
-use cronclave_core::history::query::{Page, Select, Subject};
-use cronclave_core::history::store::DEEDS_PAGE_MAX;
-use cronclave_core::id::{ExecutionId, JobName, NodeName};
-use cronclave_core::jobs::access::{Rank, Role};
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::teams::{Audience, Teams};
+use cronclave_base::id::NodeName;
 use cronclave_core::node::request::{Consistency, Member, NodeStatus, RaftRole, Reply, Request};
-use cronclave_core::state::State;
+use cronclave_jobs::history::audit_entry::{Act, AuditEntry, Author};
+use cronclave_jobs::history::query::{Page, Select, Subject};
+use cronclave_jobs::history::retention::DEEDS_PAGE_MAX;
+use cronclave_jobs::jobs::access::{Rank, Role};
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::teams::{Audience, Teams};
+use cronclave_schedule::id::{ExecutionId, JobName};
+use cronclave_scheduler::state::State;
 
 use super::{Api, Backend};
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::state::State;
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
 use cronclave_scheduler::admission::{AdmissionView, ReasonKind};
+use cronclave_scheduler::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -6,16 +6,16 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use chrono::Datelike;
-use cronclave_core::codec::text_encoding;
-use cronclave_core::dispatch::moved_runs::moved_runs;
+use cronclave_base::codec::text_encoding;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{RequestError, Write};
-use cronclave_core::schedule::{
+use cronclave_schedule::schedule::{
     Replaces, ZONE_RULES_LEN_MAX, Zone, ZoneRules, ZoneRulesJson, ZoneUpdate,
 };
-use cronclave_core::state::command_result::{Applied, Reject};
-use cronclave_core::state::level::Level;
-use cronclave_core::state::moved_runs::{MovedRun, MovedRuns};
-use cronclave_core::time::Wall;
+use cronclave_scheduler::dispatch::moved_runs::moved_runs;
+use cronclave_scheduler::state::command_result::{Applied, Reject};
+use cronclave_scheduler::state::level::Level;
+use cronclave_scheduler::state::moved_runs::{MovedRun, MovedRuns};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::spawn_blocking;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave_core::executors::secret_refs;
-use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
+use cronclave_jobs::executors::secret_refs;
+use cronclave_jobs::jobs::notifications::{Notice, Notify, Occasion};
 use cronclave_net::url::{below, escape};
 use serde_json::{Value, json};
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::notifications::{Notice, Occasion};
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::notifications::{Notice, Occasion};
+use cronclave_schedule::id::{ExecutionId, JobName};
 
 use super::message::{Message, check};
 

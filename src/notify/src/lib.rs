@@ -1,6 +1,6 @@
 //! Sends notifications about runs: [`Notifier`].
 //!
-//! The node decides [what to send](cronclave_core::jobs::notifications) and when. This part makes
+//! The node decides [what to send](cronclave_jobs::jobs::notifications) and when. This part makes
 //! one attempt and reports the result to the node. It repeats nothing and remembers nothing.
 
 mod channel;
@@ -19,18 +19,19 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cronclave_core::dispatch::leader::OutgoingMessage;
-use cronclave_core::executors::secret_refs;
-use cronclave_core::history::query::{Order, Select, Sort};
-use cronclave_core::id::{JobName, NodeName};
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::notifications::Notice;
+use cronclave_base::id::NodeName;
 use cronclave_core::node::io::Input;
 use cronclave_core::node::request::{Consistency, Reply, Request};
-use cronclave_core::state::delivery::{DeliveryResult, RecipientError, SentMessage};
 use cronclave_handle::client::{Backend, Client};
+use cronclave_jobs::executors::secret_refs;
+use cronclave_jobs::history::query::{Order, Select, Sort};
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::notifications::Notice;
 use cronclave_net::trust::Vault;
 use cronclave_providers::secret_stores::SecretStores;
+use cronclave_schedule::id::JobName;
+use cronclave_scheduler::dispatch::leader::OutgoingMessage;
+use cronclave_scheduler::state::delivery::{DeliveryResult, RecipientError, SentMessage};
 use futures_util::{StreamExt, stream};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
-use cronclave_core::state::delivery::RecipientError;
 use cronclave_handle::http_auth::hash_of;
+use cronclave_scheduler::state::delivery::RecipientError;
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;

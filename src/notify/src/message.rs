@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use cronclave_core::id::{ClusterId, ExecutionId, JobName, LogIndex};
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::notifications::{Notice, Occasion};
-use cronclave_core::time::Wall;
+use cronclave_base::id::{ClusterId, LogIndex};
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::notifications::{Notice, Occasion};
 use cronclave_net::url::{below, escape};
+use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::admission::ReasonKind;
 use gotmpl::Value;
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! Methods with the signatures that releases have had, for programs that use the library.
 
-use cronclave_core::id::NodeName;
+use cronclave_base::id::NodeName;
 use cronclave_core::node::io::Input;
 use cronclave_handle::client::Client;
 use cronclave_net::trust::Vault;

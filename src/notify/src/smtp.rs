@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cronclave_core::state::delivery::RecipientError;
+use cronclave_scheduler::state::delivery::RecipientError;
 use lettre::Address;
 use lettre::transport::smtp::Error;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS, Mechanism};

@@ -4,8 +4,9 @@
 //! execution, by an id that no execution has. So a node of an older version understands the request
 //! too, and answers that it has no such output.
 
-use cronclave_core::dispatch::output::{Answer, Part, Patience, Position, Question, Stage};
-use cronclave_core::id::{ExecutionId, LogIndex};
+use cronclave_base::id::LogIndex;
+use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::output::{Answer, Part, Patience, Position, Question, Stage};
 use procfs::{Current, LoadAverage, Meminfo};
 use serde::{Deserialize, Serialize};
 

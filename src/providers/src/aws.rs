@@ -7,7 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave_core::codec::text_encoding::plain;
+use cronclave_base::codec::text_encoding::plain;
 use cronclave_net::backoff::Backoff;
 use cronclave_net::outbound::{Client, Redirects};
 use cronclave_net::tls;

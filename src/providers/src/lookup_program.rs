@@ -2,8 +2,8 @@
 
 use std::process::Stdio;
 
-use cronclave_core::executors::command_words;
-use cronclave_core::executors::command_words::Words;
+use cronclave_jobs::executors::command_words;
+use cronclave_jobs::executors::command_words::Words;
 use cronclave_process::child_environment::hide_settings;
 use cronclave_process::inherited_state::leave_terminal;
 use cronclave_process::orphans;

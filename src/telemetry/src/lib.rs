@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::Utc;
+use cronclave_base::time::Wall;
 use cronclave_core::node::problems::{Known, Problem, find};
 use cronclave_core::node::request::{Consistency, Member, NodeStatus, Reply, Request};
-use cronclave_core::time::Wall;
 use cronclave_handle::client::{Backend, Client};
 use cronclave_handle::counters::Counters;
 use cronclave_handle::event_feed::Feed;

@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use cronclave_core::id::JobName;
 use cronclave_core::node::problems::Upkeep;
 use cronclave_handle::counters::Gauge;
 use cronclave_net::tls::HttpCert;
 use cronclave_net::trust::Trust;
+use cronclave_schedule::id::JobName;
 
 /// Resources of a node that can run out.
 #[derive(Debug, Default)]

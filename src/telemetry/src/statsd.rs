@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use cadence::{BufferedUdpMetricSink, Counted, Gauged, MetricBuilder, StatsdClient};
 use chrono::Utc;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Consistency, Reply, Request};
-use cronclave_core::time::Wall;
 use cronclave_handle::client::{Backend, Client};
 use cronclave_handle::counters::Counters;
 use tokio::task::spawn_blocking;

@@ -6,14 +6,15 @@
 
 use std::time::Duration;
 
-use cronclave_core::dispatch::trace::TraceId;
-use cronclave_core::executors::redact::without_password;
-use cronclave_core::id::{ClusterId, ExecutionId};
-use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_base::id::ClusterId;
+use cronclave_base::time::Wall;
 use cronclave_core::node::io::Event;
-use cronclave_core::time::Wall;
 use cronclave_handle::client::Client;
 use cronclave_handle::event_feed::{Feed, RunCall};
+use cronclave_jobs::executors::redact::without_password;
+use cronclave_jobs::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::trace::TraceId;
 use futures_util::future::BoxFuture;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
@@ -257,7 +258,8 @@ fn attribute(key: &str, value: Value) -> KeyValue {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::id::{JobName, LogIndex};
+    use cronclave_base::id::LogIndex;
+    use cronclave_schedule::id::JobName;
 
     use super::*;
 

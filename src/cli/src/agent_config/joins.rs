@@ -7,7 +7,7 @@ use std::path::Path;
 
 use cronclave_config::settings::{List, Setting, Settings};
 use cronclave_config::{GOSSIP_PORT, HTTP_PORT, PEER_PORT};
-use cronclave_core::executors::redact::without_password;
+use cronclave_jobs::executors::redact::without_password;
 use cronclave_net::trust::{JoinToken, Role, joined_at};
 use cronclave_process::exit::ExitError;
 use cronclave_providers::discovery;

@@ -3,8 +3,8 @@ use std::time::Duration;
 use chrono_tz::Tz;
 use cronclave_config::settings::{self, MailTls, Raw};
 use cronclave_config::{LogFormat, LogLevel, Reloaded};
-use cronclave_core::membership::Profile;
-use cronclave_core::membership::autopilot::GRACE_DEFAULT;
+use cronclave_consensus::membership::Profile;
+use cronclave_consensus::membership::autopilot::GRACE_DEFAULT;
 use cronclave_telemetry::statsd::Dialect;
 
 use super::*;

@@ -6,7 +6,7 @@ use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use cronclave_core::codec::text_encoding;
+use cronclave_base::codec::text_encoding;
 use cronclave_formats::cluster_file::{ALL_LISTS, SINGLE, entry_name};
 use cronclave_formats::job_parts;
 use cronclave_formats::yaml;

@@ -1,6 +1,6 @@
 //! Converts the bytes of a source to text, or to documents of JSON or YAML.
 
-use cronclave_core::codec::text_encoding;
+use cronclave_base::codec::text_encoding;
 use serde_json::Value;
 
 /// Returns the text of a file, with `\n` after each line.

@@ -1,7 +1,7 @@
 //! Converts the answer of Dkron's `GET /v1/jobs` to jobs that run here as they ran there.
 
 use chrono::DateTime;
-use cronclave_core::executors::{Executor, ShellSettings};
+use cronclave_jobs::executors::{Executor, ShellSettings};
 use serde_json::{Value, json};
 
 use super::decode;
@@ -124,7 +124,7 @@ fn end_in_dkron(command: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_core::jobs::json::parse_job;
+    use cronclave_jobs::jobs::json::parse_job;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cronclave_core::id::JobName;
+use cronclave_schedule::id::JobName;
 use serde_json::{Value, json};
 
 use super::differences::Differences;

@@ -1,7 +1,7 @@
 //! Finds executions by the ids that users give: `12-0` for one, `run-12-0` for all of its run.
 
-use cronclave_core::id::ExecutionId;
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::id::ExecutionId;
 use serde_json::Value;
 
 use crate::cluster_client::{ClusterClient, text};

@@ -1,8 +1,8 @@
 //! `cronclave job list` and `history`.
 
-use cronclave_core::id::JobName;
-use cronclave_core::schedule::{Schedule, Zones, is_default_zone};
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::id::JobName;
+use cronclave_schedule::schedule::{Schedule, Zones, is_default_zone};
 use serde_json::Value;
 
 use super::executions;

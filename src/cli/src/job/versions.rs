@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use cronclave_core::id::ExecutionId;
 use cronclave_formats::job_definition::yaml;
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::id::ExecutionId;
 use serde_json::{Value, json};
 use similar::TextDiff;
 

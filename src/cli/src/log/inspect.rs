@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use cronclave_core::codec::log::Seen;
-use cronclave_core::codec::record::Record;
+use cronclave_consensus::codec::log::Seen;
+use cronclave_consensus::codec::record::Record;
 use cronclave_core::node::rescue::describe;
 use cronclave_disk::history::Depth;
 use cronclave_disk::{Inspection, Listed, Place, ToolError};

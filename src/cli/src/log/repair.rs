@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use cronclave_core::id::ClusterId;
+use cronclave_base::id::ClusterId;
 use cronclave_disk::{Offline, RepairPlan, ToolError, parse_cluster};
 use cronclave_process::exit::ExitError;
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use cronclave_core::id::{ClusterId, LogIndex, NodeId, NodeName};
+use cronclave_base::id::{ClusterId, LogIndex, NodeId, NodeName};
 use cronclave_core::node::rescue::{NodeSurvey, Position};
 use cronclave_disk as disk;
 use cronclave_disk::{Offline, RecoverPlan, ToolError};

@@ -10,11 +10,11 @@ use std::time;
 
 use chrono_tz::{TZ_VARIANTS, Tz};
 use cronclave_core::node::config::NODE_TAGS;
-use cronclave_core::schedule::{ScheduleError, parse_zone};
-use cronclave_core::values::{self, ValueError};
 use cronclave_net::trust::{JoinToken, parse_key};
 use cronclave_net::tunnel::ServerUrl;
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::schedule::{ScheduleError, parse_zone};
+use cronclave_schedule::values::{self, ValueError};
 
 use super::key::{Kind, nearest_of};
 use super::value::{Found, Raw, Setting, Type, split_list};

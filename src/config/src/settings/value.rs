@@ -5,9 +5,9 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-use cronclave_core::executors::redact::without_password;
-use cronclave_core::values;
+use cronclave_jobs::executors::redact::without_password;
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::values;
 
 use super::key::{Key, Kind, Standing};
 

@@ -2,8 +2,8 @@
 
 use std::ffi::CString;
 
-use cronclave_core::dispatch::launch::Confinement;
-use cronclave_core::executors::{Account, Quoted};
+use cronclave_jobs::executors::{Account, Quoted};
+use cronclave_scheduler::dispatch::launch::Confinement;
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 
 /// The account of a process if neither its team nor its job names one.

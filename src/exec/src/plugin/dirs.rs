@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use cronclave_core::executors::plugins::{NAME_LEN_MAX, PluginKind, TAG};
-use cronclave_core::executors::{Executor, Named};
+use cronclave_jobs::executors::plugins::{NAME_LEN_MAX, PluginKind, TAG};
+use cronclave_jobs::executors::{Executor, Named};
 use nix::unistd::{AccessFlags, access};
 
 /// Dkron's directory for plugins.

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_core::executors::plugins::PluginKind;
-use cronclave_core::executors::{Quoted, ShellSettings};
-use cronclave_core::id::ExecutionId;
+use cronclave_jobs::executors::plugins::PluginKind;
+use cronclave_jobs::executors::{Quoted, ShellSettings};
+use cronclave_schedule::id::ExecutionId;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe::Receiver;
 use tokio::sync::oneshot;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cronclave_core::executors::{PodSettings, secret_refs};
+use cronclave_jobs::executors::{PodSettings, secret_refs};
 use serde_json::{Value, json};
 
 use super::status::all;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 
 /// Longer lines are split.
 const LINE_LEN_MAX: usize = 8 << 10;

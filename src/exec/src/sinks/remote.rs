@@ -6,7 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
 use cronclave_handle::counters::RUNS;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout_at};

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use std::{fs, io};
 
-use cronclave_core::dispatch::output::{Answer, Question};
-use cronclave_core::id::ExecutionId;
+use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::output::{Answer, Question};
 use futures_util::future::join_all;
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;

@@ -18,9 +18,9 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cronclave_core::codec::{decode, encode};
-use cronclave_core::id::ExecutionId;
-use cronclave_core::jobs::execution::RunResult;
+use cronclave_base::codec::{decode, encode};
+use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_schedule::id::ExecutionId;
 use serde::{Deserialize, Serialize};
 
 use crate::execution_notes::Leader;

@@ -4,11 +4,11 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 
-use cronclave_core::dispatch::agent::LEFT_ALONE;
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::executors::Executor as Kind;
-use cronclave_core::id::ExecutionId;
 use cronclave_handle::dkron_metrics::DKRON;
+use cronclave_jobs::executors::Executor as Kind;
+use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::agent::LEFT_ALONE;
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;

@@ -9,12 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave_core::dispatch::agent::NODE_STOPPED;
-use cronclave_core::id::{ExecutionId, NodeId};
-use cronclave_core::jobs::execution::RunResult;
+use cronclave_base::id::NodeId;
 use cronclave_core::node::io::Reader;
 use cronclave_handle::counters::RUNS;
+use cronclave_jobs::jobs::execution::RunResult;
 use cronclave_process::stderr;
+use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::agent::NODE_STOPPED;
 use nix::unistd::Uid;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::runtime::Handle;

@@ -5,12 +5,12 @@ use std::io::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use cronclave_core::dispatch::output::{Answer, Question, WAIT_MAX};
-use cronclave_core::id::ExecutionId;
-use cronclave_core::jobs::execution::RunResult;
 use cronclave_handle::counters::RUNS;
+use cronclave_jobs::jobs::execution::RunResult;
 use cronclave_process::orphans::Awaited;
 use cronclave_process::stderr::Stderr;
+use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::output::{Answer, Question, WAIT_MAX};
 use tokio::process::Child;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;

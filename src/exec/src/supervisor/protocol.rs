@@ -1,7 +1,7 @@
 //! The messages between an agent and a supervisor, and how they travel over a Unix socket.
 //!
 //! An agent talks to supervisors of other versions, so the types grow as stored ones do (see
-//! [`cronclave_core::codec::value`]). A message that the receiver does not know is ignored. Only
+//! [`cronclave_base::codec::value`]). A message that the receiver does not know is ignored. Only
 //! [`Setup`] is always read by the program that has written it.
 
 use std::collections::BTreeSet;
@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use cronclave_core::codec::{decode, encode};
-use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::dispatch::output::{Answer, Question};
-use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::execution::RunResult;
+use cronclave_base::codec::{decode, encode};
+use cronclave_jobs::jobs::execution::RunResult;
 use cronclave_process::process_limits::Inherited;
+use cronclave_schedule::id::{ExecutionId, JobName};
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
+use cronclave_scheduler::dispatch::output::{Answer, Question};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

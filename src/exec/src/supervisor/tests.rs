@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use cronclave_core::codec::encode;
-use cronclave_core::id::{ExecutionId, JobName, LogIndex};
-use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_base::codec::encode;
+use cronclave_base::id::LogIndex;
+use cronclave_jobs::jobs::execution::{Outcome, RunResult};
+use cronclave_schedule::id::{ExecutionId, JobName};
 use serde::Serialize;
 use tokio::net::UnixListener;
 use tokio::runtime::Handle;

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use cronclave_core::executors::references::Kinds;
-use cronclave_core::executors::{Exposure, script_references, secret_refs};
+use cronclave_jobs::executors::references::Kinds;
+use cronclave_jobs::executors::{Exposure, script_references, secret_refs};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;

@@ -1,7 +1,7 @@
 //! Tests of reading outputs while a process runs and afterwards.
 
-use cronclave_core::dispatch::output::{Part, Patience, Position, Stage};
-use cronclave_core::id::NodeId;
+use cronclave_base::id::NodeId;
+use cronclave_scheduler::dispatch::output::{Part, Patience, Position, Stage};
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use cronclave_core::executors::plugins::TAG;
+use cronclave_jobs::executors::plugins::TAG;
 
 use super::*;
 

@@ -2,10 +2,10 @@
 
 use axum::Router;
 use axum::http::{HeaderMap, Uri};
-use cronclave_core::executors::references::{self, Format, Kinds};
-use cronclave_core::jobs::json::parse_job;
-use cronclave_core::jobs::options::parameters::PARAMS_LEN_MAX;
-use cronclave_core::jobs::valid;
+use cronclave_jobs::executors::references::{self, Format, Kinds};
+use cronclave_jobs::jobs::json::parse_job;
+use cronclave_jobs::jobs::options::parameters::PARAMS_LEN_MAX;
+use cronclave_jobs::jobs::valid;
 use serde_json::{Value, json};
 
 use super::*;

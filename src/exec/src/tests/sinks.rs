@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
-use cronclave_core::executors::Named;
+use cronclave_jobs::executors::Named;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 

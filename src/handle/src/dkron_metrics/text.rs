@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
-use cronclave_core::id::JobName;
 use cronclave_process::system::all_processes;
+use cronclave_schedule::id::JobName;
 
 use super::{JobCounters, Recorded, Timer};
 

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
-use cronclave_core::jobs::access::Access;
+use cronclave_jobs::jobs::access::Access;
 
 use super::write;
 
@@ -98,8 +98,8 @@ impl Shared {
 mod tests {
     use std::time::Instant;
 
-    use cronclave_core::jobs::access::Token;
-    use cronclave_core::time::Wall;
+    use cronclave_base::time::Wall;
+    use cronclave_jobs::jobs::access::Token;
 
     use super::*;
 

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::sync::{Mutex, RwLock};
 
-use cronclave_core::id::LogIndex;
-use cronclave_core::jobs::access::{Access, AccessChange, Rank, Role, Token};
-use cronclave_core::state::State;
-use cronclave_core::state::command::{Command, Stamped};
-use cronclave_core::time::Wall;
+use cronclave_base::id::LogIndex;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::access::{Access, AccessChange, Rank, Role, Token};
+use cronclave_scheduler::state::State;
+use cronclave_scheduler::state::command::{Command, Stamped};
 use tokio::sync::watch;
 
 use super::access_file::AccessFile;

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave_core::dispatch::output::{Answer, Part, Patience, Position, Question, Stage};
-use cronclave_core::history::query::Select;
-use cronclave_core::id::NodeId;
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::exit_status;
+use cronclave_base::id::NodeId;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
+use cronclave_jobs::history::query::Select;
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::exit_status;
+use cronclave_scheduler::dispatch::output::{Answer, Part, Patience, Position, Question, Stage};
 use tokio::time::{Instant, sleep};
 
 use super::super::{ApiCall, mismatch};

@@ -9,11 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use askama::Template;
 use axum::extract::Path;
 use axum::response::Response;
-use cronclave_core::history::audit_entry::{Act, AuditEntry};
-use cronclave_core::history::store::DEEDS_PAGE_MAX;
-use cronclave_core::id::{ExecutionId, JobName, LogIndex};
-use cronclave_core::jobs::access::Rank;
-use cronclave_core::jobs::definitions::{DefinitionKind, Item, Key};
+use cronclave_base::id::LogIndex;
+use cronclave_jobs::history::audit_entry::{Act, AuditEntry};
+use cronclave_jobs::history::retention::DEEDS_PAGE_MAX;
+use cronclave_jobs::jobs::access::Rank;
+use cronclave_jobs::jobs::definitions::{DefinitionKind, Item, Key};
+use cronclave_schedule::id::{ExecutionId, JobName};
 use serde_json::Value;
 
 use super::formatting::{Moment, address, clipped, counted, link};

@@ -1,7 +1,7 @@
 //! How far a backfill or a rerun has come, as several pages show it: [`Progress`].
 
-use cronclave_core::jobs::backfill::Backfill;
-use cronclave_core::state::State;
+use cronclave_jobs::jobs::backfill::Backfill;
+use cronclave_scheduler::state::State;
 
 use super::formatting::link;
 use crate::reruns::{self, RerunView};

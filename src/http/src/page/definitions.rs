@@ -3,11 +3,11 @@
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use cronclave_core::id::JobName;
-use cronclave_core::jobs::job::Job;
-use cronclave_core::jobs::json::normalize;
-use cronclave_core::jobs::view::JobView;
 use cronclave_formats::job_definition::{bare, yaml};
+use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::jobs::json::normalize;
+use cronclave_schedule::id::JobName;
+use cronclave_scheduler::view::JobView;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

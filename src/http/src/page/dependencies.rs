@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use axum::response::Response;
-use cronclave_core::id::JobName;
-use cronclave_core::jobs::job::Job;
+use cronclave_jobs::jobs::job::Job;
+use cronclave_schedule::id::JobName;
 
 use super::formatting::{link, standing};
 use super::{Frame, Look, page};

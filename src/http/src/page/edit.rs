@@ -5,10 +5,10 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
-use cronclave_core::executors::plugins::{PluginKind, Plugins};
-use cronclave_core::executors::{Executor, Field, FieldKind};
-use cronclave_core::jobs::job::Job;
-use cronclave_core::jobs::options::steps::STEPS;
+use cronclave_jobs::executors::plugins::{PluginKind, Plugins};
+use cronclave_jobs::executors::{Executor, Field, FieldKind};
+use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::jobs::options::steps::STEPS;
 
 use super::formatting::link;
 use super::{Frame, Look, definitions, page};

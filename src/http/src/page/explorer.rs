@@ -6,8 +6,8 @@ use std::time::Duration as Span;
 use askama::Template;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::Execution;
 
 use super::formatting::{Moment, Pager, Run, address, counted, number};
 use super::local_time::Zone;

@@ -4,15 +4,15 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration as Span;
 
-use cronclave_core::dispatch::timing;
-use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::job::Job;
-use cronclave_core::jobs::run_status::JobStatus;
-use cronclave_core::jobs::run_values::Values;
-use cronclave_core::state::State;
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::jobs::run_status::JobStatus;
+use cronclave_jobs::jobs::run_values::Values;
 use cronclave_net::url::escape;
+use cronclave_schedule::id::{ExecutionId, JobName};
+use cronclave_scheduler::dispatch::timing;
+use cronclave_scheduler::state::State;
 
 use crate::error::ApiError;
 use crate::query::{Page, Params};

@@ -2,9 +2,9 @@
 //! of the user.
 
 use askama::filters::{Html, escape};
-use cronclave_core::jobs::access::{Rank, Role};
-use cronclave_core::jobs::pause_scope::Scope;
-use cronclave_core::state::pauses::Pause;
+use cronclave_jobs::jobs::access::{Rank, Role};
+use cronclave_jobs::jobs::pause_scope::Scope;
+use cronclave_scheduler::state::pauses::Pause;
 
 use super::formatting::{Moment, address};
 

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration as Span;
 
-use cronclave_core::history::query::{Page, Period, Select};
-use cronclave_core::history::store::PAGE_ROWS_MAX;
-use cronclave_core::id::{ExecutionId, JobName, NodeId};
-use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_base::id::NodeId;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Consistency, Reply, Request};
-use cronclave_core::state::State;
-use cronclave_core::time::Wall;
+use cronclave_history::store::PAGE_ROWS_MAX;
+use cronclave_jobs::history::query::{Page, Period, Select};
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_schedule::id::{ExecutionId, JobName};
+use cronclave_scheduler::state::State;
 
 use super::formatting::Duration;
 use crate::{ANSWER_TIMEOUT, ApiCall, mismatch};

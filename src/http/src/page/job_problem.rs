@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use cronclave_core::jobs::recent::Acknowledgement;
 use cronclave_core::node::job_problems::Kind;
-use cronclave_core::state::State;
+use cronclave_jobs::jobs::recent::Acknowledgement;
+use cronclave_scheduler::state::State;
 use cronclave_scheduler::verdict::Arrears;
 
 use super::formatting::{Moment, address, link};

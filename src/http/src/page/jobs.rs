@@ -7,10 +7,10 @@ use std::sync::Arc;
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::job::Job;
-use cronclave_core::jobs::run_status::JobStatus;
-use cronclave_core::state::State;
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::jobs::run_status::JobStatus;
+use cronclave_scheduler::state::State;
 use futures_util::future::join_all;
 
 use super::formatting::{Moment, address, lasted, link, number, run_link, zone_of};

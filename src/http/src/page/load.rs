@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cronclave_core::history::query::COUNTED_MAX;
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_jobs::history::query::COUNTED_MAX;
 
 use super::formatting::number;
 use super::{Look, aside, history, scheduled};

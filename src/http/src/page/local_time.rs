@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDate, NaiveTime, Timelike};
-use cronclave_core::schedule;
-use cronclave_core::state::State;
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_schedule::schedule;
+use cronclave_scheduler::state::State;
 
 use crate::error::ApiError;
 use crate::query::{Params, invalid};

@@ -65,17 +65,17 @@ use axum::extract::{Request as Call, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{Html, IntoResponse, Redirect, Response};
-use cronclave_core::jobs::access::{Credential, Rank, Role};
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::job::Job;
-use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{
     Consistency, Member, MemberStatus, NodeStatus, Reply, Request, View,
 };
-use cronclave_core::state::pauses::Pause;
-use cronclave_core::time::Wall;
 use cronclave_handle::http_auth::AuthError;
+use cronclave_jobs::jobs::access::{Credential, Rank, Role};
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::jobs::pause_scope::Scope;
 use cronclave_scheduler::admission::AdmissionView;
+use cronclave_scheduler::state::pauses::Pause;
 
 use self::formatting::Run;
 use self::frame::{Frame, Needs, Paused};

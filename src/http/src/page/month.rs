@@ -4,7 +4,7 @@ use askama::Template;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use chrono::{Datelike, Months, NaiveDate};
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
 
 use super::load::{Counted, Load};
 use super::local_time::{self, Zone};

@@ -4,14 +4,14 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::job::{Job, JobSpec};
-use cronclave_core::jobs::options::CatchUp;
 use cronclave_core::node::problems::Voters;
 use cronclave_core::node::request::{Member, MemberStatus, Reply, Request};
-use cronclave_core::state::State;
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::job::{Job, JobSpec};
+use cronclave_jobs::jobs::options::CatchUp;
 use cronclave_process::machine_usage;
 use cronclave_process::machine_usage::Usage;
+use cronclave_scheduler::state::State;
 
 use super::cluster::Shown;
 use super::formatting::{Duration, Moment, Run, counted, link};

@@ -6,10 +6,10 @@ use std::time::Duration as Span;
 
 use askama::Template;
 use axum::response::Response;
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::workflow_run::StepStatus;
 use cronclave_core::node::problems::{Problem, Voters};
 use cronclave_core::node::request::{Member, MemberStatus, RaftRole};
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::workflow_run::StepStatus;
 use cronclave_scheduler::admission::AdmissionView;
 
 use super::approvals::Approvals;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use askama::Template;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use cronclave_core::id::JobName;
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::job::Job;
-use cronclave_core::jobs::late_times::Span;
-use cronclave_core::state::State;
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::jobs::late_times::Span;
+use cronclave_schedule::id::JobName;
+use cronclave_scheduler::state::State;
 
 use super::formatting::{Moment, Pager, Run, address, counted, link, zone_of};
 use super::local_time::{HOUR, Zone};

@@ -4,10 +4,10 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
-use cronclave_core::dispatch::repeats::{self, RepeatError, Version};
-use cronclave_core::jobs::execution::Outcome;
-use cronclave_core::jobs::options::steps::Step;
-use cronclave_core::jobs::workflow_run::{RepeatFrom, StepProgress, StepStatus};
+use cronclave_jobs::jobs::execution::Outcome;
+use cronclave_jobs::jobs::options::steps::Step;
+use cronclave_jobs::jobs::workflow_run::{RepeatFrom, StepProgress, StepStatus};
+use cronclave_scheduler::dispatch::repeats::{self, RepeatError, Version};
 use serde_json::{Map, Value};
 
 use super::formatting::{Run, address, counted, number};

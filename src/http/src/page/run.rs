@@ -7,12 +7,12 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::{IntoResponse, Response};
-use cronclave_core::history::query::Select;
-use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::exit_status;
-use cronclave_core::jobs::run_values::Datum;
 use cronclave_core::node::request::{Consistency, Reply, Request};
+use cronclave_jobs::history::query::Select;
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::exit_status;
+use cronclave_jobs::jobs::run_values::Datum;
+use cronclave_schedule::id::{ExecutionId, JobName};
 
 use super::formatting::{Duration, Moment, Run, assignments, run_link};
 use super::history::{self, Usual};

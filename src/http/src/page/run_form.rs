@@ -1,9 +1,9 @@
 //! The dialog that runs a job, with parameters or for an earlier day: [`RunForm`].
 
-use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::options::parameters::{Param, ParamType};
-use cronclave_core::jobs::run_values::Datum;
-use cronclave_core::schedule::Zone;
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::options::parameters::{Param, ParamType};
+use cronclave_jobs::jobs::run_values::Datum;
+use cronclave_schedule::schedule::Zone;
 
 use super::formatting::Moment;
 

@@ -6,11 +6,11 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use cronclave_core::dispatch::timing::Schedules;
-use cronclave_core::jobs::job::Job;
-use cronclave_core::jobs::late_times::Span;
-use cronclave_core::state::State;
-use cronclave_core::time::{TICK, Wall};
+use cronclave_base::time::{TICK, Wall};
+use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::jobs::late_times::Span;
+use cronclave_scheduler::dispatch::timing::Schedules;
+use cronclave_scheduler::state::State;
 
 /// Number of different schedules that are counted exactly. Of the others, a sample of at most
 /// the same size is counted.

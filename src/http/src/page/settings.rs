@@ -5,12 +5,12 @@ use std::cell::Cell;
 
 use askama::Template;
 use axum::response::Response;
-use cronclave_core::jobs::access::Rank;
-use cronclave_core::jobs::definitions::Definition;
-use cronclave_core::jobs::view::MisfireView;
-use cronclave_core::state::outlet::NotificationQueue;
+use cronclave_jobs::jobs::access::Rank;
+use cronclave_jobs::jobs::definitions::Definition;
+use cronclave_jobs::jobs::options::table::MisfireView;
 use cronclave_net::url::escape;
 use cronclave_notify::CHANNELS;
+use cronclave_scheduler::state::outlet::NotificationQueue;
 
 use super::formatting::{Moment, counted, number};
 use super::frame::Paused;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use cronclave_core::id::ExecutionId;
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::options::steps::Step;
-use cronclave_core::jobs::run_values::Datum;
-use cronclave_core::jobs::workflow_run::{Part, StepProgress, StepStatus};
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::options::steps::Step;
+use cronclave_jobs::jobs::run_values::Datum;
+use cronclave_jobs::jobs::workflow_run::{Part, StepProgress, StepStatus};
+use cronclave_schedule::id::ExecutionId;
 
 use super::formatting::{Duration, Pager, VALUE_LEN, assignments, clipped, lasted, run_link};
 use super::step_graph::Mark;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::options::steps::{Step, StepRunOn};
-use cronclave_core::jobs::workflow_run::StepStatus;
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::options::steps::{Step, StepRunOn};
+use cronclave_jobs::jobs::workflow_run::StepStatus;
 
 /// The gap between two columns, the distance of two rows, and the height of a box, in pixels.
 const GAP: usize = 32;

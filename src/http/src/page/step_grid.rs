@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::options::steps::Step;
-use cronclave_core::schedule::Zone;
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::options::steps::Step;
+use cronclave_schedule::schedule::Zone;
 
 use super::formatting::run_link;
 use super::step_graph::{self, Mark};

@@ -2,10 +2,10 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use cronclave_core::id::JobName;
-use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::options::{Expect, Rules, RunOn};
-use cronclave_core::state::State;
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::options::{Expect, Rules, RunOn};
+use cronclave_schedule::id::JobName;
+use cronclave_scheduler::state::State;
 use serde_json::{Map, Value};
 
 use crate::error::ApiError;

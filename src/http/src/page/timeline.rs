@@ -9,11 +9,11 @@ use askama::Template;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use chrono::{Days, NaiveDate};
-use cronclave_core::dispatch::timing::Schedules;
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::job::Job;
-use cronclave_core::state::State;
-use cronclave_core::time::{TICK, Wall};
+use cronclave_base::time::{TICK, Wall};
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::job::Job;
+use cronclave_scheduler::dispatch::timing::Schedules;
+use cronclave_scheduler::state::State;
 
 use super::formatting::{Pager, link};
 use super::load::Load;

@@ -2,8 +2,8 @@
 
 use std::time::Duration as Span;
 
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
 
 use super::formatting::{Duration, Moment, run_link};
 use crate::run_tally::end_of;

@@ -6,9 +6,9 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
-use cronclave_core::history::audit_entry::Act;
-use cronclave_core::jobs::job::JobSpec;
 use cronclave_formats::job_definition::yaml;
+use cronclave_jobs::history::audit_entry::Act;
+use cronclave_jobs::jobs::job::JobSpec;
 use similar::{ChangeTag, TextDiff};
 
 use super::formatting::{Moment, link};

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
-use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::options::parameters::{Param, ParamType};
-use cronclave_core::jobs::run_values::Datum;
-use cronclave_core::jobs::view::JobView;
-use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
-use cronclave_core::jobs::workflow_walk::{Script, walk};
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::options::parameters::{Param, ParamType};
+use cronclave_jobs::jobs::run_values::Datum;
+use cronclave_jobs::jobs::workflow_run::{StepStatus, WorkflowRun};
+use cronclave_jobs::jobs::workflow_walk::{Script, walk};
+use cronclave_scheduler::view::JobView;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::response::Response;
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::options::steps::Step;
-use cronclave_core::jobs::workflow_run::{StepProgress, StepStatus, WorkflowRun};
-use cronclave_core::time::Wall;
+use cronclave_base::time::Wall;
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::options::steps::Step;
+use cronclave_jobs::jobs::workflow_run::{StepProgress, StepStatus, WorkflowRun};
 
 use super::approvals::Approvals;
 use super::formatting::{Duration, Moment, Run, VALUE_LEN, assignments, number, run_link};

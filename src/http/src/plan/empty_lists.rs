@@ -1,9 +1,9 @@
 //! Finds lists in the entries of a file that are empty, but do not mean "none": [`check`].
 
-use cronclave_core::jobs::access::Role;
-use cronclave_core::jobs::definitions::Definition;
-use cronclave_core::jobs::notifications::Notify;
-use cronclave_core::state::State;
+use cronclave_jobs::jobs::access::Role;
+use cronclave_jobs::jobs::definitions::Definition;
+use cronclave_jobs::jobs::notifications::Notify;
+use cronclave_scheduler::state::State;
 use serde_json::Value;
 
 use crate::error::ApiError;

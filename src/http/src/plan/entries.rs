@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use cronclave_core::executors::plugins::Plugins;
-use cronclave_core::executors::secret_refs;
-use cronclave_core::id::JobName;
-use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Item, PauseOptions};
-use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::json::{SpecError, parse_job_with_plugins, parse_misfire, time_warnings};
-use cronclave_core::jobs::options::MANAGER_LEN_MAX;
-use cronclave_core::jobs::pause_scope::Scope;
-use cronclave_core::jobs::valid;
-use cronclave_core::jobs::view::MisfireView;
-use cronclave_core::schedule::{Zone, format_go_duration};
-use cronclave_core::state::State;
-use cronclave_core::values;
 use cronclave_formats::cluster_file::{
     CalendarEntry, HIDDEN, LimitEntry, NotificationEntry, PauseEntry, RoleEntry,
 };
+use cronclave_jobs::executors::plugins::Plugins;
+use cronclave_jobs::executors::secret_refs;
+use cronclave_jobs::jobs::definitions::{Definition, DefinitionKind, Item, PauseOptions};
+use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::json::{SpecError, parse_job_with_plugins, parse_misfire, time_warnings};
+use cronclave_jobs::jobs::options::MANAGER_LEN_MAX;
+use cronclave_jobs::jobs::options::table::MisfireView;
+use cronclave_jobs::jobs::pause_scope::Scope;
+use cronclave_jobs::jobs::valid;
+use cronclave_schedule::id::JobName;
+use cronclave_schedule::schedule::{Zone, format_go_duration};
+use cronclave_schedule::values;
+use cronclave_scheduler::state::State;
 use serde_json::{Value, json};
 
 use crate::audit::written;

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use cronclave_core::dispatch::plan::undo::{Changes, Past};
-use cronclave_core::history::audit_entry::AuditEntry;
-use cronclave_core::history::query::{Select, Subject};
-use cronclave_core::history::store::DEEDS_PAGE_MAX;
-use cronclave_core::id::{ExecutionId, JobName, LogIndex};
+use cronclave_base::id::LogIndex;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Reply, Request, RequestError};
-use cronclave_core::state::State;
-use cronclave_core::time::Wall;
-use cronclave_core::values;
+use cronclave_jobs::history::audit_entry::AuditEntry;
+use cronclave_jobs::history::query::{Select, Subject};
+use cronclave_jobs::history::retention::DEEDS_PAGE_MAX;
+use cronclave_schedule::id::{ExecutionId, JobName};
+use cronclave_schedule::values;
+use cronclave_scheduler::dispatch::plan::undo::{Changes, Past};
+use cronclave_scheduler::state::State;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::timeout;

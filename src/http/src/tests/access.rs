@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use cronclave_core::jobs::access::Rank;
-use cronclave_core::state::level::Level;
 use cronclave_handle::http_auth::HttpAuth;
+use cronclave_jobs::jobs::access::Rank;
+use cronclave_scheduler::state::level::Level;
 
 use super::*;
 

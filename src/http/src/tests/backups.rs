@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use cronclave_core::id::ClusterId;
-use cronclave_core::jobs::access::AccessChange;
-use cronclave_core::state::level::Level;
+use cronclave_base::id::ClusterId;
+use cronclave_jobs::jobs::access::AccessChange;
 use cronclave_net::trust::Vault;
+use cronclave_scheduler::state::level::Level;
 
 use super::*;
 

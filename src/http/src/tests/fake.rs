@@ -1,9 +1,9 @@
 //! The test node's replies: it applies writes at once.
 
-use cronclave_core::collections::string_map::StringMap;
-use cronclave_core::dispatch::moved_runs;
-use cronclave_core::dispatch::plan::edits::with_timings;
-use cronclave_core::history::audit_entry::Author;
+use cronclave_base::collections::string_map::StringMap;
+use cronclave_jobs::history::audit_entry::Author;
+use cronclave_scheduler::dispatch::moved_runs;
+use cronclave_scheduler::dispatch::plan::edits::with_timings;
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cronclave_core::jobs::json::FIELDS;
+use cronclave_jobs::jobs::json::FIELDS;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Tests of reading outputs, from stored executions and from nodes.
 
-use cronclave_core::dispatch::output::{Answer as Output, Part, Stage};
+use cronclave_scheduler::dispatch::output::{Answer as Output, Part, Stage};
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cronclave_core::state::level::Level;
+use cronclave_scheduler::state::level::Level;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Tests of the calls for secrets.
 
-use cronclave_core::state::level::Level;
 use cronclave_net::trust::Vault;
+use cronclave_scheduler::state::level::Level;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Tests that no empty value and no partial change widens a right, or drops the rest in silence.
 
-use cronclave_core::state::level::Level;
 use cronclave_net::trust::Vault;
+use cronclave_scheduler::state::level::Level;
 
 use super::*;
 

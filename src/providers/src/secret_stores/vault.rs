@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use cronclave_core::codec::text_encoding::plain;
+use cronclave_base::codec::text_encoding::plain;
 use cronclave_net::backoff::{Backoff, retry_after};
 use cronclave_net::outbound::{Clients, Redirects, body, tell};
 use cronclave_net::tls::ClientFiles;

@@ -1,9 +1,9 @@
 //! Metrics of slots, of waiting executions, and of the nodes that get no new runs.
 
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Member, MemberStatus};
-use cronclave_core::state::State;
-use cronclave_core::time::Wall;
 use cronclave_scheduler::admission::{AdmissionView, ReasonKind};
+use cronclave_scheduler::state::State;
 
 use super::{Kind, Metrics, Scope, labelled};
 

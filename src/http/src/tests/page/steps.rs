@@ -1,13 +1,13 @@
 //! Tests of the pages of jobs with steps and parameters.
 
-use cronclave_core::dispatch::repeats;
-use cronclave_core::jobs::backfill::BackfillOptions;
-use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::run_values::Datum;
-use cronclave_core::jobs::workflow_run::RepeatFrom;
-use cronclave_core::state::command::Placement;
-use cronclave_core::state::level::Level;
-use cronclave_core::state::run_command::{BackfillChange, RunCommand};
+use cronclave_jobs::jobs::backfill::BackfillOptions;
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::run_values::Datum;
+use cronclave_jobs::jobs::workflow_run::RepeatFrom;
+use cronclave_scheduler::dispatch::repeats;
+use cronclave_scheduler::state::command::Placement;
+use cronclave_scheduler::state::level::Level;
+use cronclave_scheduler::state::run_command::{BackfillChange, RunCommand};
 
 use super::super::access::Guarded;
 use super::*;
@@ -294,7 +294,7 @@ async fn backfill_shows_its_plan_and_then_its_progress() {
     (options.from, options.to) = (Wall::from_secs(1_698_624_000), Wall::from_secs(1_698_969_599));
     let (state, now) = (bench.fake.lock().jobs.clone(), Wall::from_secs(1_700_000_000));
     let job = state.job(&flow()).unwrap();
-    let plan = cronclave_core::dispatch::backfills::plan(&state, job, options, &[], now);
+    let plan = cronclave_scheduler::dispatch::backfills::plan(&state, job, options, &[], now);
     bench.fake.command(RunCommand::Backfill(plan.unwrap().runs));
     let id = bench.fake.lock().jobs.backfill_of(&flow()).unwrap().id;
     let page = bench.page("/jobs/flow/backfill").await;
