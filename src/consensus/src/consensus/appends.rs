@@ -18,7 +18,7 @@ use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, ConflictHint};
-use openraft::rt::AsyncRuntime;
+use openraft::rt::{AsyncRuntime, Instant as _};
 
 use super::channels::oneshot;
 use super::commit_notice::CommitNotices;
@@ -26,7 +26,7 @@ use super::link::wrong_reply;
 use super::message::{Appended, Message, RpcId};
 use super::network::{Net, Purge, Reply, no_session};
 use super::peers::Inadmissible;
-use super::runtime::{Host, Sleep};
+use super::runtime::{Host, Instant, Sleep};
 use super::types::{Entry, LogId, TypeConfig, Vote};
 use crate::id::NodeId;
 use crate::planted::stress::{Limit, limit};
@@ -78,6 +78,7 @@ struct UnderWay {
     prev: Option<LogId>,
     last: Option<LogId>,
     bytes: usize,
+    sent: Instant,
     reply: oneshot::Receiver<Reply>,
 }
 
@@ -167,7 +168,7 @@ where
         let bytes = entries.iter().map(size_of).sum();
         let make = |rpc| Message::Append { rpc, vote, prev, entries, commit };
         let (rpc, reply) = self.net.request(self.peer, make)?;
-        Ok(UnderWay { rpc, vote, prev, last, bytes, reply })
+        Ok(UnderWay { rpc, vote, prev, last, bytes, sent: Instant::now(), reply })
     }
 
     /// Returns the answer to the oldest append, or else to a probe, and the request that it answers.
@@ -234,6 +235,11 @@ where
             self.probe_if_stalled(cx)?;
             return Poll::Pending;
         };
+        if let (Ok(Ok(_)), Some(oldest)) = (&item, self.window.front())
+            && oldest.bytes > 0
+        {
+            self.net.note_append_time(self.peer, oldest.sent.elapsed());
+        }
         self.confirm(rpc);
         Poll::Ready(Some(item))
     }

@@ -18,9 +18,21 @@ pub struct BootOptions<'a> {
     /// The source of the entries, instead of the recovered records. Old entries then do not stay in
     /// memory, and the driver has to carry out each [`LogRead`](super::LogRead).
     pub log: Option<LogReader>,
+    /// Whether the engine itself reads old entries, and waits for the disk.
+    pub(super) reads_in_turn: bool,
 }
 
 impl<'a> BootOptions<'a> {
+    /// Returns the options for a driver of version 0.6.0, which carries out no reads.
+    #[doc(hidden)]
+    pub fn of_old_driver(
+        replay_through: Option<LogIndex>,
+        state: &'a mut dyn Read,
+        log: Option<LogReader>,
+    ) -> Self {
+        Self { replay_through, snapshot_state: Some(state), log, reads_in_turn: true }
+    }
+
     /// Sets [`replay_through`](Self::replay_through).
     #[must_use]
     pub fn replaying_through(self, replay_through: Option<LogIndex>) -> Self {

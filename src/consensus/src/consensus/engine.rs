@@ -18,6 +18,7 @@ use super::channels::{lock, mpsc, watch};
 use super::config::{BootError, EngineConfig, MULTIPLIER_MAX};
 use super::durable_position::{DurablePosition, Promise};
 use super::effect::{Effect, Effects, NotLeader, ProposeError};
+use super::election_timer::ElectionTimer;
 use super::fast_election::Campaign;
 use super::incoming::Incoming;
 use super::log_reads::LogEntries;
@@ -82,6 +83,7 @@ pub struct Engine<M: Machine> {
     /// The early election after the session with the leader was lost.
     pub(crate) campaign: Option<Campaign>,
     pub(crate) upkeep: Upkeep,
+    pub(super) election_timer: ElectionTimer,
     pub(crate) doubts: Doubts,
     /// Time of the last run, if nothing has arrived since: another run at the same time would do
     /// nothing.
@@ -160,23 +162,6 @@ impl<M: Machine> Engine<M> {
         Self::boot_with(config, seed, recovered, BootOptions::default(), now)
     }
 
-    /// Like [`Engine::boot`], but entries up to and including `told` are
-    /// [replayed](Machine::replay).
-    ///
-    /// # Errors
-    /// As [`Engine::boot`].
-    #[deprecated(since = "0.7.0", note = "use `boot_with`")]
-    pub fn boot_silent(
-        config: EngineConfig,
-        seed: u64,
-        recovered: &Recovered,
-        told: Option<LogIndex>,
-        now: Mono,
-    ) -> Result<Self, BootError> {
-        let options = BootOptions::default().replaying_through(told);
-        Self::boot_with(config, seed, recovered, options, now)
-    }
-
     /// Like [`Engine::boot`], with options.
     ///
     /// # Errors
@@ -188,7 +173,7 @@ impl<M: Machine> Engine<M> {
         options: BootOptions<'_>,
         now: Mono,
     ) -> Result<Self, BootError> {
-        let BootOptions { replay_through, snapshot_state, log } = options;
+        let BootOptions { replay_through, snapshot_state, log, reads_in_turn } = options;
         let raft_config = config.raft()?;
         let host = Host::with_seed(seed);
         host.set_now(now);
@@ -241,13 +226,16 @@ impl<M: Machine> Engine<M> {
             heard: None,
             campaign: None,
             upkeep: Upkeep::default(),
+            election_timer: ElectionTimer::default(),
             doubts: Doubts::default(),
             quiet_at: None,
         };
         engine.store.settle_if_fresh();
         engine.start(raft_config)?;
         engine.machine.set_phase(Phase::Live);
-        engine.store.reads.end_boot();
+        if !reads_in_turn {
+            engine.store.reads.end_boot();
+        }
         engine.read_status();
         drop(entered);
         Ok(engine)
@@ -257,7 +245,8 @@ impl<M: Machine> Engine<M> {
     fn start(&mut self, config: Config) -> Result<(), BootError> {
         let started = Arc::new(Mutex::new(None));
         let slot = Arc::clone(&started);
-        let enable_elect = self.store.doubt().is_none();
+        self.election_timer.is_stopped = self.store.doubt().is_some();
+        let enable_elect = !self.election_timer.is_stopped;
         let config = Arc::new(Config { enable_elect, ..config });
         let id = self.config.id;
         let (net, store) = (self.net.clone(), self.store.clone());
@@ -314,7 +303,10 @@ impl<M: Machine> Engine<M> {
     pub fn on_persisted(&mut self, write: WriteId) {
         self.quiet_at = None;
         let _entered = self.host.enter();
-        self.store.on_persisted(write);
+        let had_vote = self.store.is_vote_pending();
+        if self.store.on_persisted(write) {
+            self.election_timer.on_persisted(had_vote && !self.store.is_vote_pending());
+        }
     }
 
     /// Passes on the result of an [`Effect::ReadLog`].
@@ -396,6 +388,7 @@ impl<M: Machine> Engine<M> {
         let host = self.host.clone();
         let _entered = host.enter();
         self.set_now(now);
+        self.election_timer.time_write(self.now, || host.draw());
         self.start_reads();
         self.settle();
         self.take_held();
@@ -403,9 +396,8 @@ impl<M: Machine> Engine<M> {
         self.keep_up();
         self.settle();
         self.weigh_doubt();
-        // The end of a doubt enables elections, which wakes openraft.
-        self.settle();
         if let Some((write, records)) = self.store.flush() {
+            self.election_timer.on_flush(self.now);
             self.effects.push(Effect::Persist { write, records });
         }
         for (peer, reason) in self.net.take_rejected() {

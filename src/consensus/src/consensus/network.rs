@@ -74,6 +74,8 @@ struct Inner {
     /// The last entry that each follower has confirmed to this node, and the vote under which it
     /// did.
     matched: BTreeMap<NodeId, (Vote, LogId)>,
+    /// How long each follower has needed for the last entries that it confirmed.
+    append_times: BTreeMap<NodeId, Duration>,
     /// Followers in doubt about their logs, which may have lost entries that they confirmed.
     reverting: BTreeSet<NodeId>,
     /// When a server that goes first in an election last asked for a pre-vote.
@@ -131,6 +133,7 @@ impl Net {
             is_snapshot_wanted: false,
             purge: None,
             matched: BTreeMap::new(),
+            append_times: BTreeMap::new(),
             reverting: BTreeSet::new(),
             last_rival: None,
             last_writes: BTreeMap::new(),
@@ -156,6 +159,7 @@ impl Net {
             inner.sessions.remove(&peer);
             inner.reverting.remove(&peer);
             inner.last_writes.remove(&peer);
+            inner.append_times.remove(&peer);
             inner.outbox.retain(|(to, _)| *to != peer);
             (take_of(&mut inner.waiting, peer), take_of(&mut inner.snapshots, peer))
         };
@@ -336,6 +340,16 @@ impl Net {
         if known.0 != vote || known.1 < last {
             *known = (vote, last);
         }
+    }
+
+    /// Records how long `peer` has needed to confirm entries, on the host's clock.
+    pub(super) fn note_append_time(&self, peer: NodeId, time: Duration) {
+        lock(&self.inner).append_times.insert(peer, time);
+    }
+
+    /// Returns how long `peer` has needed for the last entries that it confirmed in this session.
+    pub(super) fn append_time(&self, peer: NodeId) -> Duration {
+        lock(&self.inner).append_times.get(&peer).copied().unwrap_or_default()
     }
 
     /// Returns the log position that `peer` has confirmed to this node, and behind which it must

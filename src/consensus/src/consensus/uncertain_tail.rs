@@ -132,9 +132,6 @@ impl<M: Machine> Engine<M> {
     pub(crate) fn weigh_doubt(&mut self) {
         let Some(doubt) = self.store.doubt() else {
             if let Some((doubt, how)) = self.doubts.settling.take() {
-                if let Some(raft) = self.raft() {
-                    raft.runtime_config().elect(true);
-                }
                 self.effects.push(Effect::Settled { doubt, how });
             }
             return;

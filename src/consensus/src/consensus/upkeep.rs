@@ -22,7 +22,8 @@ use crate::id::{LogIndex, NodeId, Term};
 use crate::planted::stress::{Rare, is_provoked};
 use crate::time::Mono;
 
-/// A leader transfers its leadership when its oldest write has been unsynced for longer than this.
+/// A leader transfers its leadership when its oldest write has been unsynced for longer than this,
+/// and a follower needs only half as long.
 const UNSYNCED_MAX: Duration = Duration::from_secs(2);
 /// The new leader of a transfer must have answered within this time.
 const TRANSFER_ACK_MAX: Duration = Duration::from_secs(1);
@@ -140,6 +141,7 @@ impl<M: Machine> Engine<M> {
         self.end_transfer(&reading);
         self.run_campaign(&reading);
         self.rest_if_alone(&reading);
+        self.switch_election_timer(&reading);
     }
 
     /// Stops the heartbeat timer while there is no other server, so that an idle one sleeps.
@@ -163,10 +165,14 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Returns when [`Engine::run`] has to be called for work that no timer of openraft triggers:
-    /// a silent leader is no longer named in the status, or an early election is due.
+    /// a silent leader is no longer named in the status, or an election may begin.
     pub(crate) fn next_upkeep(&self) -> Option<Mono> {
         let lease_end = self.heard.map(|(_, at)| self.lease_end(at)).filter(|end| self.now < *end);
-        lease_end.into_iter().chain(self.campaign.map(|campaign| campaign.at())).min()
+        let campaign = self.campaign.map(|campaign| campaign.at());
+        [lease_end, campaign, self.election_timer.poll_timeout(self.now)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn take_snapshot(&mut self) {
@@ -261,12 +267,21 @@ impl<M: Machine> Engine<M> {
             .voters
             .iter()
             .filter(|voter| **voter != self.config.id && self.is_reachable(**voter))
-            .filter(|voter| !self.doubts.is_in_doubt(**voter))
+            .filter(|voter| !self.doubts.is_in_doubt(**voter) && self.has_faster_disk(**voter))
             .max_by_key(|voter| self.status.followers.get(voter).and_then(|known| known.matched));
         if let Some(&best) = best {
             // If this is not possible now, it is tried again later.
             let _refused = self.transfer(best);
         }
+    }
+
+    /// Returns whether a follower has quickly synced entries for which this leader's disk is still
+    /// busy. If all disks are slow, a transfer would only cost an election.
+    fn has_faster_disk(&self, peer: NodeId) -> bool {
+        let matched = self.status.followers.get(&peer).and_then(|follower| follower.matched);
+        let durable = self.store.footing().last.map(|(_, index)| index);
+        let is_ahead = matched > durable || durable >= self.status.last;
+        is_ahead && self.net.append_time(peer) <= Host::unslowed(UNSYNCED_MAX / 2)
     }
 
     /// Forgets a leadership transfer when the term in which it began is over.

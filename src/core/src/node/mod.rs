@@ -51,6 +51,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_consensus::codec::log::LogReader;
 use cronclave_consensus::consensus::BootOptions;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -178,6 +179,19 @@ impl Node {
         now: Now,
     ) -> Result<Self, BootError> {
         let options = BootOptions::default().replaying_through(history).with_snapshot_state(state);
+        Self::boot_with(config, seed, recovered, options, now)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.7.0", note = "use `boot_with`")]
+    pub fn boot_on_disk(
+        config: NodeConfig,
+        seed: u64,
+        (recovered, state, log): (&Recovered, &mut dyn Read, Option<LogReader>),
+        history: Option<LogIndex>,
+        now: Now,
+    ) -> Result<Self, BootError> {
+        let options = BootOptions::of_old_driver(history, state, log);
         Self::boot_with(config, seed, recovered, options, now)
     }
 

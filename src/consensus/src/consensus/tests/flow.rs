@@ -41,6 +41,21 @@ fn followers_with_slow_syncs_commit_and_get_each_entry_once() {
 }
 
 #[test]
+fn a_leader_stays_if_all_disks_are_slow_and_is_replaced_if_it_dies() {
+    for seed in 0..4 {
+        let (mut world, leader, _) = cluster(seed, |_| ());
+        world.slow_syncs = world.servers.keys().map(|it| (*it, 3_000_000)).collect();
+        let term = world.status(leader).term;
+        (0..3).for_each(|seq| _ = world.commit(leader, seq, b"x"));
+        assert_eq!(world.status(leader).term, term);
+        world.kill(leader);
+        let next = world.await_leader();
+        world.commit(next, 9, b"y");
+        assert!(world.status(next).term.0 <= term.0 + 2, "{:?}", world.status(next));
+    }
+}
+
+#[test]
 fn a_narrow_link_carries_each_entry_once() {
     let (mut world, leader, [near, _]) = cluster(2, |config| config.multiplier = 10);
     // The burst needs a little longer than an append could wait before a probe.

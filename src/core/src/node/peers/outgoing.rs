@@ -9,8 +9,8 @@
 //!
 //! **Invariants**
 //! - The messages of one kind of traffic stay in order.
-//! - An order or a result is dropped if an earlier copy is known to be on its way. Its sender
-//!   repeats it for as long as that is needed.
+//! - An order, a result or a forwarded write is dropped if an earlier copy is known to be on its
+//!   way. Its sender repeats it for as long as that is needed.
 //! - An older version returns no marks, so nothing waits for them.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -21,8 +21,8 @@ use crate::codec::encode;
 use crate::codec::frame::Lane;
 use crate::consensus;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
-use crate::id::{ExecutionId, Term};
-use crate::planted::stress::{Limit, limit};
+use crate::id::{CommandId, ExecutionId, Term};
+use crate::planted::stress::{Limit, Rare, is_provoked, limit};
 use crate::time::Mono;
 
 /// A frame takes no further message once it has this many bytes. A heartbeat has to wait for a frame
@@ -84,16 +84,29 @@ impl Traffic {
 enum Repeated {
     Order(Term, ExecutionId),
     Result(ExecutionId),
+    Write(CommandId),
 }
 
 impl Repeated {
     fn of(message: &Message) -> Option<Self> {
+        if let Message::Forward { id, .. } = message {
+            return Some(Self::Write(*id));
+        }
         let Message::Dispatch(message) = message else { return None };
         if let Dispatch::Report(Report { execution, progress: Progress::Finished(_) }) = message {
             return Some(Self::Result(*execution));
         }
         let Dispatch::Order(order) = message else { return None };
         Some(Self::Order(order.term, order.spec.execution))
+    }
+
+    /// Returns whether a simulation wants the receiver to get a second copy.
+    fn is_provoked(self) -> bool {
+        is_provoked(match self {
+            Self::Order(..) => Rare::RepeatedOrder,
+            Self::Result(_) => Rare::RepeatedReports,
+            Self::Write(_) => Rare::RepeatedWrite,
+        })
     }
 }
 
@@ -128,7 +141,7 @@ pub(super) struct Outgoing {
     queues: [Queue; TRAFFIC_COUNT],
     /// The queue whose turn is next.
     next: usize,
-    /// The orders and results in the queues and in marked frames.
+    /// The orders, results and writes in the queues and in marked frames.
     on_the_way: BTreeSet<Repeated>,
     /// `None` unless the other side returns marks.
     window: Option<Window>,
@@ -148,7 +161,7 @@ impl Outgoing {
         if let Some(repeated) = Repeated::of(&message) {
             let has_no_room = matches!(repeated, Repeated::Order(..))
                 && self.queues[Traffic::Orders as usize].bytes >= ORDERS_BYTES_MAX;
-            if has_no_room || !self.on_the_way.insert(repeated) {
+            if has_no_room || (!self.on_the_way.insert(repeated) && !repeated.is_provoked()) {
                 return;
             }
         }
@@ -244,7 +257,10 @@ impl Outgoing {
         let repeated = frame.messages.iter().filter_map(Repeated::of);
         let unmarked = &mut self.unmarked[frame.lane.index()];
         *unmarked = unmarked.saturating_add(frame.bytes);
-        let is_due = *unmarked >= limit(Limit::FrameBytes, FRAME_BYTES) / MARKS_PER_FRAME;
+        // Behind long frames, even a short one may be on its way for long enough to be repeated.
+        let is_delayed = self.marks.iter().any(|marks| !marks.is_empty());
+        let is_due = *unmarked >= limit(Limit::FrameBytes, FRAME_BYTES) / MARKS_PER_FRAME
+            || (is_delayed && repeated.clone().next().is_some());
         // A frame that only returns marks gets none, or the two sides would never stop.
         let Some(window) = self.window.as_mut().filter(|_| is_due && frame.bytes > 0) else {
             repeated.for_each(|it| _ = self.on_the_way.remove(&it));
