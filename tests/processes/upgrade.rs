@@ -1,4 +1,5 @@
 //! Replacing the program of a cluster under load: one node after the other, and no client notices.
+//! While the servers have two versions, the leader is killed too.
 //!
 //! `CRONCLAVE_UPGRADE_FROM` is the binary that the cluster begins with; `make upgrade FROM=REV`
 //! builds that of a commit and sets it. Without it the nodes are restarted with the program that
@@ -97,6 +98,17 @@ fn is_voter(cluster: &Cluster, witness: usize, server: usize) -> Option<()> {
     ["voter", "leader"].contains(&role.as_str()).then_some(())
 }
 
+/// Kills the leader, and starts its program again when the others have elected one.
+fn kill_leader(cluster: &mut Cluster, writer: &Writer) {
+    let leader = cluster.leader();
+    writer.avoid(leader);
+    cluster.kill(leader);
+    wait("another leader", || cluster.agreed_leader(SERVERS - 1).filter(|it| *it != leader));
+    cluster.spawn(leader);
+    cluster.settle(SERVERS, 1);
+    writer.avoid(NOBODY);
+}
+
 #[test]
 fn nodes_are_replaced_one_by_one_and_no_write_or_run_is_missed() {
     let old = std::env::var_os("CRONCLAVE_UPGRADE_FROM").map(PathBuf::from);
@@ -127,6 +139,9 @@ fn nodes_are_replaced_one_by_one_and_no_write_or_run_is_missed() {
             }
             writer.avoid(NOBODY);
             runs_more(&file, 1);
+            if node < SERVERS - 1 {
+                kill_leader(&mut cluster, &writer);
+            }
         }
         let tally = writer.stop();
         eprintln!("upgrade: {} writes, {} refused", tally.written, tally.refused.len());
