@@ -626,9 +626,7 @@ impl Sim {
                 let changes = self.layer.changes(changes);
                 self.push_archive(index, Task::Apply { upto, changes });
             }
-            Output::ReadHistory { id, query } => {
-                self.push_archive(index, Task::Read { id, query });
-            }
+            Output::ReadHistory { id, query } => self.push_archive(index, Task::Read { id, query }),
             Output::Launch(spec) => {
                 (0..self.layer.starts()).for_each(|_| self.launch(index, &spec));
             }

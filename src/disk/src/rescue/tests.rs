@@ -36,7 +36,7 @@ fn write(dir: &DataDir, batch: Vec<Record>) {
 
 fn entry(
     index: u64,
-    payload: EntryPayload<cronclave_core::consensus::Payload, NodeId, Peer>,
+    payload: EntryPayload<cronclave_core::consensus::Payload, openraft::Membership<NodeId, Peer>>,
 ) -> Record {
     let entry = Entry { log_id: LogId::new_term_index(1, index), payload };
     Record::Entry { index: LogIndex(index), term: Term(1), body: encode(&entry) }

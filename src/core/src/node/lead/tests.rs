@@ -8,6 +8,7 @@ use super::*;
 use crate::codec::decode;
 use crate::codec::record::Recovered;
 use crate::consensus;
+use crate::consensus::BootOptions;
 use crate::dispatch::agent::lost;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
 use crate::id::{Boot, ClusterId, ExecutionId, JobName};
@@ -76,13 +77,8 @@ impl Bench {
 
     fn ask<T>(&mut self, ask: impl FnOnce(&mut Lead, &Context<'_>) -> T) -> T {
         let (log, mut rng) = (Recovered::default(), StdRng::seed_from_u64(1));
-        let booted = Replica::boot(
-            &config(1),
-            &mut rng,
-            &log,
-            crate::consensus::BootOptions::default(),
-            self.now.mono,
-        );
+        let booted =
+            Replica::boot(&config(1), &mut rng, &log, BootOptions::default(), self.now.mono);
         let replica = booted.unwrap().with_status(self.raft.clone());
         let context = Context {
             now: self.now,
