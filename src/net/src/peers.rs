@@ -62,9 +62,9 @@ const DATAGRAMS_MAX: usize = 1_024;
 /// Size of the receive buffer, above the longest datagram that UDP can carry.
 const DATAGRAM_LEN_MAX: usize = 64 * 1024;
 
-/// Bytes of a session that may wait in the kernel without having been sent. A frame of a higher lane
-/// cannot pass them, and by default the kernel takes megabytes, which on a slow link last longer
-/// than an election. A small send buffer would also limit what is sent in one round trip.
+/// Bytes of a session that may wait in the kernel without having been sent. A frame of a higher
+/// lane cannot pass them, and by default the kernel takes megabytes, which on a slow link last
+/// longer than an election. A small send buffer would also limit what is sent in one round trip.
 #[cfg(target_os = "linux")]
 const UNSENT_LEN_MAX: u32 = 32 * 1024;
 

@@ -22,9 +22,8 @@ use openraft::rt::{AsyncRuntime, Instant as _};
 
 use super::channels::oneshot;
 use super::commit_notice::CommitNotices;
-use super::link::wrong_reply;
 use super::message::{Appended, Message, RpcId};
-use super::network::{Net, Purge, Reply, no_session};
+use super::network::{Net, Purge, Reply, no_session, wrong_reply};
 use super::peers::Inadmissible;
 use super::runtime::{Host, Instant, Sleep};
 use super::types::{Entry, LogId, TypeConfig, Vote};
@@ -171,7 +170,8 @@ where
         Ok(UnderWay { rpc, vote, prev, last, bytes, sent: Instant::now(), reply })
     }
 
-    /// Returns the answer to the oldest append, or else to a probe, and the request that it answers.
+    /// Returns the answer to the oldest append, or else to a probe, and the request that it
+    /// answers.
     fn poll_reply(&mut self, cx: &mut Context<'_>) -> Option<(RpcId, Item)> {
         let mut awaited = self.window.front_mut().into_iter().chain(&mut self.probes);
         awaited.find_map(|UnderWay { rpc, vote, prev, last, reply, .. }| {

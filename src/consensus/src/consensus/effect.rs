@@ -90,8 +90,9 @@ pub enum Effect<M: Machine> {
         /// Reason why the engine cannot continue.
         reason: String,
     },
-    /// Read old entries on another thread, then call [`super::Engine::on_log_read`] with the result.
-    /// Only an engine that was booted with a [reader](super::BootOptions::log) asks for this.
+    /// Read old entries on another thread, then call [`super::Engine::on_log_read`] with the
+    /// result. Only an engine that was booted with a [reader](super::BootOptions::log) asks for
+    /// this.
     ReadLog(LogRead),
 }
 

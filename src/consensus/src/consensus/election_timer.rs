@@ -7,15 +7,12 @@
 //!   comes back, openraft would wait only for its timeout, which is hardly longer than the interval
 //!   of the heartbeats;
 //! - while it syncs a vote, and with slow syncs for a while afterwards. The other side of an
-//!   election has to sync too: a voter before it answers, and the winner before its first heartbeat.
-//!   Syncs can take seconds, far longer than any election timeout. Without this wait, each election
-//!   would be ended by the next one.
+//!   election has to sync too: a voter before it answers, and the winner before its first
+//!   heartbeat. Syncs can take seconds, far longer than any election timeout. Without this wait,
+//!   each election would be ended by the next one.
 
 use std::time::Duration;
 
-use super::engine::Engine;
-use super::machine::Machine;
-use super::reading::Reading;
 use crate::time::Mono;
 
 /// Writes that take less than this are covered by the election timeout.
@@ -68,21 +65,5 @@ impl ElectionTimer {
     /// Returns the end of the wait after the last vote, if it lies ahead.
     pub(super) fn poll_timeout(&self, now: Mono) -> Option<Mono> {
         (now < self.waits_until).then_some(self.waits_until)
-    }
-}
-
-impl<M: Machine> Engine<M> {
-    /// Stops or starts the election timer. The host must be entered.
-    pub(super) fn switch_election_timer(&mut self, reading: &Reading) {
-        let hears_leader = reading.current_leader.is_some_and(|leader| self.hears(leader));
-        let is_stopped = hears_leader
-            || self.store.doubt().is_some()
-            || self.store.is_vote_pending()
-            || self.now < self.election_timer.waits_until;
-        if is_stopped != std::mem::replace(&mut self.election_timer.is_stopped, is_stopped)
-            && let Some(raft) = self.raft()
-        {
-            raft.runtime_config().elect(!is_stopped);
-        }
     }
 }

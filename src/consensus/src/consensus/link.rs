@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError,
@@ -15,7 +15,7 @@ use openraft::{Config, OptionalSend, base};
 
 use super::appends::{Appends, judge};
 use super::message::{Ballot, Message, TransferRefused};
-use super::network::{Net, Reply, no_session};
+use super::network::{Net, Reply, no_session, wrong_reply};
 use super::runtime::{Host, Instant};
 use super::sending::Sending;
 use super::types::{Peer, Snapshot, TypeConfig, Vote};
@@ -27,10 +27,6 @@ use crate::id::NodeId;
 const VOTE_TIMEOUT: Duration = Duration::from_secs(15);
 
 type C = TypeConfig;
-
-pub(super) fn wrong_reply() -> RPCError<C> {
-    NetworkError::from_string("the reply does not match the request").into()
-}
 
 impl RaftNetworkFactory<C> for Net {
     type Network = Link;

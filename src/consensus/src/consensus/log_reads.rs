@@ -1,29 +1,20 @@
 //! Reads of entries that have left memory: [`LogRead`], answered by [`LogEntries`].
 //!
 //! A follower that is far behind needs old entries, and so does a server that applies a long
-//! backlog. A disk can take seconds for them, in which a leader would send no heartbeat. So only the
-//! task of openraft that needs the entries waits, and the driver reads them outside of the turn.
-//! Only a boot reads directly.
+//! backlog. A disk can take seconds for them, in which a leader would send no heartbeat. So only
+//! the task of openraft that needs the entries waits, and the driver reads them outside of the
+//! turn. Only a boot reads directly.
 //!
-//! **Invariants**
-//! - Each task has at most one read under way, of about [`READ_BYTES`].
-//! - An entry from the disk is used only if the log still has its id, since the log may have been
-//!   truncated or purged during the read.
+//! Each task has at most one read under way, of about [`READ_BYTES`].
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt::Debug;
-use std::io;
-use std::ops::{Range, RangeBounds};
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use openraft::OptionalSend;
 use openraft::rt::OneshotSender as _;
-use openraft::storage::RaftLogReader;
 
 use super::channels::{lock, oneshot};
-use super::store::{LogError, LogStore, decode_entry};
-use super::types::{Entry, TypeConfig, Vote};
 use crate::codec::log::LogReader;
 use crate::id::{LogIndex, Term};
 
@@ -31,7 +22,7 @@ use crate::id::{LogIndex, Term};
 pub(super) const READ_BYTES: u64 = 1 << 20;
 
 /// Index, term and body of consecutive entries, or the reason why the first cannot be read.
-type Found = Result<Vec<(LogIndex, Term, Bytes)>, String>;
+pub(super) type Found = Result<Vec<(LogIndex, Term, Bytes)>, String>;
 
 /// A request to read old entries from the log on disk.
 #[derive(Debug)]
@@ -106,7 +97,8 @@ impl LogReads {
         let _dropped = waiting.map(|waiting| waiting.send(found));
     }
 
-    async fn read(&self, reader: LogReader, entries: Range<u64>, bytes: u64) -> Found {
+    /// Reads `entries`, which have about `bytes`.
+    pub(super) async fn read(&self, reader: LogReader, entries: Range<u64>, bytes: u64) -> Found {
         let (done, found) = oneshot::channel();
         {
             let mut inner = lock(&self.inner);
@@ -127,67 +119,4 @@ pub(super) struct Missing {
     pub(super) reader: LogReader,
     pub(super) entries: Range<u64>,
     pub(super) bytes: u64,
-}
-
-/// Reads the log for one task of openraft.
-pub(crate) struct EntryReader {
-    store: LogStore,
-    /// Entries from the disk that have not been asked for yet. A read brings more than a message
-    /// takes.
-    ahead: VecDeque<Entry>,
-}
-
-impl EntryReader {
-    pub(super) fn new(store: LogStore) -> Self {
-        Self { store, ahead: VecDeque::new() }
-    }
-
-    /// Returns the entries of `wanted`, as far as the log has them without a gap. A read from the
-    /// disk may go on to the index `until`.
-    async fn read(&mut self, wanted: Range<u64>, until: u64) -> io::Result<Vec<Entry>> {
-        let mut entries = Vec::new();
-        loop {
-            let next = wanted.start + entries.len() as u64;
-            let missing =
-                self.store.collect(next..wanted.end, until, &mut self.ahead, &mut entries);
-            let Some(Missing { reader, entries: range, bytes }) = missing else {
-                return Ok(entries);
-            };
-            let (index, asked) = (range.start, self.store.only_on_disk(range.start));
-            let found = self.store.reads.read(reader, range, bytes).await;
-            if self.store.only_on_disk(index) != asked {
-                // The entry was truncated or purged meanwhile, so a failure means nothing.
-                continue;
-            }
-            let found = found.map_err(io::Error::other)?;
-            let decoded = found.iter().map(decode_entry).collect::<Result<_, _>>();
-            self.ahead = decoded.map_err(io::Error::other)?;
-            if self.ahead.front().map(|first| first.log_id) != asked {
-                return Err(io::Error::other(LogError::Mislabelled(index)));
-            }
-        }
-    }
-}
-
-impl RaftLogReader<TypeConfig> for EntryReader {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: RB,
-    ) -> Result<Vec<Entry>, io::Error> {
-        let wanted = self.store.kept(&range);
-        self.read(wanted.clone(), wanted.end).await
-    }
-
-    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.store.vote())
-    }
-
-    /// Returns the entries for one message to a follower.
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
-        self.read(start..self.store.batch_end(start..end), end).await
-    }
 }

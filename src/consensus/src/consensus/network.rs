@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::errors::{RPCError, Timeout, Unreachable};
+use openraft::errors::{NetworkError, RPCError, Timeout, Unreachable};
 use openraft::network::RPCTypes;
 use openraft::raft::VoteResponse;
 use openraft::rt::{AsyncRuntime as _, OneshotSender as _};
@@ -463,4 +463,8 @@ fn take_of<V>(map: &mut BTreeMap<(NodeId, RpcId), V>, peer: NodeId) -> Vec<V> {
 
 pub(crate) fn no_session() -> Unreachable<C> {
     Unreachable::from_string("not connected to the other server")
+}
+
+pub(super) fn wrong_reply() -> RPCError<C> {
+    NetworkError::from_string("the reply does not match the request").into()
 }

@@ -295,7 +295,8 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Handles a heartbeat. If it comes from the current leader, it is answered at once: openraft's
-    /// answer can wait behind the installation of a snapshot, which would look like a dead follower.
+    /// answer can wait behind the installation of a snapshot, which would look like a dead
+    /// follower.
     fn on_heartbeat(
         &mut self,
         peer: NodeId,

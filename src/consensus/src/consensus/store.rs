@@ -15,6 +15,8 @@
 //! - The record of the last committed entry is only a hint. It never causes a write, but is added
 //!   to the next one.
 
+mod reader;
+
 use std::collections::VecDeque;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
@@ -24,9 +26,10 @@ use bytes::Bytes;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, rt};
 
+use self::reader::EntryReader;
 use super::channels::{lock, oneshot};
 use super::durable_position::DurablePosition;
-use super::log_reads::{EntryReader, LogReads, Missing, READ_BYTES};
+use super::log_reads::{LogReads, Missing, READ_BYTES};
 use super::runtime::Instant;
 use super::types::{Entry, EntryPayload, LogId, TypeConfig, Vote, index_of, term_of};
 use crate::codec::log::LogReader;
@@ -130,9 +133,7 @@ pub(crate) enum LogError {
 }
 
 /// Decodes an entry, and checks it against the index and the term in its frame.
-pub(super) fn decode_entry(
-    (index, term, body): &(LogIndex, Term, Bytes),
-) -> Result<Entry, LogError> {
+fn decode_entry((index, term, body): &(LogIndex, Term, Bytes)) -> Result<Entry, LogError> {
     let entry: Entry = decode("log entry", body)?;
     if index_of(&entry.log_id) != *index || term_of(&entry.log_id) != *term {
         return Err(LogError::Mislabelled(index.0));
@@ -361,21 +362,21 @@ impl LogStore {
     }
 
     /// Returns the id of the entry at `index`, if the log has it but not in memory.
-    pub(super) fn only_on_disk(&self, index: u64) -> Option<LogId> {
+    fn only_on_disk(&self, index: u64) -> Option<LogId> {
         let inner = lock(&self.inner);
         let is_evicted = index < inner.first_index() + inner.evicted() as u64;
         inner.get(index).map(|stored| stored.log_id).filter(|_| is_evicted)
     }
 
     /// Returns the part of `range` that the log has.
-    pub(super) fn kept(&self, range: &impl RangeBounds<u64>) -> Range<u64> {
+    fn kept(&self, range: &impl RangeBounds<u64>) -> Range<u64> {
         let inner = lock(&self.inner);
         let ((start, end), first) = (inner.slice(range), inner.first_index());
         first + start as u64..first + end as u64
     }
 
     /// Returns the index after the first entries of `range` that fit into one message.
-    pub(super) fn batch_end(&self, range: Range<u64>) -> u64 {
+    fn batch_end(&self, range: Range<u64>) -> u64 {
         let inner = lock(&self.inner);
         inner.fitting(range, limit(Limit::AppendBytes, inner.limits.batch_bytes)).end
     }
@@ -383,7 +384,7 @@ impl LogStore {
     /// Adds the entries of `wanted` to `out`, from memory or from those that were read `ahead`, and
     /// stops at the first one that the log lacks. If it stops at one that is only on the disk, it
     /// returns what to read next, up to the index `until`.
-    pub(super) fn collect(
+    fn collect(
         &self,
         wanted: Range<u64>,
         until: u64,

@@ -154,6 +154,20 @@ impl<M: Machine> Engine<M> {
         }
     }
 
+    /// Stops or starts the [election timer](super::election_timer).
+    fn switch_election_timer(&mut self, reading: &Reading) {
+        let hears_leader = reading.current_leader.is_some_and(|leader| self.hears(leader));
+        let is_stopped = hears_leader
+            || self.store.doubt().is_some()
+            || self.store.is_vote_pending()
+            || self.election_timer.poll_timeout(self.now).is_some();
+        if is_stopped != std::mem::replace(&mut self.election_timer.is_stopped, is_stopped)
+            && let Some(raft) = self.raft()
+        {
+            raft.runtime_config().elect(!is_stopped);
+        }
+    }
+
     /// Returns the end of a lease that began at `since`, as openraft sees it.
     fn lease_end(&self, since: Mono) -> Mono {
         self.host.after(since, self.config.lease())

@@ -32,8 +32,8 @@ pub struct Envelope {
     /// versions do not send it.
     #[serde(default, rename = "stamp@2")]
     pub stamp: Option<Stamp>,
-    /// Flow control. The first frame of a session has it, except from older versions, and later ones
-    /// if there is something to say.
+    /// Flow control. The first frame of a session has it, except from older versions, and later
+    /// ones if there is something to say.
     #[serde(default, rename = "flow@2")]
     pub flow: Option<Flow>,
 }

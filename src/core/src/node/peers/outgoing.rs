@@ -1,11 +1,11 @@
 //! The messages that wait to be sent in one session, and its flow control: [`Outgoing`].
 //!
-//! Short messages, such as heartbeats, votes and answers, leave at the end of their turn. Those that
-//! can be long or many wait for room in the session's [`Window`]. Each [`Traffic`] has a queue of its
-//! own, and the queues take turns, so an order does not wait until a snapshot has been sent.
+//! Short messages, such as heartbeats, votes and answers, leave at the end of their turn. Those
+//! that can be long or many wait for room in the session's [`Window`]. Each [`Traffic`] has a queue
+//! of its own, and the queues take turns, so an order does not wait until a snapshot has been sent.
 //!
-//! After some kilobytes a frame gets a mark, which the receiver returns as soon as it has the frame.
-//! So the sender knows what is still on its way.
+//! After some kilobytes a frame gets a mark, which the receiver returns as soon as it has the
+//! frame. So the sender knows what is still on its way.
 //!
 //! **Invariants**
 //! - The messages of one kind of traffic stay in order.
@@ -25,8 +25,8 @@ use crate::id::{CommandId, ExecutionId, Term};
 use crate::planted::stress::{Limit, Rare, is_provoked, limit};
 use crate::time::Mono;
 
-/// A frame takes no further message once it has this many bytes. A heartbeat has to wait for a frame
-/// that has begun to leave: 12 ms at 20 Mbit/s.
+/// A frame takes no further message once it has this many bytes. A heartbeat has to wait for a
+/// frame that has begun to leave: 12 ms at 20 Mbit/s.
 const FRAME_BYTES: usize = 30 << 10;
 
 /// A frame gets a mark when its lane has sent this part of a full frame since the last one. So a
