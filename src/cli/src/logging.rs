@@ -18,6 +18,9 @@ use tracing_subscriber::{Layer, Registry, fmt, reload};
 /// Crates whose log lines do not help operators. Below the level `trace` only their errors are
 /// logged, because they warn at every heartbeat about a peer that is down.
 const ENGINES: [&str; 2] = ["openraft", "foca"];
+/// The module of openraft that logs each refused change of the membership as an error. A new leader
+/// is refused until it has committed an entry, and tries again.
+const REFUSALS: &str = "openraft::raft::api::management";
 /// Crates whose details do not help at any level. Some of them log headers and passwords.
 const PLUMBING: [&str; 7] = ["h2", "hyper", "hyper_util", "lapin", "reqwest", "mio", "tower_http"];
 
@@ -80,10 +83,12 @@ fn targets(level: LogLevel) -> Targets {
         LogLevel::Trace => LevelFilter::TRACE,
     };
     let quiet = all.min(LevelFilter::WARN);
-    let engines = if level < LogLevel::Trace { LevelFilter::ERROR } else { all };
+    let (engines, refusals) =
+        if level < LogLevel::Trace { (LevelFilter::ERROR, LevelFilter::OFF) } else { (all, all) };
     let engines = ENGINES.map(|name| (name, engines));
     let plumbing = PLUMBING.map(|name| (name, quiet));
-    Targets::new().with_default(all).with_targets(engines).with_targets(plumbing)
+    let targets = Targets::new().with_default(all).with_target(REFUSALS, refusals);
+    targets.with_targets(engines).with_targets(plumbing)
 }
 
 #[cfg(test)]
@@ -104,6 +109,13 @@ mod tests {
         assert!(targets(LogLevel::Trace).would_enable("openraft::engine", &Level::DEBUG));
         assert!(!debug.would_enable("hyper::proto", &Level::INFO));
         assert!(!targets(LogLevel::Error).would_enable("foca", &Level::WARN));
+    }
+
+    #[test]
+    fn a_refused_change_of_the_membership_is_no_error() {
+        assert!(!targets(LogLevel::Info).would_enable(REFUSALS, &Level::ERROR));
+        assert!(targets(LogLevel::Info).would_enable("openraft::raft", &Level::ERROR));
+        assert!(targets(LogLevel::Trace).would_enable(REFUSALS, &Level::ERROR));
     }
 
     #[test]
