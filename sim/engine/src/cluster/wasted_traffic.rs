@@ -139,7 +139,7 @@ impl Queued {
     }
 }
 
-/// What waits for narrow links. See the [module](self).
+/// The messages that wait for narrow links. See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct WastedTraffic {
     sessions: BTreeMap<FlowId, Queued>,

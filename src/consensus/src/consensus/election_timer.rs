@@ -31,7 +31,7 @@ pub(super) struct ElectionTimer {
     pub(super) is_stopped: bool,
     /// The end of the wait after the last vote.
     waits_until: Mono,
-    /// When the last write began.
+    /// The time at which the last write began.
     flushed_at: Mono,
     /// Set from the end of a write to the next run: whether the write had a vote.
     persisted: Option<bool>,

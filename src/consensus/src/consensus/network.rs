@@ -45,7 +45,7 @@ pub(crate) struct Net {
 /// How urgently the engine wants to purge its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purge {
-    /// It can wait for followers that make progress.
+    /// The purge can wait for followers that make progress.
     Wanted,
     /// The log has grown far beyond its bounds.
     Overdue,

@@ -54,7 +54,7 @@ pub struct Review {
     pub left: Vec<NodeId>,
     /// The next step. Unless it is a transfer, [`VoterChanges::on_change_done`] has to follow.
     pub step: Option<Step>,
-    /// When to review again, if a change waits for answers.
+    /// The time of the next review, if a change waits for answers.
     pub again: Option<Mono>,
 }
 
