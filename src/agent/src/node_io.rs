@@ -14,7 +14,7 @@ use cronclave_core::node::io::{Event, Input, Output};
 use cronclave_core::node::request::Reply;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Now, Wall};
-use cronclave_disk::history::{Archive, ArchiveEvent, ArchiveStopped, Room};
+use cronclave_disk::history::{Archive, ArchiveEvent, ArchiveStopped};
 use cronclave_disk::{Completion, Disk, DiskEvent, SnapshotEvent, Snapshots};
 use cronclave_exec::{ExecEvent, Executor};
 use cronclave_handle::client::Call;
@@ -242,7 +242,7 @@ impl TokioWorld {
             done = inputs.disk.recv() => Some(done.map_or_else(disk_ended, from_disk)),
             Some(event) = inputs.snapshots.recv() => Some(from_snapshots(event)),
             Some(read) = self.log_reads.join_next() => Some(from_log_read(read)),
-            Some(event) = inputs.archive.recv() => Some(from_archive(event)),
+            Some(event) = inputs.archive.recv() => Some(event.into()),
             Some(event) = inputs.net.recv() => Some(from_net(event)),
             Some(event) = inputs.exec.recv() => {
                 self.take_run(event);
@@ -351,7 +351,7 @@ impl TokioWorld {
             return Some(from_log_read(read));
         }
         if let Ok(event) = self.inputs.archive.try_recv() {
-            return Some(from_archive(event));
+            return Some(event.into());
         }
         if let Ok(event) = self.inputs.net.try_recv() {
             return Some(from_net(event));
@@ -480,18 +480,6 @@ fn from_snapshots(event: SnapshotEvent) -> Input {
 fn from_log_read(read: Result<LogEntries, JoinError>) -> Input {
     let failed = |error| Input::DiskFailed { reason: format!("a read of the log: {error}") };
     read.map_or_else(failed, Input::LogRead)
-}
-
-fn from_archive(event: ArchiveEvent) -> Input {
-    match event {
-        ArchiveEvent::Kept { upto } => Input::HistoryKept { upto },
-        ArchiveEvent::Read { id, page } => Input::HistoryRead { id, page },
-        ArchiveEvent::Room(Room::Enough) => Input::HistoryRoom(None),
-        ArchiveEvent::Room(Room::Short(reason)) => Input::HistoryRoom(Some(reason)),
-        ArchiveEvent::Failed { reason } => {
-            Input::DiskFailed { reason: format!("execution history: {reason}") }
-        }
-    }
 }
 
 fn from_net(event: NetEvent) -> Input {

@@ -30,9 +30,10 @@ use cronclave_core::node::policy::Policy;
 use cronclave_core::node::rescue::Position;
 use cronclave_core::node::{BootError, Node};
 use cronclave_core::time::Now;
+use cronclave_disk::fs::DiskPath;
 use cronclave_disk::{
-    DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file,
-    rehome,
+    DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, Started, is_full,
+    recover_by_peers_file, rehome,
 };
 use cronclave_exec as exec;
 use cronclave_exec::{Engine, ExecEvent, Executor, PluginDirs, Secrets, Terms};
@@ -136,20 +137,21 @@ async fn live(
 ) -> Result<Life, ExitError> {
     let sockets = Sockets::bind(config).await?;
     let reserve = Reserve::of(&config.data_dir);
-    let (mut data, recovered, files) = open_data(config, &reserve, &mut signals).await?;
-    let (counters, entries) = (files.counters(), files.reader());
+    let started = open_data(config, &reserve, &mut signals).await?;
+    let (counters, entries) = (started.log.counters(), started.log.reader());
     let (disk_done, disk) = mpsc::channel(QUEUE_LEN_MAX);
     let (net_events, net) = mpsc::channel(QUEUE_LEN_MAX);
     let (exec_events, exec) = mpsc::channel(QUEUE_LEN_MAX);
     let (calls_in, calls) = mpsc::channel(QUEUE_LEN_MAX);
     let (control_in, control) = mpsc::channel(16);
-    let writer = start_disk(files, disk_done)?;
     let (archive_events, archive) = mpsc::channel(QUEUE_LEN_MAX);
     let (snapshot_events, snapshots) = mpsc::channel(QUEUE_LEN_MAX);
-    let (kept, dir, log) = (config.history, &data, &recovered);
-    let start = move || server_storage::start(dir, kept, log, &archive_events, &snapshot_events);
+    let (kept, dir) = (config.history, &started);
+    let start = move || server_storage::start(dir, kept, &archive_events, &snapshot_events);
     let start = move || config.server.then(&start).transpose();
     let storage = with_space(&reserve, &mut signals, start).await?;
+    let Started { mut data, recovered, log, .. } = started;
+    let writer = start_disk(log, disk_done)?;
     let history = storage.as_ref().and_then(|storage| storage.archive.found());
     let trust = credentials::open(config, sockets.peers.dialer(), &mut signals).await?;
     let (node, feed) = (Client::new(calls_in), Feed::default());
@@ -213,18 +215,18 @@ async fn open_data(
     config: &AgentConfig,
     reserve: &Reserve,
     signals: &mut Signals,
-) -> Result<(DataDir, Recovered, LogFiles), ExitError> {
+) -> Result<Started, ExitError> {
     recover_if_told(config)?;
-    let error = match read_data(config, reserve, signals).await {
-        Err(error @ ExitError::Damaged(_)) => error,
-        opened => return opened,
-    };
+    let dir = DiskPath::real(&config.data_dir);
     let expects_peers = NodeConfig::expects_peers(role(config), joins(config));
-    let rejoin =
-        || Ok(DataDir::rejoin_if_incomplete(&config.data_dir, &config.node_name, expects_peers)?);
-    let (loss, aside) = with_space(reserve, signals, rejoin).await?.ok_or(error)?;
-    tell_rejoin(&loss.to_string(), &aside);
-    read_data(config, reserve, signals).await
+    let open = || {
+        let opened = Started::open(&dir, &config.node_name, config.log_limits, expects_peers);
+        opened.map_err(|error| StepError {
+            is_full: error.is_full(),
+            error: open_error(config, error),
+        })
+    };
+    with_space(reserve, signals, open).await
 }
 
 fn tell_rejoin(reason: &str, aside: &std::path::Path) {
@@ -233,22 +235,6 @@ fn tell_rejoin(reason: &str, aside: &std::path::Path) {
         kept = %aside.display(),
         "this node rejoins as a new one, and fetches its data from the other servers"
     );
-}
-
-async fn read_data(
-    config: &AgentConfig,
-    reserve: &Reserve,
-    signals: &mut Signals,
-) -> Result<(DataDir, Recovered, LogFiles), ExitError> {
-    let open = || {
-        DataDir::open(&config.data_dir, &config.node_name).map_err(|error| StepError {
-            is_full: error.is_full(),
-            error: open_error(config, error),
-        })
-    };
-    let data = with_space(reserve, signals, open).await?.with_log_limits(config.log_limits);
-    let (recovered, files) = with_space(reserve, signals, || Ok(data.recover_in_place()?)).await?;
-    Ok((data, recovered, files))
 }
 
 /// Starts the tasks that report to other systems: the service manager, statsd, and a trace

@@ -9,14 +9,15 @@
 //! - Nothing is overwritten: if the target of a rename exists, that rename is already done.
 //! - Nothing is removed except the list itself.
 
-use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::{Component, Path};
+use std::path::Component;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use super::error::DataDirError;
 use super::files;
+use super::fs::DiskPath;
 
 /// Format of the list. A newer one is rejected.
 const FORMAT: u64 = 1;
@@ -65,12 +66,12 @@ impl Renames {
     /// # Errors
     /// If the list cannot be written: nothing has happened then. Or if a rename fails: it is
     /// completed when the directory is opened next.
-    pub(super) fn perform(self, dir: &Path) -> Result<(), DataDirError> {
+    pub(super) fn perform(self, dir: &DiskPath) -> Result<(), DataDirError> {
         let list = List { format: FORMAT, moves: self.moves };
         let text = serde_json::to_string_pretty(&list).map_err(io::Error::other);
         let mut text = text.map_err(DataDirError::Io)?;
         text.push('\n');
-        files::write_beside(&dir.join(FILE), &[text.as_bytes()]).map_err(DataDirError::Io)?;
+        files::write_beside(&dir.join(FILE), text.as_bytes()).map_err(DataDirError::Io)?;
         finish(dir)
     }
 }
@@ -80,30 +81,26 @@ impl Renames {
 ///
 /// # Errors
 /// If the list cannot be read or is of a newer version, or a rename fails.
-pub(super) fn finish(dir: &Path) -> Result<(), DataDirError> {
+pub(super) fn finish(dir: &DiskPath) -> Result<(), DataDirError> {
     let Some(list) = read(dir)? else { return Ok(()) };
     for Move { from, to } in &list.moves {
         rename(&dir.join(from), &dir.join(to)).map_err(DataDirError::Io)?;
     }
     files::remove_if_there(&dir.join(FILE)).map_err(DataDirError::Io)?;
-    files::sync_dir(dir).map_err(DataDirError::Io)
+    dir.sync_dir().map_err(DataDirError::Io)
 }
 
 /// Fails if there is a list in `dir` that this version cannot process. Changes nothing.
 ///
 /// # Errors
 /// See [`finish`].
-pub(super) fn check(dir: &Path) -> Result<(), DataDirError> {
+pub(super) fn check(dir: &DiskPath) -> Result<(), DataDirError> {
     read(dir).map(drop)
 }
 
-fn read(dir: &Path) -> Result<Option<List>, DataDirError> {
+fn read(dir: &DiskPath) -> Result<Option<List>, DataDirError> {
     let path = dir.join(FILE);
-    let text = match fs::read(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(DataDirError::Io(files::at(&path, error))),
-    };
+    let Some(text) = path.read(u64::MAX).map_err(DataDirError::Io)? else { return Ok(None) };
     // No tool can find out what the list contained, so the message names none.
     let damaged = |reason: String| {
         let text = format!("{} is damaged: {reason}", path.display());
@@ -112,7 +109,11 @@ fn read(dir: &Path) -> Result<Option<List>, DataDirError> {
     let FormatOnly { format } =
         serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
     if format > FORMAT {
-        return Err(DataDirError::NewerFormat { path, found: format, known: FORMAT });
+        return Err(DataDirError::NewerFormat {
+            path: path.to_path_buf(),
+            found: format,
+            known: FORMAT,
+        });
     }
     let list: List = serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
     let inside = |path: &str| {
@@ -129,21 +130,22 @@ fn read(dir: &Path) -> Result<Option<List>, DataDirError> {
     Ok(Some(list))
 }
 
-fn rename(from: &Path, to: &Path) -> io::Result<()> {
+fn rename(from: &DiskPath, to: &DiskPath) -> io::Result<()> {
     if !from.exists() || to.exists() {
         return Ok(());
     }
-    let above = |path: &Path| path.parent().map(Path::to_owned).unwrap_or_default();
-    files::create_dir(&above(to))?;
-    fs::rename(from, to).map_err(|error| files::at(from, error))?;
+    files::create_dir(&to.parent())?;
+    from.rename(to)?;
     // The new name is synced first: a file with two names after a crash is better than one with
     // none.
-    files::sync_dir(&above(to))?;
-    files::sync_dir(&above(from))
+    to.parent().sync_dir()?;
+    from.parent().sync_dir()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn text(path: &Path) -> Option<String> {
@@ -170,10 +172,11 @@ mod tests {
             let list = List { format: FORMAT, moves: swap().moves };
             fs::write(dir.join(FILE), serde_json::to_vec(&list).unwrap()).unwrap();
             for Move { from, to } in list.moves.iter().take(done) {
+                let dir = DiskPath::real(dir);
                 rename(&dir.join(from), &dir.join(to)).unwrap();
             }
-            finish(dir).unwrap();
-            finish(dir).unwrap();
+            finish(&DiskPath::real(dir)).unwrap();
+            finish(&DiskPath::real(dir)).unwrap();
             assert_eq!(text(&dir.join("log/a")).as_deref(), Some("new"), "{done}");
             assert_eq!(text(&dir.join("old/log/a")).as_deref(), Some("old"), "{done}");
             assert!(!dir.join(FILE).exists());
@@ -193,7 +196,7 @@ mod tests {
             ("{", "damaged"),
         ] {
             fs::write(dir.join(FILE), list).unwrap();
-            let error = finish(dir).unwrap_err().to_string();
+            let error = finish(&DiskPath::real(dir)).unwrap_err().to_string();
             assert!(error.contains(said), "{list}: {error}");
             assert_eq!(text(&dir.join("a")).as_deref(), Some("a"));
             assert!(dir.join(FILE).exists());

@@ -1,14 +1,14 @@
 //! Reads a data directory for the [decision at start-up](cronclave_core::codec::startup).
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read};
-use std::path::Path;
+use std::io;
 
 use cronclave_core::codec::log::{LogLimits, Recovery, SegmentNumber, survey_segment};
+use cronclave_core::codec::log::{Owner, recover};
 use cronclave_core::codec::startup::{Contents, StartError, StoredNode};
 use cronclave_core::id::{ClusterId, LogIndex};
 
 use super::files::{self, SEGMENT};
+use super::fs::DiskPath;
 use super::history::{self, ArchiveError, Depth, HISTORY_FILE};
 use super::names::{HISTORY_DIR, LOG_DIR, NODE_FILE, SNAPSHOT_DIR, SUPERBLOCK_FILE};
 use super::{log_files, snapshot_files};
@@ -17,23 +17,18 @@ use super::{log_files, snapshot_files};
 const SUPERBLOCK_LEN_MAX: u64 = 64 << 10;
 
 /// Lists the files of the data directory `dir`, whose `node.json` says `node`.
-pub(super) fn list(dir: &Path, node: Option<StoredNode>) -> io::Result<Contents> {
+pub(super) fn list(dir: &DiskPath, node: Option<StoredNode>) -> io::Result<Contents> {
     let mut contents = Contents::default();
     contents.node = node;
     // First, so that it is not ahead of the log of a running node.
-    let (path, mut bytes) = (dir.join(SUPERBLOCK_FILE), Vec::new());
-    match File::open(&path).and_then(|it| it.take(SUPERBLOCK_LEN_MAX).read_to_end(&mut bytes)) {
-        Ok(_) => contents.superblock = Some(bytes),
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(error) => return Err(files::at(&path, error)),
-    }
+    contents.superblock = dir.join(SUPERBLOCK_FILE).read(SUPERBLOCK_LEN_MAX)?;
     if dir.join(LOG_DIR).is_dir() {
         for (number, path) in files::list(&dir.join(LOG_DIR), SEGMENT)? {
-            let file = fs::metadata(&path).map_err(|error| files::at(&path, error))?;
-            contents.segments.insert(SegmentNumber(number), file.len());
+            let file = path.stat()?;
+            contents.segments.insert(SegmentNumber(number), file.len);
         }
     }
-    let has_files = |part| fs::read_dir(dir.join(part)).is_ok_and(|mut it| it.next().is_some());
+    let has_files = |part| dir.join(part).list().is_ok_and(|it| !it.is_empty());
     contents.has_other_files = [LOG_DIR, SNAPSHOT_DIR].into_iter().any(has_files)
         || dir.join(HISTORY_DIR).join(HISTORY_FILE).exists()
         || dir.join(NODE_FILE).exists();
@@ -41,10 +36,10 @@ pub(super) fn list(dir: &Path, node: Option<StoredNode>) -> io::Result<Contents>
 }
 
 /// Returns [`Contents::history_lost_at`] for a directory that no node is using.
-pub(super) fn history_lost_at(dir: &Path) -> io::Result<Option<LogIndex>> {
+pub(super) fn history_lost_at(dir: &DiskPath) -> io::Result<Option<LogIndex>> {
     let needed = snapshot_files::newest_without_history(&dir.join(SNAPSHOT_DIR));
     let Some(needed) = needed else { return Ok(None) };
-    match history::inspect(dir, Depth::Summary) {
+    match history::inspect_at(dir, Depth::Summary) {
         Ok(found) => Ok((found.and_then(|it| it.upto) < Some(needed)).then_some(needed)),
         Err(ArchiveError::Damaged { .. }) => Ok(Some(needed)),
         Err(ArchiveError::Io(error)) => Err(error),
@@ -54,7 +49,10 @@ pub(super) fn history_lost_at(dir: &Path) -> io::Result<Option<LogIndex>> {
 }
 
 /// Returns what a start with these contents of `dir` would find. Changes nothing.
-pub(super) fn examine(dir: &Path, contents: &Contents) -> io::Result<Result<Recovery, StartError>> {
+pub(super) fn examine(
+    dir: &DiskPath,
+    contents: &Contents,
+) -> io::Result<Result<Recovery, StartError>> {
     let (log, snapshots) = (dir.join(LOG_DIR), dir.join(SNAPSHOT_DIR));
     let newest = match snapshots.is_dir() {
         true => snapshot_files::newest(&snapshots, snapshot_files::Keep::State)?.0,
@@ -64,10 +62,22 @@ pub(super) fn examine(dir: &Path, contents: &Contents) -> io::Result<Result<Reco
 }
 
 /// Returns the cluster of the node, even if only a segment still names it.
-pub(super) fn cluster(dir: &Path, contents: &Contents) -> Option<ClusterId> {
+pub(super) fn cluster(dir: &DiskPath, contents: &Contents) -> Option<ClusterId> {
     let named_by = |segment: &SegmentNumber| {
         let bytes = log_files::read_segment(&dir.join(LOG_DIR), *segment).ok()?;
         survey_segment(*segment, &bytes, None, |_, _, _| ()).header?.cluster
     };
     contents.cluster().or_else(|| contents.segments.keys().rev().find_map(named_by))
+}
+
+/// Returns the content of log and snapshot, whatever the other files say; `None` if the log is
+/// damaged. Changes nothing.
+pub fn read_log(dir: &DiskPath, owner: Owner) -> Option<Recovery> {
+    let (log, snapshots) = (dir.join(LOG_DIR), dir.join(SNAPSHOT_DIR));
+    let newest =
+        snapshot_files::newest(&snapshots, snapshot_files::Keep::State).unwrap_or_default().0;
+    let segments = files::list(&log, SEGMENT).unwrap_or_default();
+    let segments: Vec<SegmentNumber> = segments.into_keys().map(SegmentNumber).collect();
+    let load = |segment| log_files::read_segment(&log, segment);
+    recover(owner, LogLimits::default(), &segments, load, newest).ok()
 }

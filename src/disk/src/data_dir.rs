@@ -1,14 +1,12 @@
 //! Locks a data directory and recovers its content: [`DataDir`].
 
-use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{Builder, JoinHandle};
-use std::time::Duration;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use cronclave_core::codec::log::{DamageReason, LOG_FORMAT, LogLimits, Recovery};
 use cronclave_core::codec::record::{Recovered, Snapshot};
@@ -21,6 +19,7 @@ use cronclave_core::state::level::Level;
 use super::atomic_renames;
 use super::error::DataDirError;
 use super::files::{self, TEMPORARY};
+use super::fs::{DiskPath, Lock};
 use super::log_files::{self, LogFiles};
 use super::names::{
     HISTORY_DIR, LOCK_FILE, LOG_DIR, NEXT_FILE, NODE_FILE, PROBE_FILE, SNAPSHOT_DIR,
@@ -41,14 +40,14 @@ const RECENT_SEGMENTS: usize = 2;
 /// [`LogFiles`] are dropped.
 #[derive(Debug)]
 pub struct DataDir {
-    path: PathBuf,
-    lock: Arc<File>,
+    path: DiskPath,
+    lock: Lock,
     node: NodeFacts,
     log_limits: LogLimits,
     /// Whether a recovery has written the first superblock, which `node` does not say yet.
     wrote_superblock: AtomicBool,
-    /// The thread that stores new peers, and returns the facts with them.
-    storing: Option<JoinHandle<io::Result<NodeFacts>>>,
+    /// Receives the facts with new peers, when they are stored in the background.
+    storing: Option<Mutex<Receiver<io::Result<NodeFacts>>>>,
 }
 
 impl DataDir {
@@ -58,13 +57,20 @@ impl DataDir {
     /// # Errors
     /// If it is in use, belongs to another node, has a newer format, is damaged, or cannot be
     /// written.
+    #[cfg(target_os = "linux")]
     pub fn open(path: &Path, name: &NodeName) -> Result<Self, DataDirError> {
+        Self::open_at(&DiskPath::real(path), name)
+    }
+
+    /// Like `open`, in any file system.
+    #[doc(hidden)]
+    pub fn open_at(path: &DiskPath, name: &NodeName) -> Result<Self, DataDirError> {
         if path.is_dir() {
             format_check::check(path)?;
             read_node(path)?;
         }
         files::create_dir(path).map_err(DataDirError::Io)?;
-        let lock = Arc::new(lock(path)?);
+        let lock = lock(path)?;
         atomic_renames::finish(path)?;
         // Only these names are removed, because the directory may contain files of other programs.
         let half_written = [NODE_FILE, NEXT_FILE, SUPERBLOCK_FILE, atomic_renames::FILE]
@@ -79,12 +85,12 @@ impl DataDir {
             .map_err(DataDirError::Io)?;
         let mut node = match known {
             Some(node) => node,
-            None if found.is_empty() => new_facts(name)?,
+            None if found.is_empty() => new_facts(path, name)?,
             None => return Err(start_error(path, DataLoss::NodeFile.into())),
         };
         if node.name != *name {
             let (stored, given) = (node.name, name.clone());
-            return Err(DataDirError::OtherName { path: path.to_owned(), stored, given });
+            return Err(DataDirError::OtherName { path: path.to_path_buf(), stored, given });
         }
         probe(path).map_err(DataDirError::Io)?;
         node.boot = Boot(found.last_boot().0.saturating_add(1));
@@ -195,18 +201,22 @@ impl DataDir {
         Ok((recovered, files))
     }
 
-    /// Waits until the peers that [`DataDir::set_peers`] got last are stored.
-    fn finish_storing(&mut self) -> Result<(), DataDirError> {
-        if let Some(thread) = self.storing.take() {
-            let stored = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            self.node = stored.map_err(DataDirError::Io)?;
-        }
-        Ok(())
+    /// Takes the result of the last [`DataDir::set_peers`]. Returns false if there is none yet, and
+    /// `waits` is false.
+    fn finish_storing(&mut self, waits: bool) -> Result<bool, DataDirError> {
+        let Some(Ok(result)) = self.storing.as_mut().map(Mutex::get_mut) else { return Ok(true) };
+        let stored = match result.try_recv() {
+            Err(TryRecvError::Empty) if !waits => return Ok(false),
+            stored => stored.or_else(|_| result.recv()).map_err(io::Error::other),
+        };
+        self.storing = None;
+        self.node = stored.flatten().map_err(DataDirError::Io)?;
+        Ok(true)
     }
 
     /// Stores and syncs new facts of the node, other than its peers.
     fn store(&mut self, mut node: NodeFacts) -> Result<(), DataDirError> {
-        self.finish_storing()?;
+        self.finish_storing(true)?;
         node.peers.clone_from(&self.node.peers);
         node.has_superblock |= *self.wrote_superblock.get_mut();
         write_node(&self.path, &node).map_err(DataDirError::Io)?;
@@ -229,14 +239,22 @@ impl DataDir {
         snapshot_files::history(&self.path.join(SNAPSHOT_DIR), file).map_err(DataDirError::Io)
     }
 
-    fn newest_snapshot(&self, dir: &Path, keep: Keep) -> Result<Option<Snapshot>, DataDirError> {
+    fn newest_snapshot(
+        &self,
+        dir: &DiskPath,
+        keep: Keep,
+    ) -> Result<Option<Snapshot>, DataDirError> {
         let found = snapshot_files::newest(dir, keep).map_err(DataDirError::Io)?;
         let (snapshot, damaged) = found;
         for Damaged { path, damage } in damaged {
             match damage {
                 SnapshotDamage::NewerFormat(found) => {
                     let (found, known) = (found.into(), snapshot::FORMAT.into());
-                    return Err(DataDirError::NewerFormat { path, found, known });
+                    return Err(DataDirError::NewerFormat {
+                        path: path.to_path_buf(),
+                        found,
+                        known,
+                    });
                 }
                 // The damage is fatal only if the log needs this snapshot, which recovery finds
                 // out.
@@ -257,13 +275,13 @@ impl DataDir {
         match self.node.cluster {
             Some(stored) if stored == cluster => return Ok(()),
             Some(stored) => {
-                let path = self.path.clone();
+                let path = self.path.to_path_buf();
                 return Err(DataDirError::OtherCluster { path, stored, given: cluster });
             }
             None => {}
         }
         if let Some(stored) = self.node.joins.filter(|joins| *joins != cluster) {
-            let path = self.path.clone();
+            let path = self.path.to_path_buf();
             return Err(DataDirError::OtherCluster { path, stored, given: cluster });
         }
         self.store(NodeFacts { cluster: Some(cluster), joins: None, ..self.node.clone() })
@@ -276,10 +294,9 @@ impl DataDir {
     /// # Errors
     /// If the earlier ones could not be written.
     pub fn set_peers(&mut self, peers: Vec<SocketAddr>) -> Result<(), DataDirError> {
-        if self.storing.as_ref().is_some_and(|thread| !thread.is_finished()) {
+        if !self.finish_storing(false)? {
             return Ok(());
         }
-        self.finish_storing()?;
         let covers = |known: &Vec<SocketAddr>| {
             known.is_empty() == peers.is_empty() && peers.iter().all(|it| known.contains(it))
         };
@@ -289,11 +306,15 @@ impl DataDir {
         let has_superblock = self.node.has_superblock || *self.wrote_superblock.get_mut();
         let node = NodeFacts { peers: Some(peers), has_superblock, ..self.node.clone() };
         let (path, lock) = (self.path.clone(), Arc::clone(&self.lock));
-        let thread = Builder::new().spawn(move || {
-            let _lock = lock;
-            write_node(&path, &node).map(|()| node)
-        });
-        self.storing = Some(thread.map_err(DataDirError::Io)?);
+        let (done, result) = channel();
+        let store = move || {
+            let stored = write_node(&path, &node).map(|()| node);
+            // The receiver may open the directory again at once.
+            drop(lock);
+            drop(done.send(stored));
+        };
+        self.path.fs().in_background(Box::new(store)).map_err(DataDirError::Io)?;
+        self.storing = Some(Mutex::new(result));
         Ok(())
     }
 
@@ -315,6 +336,10 @@ impl DataDir {
 
     /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
+        self.path.as_path()
+    }
+
+    pub(super) fn dir(&self) -> &DiskPath {
         &self.path
     }
 
@@ -342,7 +367,7 @@ impl DataDir {
     /// If something cannot be written or renamed. Unfinished renames are completed when the
     /// directory is opened next.
     pub fn put_aside(mut self, cluster: ClusterId) -> Result<PathBuf, DataDirError> {
-        self.finish_storing()?;
+        self.finish_storing(true)?;
         replaced_data::put_aside(&self.path, &self.node.name, Some(&self.node), Some(cluster))
     }
 
@@ -354,8 +379,19 @@ impl DataDir {
     ///
     /// # Errors
     /// If the directory is in use, or something cannot be read, written or renamed.
+    #[cfg(target_os = "linux")]
     pub fn rejoin_if_incomplete(
         path: &Path,
+        name: &NodeName,
+        expects_peers: bool,
+    ) -> Result<Option<(DataLoss, PathBuf)>, DataDirError> {
+        Self::rejoin_at(&DiskPath::real(path), name, expects_peers)
+    }
+
+    /// Like `rejoin_if_incomplete`, in any file system.
+    #[doc(hidden)]
+    pub fn rejoin_at(
+        path: &DiskPath,
         name: &NodeName,
         expects_peers: bool,
     ) -> Result<Option<(DataLoss, PathBuf)>, DataDirError> {
@@ -394,8 +430,8 @@ impl DataDir {
 }
 
 /// Returns the error for a data directory `dir` with which no node may start.
-pub(super) fn start_error(dir: &Path, error: StartError) -> DataDirError {
-    let path = dir.to_owned();
+pub(super) fn start_error(dir: &DiskPath, error: StartError) -> DataDirError {
+    let path = dir.to_path_buf();
     let (StartError::Damaged(damage) | StartError::Incomplete(DataLoss::Gap(damage))) = error
     else {
         let part = if error == DataLoss::NodeFile.into() {
@@ -405,7 +441,7 @@ pub(super) fn start_error(dir: &Path, error: StartError) -> DataDirError {
         } else {
             LOG_DIR
         };
-        return DataDirError::Damaged { path: dir.join(part), reason: error.to_string() };
+        return DataDirError::Damaged { path: path.join(part), reason: error.to_string() };
     };
     if let DamageReason::NewerFormat(found) = damage.reason {
         let (found, known) = (found.into(), LOG_FORMAT.into());
@@ -414,56 +450,21 @@ pub(super) fn start_error(dir: &Path, error: StartError) -> DataDirError {
     DataDirError::Log { path, damage }
 }
 
-/// Number of attempts to take the lock before its holder is reported. If a process is killed while
-/// it starts another one, the lock stays with that one until it executes its program, which takes
-/// milliseconds.
-const LOCK_TRIES: u32 = 25;
-
-/// Pause between two attempts.
-const LOCK_PAUSE: Duration = Duration::from_millis(20);
-
 /// Locks the directory for this process, and writes its process ID into the lock file.
-pub(super) fn lock(path: &Path) -> Result<File, DataDirError> {
-    let path_of_lock = path.join(LOCK_FILE);
-    let mut options = OpenOptions::new();
-    let file = options.read(true).write(true).create(true).truncate(false).mode(0o600);
-    let io = |error| DataDirError::Io(files::at(&path_of_lock, error));
-    let mut file = file.open(&path_of_lock).map_err(io)?;
-    let mut tries = LOCK_TRIES;
-    while tries > 1 && matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
-        std::thread::sleep(LOCK_PAUSE);
-        tries -= 1;
-    }
-    // Locking the same file twice is harmless.
-    match file.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => {
-            let mut pid = String::new();
-            let is_number = file.read_to_string(&mut pid).is_ok_and(|_| {
-                let digits = pid.trim();
-                !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
-            });
-            let pid = if is_number { pid.trim().to_owned() } else { "unknown".to_owned() };
-            return Err(DataDirError::Locked { path: path.to_owned(), pid });
-        }
-        Err(TryLockError::Error(error)) => return Err(io(error)),
-    }
-    file.set_len(0).map_err(io)?;
-    match file.write_all(format!("{}\n", std::process::id()).as_bytes()) {
-        Err(error) if !files::is_full(&error) => Err(io(error)),
-        // The lock holds without the ID, which only messages show.
-        Ok(()) | Err(_) => Ok(file),
-    }
+pub(super) fn lock(dir: &DiskPath) -> Result<Lock, DataDirError> {
+    let path = dir.join(LOCK_FILE);
+    let taken = dir.fs().lock(path.as_path()).map_err(|it| DataDirError::Io(path.error(it)))?;
+    taken.map_err(|pid| DataDirError::Locked { path: dir.to_path_buf(), pid })
 }
 
 /// Writes and removes a file, so that a full or read-only disk is noticed at the start and not at
 /// the first vote.
-fn probe(path: &Path) -> io::Result<()> {
+fn probe(path: &DiskPath) -> io::Result<()> {
     let path = path.join(PROBE_FILE);
-    let written = File::create(&path).and_then(|mut file| {
-        file.write_all(&[0x5a; PROBE_LEN])?;
+    let written = files::create_file(&path).and_then(|file| {
+        file.write_all_at(&[0x5a; PROBE_LEN], 0)?;
         file.sync_all()
     });
-    let removed = fs::remove_file(&path);
-    written.and(removed).map_err(|error| files::at(&path, error))
+    let removed = path.remove_file();
+    written.and(removed)
 }

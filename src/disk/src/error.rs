@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use cronclave_core::codec::log::LogDamage;
 use cronclave_core::id::{ClusterId, NodeName};
 use cronclave_core::state::level::Level;
-use cronclave_process::exit::{ExitClass, ExitError};
 
 /// Reason why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -110,24 +109,5 @@ impl DataDirError {
     /// Returns whether only disk space is missing.
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Io(error) if super::files::is_full(error))
-    }
-
-    /// Returns the exit class of this error.
-    pub fn exit_class(&self) -> ExitClass {
-        match self {
-            Self::Io(_)
-            | Self::Locked { .. }
-            | Self::NewerFormat { .. }
-            | Self::NewerLevel { .. }
-            | Self::OtherName { .. }
-            | Self::OtherCluster { .. } => ExitClass::Environment,
-            Self::Damaged { .. } | Self::Log { .. } => ExitClass::Damaged,
-        }
-    }
-}
-
-impl From<DataDirError> for ExitError {
-    fn from(error: DataDirError) -> Self {
-        error.exit_class().error(error.to_string())
     }
 }

@@ -4,16 +4,13 @@
 //! checking `node.json` would be enough. The other files are checked as well, because a file may
 //! have been restored or moved here.
 
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::Path;
-
 use cronclave_core::codec::log::{LOG_FORMAT, newer_format};
 use cronclave_core::codec::snapshot;
 use cronclave_core::codec::snapshot::SnapshotDamage;
 
 use super::error::DataDirError;
 use super::files::SEGMENT;
+use super::fs::DiskPath;
 use super::names::{LOG_DIR, SNAPSHOT_DIR};
 use super::node_file::read_node;
 use super::snapshot_files::SNAPSHOT;
@@ -27,7 +24,7 @@ const START_LEN: u64 = 256;
 ///
 /// # Errors
 /// [`DataDirError::NewerFormat`], or if a file cannot be read.
-pub(super) fn check(path: &Path) -> Result<(), DataDirError> {
+pub(super) fn check(path: &DiskPath) -> Result<(), DataDirError> {
     atomic_renames::check(path)?;
     match read_node(path) {
         Ok(_) | Err(DataDirError::Damaged { .. }) => {}
@@ -42,7 +39,7 @@ pub(super) fn check(path: &Path) -> Result<(), DataDirError> {
 }
 
 fn check_files(
-    dir: &Path,
+    dir: &DiskPath,
     extension: &str,
     known: u32,
     newer: impl Fn(&[u8]) -> Option<u32>,
@@ -51,25 +48,19 @@ fn check_files(
         return Ok(());
     }
     for path in files::list(dir, extension).map_err(DataDirError::Io)?.into_values() {
-        let start = start_of(&path).map_err(|error| DataDirError::Io(files::at(&path, error)))?;
+        let start = path.read(START_LEN).map_err(DataDirError::Io)?.unwrap_or_default();
         if let Some(found) = newer(&start) {
             let (found, known) = (found.into(), known.into());
-            return Err(DataDirError::NewerFormat { path, found, known });
+            return Err(DataDirError::NewerFormat { path: path.to_path_buf(), found, known });
         }
     }
     Ok(())
 }
 
-fn start_of(path: &Path) -> io::Result<Vec<u8>> {
-    let mut start = Vec::new();
-    File::open(path)?.take(START_LEN).read_to_end(&mut start)?;
-    Ok(start)
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::path::PathBuf;
+    use std::path::{Path, PathBuf};
 
     use cronclave_core::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
 
@@ -79,7 +70,7 @@ mod tests {
     /// Returns the path of a file that the first version has written. It never changes, and every
     /// later version can read it.
     fn golden(name: &str) -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/v1").join(name)
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/v1").join(name)
     }
 
     #[test]
@@ -91,12 +82,12 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let dir = dir.path();
             fs::copy(golden(file), dir.join("node.json")).unwrap();
-            let node = read_node(dir).unwrap().unwrap();
+            let node = read_node(&DiskPath::real(dir)).unwrap().unwrap();
             assert_eq!(node.name, NodeName::new("alpha").unwrap());
             assert_eq!(node.id, NodeId(0x6f6d_0f92_83e5_925a));
             assert_eq!(node.incarnation, Incarnation(0x5b0c_6a1f_0e0b_9a11));
             assert_eq!((node.cluster, node.joins, node.boot), (cluster, joins, Boot(boot)));
-            write_node(dir, &node).unwrap();
+            write_node(&DiskPath::real(dir), &node).unwrap();
             let written = fs::read_to_string(dir.join("node.json")).unwrap();
             let version = concat!("\"version\": \"", env!("CARGO_PKG_VERSION"), "\"");
             let written = written
@@ -114,7 +105,7 @@ mod tests {
         fs::create_dir_all(dir.join("stage.tmp/log")).unwrap();
         fs::write(dir.join("stage.tmp/log/new"), "").unwrap();
         fs::copy(golden("moves.json"), dir.join("moves.json")).unwrap();
-        atomic_renames::finish(dir).unwrap();
+        atomic_renames::finish(&DiskPath::real(dir)).unwrap();
         assert!(dir.join("damaged-1/log").is_dir() && dir.join("log/new").is_file());
         assert!(!dir.join("moves.json").exists());
     }

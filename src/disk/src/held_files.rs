@@ -5,15 +5,13 @@
 //! lost data, so the node stops, and its next start [decides](cronclave_core::codec::startup).
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind, Seek};
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use cronclave_core::codec::log::SegmentNumber;
 
 use super::files::{self, SEGMENT, TEMPORARY};
+use super::fs::{DiskPath, File, Mode, Stat};
 use super::names::{LOCK_FILE, LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
 use super::segment_reader::OpenSegments;
 use super::snapshot_files::SNAPSHOT;
@@ -24,19 +22,19 @@ const SEGMENTS_MAX: usize = 256;
 /// The open files of a data directory.
 #[derive(Debug)]
 pub(super) struct HeldFiles {
-    dir: PathBuf,
+    dir: DiskPath,
     lock: HeldFile,
     node: HeldFile,
     snapshot: Option<HeldFile>,
     segments: BTreeMap<SegmentNumber, HeldFile>,
     /// Segments that are part of the log, but were closed because there are too many.
-    closed: BTreeMap<SegmentNumber, PathBuf>,
+    closed: BTreeMap<SegmentNumber, DiskPath>,
     readable: Arc<OpenSegments>,
 }
 
 impl HeldFiles {
     /// Opens the files of the data directory `dir`.
-    pub(super) fn open(dir: &Path, readable: Arc<OpenSegments>) -> io::Result<Self> {
+    pub(super) fn open(dir: &DiskPath, readable: Arc<OpenSegments>) -> io::Result<Self> {
         let mut held = Self {
             dir: dir.to_owned(),
             lock: HeldFile::open(dir.join(LOCK_FILE))?,
@@ -73,13 +71,13 @@ impl HeldFiles {
 
     /// Returns whether `file` is still that of the segment, and has not been replaced by a copy.
     pub(super) fn holds(&self, segment: SegmentNumber, file: &File) -> bool {
-        let both = self.segments.get(&segment).zip(file.metadata().ok());
-        both.is_some_and(|(held, file)| held.seen.ino() == file.ino())
+        let both = self.segments.get(&segment).zip(file.stat().ok());
+        both.is_some_and(|(held, file)| held.seen.id == file.id)
     }
 
     /// Returns the length of the last segment's file, as it was seen last.
     pub(super) fn last_len(&self) -> u64 {
-        self.segments.values().next_back().map_or(0, |it| it.seen.len())
+        self.segments.values().next_back().map_or(0, |it| it.seen.len)
     }
 
     /// Returns whether a write to the last segment would be found by the next start.
@@ -138,28 +136,29 @@ impl HeldFiles {
     /// there is such a snapshot.
     fn follow_snapshot(&mut self) -> bool {
         let mut all = files::list(&self.dir.join(SNAPSHOT_DIR), SNAPSHOT).unwrap_or_default();
-        let is_current = |path: &PathBuf| self.snapshot.as_ref().is_none_or(|it| *path >= it.path);
+        let is_current =
+            |path: &DiskPath| self.snapshot.as_ref().is_none_or(|it| path.name() >= it.path.name());
         let Some(path) = all.pop_last().map(|(_, path)| path).filter(is_current) else {
             return false;
         };
         if let Some(old) = std::mem::replace(&mut self.snapshot, HeldFile::open(path).ok()) {
             // Closing a large deleted file frees its blocks, for which the log must not wait.
-            drop(std::thread::Builder::new().spawn(move || drop(old)));
+            drop(self.dir.fs().in_background(Box::new(move || drop(old))));
         }
         true
     }
 }
 
-fn lost(path: &Path, how: &str) -> io::Error {
+fn lost(path: &DiskPath, how: &str) -> io::Error {
     io::Error::other(format!("{} was {how} by another program", path.display()))
 }
 
 /// A file that is open for reading.
 #[derive(Debug)]
 pub(super) struct HeldFile {
-    pub(super) path: PathBuf,
+    pub(super) path: DiskPath,
     file: Arc<File>,
-    seen: Metadata,
+    seen: Stat,
 }
 
 /// What has become of a file.
@@ -173,18 +172,17 @@ pub(super) enum Condition {
 }
 
 impl HeldFile {
-    pub(super) fn open(path: PathBuf) -> io::Result<Self> {
-        let file = File::open(&path).map_err(|error| files::at(&path, error))?;
-        Ok(Self { seen: file.metadata()?, file: Arc::new(file), path })
+    pub(super) fn open(path: DiskPath) -> io::Result<Self> {
+        let file = path.open(Mode::Read)?;
+        Ok(Self { seen: file.stat()?, file: Arc::new(file), path })
     }
 
     pub(super) fn condition(&mut self) -> io::Result<Condition> {
-        let inode = |it: &Metadata| (it.dev(), it.ino());
-        Ok(match fs::metadata(&self.path) {
+        Ok(match self.path.stat() {
             Err(error) if error.kind() == ErrorKind::NotFound => Condition::Missing,
-            Err(error) => return Err(files::at(&self.path, error)),
-            Ok(now) if inode(&now) != inode(&self.seen) => Condition::Replaced,
-            Ok(now) if now.len() < self.seen.len() => Condition::Truncated,
+            Err(error) => return Err(error),
+            Ok(now) if now.id != self.seen.id => Condition::Replaced,
+            Ok(now) if now.len < self.seen.len => Condition::Truncated,
             Ok(now) => {
                 self.seen = now;
                 Condition::Intact
@@ -198,9 +196,9 @@ impl HeldFile {
         if self.condition()? != Condition::Missing {
             return Ok(());
         }
-        if self.path.ancestors().nth(2).is_some_and(|dir| dir.join(LOCK_FILE).exists()) {
+        if self.path.parent().parent().join(LOCK_FILE).exists() {
             // Its own writer may have shortened it.
-            self.seen = self.file.metadata()?;
+            self.seen = self.file.stat()?;
             self.restore()?;
         }
         Err(lost(&self.path, "deleted"))
@@ -208,23 +206,24 @@ impl HeldFile {
 
     /// Gives its name to a synced copy of the file.
     fn restore(&mut self) -> io::Result<()> {
-        if self.file.metadata()?.len() < self.seen.len() {
+        if self.file.stat()?.len < self.seen.len {
             return Err(lost(&self.path, "truncated"));
         }
-        let dir = self.path.parent().unwrap_or(Path::new("."));
+        let dir = &self.path.parent();
         files::create_dir(dir)?;
-        let beside = self.path.with_extension(format!("restored.{TEMPORARY}"));
-        let mut copy = files::create_file(&beside)?;
-        self.file.rewind()?;
-        if let Err(error) = io::copy(&mut &*self.file, &mut copy).and_then(|_| copy.sync_all()) {
+        let beside = self.path.with_extension(&format!("restored.{TEMPORARY}"));
+        let copy = files::create_file(&beside)?;
+        let copied = io::copy(&mut self.file.stream(0), &mut copy.stream(0));
+        if let Err(error) = copied.and_then(|_| copy.sync_all()) {
             files::remove_if_there(&beside)?;
-            return Err(files::at(&beside, error));
+            return Err(error);
         }
         // Opened before it has the name, which the same clean-up may delete again.
         let copy = Self::open(beside)?;
-        fs::rename(&copy.path, &self.path).map_err(|error| files::at(&self.path, error))?;
-        files::sync_dir(dir)?;
-        (self.file, self.seen) = (copy.file, copy.seen);
+        copy.path.rename(&self.path)?;
+        dir.sync_dir()?;
+        (self.file, self.seen) =
+            (Arc::new(File::clone(&copy.file).renamed(self.path.as_path())), copy.seen);
         tracing::warn!(
             path = %self.path.display(),
             "restored a file that another program has deleted or replaced: exclude the data \

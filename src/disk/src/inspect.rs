@@ -4,9 +4,8 @@
 //! the inspection, and damage at the very end of the log then means nothing.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use cronclave_core::codec::log::{
     DamageReason, LOG_FORMAT, Owner, Seen, SegmentEnd, SegmentNumber, SegmentSurvey, survey_segment,
@@ -21,7 +20,8 @@ use serde::Serialize;
 
 use super::error::DataDirError;
 use super::files::SEGMENT;
-use super::history::{ArchiveError, Depth, HISTORY_FILE, HistorySummary, inspect};
+use super::fs::DiskPath;
+use super::history::{ArchiveError, Depth, HISTORY_FILE, HistorySummary, inspect_at};
 use super::log_files::SPARE;
 use super::names::{HISTORY_DIR, LOCK_FILE, LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
 use super::node_file::{self, NodeFacts};
@@ -260,8 +260,19 @@ impl Inspection {
     ///
     /// # Errors
     /// If there is no such directory, it cannot be read, or it has a newer format.
+    #[cfg(target_os = "linux")]
     pub fn read(
         path: &Path,
+        depth: Depth,
+        visit: impl FnMut(&Listed<'_>),
+    ) -> Result<Self, DataDirError> {
+        Self::read_at(&DiskPath::real(path), depth, visit)
+    }
+
+    /// Like `read`, in any file system.
+    #[doc(hidden)]
+    pub fn read_at(
+        path: &DiskPath,
         depth: Depth,
         visit: impl FnMut(&Listed<'_>),
     ) -> Result<Self, DataDirError> {
@@ -272,7 +283,7 @@ impl Inspection {
 
     /// Inspects the data directory `path`, which the process `used_by` uses.
     pub(super) fn of(
-        path: &Path,
+        path: &DiskPath,
         used_by: Option<String>,
         depth: Depth,
         mut visit: impl FnMut(&Listed<'_>),
@@ -282,7 +293,7 @@ impl Inspection {
         let node = match node_file::read_node(path) {
             Ok(Some(node)) => Some(node),
             Ok(None) => {
-                damage.push(place(&path.join(NODE_FILE), "it is missing".to_owned()));
+                damage.push(place(&path.as_path().join(NODE_FILE), "it is missing".to_owned()));
                 None
             }
             Err(DataDirError::Damaged { path, reason }) => {
@@ -335,7 +346,7 @@ impl Inspection {
     /// Adds the result that a start of the node would have.
     fn judge(
         &mut self,
-        path: &Path,
+        path: &DiskPath,
         id: NodeId,
         node: Option<&NodeFacts>,
     ) -> Result<(), DataDirError> {
@@ -363,7 +374,7 @@ impl Inspection {
             }
             Err(StartError::Damaged(damage) | StartError::Incomplete(DataLoss::Gap(damage))) => {
                 if let DamageReason::NewerFormat(found) = damage.reason {
-                    let path = files::file_path(&log, damage.segment.0, SEGMENT);
+                    let path = files::file_path(&log, damage.segment.0, SEGMENT).to_path_buf();
                     let (found, known) = (found.into(), LOG_FORMAT.into());
                     return Err(DataDirError::NewerFormat { path, found, known });
                 }
@@ -376,9 +387,9 @@ impl Inspection {
                 });
             }
             Err(loss @ StartError::Incomplete(DataLoss::History)) => {
-                self.damage.push(place(&path.join(HISTORY_DIR), loss.to_string()));
+                self.damage.push(place(&path.as_path().join(HISTORY_DIR), loss.to_string()));
             }
-            Err(loss) => self.damage.push(place(&log, loss.to_string())),
+            Err(loss) => self.damage.push(place(log.as_path(), loss.to_string())),
         }
         Ok(())
     }
@@ -422,12 +433,12 @@ impl Inspection {
 }
 
 /// Returns the data directory for `path`, which may also be its log directory.
-fn directory(path: &Path) -> Result<PathBuf, DataDirError> {
-    let above = path.parent().filter(|_| path.file_name().is_some_and(|name| name == LOG_DIR));
-    let found = [Some(path), above].into_iter().flatten().find(|path| {
+fn directory(path: &DiskPath) -> Result<DiskPath, DataDirError> {
+    let above = (path.name() == LOG_DIR).then(|| path.parent());
+    let found = [Some(path.clone()), above].into_iter().flatten().find(|path| {
         [LOG_DIR, NODE_FILE, atomic_renames::FILE].iter().any(|name| path.join(name).exists())
     });
-    found.map(Path::to_owned).ok_or_else(|| {
+    found.ok_or_else(|| {
         let text =
             format!("{} is not a data directory: it has neither log nor node.json", path.display());
         DataDirError::Io(io::Error::new(ErrorKind::NotFound, text))
@@ -436,26 +447,13 @@ fn directory(path: &Path) -> Result<PathBuf, DataDirError> {
 
 /// Returns the ID of the process that has locked the directory, or `unknown` if the lock file
 /// contains none.
-fn user_of(path: &Path) -> Result<Option<String>, DataDirError> {
+fn user_of(path: &DiskPath) -> Result<Option<String>, DataDirError> {
     let path = path.join(LOCK_FILE);
-    let file = match File::open(&path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(DataDirError::Io(files::at(&path, error))),
-    };
-    match file.try_lock_shared() {
-        Ok(()) => Ok(None),
-        Err(TryLockError::WouldBlock) => {
-            let pid = fs::read_to_string(&path).unwrap_or_default();
-            let pid = pid.trim();
-            Ok(Some(if pid.is_empty() { "unknown".to_owned() } else { pid.to_owned() }))
-        }
-        Err(TryLockError::Error(error)) => Err(DataDirError::Io(files::at(&path, error))),
-    }
+    path.fs().lock_holder(path.as_path()).map_err(|error| DataDirError::Io(path.error(error)))
 }
 
 /// Returns the files in `dir` by number. Returns none if `dir` does not exist.
-fn list(dir: &Path, extension: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
+fn list(dir: &DiskPath, extension: &str) -> io::Result<BTreeMap<u64, DiskPath>> {
     match dir.is_dir() {
         true => files::list(dir, extension),
         false => Ok(BTreeMap::new()),
@@ -464,7 +462,7 @@ fn list(dir: &Path, extension: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
 
 /// Reads the history, unless a node is using it.
 fn history_of(
-    path: &Path,
+    path: &DiskPath,
     used_by: Option<&String>,
     depth: Depth,
 ) -> Result<Option<HistoryView>, DataDirError> {
@@ -492,10 +490,10 @@ fn history_of(
 
 /// Reads the history of a stopped node.
 pub(super) fn inspect_history(
-    path: &Path,
+    path: &DiskPath,
     depth: Depth,
 ) -> Result<Option<HistorySummary>, DataDirError> {
-    inspect(path, depth).map_err(|error| match error {
+    inspect_at(path, depth).map_err(|error| match error {
         ArchiveError::Io(error) => DataDirError::Io(error),
         ArchiveError::NewerFormat { path, found, known } => {
             DataDirError::NewerFormat { path, found: found.into(), known: known.into() }
@@ -504,11 +502,11 @@ pub(super) fn inspect_history(
     })
 }
 
-type Segments = Vec<(PathBuf, SegmentSurvey)>;
+type Segments = Vec<(DiskPath, SegmentSurvey)>;
 
 /// Inspects all segments, one at a time.
 fn read_segments(
-    dir: &Path,
+    dir: &DiskPath,
     visit: &mut impl FnMut(&Listed<'_>),
 ) -> Result<Segments, DataDirError> {
     let io = DataDirError::Io;
@@ -527,13 +525,13 @@ fn read_segments(
 }
 
 /// Returns the spare files that will become segments.
-fn read_spares(dir: &Path) -> Result<Vec<FileView>, DataDirError> {
+fn read_spares(dir: &DiskPath) -> Result<Vec<FileView>, DataDirError> {
     let files = list(dir, SPARE).map_err(DataDirError::Io)?;
-    let views: io::Result<Vec<FileView>> = files.values().map(|path| view_of_file(path)).collect();
+    let views: io::Result<Vec<FileView>> = files.values().map(view_of_file).collect();
     views.map_err(DataDirError::Io)
 }
 
-fn read_snapshots(dir: &Path) -> Result<Vec<SnapshotView>, DataDirError> {
+fn read_snapshots(dir: &DiskPath) -> Result<Vec<SnapshotView>, DataDirError> {
     let mut views = Vec::new();
     for path in list(dir, SNAPSHOT).map_err(DataDirError::Io)?.into_values() {
         let read = snapshot_files::read(&path, Keep::NoState).map_err(DataDirError::Io)?;
@@ -548,9 +546,9 @@ fn read_snapshots(dir: &Path) -> Result<Vec<SnapshotView>, DataDirError> {
     Ok(views)
 }
 
-fn view_of_file(path: &Path) -> io::Result<FileView> {
-    let meta = fs::metadata(path).map_err(|error| files::at(path, error))?;
-    Ok(FileView { file: path.display().to_string(), len: meta.len() })
+fn view_of_file(path: &DiskPath) -> io::Result<FileView> {
+    let meta = path.stat()?;
+    Ok(FileView { file: path.display().to_string(), len: meta.len })
 }
 
 fn view_of_node(node: &NodeFacts) -> NodeView {
@@ -581,7 +579,7 @@ fn view_of_raft(raft: &Survey, first: Option<LogIndex>) -> RaftView {
     }
 }
 
-fn view_of_segment(path: &Path, survey: &SegmentSurvey) -> io::Result<SegmentView> {
+fn view_of_segment(path: &DiskPath, survey: &SegmentSurvey) -> io::Result<SegmentView> {
     let FileView { file, len } = view_of_file(path)?;
     Ok(SegmentView {
         number: survey.number.0,

@@ -30,17 +30,24 @@
 //!
 //! **Left out on purpose**
 //! - Rules of Raft: the node decides what has to be durable first.
+// Elsewhere only the simulator uses this crate, without the threads and the real file system.
+#![cfg_attr(not(target_os = "linux"), allow(unused))]
 
 mod atomic_renames;
 mod contents;
 mod data_dir;
 mod error;
+#[cfg(target_os = "linux")]
+mod exit_codes;
 mod files;
 mod format_check;
+#[doc(hidden)]
+pub mod fs;
 mod held_files;
 pub mod history;
 mod inspect;
 mod log_files;
+#[cfg(target_os = "linux")]
 mod log_writer;
 mod names;
 mod node_file;
@@ -50,10 +57,13 @@ mod rescue;
 mod reserve;
 mod segment_reader;
 mod snapshot_files;
+mod snapshot_tasks;
 mod snapshots;
+mod start;
 mod superblock_file;
 
 #[doc(hidden)]
+#[cfg(target_os = "linux")]
 pub use cronclave_process::exit::ExitClass;
 
 pub use self::data_dir::DataDir;
@@ -61,12 +71,20 @@ pub use self::error::DataDirError;
 pub use self::files::is_full;
 pub use self::inspect::{At, FileView, Held, Inspection, Listed, Place};
 pub use self::log_files::LogFiles;
+#[cfg(target_os = "linux")]
 pub use self::log_writer::{Completion, Disk, DiskEvent, DiskStopped};
 pub use self::offline::{Offline, ToolError, parse_cluster};
-pub use self::rescue::{RecoverPlan, RepairPlan, recover_by_peers_file, rehome, show};
+#[cfg(target_os = "linux")]
+pub use self::rescue::recover_by_peers_file;
+pub use self::rescue::{RecoverPlan, RepairPlan, rehome, show};
 pub use self::reserve::Reserve;
 pub use self::snapshot_files::{Blocks, PutBlock, SnapshotFiles};
-pub use self::snapshots::{History, SnapshotEvent, Snapshots, SnapshotsStopped};
+pub use self::snapshot_tasks::History;
+pub use self::snapshots::{SnapshotEvent, Snapshots, SnapshotsStopped};
+#[doc(hidden)]
+pub use self::{
+    contents::read_log, log_files::WriteError, snapshot_tasks::Performed, start::Started,
+};
 
 #[cfg(test)]
 mod snapshot_tests;

@@ -1,24 +1,19 @@
 //! Performs the writer's steps on the files of the log: [`LogFiles`].
 
 use std::collections::VecDeque;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use cronclave_consensus::codec::log::LogReader;
 use cronclave_core::codec::log::{LogLimits, LogWriter, SegmentNumber, Step};
 use cronclave_core::codec::record::Record;
 use cronclave_core::id::{Boot, ClusterId};
+#[cfg(target_os = "linux")]
 use cronclave_handle::counters::Counters;
-use memmap2::MmapMut;
-use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
-use rustix::io::Errno;
 
 use super::files::{self, SEGMENT, TEMPORARY, file_path, is_full};
+use super::fs::{DiskPath, File, Lock, Mode};
 use super::held_files::HeldFiles;
 use super::names::SUPERBLOCK_FILE;
 use super::segment_reader::OpenSegments;
@@ -34,7 +29,7 @@ const ADVANCE_LEN: u64 = 64 << 10;
 /// The files of a log, and the writer that continues it.
 #[derive(Debug)]
 pub struct LogFiles {
-    log_dir: PathBuf,
+    log_dir: DiskPath,
     writer: LogWriter,
     reader: LogReader,
     readable: Arc<OpenSegments>,
@@ -49,26 +44,28 @@ pub struct LogFiles {
     spares: Spares,
     /// What protects the log of a node against other programs; `None` for that of a tool.
     guards: Option<(HeldFiles, SuperblockFile)>,
+    #[cfg(target_os = "linux")]
     counters: Arc<Counters>,
     /// Held as long as something may be written.
-    _lock: Arc<File>,
+    _lock: Lock,
 }
 
 /// Files that will become segments.
 #[derive(Debug, Default)]
 struct Spares {
     count_max: usize,
-    ready: VecDeque<PathBuf>,
+    ready: VecDeque<DiskPath>,
     /// Spares whose new names are not synced. A crash could bring them back as the segments that
     /// they were, so nothing may be written to them until then.
-    renamed: VecDeque<PathBuf>,
+    renamed: VecDeque<DiskPath>,
     /// The segment during which a spare was created or failed to be. Each segment has one attempt.
     made_in: Option<SegmentNumber>,
 }
 
 /// Reason why a write is not durable.
 #[derive(Debug)]
-pub(super) enum WriteError {
+#[non_exhaustive]
+pub enum WriteError {
     /// The disk is full, and nothing is lost: [`LogFiles::go_on`] retries the write.
     Full(String),
     /// The write has failed for good. It is unknown what is on the disk.
@@ -99,13 +96,13 @@ impl From<WriteError> for io::Error {
 
 impl LogFiles {
     pub(super) fn new(
-        log_dir: PathBuf,
+        log_dir: DiskPath,
         writer: LogWriter,
         limits: LogLimits,
-        lock: Arc<File>,
+        lock: Lock,
     ) -> io::Result<Self> {
         let spares = Spares { count_max: limits.spare_segments, ..Spares::default() };
-        let (steps, open, counters) = (VecDeque::new(), None, Arc::default());
+        let (steps, open) = (VecDeque::new(), None);
         let readable = Arc::new(OpenSegments::new(log_dir.clone()));
         let mut new = Self {
             reader: LogReader::new(readable.clone()),
@@ -118,7 +115,8 @@ impl LogFiles {
             has_advance: true,
             guards: None,
             spares,
-            counters,
+            #[cfg(target_os = "linux")]
+            counters: Arc::default(),
             _lock: lock,
         };
         for path in files::list(&new.log_dir, SPARE)?.into_values() {
@@ -135,7 +133,7 @@ impl LogFiles {
     }
 
     /// Writes the superblock of the data directory `dir`, and keeps it up to date from now on.
-    pub(super) fn guard(&mut self, dir: &Path, boot: Boot) -> io::Result<()> {
+    pub(super) fn guard(&mut self, dir: &DiskPath, boot: Boot) -> io::Result<()> {
         let held = HeldFiles::open(dir, Arc::clone(&self.readable))?;
         let superblock =
             SuperblockFile::create(dir.join(SUPERBLOCK_FILE), boot, &self.writer, held.last_len())?;
@@ -144,7 +142,8 @@ impl LogFiles {
     }
 
     /// Restores the files that another program has deleted, and syncs the superblock.
-    pub(super) fn maintain(&mut self) -> Result<(), WriteError> {
+    #[doc(hidden)]
+    pub fn maintain(&mut self) -> Result<(), WriteError> {
         let Some((held, superblock)) = &mut self.guards else { return Ok(()) };
         let restored = held.restore();
         if self.open.as_ref().is_some_and(|(segment, file)| !held.holds(*segment, file)) {
@@ -164,24 +163,58 @@ impl LogFiles {
     }
 
     /// Returns the counters for writes. The rest of the node may use them too.
+    #[cfg(target_os = "linux")]
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
     }
 
     /// Writes and syncs `batch`. An empty one waits for the disk too.
     pub(super) fn write(&mut self, batch: &[Record]) -> Result<(), WriteError> {
+        self.begin_write(batch)?;
+        self.go_on()
+    }
+
+    /// Queues the steps that make `batch` durable.
+    #[doc(hidden)]
+    pub fn begin_write(&mut self, batch: &[Record]) -> Result<(), WriteError> {
         let steps = self.writer.encode(batch);
         let steps = steps.map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
         if let (Some((_, superblock)), true) = (&mut self.guards, steps.is_empty()) {
             superblock.probe().map_err(WriteError::repeatable)?;
         }
-        self.perform(steps)
+        self.steps.extend(steps);
+        Ok(())
     }
 
     /// Marks everything that was written so far as synced. See [`LogWriter::seal`].
     pub(super) fn seal(&mut self) -> Result<(), WriteError> {
-        let steps = self.writer.seal();
-        self.perform(steps)
+        self.begin_seal();
+        self.go_on()
+    }
+
+    /// Queues the steps of [`LogFiles::seal`].
+    #[doc(hidden)]
+    pub fn begin_seal(&mut self) {
+        self.steps.extend(self.writer.seal());
+    }
+
+    /// Returns the steps that are not done.
+    #[doc(hidden)]
+    pub fn steps(&self) -> &VecDeque<Step> {
+        &self.steps
+    }
+
+    /// Performs the next step, if there is one.
+    #[doc(hidden)]
+    pub fn step(&mut self) -> Result<(), WriteError> {
+        let Some(step) = self.steps.pop_front() else { return Ok(()) };
+        match (self.perform_one(&step), needs_space(&step)) {
+            (Err(error), Some(len)) if is_full(&error) => {
+                self.steps.push_front(step);
+                Err(WriteError::Full(format!("{error}; {len} bytes are needed")))
+            }
+            (done, _) => Ok(done?),
+        }
     }
 
     /// Whether everything is already marked as synced.
@@ -190,7 +223,8 @@ impl LogFiles {
     }
 
     /// Sets the cluster of the node. See [`LogWriter::set_cluster`].
-    pub(super) fn set_cluster(&mut self, cluster: ClusterId) {
+    #[doc(hidden)]
+    pub fn set_cluster(&mut self, cluster: ClusterId) {
         self.writer.set_cluster(cluster);
     }
 
@@ -202,20 +236,13 @@ impl LogFiles {
 
     /// Performs the waiting steps. A step for which there is no space is retried by the next call.
     /// Each step writes to fixed positions, so it can be repeated.
-    pub(super) fn go_on(&mut self) -> Result<(), WriteError> {
+    #[doc(hidden)]
+    pub fn go_on(&mut self) -> Result<(), WriteError> {
         if self.guards.as_mut().is_some_and(|(held, _)| !held.is_last_intact()) {
             self.maintain()?;
         }
-        while let Some(step) = self.steps.pop_front() {
-            match self.perform_one(&step) {
-                Ok(()) => {}
-                Err(error) if is_full(&error) && needs_space(&step).is_some() => {
-                    let len = needs_space(&step).unwrap_or(0);
-                    self.steps.push_front(step);
-                    return Err(WriteError::Full(format!("{error}; {len} bytes are needed")));
-                }
-                Err(error) => return Err(WriteError::Failed(error)),
-            }
+        while !self.steps.is_empty() {
+            self.step()?;
         }
         self.reader.follow(&self.writer);
         let Some((held, superblock)) = &mut self.guards else { return Ok(()) };
@@ -228,13 +255,14 @@ impl LogFiles {
     /// # Errors
     /// If a sync fails. It must not be retried, since a second sync could succeed without writing
     /// what the first one dropped.
-    pub(super) fn prepare(&mut self) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn prepare(&mut self) -> io::Result<()> {
         if !self.spares.renamed.is_empty() {
             self.sync_dir()?;
         }
         let Some((segment, end)) = self.writer.end() else { return Ok(()) };
-        let (is_due, len) = match self.open.as_ref().map(|(_, file)| file.metadata()) {
-            Some(Ok(metadata)) => (end > metadata.len() / 2, metadata.len()),
+        let (is_due, len) = match self.open.as_ref().map(|(_, file)| file.stat()) {
+            Some(Ok(metadata)) => (end > metadata.len / 2, metadata.len),
             Some(Err(_)) | None => return Ok(()),
         };
         let has_one = !self.spares.ready.is_empty() || self.spares.count_max == 0;
@@ -262,15 +290,19 @@ impl LogFiles {
             Step::Write { segment, at, bytes } => {
                 self.extend(*segment, at + bytes.len() as u64)?;
                 self.on_file(*segment, |file| file.write_all_at(bytes, *at))?;
+                #[cfg(target_os = "linux")]
                 self.counters.log.bytes.add(bytes.len() as u64);
                 Ok(())
             }
             Step::Sync { segment } => {
-                let begun = Instant::now();
+                let begun = self.log_dir.fs().now();
                 self.on_file(*segment, File::sync_data)?;
-                let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
-                self.counters.log.syncs.add(1);
-                self.counters.log.sync_micros.add(took);
+                #[cfg(target_os = "linux")]
+                {
+                    let took = self.log_dir.fs().now().saturating_sub(begun).as_micros();
+                    self.counters.log.syncs.add(1);
+                    self.counters.log.sync_micros.add(u64::try_from(took).unwrap_or(u64::MAX));
+                }
                 Ok(())
             }
             Step::SyncDir => self.sync_dir(),
@@ -301,7 +333,7 @@ impl LogFiles {
         if self.allocated.is_some_and(|(known, len)| known == segment && len >= end) {
             return Ok(());
         }
-        let len = self.on_file(segment, File::metadata)?.len();
+        let len = self.on_file(segment, File::stat)?.len;
         self.allocated = Some((segment, len));
         if len >= end {
             return Ok(());
@@ -314,7 +346,7 @@ impl LogFiles {
     fn create(&mut self, segment: SegmentNumber, len: u64) -> io::Result<()> {
         let path = file_path(&self.log_dir, segment.0, SEGMENT);
         self.open = None;
-        let file = match open_file(&path) {
+        let file = match path.open(Mode::Write) {
             Ok(file) => file,
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             Err(_) => {
@@ -324,8 +356,8 @@ impl LogFiles {
                 self.spares.ready.retain(|spare| spare.exists());
                 match self.spares.ready.front() {
                     Some(spare) => {
-                        let file = open_file(spare)?;
-                        fs::rename(spare, &path).map_err(|error| files::at(spare, error))?;
+                        let file = spare.open(Mode::Write)?;
+                        spare.rename(&path)?;
                         self.spares.ready.pop_front();
                         file
                     }
@@ -333,8 +365,8 @@ impl LogFiles {
                 }
             }
         };
-        allocate(&file, len).map_err(|error| files::at(&path, error))?;
-        self.open = Some((segment, file));
+        allocate(&file, len)?;
+        self.open = Some((segment, file.renamed(path.as_path())));
         self.guards.as_mut().map_or(Ok(()), |(held, _)| held.hold(segment))
     }
 
@@ -343,13 +375,12 @@ impl LogFiles {
         segment: SegmentNumber,
         run: impl FnOnce(&File) -> io::Result<T>,
     ) -> io::Result<T> {
-        let path = file_path(&self.log_dir, segment.0, SEGMENT);
         let file = match self.open.take() {
             Some((number, file)) if number == segment => file,
-            Some(_) | None => open_file(&path)?,
+            Some(_) | None => file_path(&self.log_dir, segment.0, SEGMENT).open(Mode::Write)?,
         };
         let (_, file) = self.open.insert((segment, file));
-        run(file).map_err(|error| files::at(&path, error))
+        run(file)
     }
 
     /// Keeps the segment as a spare if there are few, otherwise removes it.
@@ -362,70 +393,39 @@ impl LogFiles {
             return files::remove_if_there(&path);
         }
         let spare = file_path(&self.log_dir, segment.0, SPARE);
-        match fs::rename(&path, &spare) {
+        match path.rename(&spare) {
             Ok(()) => self.spares.renamed.push_back(spare),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(files::at(&path, error)),
+            Err(error) => return Err(error),
         }
         Ok(())
     }
 
     fn sync_dir(&mut self) -> io::Result<()> {
-        files::sync_dir(&self.log_dir)?;
+        self.log_dir.sync_dir()?;
         self.spares.ready.append(&mut self.spares.renamed);
         Ok(())
     }
 }
 
 /// Reads a segment in `dir`, without the unwritten end of its file.
-pub(super) fn read_segment(dir: &Path, number: SegmentNumber) -> io::Result<Bytes> {
-    let path = file_path(dir, number.0, SEGMENT);
-    let read = || {
-        let mut file = File::open(&path)?;
-        let len = file.metadata()?.len();
-        let len = data_end(&file, len).unwrap_or(len);
-        seek(&file, SeekFrom::Start(0))?;
-        // The allocator keeps freed memory for a second, in which a start reads many segments.
-        let mut bytes = MmapMut::map_anon(usize::try_from(len).map_err(io::Error::other)?)?;
-        file.read_exact(&mut bytes)?;
-        Ok(Bytes::from_owner(bytes))
-    };
-    read().map_err(|error| files::at(&path, error))
+pub(super) fn read_segment(dir: &DiskPath, number: SegmentNumber) -> io::Result<Bytes> {
+    file_path(dir, number.0, SEGMENT).open(Mode::Read)?.read_written()
 }
 
 /// Drops a segment in `dir` from the page cache. See [`files::forget_cached`].
-pub(super) fn forget_cached(dir: &Path, number: SegmentNumber) -> io::Result<()> {
+pub(super) fn forget_cached(dir: &DiskPath, number: SegmentNumber) -> io::Result<()> {
     let path = file_path(dir, number.0, SEGMENT);
-    files::forget_cached(&open_file(&path)?).map_err(|error| files::at(&path, error))
-}
-
-/// Returns the end of the last part of a file that is not a hole; `None` if the system does not
-/// support this.
-fn data_end(file: &File, len: u64) -> Option<u64> {
-    let mut end = 0;
-    loop {
-        match seek(file, SeekFrom::Data(end)) {
-            Ok(data) => end = seek(file, SeekFrom::Hole(data)).ok()?,
-            Err(Errno::NXIO) => return Some(end),
-            Err(_) => return None,
-        }
-        if end >= len {
-            return Some(len);
-        }
-    }
-}
-
-fn open_file(path: &Path) -> io::Result<File> {
-    let file = OpenOptions::new().read(true).write(true).open(path);
-    file.map_err(|error| files::at(path, error))
+    files::forget_cached(&path.open(Mode::Write)?)
 }
 
 /// Creates a file of `len` bytes. It gets its name only after its space is allocated.
-fn make_file(path: &Path, len: u64) -> io::Result<File> {
+fn make_file(path: &DiskPath, len: u64) -> io::Result<File> {
     let beside = path.with_extension(TEMPORARY);
     let made = files::create_file(&beside).and_then(|file| {
-        allocate(&file, len).map_err(|error| files::at(path, error))?;
-        fs::rename(&beside, path).map_err(|error| files::at(path, error))?;
+        let file = file.renamed(path.as_path());
+        allocate(&file, len)?;
+        beside.rename(path)?;
         Ok(file)
     });
     if made.is_err() {
@@ -438,13 +438,12 @@ fn make_file(path: &Path, len: u64) -> io::Result<File> {
 /// Allocates `len` bytes of space for a file, if it has fewer. If the file system does not support
 /// that, only the length is set, and a later write may find the disk full.
 fn allocate(file: &File, len: u64) -> io::Result<()> {
-    if file.metadata()?.len() >= len {
+    if file.stat()?.len >= len {
         return Ok(());
     }
-    match fallocate(file, FallocateFlags::empty(), 0, len) {
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(len),
-        Err(error) => Err(error.into()),
-        Ok(()) => Ok(()),
+    match file.allocate(len) {
+        Err(error) if error.kind() == ErrorKind::Unsupported => file.set_len(len),
+        allocated => allocated,
     }
 }
 

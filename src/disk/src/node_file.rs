@@ -1,9 +1,7 @@
 //! The identity of a node in its data directory, `node.json`: [`NodeFacts`].
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read};
+use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 
 use cronclave_core::codec::log::Owner;
 use cronclave_core::codec::startup::StoredNode;
@@ -13,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::DataDirError;
 use super::files;
+use super::fs::DiskPath;
 use super::names::NODE_FILE;
 
 /// Format of the whole directory. Any change of the format of a file in it increases this number,
@@ -72,13 +71,10 @@ struct FormatOnly {
 }
 
 /// Reads the identity of the node; `None` if there is no `node.json`.
-pub(super) fn read_node(dir: &Path) -> Result<Option<NodeFacts>, DataDirError> {
+pub(super) fn read_node(dir: &DiskPath) -> Result<Option<NodeFacts>, DataDirError> {
     let path = dir.join(NODE_FILE);
-    let text = match fs::read(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(DataDirError::Io(files::at(&path, error))),
-    };
+    let Some(text) = path.read(u64::MAX).map_err(DataDirError::Io)? else { return Ok(None) };
+    let path = path.to_path_buf();
     let damaged = |reason: String| DataDirError::Damaged { path: path.clone(), reason };
     let FormatOnly { format } =
         serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
@@ -88,7 +84,7 @@ pub(super) fn read_node(dir: &Path) -> Result<Option<NodeFacts>, DataDirError> {
     let file: NodeFile =
         serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
     if file.level > Level::KNOWN {
-        let (path, found, by) = (dir.to_owned(), file.level, file.version);
+        let (path, found, by) = (dir.to_path_buf(), file.level, file.version);
         return Err(DataDirError::NewerLevel { path, found, by });
     }
     let id = |text: &str| {
@@ -113,8 +109,8 @@ pub(super) fn read_node(dir: &Path) -> Result<Option<NodeFacts>, DataDirError> {
 }
 
 /// Returns the facts of a node with this name, a new random incarnation, and no cluster.
-pub(super) fn new_facts(name: &NodeName) -> Result<NodeFacts, DataDirError> {
-    let incarnation = Incarnation(random().map_err(DataDirError::Io)?);
+pub(super) fn new_facts(dir: &DiskPath, name: &NodeName) -> Result<NodeFacts, DataDirError> {
+    let incarnation = Incarnation(dir.fs().random().map_err(DataDirError::Io)?);
     let (id, name) = (NodeId::derive(name, incarnation), name.clone());
     Ok(NodeFacts {
         id,
@@ -140,12 +136,12 @@ impl NodeFacts {
 }
 
 /// Writes and syncs the identity of the node.
-pub(super) fn write_node(dir: &Path, node: &NodeFacts) -> io::Result<()> {
+pub(super) fn write_node(dir: &DiskPath, node: &NodeFacts) -> io::Result<()> {
     write_facts(&dir.join(NODE_FILE), node)
 }
 
 /// Writes and syncs the identity of a node to the file `path`.
-pub(super) fn write_facts(path: &Path, node: &NodeFacts) -> io::Result<()> {
+pub(super) fn write_facts(path: &DiskPath, node: &NodeFacts) -> io::Result<()> {
     let file = NodeFile {
         format: FORMAT,
         id: node.id.to_string(),
@@ -161,14 +157,5 @@ pub(super) fn write_facts(path: &Path, node: &NodeFacts) -> io::Result<()> {
     };
     let mut text = serde_json::to_string_pretty(&file).map_err(io::Error::other)?;
     text.push('\n');
-    files::write_beside(path, &[text.as_bytes()])
-}
-
-/// Returns eight random bytes of the system.
-pub(super) fn random() -> io::Result<u64> {
-    let path = Path::new("/dev/urandom");
-    let mut bytes = [0; 8];
-    let read = File::open(path).and_then(|mut file| file.read_exact(&mut bytes));
-    read.map_err(|error| files::at(path, error))?;
-    Ok(u64::from_le_bytes(bytes))
+    files::write_beside(path, text.as_bytes())
 }

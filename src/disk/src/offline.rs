@@ -4,7 +4,6 @@
 //! truncates nothing. It writes new files to another directory, complete and synced, and then lets
 //! [`Renames`] put them in place. The old files are moved to another directory and never removed.
 
-use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,10 +13,10 @@ use cronclave_core::codec::record::{Record, Recovered};
 use cronclave_core::codec::startup::StartError;
 use cronclave_core::id::{ClusterId, NodeName};
 use cronclave_core::node::rescue::RescueError;
-use cronclave_process::exit::ExitError;
 
 use super::atomic_renames::{self, Renames};
 use super::error::DataDirError;
+use super::fs::{DiskPath, Lock};
 use super::log_files::LogFiles;
 use super::names::{LOG_DIR, NODE_FILE, SUPERBLOCK_FILE};
 use super::node_file::{self, NodeFacts};
@@ -54,22 +53,11 @@ pub enum ToolError {
     Refused(String),
 }
 
-impl From<ToolError> for ExitError {
-    fn from(error: ToolError) -> Self {
-        let text = error.to_string();
-        match error {
-            ToolError::Dir(cause) => cause.into(),
-            ToolError::Damaged(_) => Self::Damaged(text),
-            ToolError::Rescue { .. } | ToolError::Refused(_) => Self::Environment(text),
-        }
-    }
-}
-
 /// A data directory that a tool has locked. The lock is released when this is dropped.
 #[derive(Debug)]
 pub struct Offline {
-    pub(super) path: PathBuf,
-    lock: Arc<File>,
+    pub(super) path: DiskPath,
+    lock: Lock,
     node: Result<NodeFacts, DataDirError>,
 }
 
@@ -92,7 +80,14 @@ impl Offline {
     ///
     /// # Errors
     /// If it does not exist, a process uses it, or it has a newer format.
+    #[cfg(target_os = "linux")]
     pub fn open(path: &Path) -> Result<Self, DataDirError> {
+        Self::open_at(&DiskPath::real(path))
+    }
+
+    /// Like `open`, in any file system.
+    #[doc(hidden)]
+    pub fn open_at(path: &DiskPath) -> Result<Self, DataDirError> {
         let is_there =
             [LOG_DIR, NODE_FILE, atomic_renames::FILE].iter().any(|name| path.join(name).exists());
         if !is_there {
@@ -103,11 +98,11 @@ impl Offline {
             return Err(DataDirError::Io(io::Error::new(ErrorKind::NotFound, text)));
         }
         format_check::check(path)?;
-        let lock = Arc::new(data_dir::lock(path)?);
+        let lock = data_dir::lock(path)?;
         atomic_renames::finish(path)?;
         let node = refuse_newer(node_file::read_node(path))?.and_then(|node| {
             node.ok_or_else(|| DataDirError::Damaged {
-                path: path.join(NODE_FILE),
+                path: path.as_path().join(NODE_FILE),
                 reason: "it is missing".to_owned(),
             })
         });
@@ -178,10 +173,7 @@ impl Offline {
     /// unchanged; after that, they are completed when it is opened next.
     pub(super) fn replace(self, stage: Stage) -> Result<PathBuf, DataDirError> {
         let beside = self.path.join(STAGE);
-        if beside.exists() {
-            let removed = fs::remove_dir_all(&beside);
-            removed.map_err(|error| DataDirError::Io(files::at(&beside, error)))?;
-        }
+        beside.remove_tree().map_err(DataDirError::Io)?;
         let log = beside.join(LOG_DIR);
         for dir in [&beside, &log] {
             files::create_dir(dir).map_err(DataDirError::Io)?;
@@ -191,7 +183,7 @@ impl Offline {
         let node = NodeFacts { has_superblock: false, ..stage.node };
         node_file::write_node(&beside, &node).map_err(DataDirError::Io)?;
         let note = beside.join("README.txt");
-        files::write_beside(&note, &[stage.note.as_bytes()]).map_err(DataDirError::Io)?;
+        files::write_beside(&note, stage.note.as_bytes()).map_err(DataDirError::Io)?;
         let aside = self.free_name(stage.aside)?;
         let mut moves = Renames::default();
         for part in [LOG_DIR, NODE_FILE, SUPERBLOCK_FILE].into_iter().chain(stage.also) {
@@ -209,12 +201,12 @@ impl Offline {
         }
         moves.perform(&self.path)?;
         // The directory is empty by now. If it stays, the next tool removes it.
-        let _ = fs::remove_dir(&beside);
-        Ok(self.path.join(aside))
+        let _ = beside.remove_tree();
+        Ok(self.path.as_path().join(aside))
     }
 
     /// Writes a complete log into the empty directory `dir`, and syncs it.
-    fn write_log(&self, dir: &Path, node: &NodeFacts, records: Vec<Record>) -> io::Result<()> {
+    fn write_log(&self, dir: &DiskPath, node: &NodeFacts, records: Vec<Record>) -> io::Result<()> {
         // Existing entries may be longer than the limit for new ones.
         let limits = LogLimits { record_len_max: RECORD_LEN_MAX, ..LogLimits::default() };
         let lock = Arc::clone(&self.lock);
@@ -233,7 +225,7 @@ impl Offline {
         }
         log.write(&group)?;
         log.seal()?;
-        files::sync_dir(dir)
+        dir.sync_dir()
     }
 }
 

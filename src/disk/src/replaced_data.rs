@@ -1,14 +1,13 @@
 //! Old data of a node whose disk was set back or has lost files, kept for the operator.
 
-use std::fs;
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 
 use cronclave_core::id::{ClusterId, NodeName};
 
 use super::atomic_renames::Renames;
 use super::error::DataDirError;
-use super::files;
+use super::fs::DiskPath;
 use super::names::{HISTORY_DIR, LOG_DIR, NEXT_FILE, NODE_FILE, SNAPSHOT_DIR, SUPERBLOCK_FILE};
 use super::node_file::{NodeFacts, new_facts, write_facts};
 
@@ -21,13 +20,13 @@ const PREFIX: &str = "replaced-";
 /// Moves the data in the locked directory `dir` aside, and creates a new incarnation of the node
 /// `name`, which may only join `cluster`. Returns the directory with the old data.
 pub(super) fn put_aside(
-    dir: &Path,
+    dir: &DiskPath,
     name: &NodeName,
     old: Option<&NodeFacts>,
     cluster: Option<ClusterId>,
 ) -> Result<PathBuf, DataDirError> {
     let peers = old.and_then(|old| old.peers.clone()).filter(|peers| !peers.is_empty());
-    let new = NodeFacts { joins: cluster, peers, ..new_facts(name)? };
+    let new = NodeFacts { joins: cluster, peers, ..new_facts(dir, name)? };
     // The same old data can be put back twice, and renames to names that exist are skipped.
     let name_of = |node: &NodeFacts| format!("{PREFIX}{}-{}", node.boot, node.incarnation);
     let aside =
@@ -43,35 +42,25 @@ pub(super) fn put_aside(
     moves.add(NEXT_FILE, NODE_FILE);
     moves.perform(dir)?;
     forget_oldest(dir, &aside).map_err(DataDirError::Io)?;
-    Ok(dir.join(aside))
+    Ok(dir.as_path().join(aside))
 }
 
 /// Removes the oldest directories, so that [`KEPT_MAX`] remain. `newest` always stays.
 ///
 /// # Errors
 /// If the data directory cannot be read, or a directory cannot be removed.
-fn forget_oldest(dir: &Path, newest: &str) -> io::Result<()> {
+fn forget_oldest(dir: &DiskPath, newest: &str) -> io::Result<()> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(dir).map_err(|error| files::at(dir, error))? {
-        let entry = entry.map_err(|error| files::at(dir, error))?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with(PREFIX) && name != newest {
-            let path = entry.path();
-            let changed = entry.metadata().and_then(|metadata| metadata.modified());
-            found.push((changed.map_err(|error| files::at(&path, error))?, path));
+    for path in dir.list()? {
+        if path.name().starts_with(PREFIX) && path.name() != newest {
+            found.push((path.stat()?.modified, path));
         }
     }
-    found.sort();
+    found.sort_by_key(|(modified, _)| *modified);
     let surplus = (found.len() + 1).saturating_sub(KEPT_MAX);
     for (_, path) in found.into_iter().take(surplus) {
-        match fs::remove_dir_all(&path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(files::at(&path, error));
-            }
-            Ok(()) | Err(_) => {
-                tracing::warn!(path = %path.display(), "removed the old data of this node");
-            }
-        }
+        path.remove_tree()?;
+        tracing::warn!(path = %path.display(), "removed the old data of this node");
     }
     Ok(())
 }

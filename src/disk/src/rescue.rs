@@ -3,8 +3,7 @@
 //!
 //! A plan is created first and changes nothing, so that it can be shown and confirmed.
 
-use std::fs;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use cronclave_core::codec::record::{Record, Recovered};
@@ -16,7 +15,7 @@ use serde::Deserialize;
 
 use super::data_dir::DataDir;
 use super::error::DataDirError;
-use super::files;
+use super::fs::DiskPath;
 use super::history::Depth;
 use super::inspect::{Held, Inspection, Place, inspect_history};
 use super::names::{HISTORY_DIR, SNAPSHOT_DIR};
@@ -127,7 +126,7 @@ impl RepairPlan {
                 note,
             },
             None => Stage {
-                node: NodeFacts { joins: self.cluster, ..node_file::new_facts(name)? },
+                node: NodeFacts { joins: self.cluster, ..node_file::new_facts(&dir.path, name)? },
                 records: Vec::new(),
                 also: vec![SNAPSHOT_DIR, HISTORY_DIR],
                 aside: "damaged",
@@ -144,9 +143,9 @@ impl RepairPlan {
 /// # Errors
 /// If something cannot be read, written or renamed.
 pub fn rehome(data: DataDir, cluster: ClusterId) -> Result<PathBuf, ToolError> {
-    let path = data.path().to_owned();
+    let path = data.dir().clone();
     drop(data);
-    let dir = Offline::open(&path)?;
+    let dir = Offline::open_at(&path)?;
     let name = read_whole(&dir)?.0.name;
     Ok(RepairPlan::new(&dir, Some(cluster))?.perform(dir, &name)?)
 }
@@ -189,7 +188,7 @@ impl RecoverPlan {
         let history = history_plan(dir, &survey)?;
         // The records are created here to find out whether that is possible, and again when the
         // plan is performed.
-        let id = node_file::random().map_err(DataDirError::Io)?;
+        let id = dir.path.fs().random().map_err(DataDirError::Io)?;
         let plan = Self {
             name: node.name.clone(),
             id: node.id,
@@ -202,7 +201,7 @@ impl RecoverPlan {
             peers_file,
         };
         plan.records().map(drop).map_err(|reason| {
-            let path = dir.path.clone();
+            let path = dir.path.to_path_buf();
             ToolError::Rescue { path, reason }
         })?;
         Ok(plan)
@@ -229,7 +228,7 @@ impl RecoverPlan {
     /// If something cannot be written or renamed.
     pub fn perform(self, dir: Offline) -> Result<PathBuf, ToolError> {
         let records = self.records().map_err(|reason| {
-            let path = dir.path.clone();
+            let path = dir.path.to_path_buf();
             ToolError::Rescue { path, reason }
         })?;
         let old = self.old_cluster.map_or_else(|| "none".to_owned(), |old| old.to_string());
@@ -296,11 +295,11 @@ fn history_plan(dir: &Offline, survey: &NodeSurvey) -> Result<HistoryPlan, DataD
 }
 
 /// Carries out [`HistoryPlan::Continues`].
-fn continue_history(dir: &Path, after: LogIndex, is_damaged: bool) -> io::Result<()> {
+fn continue_history(dir: &DiskPath, after: LogIndex, is_damaged: bool) -> io::Result<()> {
     if is_damaged {
-        history::put_aside(dir)?;
+        history::put_aside_at(dir)?;
     }
-    let (mut store, _) = history::open(dir, Limits::default()).map_err(io::Error::other)?;
+    let (mut store, _) = history::open_at(dir, Limits::default()).map_err(io::Error::other)?;
     store.continue_after(after).map_err(io::Error::other)
 }
 
@@ -390,24 +389,30 @@ impl PeersFile {
 /// # Errors
 /// If the file does not list this server alone, or the server cannot continue. Nothing is changed
 /// then.
+#[cfg(target_os = "linux")]
 pub fn recover_by_peers_file(
     dir: &Path,
     name: &NodeName,
 ) -> Result<Option<(NodeSurvey, ClusterId, PathBuf)>, ToolError> {
+    recover_by_peers_file_at(&DiskPath::real(dir), name)
+}
+
+/// Like `recover_by_peers_file`, in any file system.
+fn recover_by_peers_file_at(
+    dir: &DiskPath,
+    name: &NodeName,
+) -> Result<Option<(NodeSurvey, ClusterId, PathBuf)>, ToolError> {
     let path = dir.join(PEERS_FILE);
-    match fs::metadata(&path) {
-        Ok(file) if file.len() > PEERS_LEN_MAX => {
-            let text = format!("{} is longer than {PEERS_LEN_MAX} bytes", path.display());
-            return Err(ToolError::Refused(text));
-        }
-        Ok(_) => {}
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(io_at(&path, error).into()),
+    let Some(text) = path.read(PEERS_LEN_MAX + 1).map_err(DataDirError::Io)? else {
+        return Ok(None);
+    };
+    if text.len() as u64 > PEERS_LEN_MAX {
+        let text = format!("{} is longer than {PEERS_LEN_MAX} bytes", path.display());
+        return Err(ToolError::Refused(text));
     }
-    let text = fs::read(&path).map_err(|error| io_at(&path, error))?;
     let refused = |reason: String| ToolError::Refused(format!("{}: {reason}", path.display()));
     let file = PeersFile::parse(&text, name).map_err(refused)?;
-    let dir = Offline::open(dir)?;
+    let dir = Offline::open_at(dir)?;
     if let Some(stored) = dir.name().filter(|stored| *stored != name) {
         return Err(refused(format!("the data directory belongs to node {stored}, not to {name}")));
     }
@@ -415,10 +420,6 @@ pub fn recover_by_peers_file(
     let (survey, cluster) = (plan.survey.clone(), plan.cluster);
     let aside = plan.perform(dir)?;
     Ok(Some((survey, cluster, aside)))
-}
-
-fn io_at(path: &Path, error: io::Error) -> DataDirError {
-    DataDirError::Io(files::at(path, error))
 }
 
 #[cfg(test)]

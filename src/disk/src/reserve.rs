@@ -1,12 +1,9 @@
 //! Disk space that a node sets aside, so that it can start on a full disk: [`Reserve`].
 
-use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
-
+use super::fs::{DiskPath, Mode};
 use super::history::RESERVE_LEN;
 use super::names::RESERVE_FILE;
 
@@ -19,20 +16,27 @@ const WHOLE_LEN: u64 = 8 * PART_LEN;
 /// A file in the data directory that only takes space.
 #[derive(Clone, Debug)]
 pub struct Reserve {
-    dir: PathBuf,
+    dir: DiskPath,
 }
 
 impl Reserve {
     /// Returns the reserve of the data directory `dir`, which need not exist.
+    #[cfg(target_os = "linux")]
     pub fn of(dir: &Path) -> Self {
+        Self::at(&DiskPath::real(dir))
+    }
+
+    /// Like `of`, in any file system.
+    #[doc(hidden)]
+    pub fn at(dir: &DiskPath) -> Self {
         Self { dir: dir.to_owned() }
     }
 
     /// Gives a part of the space back to the file system. Returns false if none is left.
     pub fn release_part(&self) -> bool {
         let release = || {
-            let file = File::options().write(true).open(self.dir.join(RESERVE_FILE))?;
-            let len = file.metadata()?.len();
+            let file = self.dir.join(RESERVE_FILE).open(Mode::Write)?;
+            let len = file.stat()?.len;
             file.set_len(len.saturating_sub(PART_LEN))?;
             // A file system with a journal reuses the space only after a sync.
             file.sync_all().map(|()| len > 0)
@@ -46,14 +50,12 @@ impl Reserve {
     /// If the file cannot be written, or the file system cannot allocate space in advance.
     pub fn refill(&self) -> io::Result<()> {
         let path = self.dir.join(RESERVE_FILE);
-        let disk = statvfs(&self.dir)?;
-        let has_room = disk.f_bavail.saturating_mul(disk.f_frsize) >= WHOLE_LEN + 2 * RESERVE_LEN;
-        if !has_room || path.metadata().is_ok_and(|file| file.len() >= WHOLE_LEN) {
+        let has_room = self.dir.free_space()? >= WHOLE_LEN + 2 * RESERVE_LEN;
+        if !has_room || path.stat().is_ok_and(|file| file.len >= WHOLE_LEN) {
             return Ok(());
         }
-        let mut options = OpenOptions::new();
-        let file = options.write(true).create(true).truncate(false).mode(0o600).open(path)?;
-        fallocate(&file, FallocateFlags::empty(), 0, WHOLE_LEN)?;
+        let file = path.open(Mode::Create)?;
+        file.allocate(WHOLE_LEN)?;
         file.sync_all()
     }
 }

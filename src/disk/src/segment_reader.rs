@@ -1,26 +1,24 @@
 //! Reads the segments of a running node, beside the thread that writes them: [`OpenSegments`].
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use cronclave_consensus::codec::log::{SegmentFiles, SegmentNumber};
 
 use super::files::{self, SEGMENT};
+use super::fs::{DiskPath, File, Mode};
 
 /// The segments of a log. Those that the writer holds open are read through its files, which work
 /// even if another program has deleted their names.
 #[derive(Debug)]
 pub(super) struct OpenSegments {
-    dir: PathBuf,
+    dir: DiskPath,
     held: Mutex<BTreeMap<SegmentNumber, Weak<File>>>,
 }
 
 impl OpenSegments {
-    pub(super) fn new(dir: PathBuf) -> Self {
+    pub(super) fn new(dir: DiskPath) -> Self {
         Self { dir, held: Mutex::default() }
     }
 
@@ -40,7 +38,7 @@ impl SegmentFiles for OpenSegments {
     fn read(&self, segment: SegmentNumber, at: u64, out: &mut [u8]) -> io::Result<()> {
         let path = files::file_path(&self.dir, segment.0, SEGMENT);
         let held = self.held().get(&segment).and_then(Weak::upgrade);
-        let file = held.map_or_else(|| File::open(&path).map(Arc::new), Ok);
-        file.and_then(|file| file.read_exact_at(out, at)).map_err(|error| files::at(&path, error))
+        let file = held.map_or_else(|| path.open(Mode::Read).map(Arc::new), Ok);
+        file.and_then(|file| file.read_exact_at(out, at))
     }
 }

@@ -8,11 +8,7 @@
 //! replaced it and its name is gone. The system frees it when it is closed.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, SeekFrom, Take, Write};
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::io::{self, BufWriter, ErrorKind, Read, Take, Write};
 
 use bytes::{Bytes, BytesMut};
 use cronclave_core::codec::record::Snapshot;
@@ -23,7 +19,8 @@ use cronclave_core::codec::snapshot::{
 use cronclave_core::consensus::SnapshotSource;
 use cronclave_core::id::{ClusterId, LogIndex};
 
-use super::files::{TEMPORARY, at, create_file, file_path, list, remove_if_there, sync_dir};
+use super::files::{TEMPORARY, create_file, file_path, list, remove_if_there};
+use super::fs::{DiskPath, File, Lock, Mode, Stream};
 
 /// Extension of snapshots.
 pub(super) const SNAPSHOT: &str = "snap";
@@ -54,10 +51,10 @@ pub struct SnapshotFiles {
 /// Directory of the snapshots, and the origin that is written into them.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
-    dir: PathBuf,
+    dir: DiskPath,
     pub(super) origin: Origin,
     /// Held as long as something may be written.
-    _lock: Arc<File>,
+    _lock: Lock,
 }
 
 /// The snapshot that is being received.
@@ -76,13 +73,13 @@ struct Paced {
 
 impl Write for Paced {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.handle.write(bytes)?;
+        self.handle.write_all_at(bytes, self.len)?;
         let before = self.len;
-        self.len += written as u64;
+        self.len += bytes.len() as u64;
         if before / UNSYNCED_LEN_MAX < self.len / UNSYNCED_LEN_MAX {
             self.handle.sync_data()?;
         }
-        Ok(written)
+        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -100,7 +97,7 @@ pub(super) enum Keep {
 impl SnapshotFiles {
     /// Returns the snapshot files in `dir`, with the `origin` that is written into new ones. `lock`
     /// is held as long as something may be written.
-    pub(super) fn new(dir: PathBuf, origin: Origin, lock: Arc<File>) -> Self {
+    pub(super) fn new(dir: DiskPath, origin: Origin, lock: Lock) -> Self {
         let place = Place { dir, origin, _lock: lock };
         Self { place, open: BTreeMap::new(), incoming: None }
     }
@@ -110,7 +107,8 @@ impl SnapshotFiles {
     }
 
     /// Sets the cluster of the node.
-    pub(super) fn set_cluster(&mut self, cluster: ClusterId) {
+    #[doc(hidden)]
+    pub fn set_cluster(&mut self, cluster: ClusterId) {
         self.place.origin.cluster = cluster;
     }
 
@@ -132,9 +130,7 @@ impl SnapshotFiles {
         let handle = self.open.get(&file).expect("it was opened");
         let left = usize::try_from(file.len.saturating_sub(offset)).unwrap_or(usize::MAX);
         let mut data = BytesMut::zeroed(len.min(left));
-        handle
-            .read_exact_at(&mut data, offset)
-            .map_err(|error| at(&self.place.path(file), error))?;
+        handle.read_exact_at(&mut data, offset)?;
         Ok(data.freeze())
     }
 
@@ -160,9 +156,9 @@ impl SnapshotFiles {
         let incoming = self.incoming.as_mut().filter(|known| known.file == file);
         let Some(incoming) = incoming.filter(|known| known.out.len == offset) else {
             let reason = format!("the part before byte {offset} is missing");
-            return Err(at(&path, io::Error::new(ErrorKind::InvalidInput, reason)));
+            return Err(path.error(io::Error::new(ErrorKind::InvalidInput, reason)));
         };
-        let written = incoming.out.write_all(data).map_err(|error| at(&path, error));
+        let written = incoming.out.write_all(data);
         if written.is_err() {
             self.discard(file)?;
         }
@@ -178,9 +174,9 @@ impl SnapshotFiles {
         let path = self.place.incoming();
         let incoming = self.incoming.as_ref().filter(|known| known.file == file);
         incoming.ok_or_else(|| "it was not received".to_owned())?;
-        let handle = File::open(&path).map_err(|error| at(&path, error).to_string())?;
+        let handle = path.open(Mode::Read).map_err(|error| error.to_string())?;
         let read = read_whole(handle, Keep::NoState);
-        match read.map_err(|error| at(&path, error).to_string())? {
+        match read.map_err(|error| error.to_string())? {
             Ok(snapshot) if snapshot.file == file => {
                 Ok((snapshot.meta, state(&path).map_err(|error| error.to_string())?))
             }
@@ -194,8 +190,8 @@ impl SnapshotFiles {
         let path = self.place.incoming();
         let incoming = self.incoming.take_if(|known| known.file == file);
         let missing = || io::Error::other("the snapshot to install was not received");
-        let incoming = incoming.ok_or_else(|| at(&path, missing()))?;
-        incoming.out.handle.sync_all().map_err(|error| at(&path, error))?;
+        let incoming = incoming.ok_or_else(|| path.error(missing()))?;
+        incoming.out.handle.sync_all()?;
         self.place.name(&path, file)
     }
 
@@ -231,42 +227,40 @@ impl Place {
 
     fn write(
         &self,
-        path: &Path,
+        path: &DiskPath,
         source: &SnapshotSource,
         export: Export<'_>,
         go_on: &dyn Fn() -> io::Result<()>,
     ) -> io::Result<SnapshotFile> {
-        let named = |error| at(path, error);
         let mut encoder = Encoder::new(source.index, &source.meta, &[]);
         let mut out =
             BufWriter::with_capacity(BUFFER_LEN, Paced { handle: create_file(path)?, len: 0 });
         // The header is known only after everything else is written.
         for part in [&[0; HEADER_LEN][..], &source.meta] {
-            out.write_all(part).map_err(named)?;
+            out.write_all(part)?;
         }
         source.write(&mut |piece| {
             go_on()?;
             encoder.state(piece);
-            out.write_all(piece).map_err(named)
+            out.write_all(piece)
         })?;
         let history_upto = export(&mut |block| {
             go_on()?;
             let prefix = encoder.block(&block);
-            out.write_all(&prefix).and_then(|()| out.write_all(&block)).map_err(named)
+            out.write_all(&prefix).and_then(|()| out.write_all(&block))
         })?;
         let header = encoder.finish(self.origin, history_upto);
-        let mut handle = out.into_inner().map_err(|error| named(error.into_error()))?.handle;
-        let written = handle.seek(SeekFrom::Start(0));
-        written.and_then(|_| handle.write_all(&header.encode())).map_err(named)?;
-        handle.sync_all().map_err(named)?;
+        let handle = out.into_inner()?.handle;
+        handle.write_all_at(&header.encode(), 0)?;
+        handle.sync_all()?;
         Ok(header.file())
     }
 
     /// Gives the synced file `path` the name of `file`, and removes older snapshots.
-    fn name(&self, path: &Path, file: SnapshotFile) -> io::Result<()> {
+    fn name(&self, path: &DiskPath, file: SnapshotFile) -> io::Result<()> {
         let named = self.path(file);
-        fs::rename(path, &named).map_err(|error| at(&named, error))?;
-        sync_dir(&self.dir)?;
+        path.rename(&named)?;
+        self.dir.sync_dir()?;
         let files = list(&self.dir, SNAPSHOT)?;
         // Another snapshot may have been installed while this one was built.
         let newest = files.keys().next_back().copied();
@@ -283,57 +277,55 @@ impl Place {
         history(&self.dir, file)
     }
 
-    fn path(&self, file: SnapshotFile) -> PathBuf {
+    fn path(&self, file: SnapshotFile) -> DiskPath {
         file_path(&self.dir, file.index.0, SNAPSHOT)
     }
 
-    fn incoming(&self) -> PathBuf {
+    fn incoming(&self) -> DiskPath {
         self.dir.join(format!("incoming.{TEMPORARY}"))
     }
 
     fn error(&self, file: SnapshotFile, reason: &str) -> io::Error {
-        at(&self.path(file), io::Error::new(ErrorKind::InvalidData, reason.to_owned()))
+        self.path(file).error(io::Error::new(ErrorKind::InvalidData, reason.to_owned()))
     }
 }
 
 /// Returns the blocks of history in the snapshot `file` in `dir`, which was verified before.
-pub(super) fn history(dir: &Path, file: SnapshotFile) -> io::Result<Blocks> {
+pub(super) fn history(dir: &DiskPath, file: SnapshotFile) -> io::Result<Blocks> {
     let path = file_path(dir, file.index.0, SNAPSHOT);
-    let (mut handle, header) = open(&path)?;
-    handle.seek(SeekFrom::Start(header.history_at())).map_err(|error| at(&path, error))?;
-    let reader = BufReader::with_capacity(BUFFER_LEN, handle);
+    let (handle, header) = open(&path)?;
+
+    let reader = handle.stream(header.history_at());
     let (upto, left) = (header.history_upto, header.history_len);
     Ok(Blocks { path, reader, upto, left })
 }
 
 /// Returns the index of the newest snapshot in `dir`, if its header says that it has no history.
-pub(super) fn newest_without_history(dir: &Path) -> Option<LogIndex> {
+pub(super) fn newest_without_history(dir: &DiskPath) -> Option<LogIndex> {
     let (_, header) = open(&list(dir, SNAPSHOT).ok()?.pop_last()?.1).ok()?;
     header.history_upto.is_none().then_some(header.index)
 }
 
 /// Returns a reader of the state in the snapshot at `path`, which was verified before.
-pub(super) fn state(path: &Path) -> io::Result<Take<File>> {
-    let (mut handle, header) = open(path)?;
-    let start = SeekFrom::Start(HEADER_LEN as u64 + header.meta_len);
-    handle.seek(start).map_err(|error| at(path, error))?;
-    Ok(handle.take(header.state_len))
+pub(super) fn state(path: &DiskPath) -> io::Result<Take<Stream>> {
+    let (handle, header) = open(path)?;
+    Ok(handle.stream(HEADER_LEN as u64 + header.meta_len).take(header.state_len))
 }
 
-fn open(path: &Path) -> io::Result<(File, Header)> {
-    let mut handle = File::open(path).map_err(|error| at(path, error))?;
+fn open(path: &DiskPath) -> io::Result<(File, Header)> {
+    let handle = path.open(Mode::Read)?;
     let mut bytes = [0; HEADER_LEN];
-    handle.read_exact(&mut bytes).map_err(|error| at(path, error))?;
+    handle.read_exact_at(&mut bytes, 0)?;
     let header = Header::decode(&bytes);
-    let header = header.map_err(|damage| at(path, io::Error::other(damage)))?;
+    let header = header.map_err(|damage| path.error(io::Error::other(damage)))?;
     Ok((handle, header))
 }
 
 /// The blocks of history in a snapshot, which are read one at a time.
 #[derive(Debug)]
 pub struct Blocks {
-    path: PathBuf,
-    reader: BufReader<File>,
+    path: DiskPath,
+    reader: Stream,
     upto: Option<LogIndex>,
     left: u64,
 }
@@ -375,7 +367,7 @@ impl Iterator for Blocks {
         if self.left == 0 {
             return None;
         }
-        let block = self.next_block().map_err(|error| at(&self.path, error));
+        let block = self.next_block().map_err(|error| self.path.error(error));
         if block.is_err() {
             self.left = 0;
         }
@@ -386,13 +378,13 @@ impl Iterator for Blocks {
 /// A damaged snapshot file.
 #[derive(Debug)]
 pub(super) struct Damaged {
-    pub(super) path: PathBuf,
+    pub(super) path: DiskPath,
     pub(super) damage: SnapshotDamage,
 }
 
 /// Returns the newest undamaged snapshot in `dir`, and all newer ones, which are damaged or have a
 /// newer format.
-pub(super) fn newest(dir: &Path, keep: Keep) -> io::Result<(Option<Snapshot>, Vec<Damaged>)> {
+pub(super) fn newest(dir: &DiskPath, keep: Keep) -> io::Result<(Option<Snapshot>, Vec<Damaged>)> {
     let mut damaged = Vec::new();
     for path in list(dir, SNAPSHOT)?.into_values().rev() {
         match read(&path, keep)? {
@@ -404,14 +396,15 @@ pub(super) fn newest(dir: &Path, keep: Keep) -> io::Result<(Option<Snapshot>, Ve
 }
 
 /// Reads the file `path` to its end. The inner error says why it is not a valid snapshot.
-pub(super) fn read(path: &Path, keep: Keep) -> io::Result<Result<Snapshot, SnapshotDamage>> {
-    let file = OpenOptions::new().read(true).open(path).map_err(|error| at(path, error))?;
-    read_whole(file, keep).map_err(|error| at(path, error))
+pub(super) fn read(path: &DiskPath, keep: Keep) -> io::Result<Result<Snapshot, SnapshotDamage>> {
+    let file = path.open(Mode::Read)?;
+    read_whole(file, keep)
 }
 
 /// Reads a file to its end, and returns what it covers.
-fn read_whole(mut file: File, keep: Keep) -> io::Result<Result<Snapshot, SnapshotDamage>> {
-    let mut piece = vec![0; PIECE_LEN];
+fn read_whole(file: File, keep: Keep) -> io::Result<Result<Snapshot, SnapshotDamage>> {
+    let mut piece = vec![0; file.stat()?.len.min(PIECE_LEN as u64) as usize];
+    let mut file = file.stream(0);
     let mut head = [0; HEADER_LEN];
     match file.read_exact(&mut head) {
         Ok(()) => {}

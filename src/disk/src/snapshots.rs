@@ -20,10 +20,11 @@ use std::time::Duration;
 
 use cronclave_core::codec::snapshot::SnapshotFile;
 use cronclave_core::consensus::{SnapshotDone, SnapshotSource, SnapshotTask, TaskId};
-use cronclave_core::id::{ClusterId, LogIndex};
+use cronclave_core::id::ClusterId;
 
 use super::files::is_full;
-use super::snapshot_files::{Blocks, Place, PutBlock, SnapshotFiles};
+use super::snapshot_files::{Place, SnapshotFiles};
+use super::snapshot_tasks::{History, Performed};
 
 /// Number of tasks that can wait. A node has a few for each follower, so more are a bug of the
 /// caller.
@@ -55,32 +56,6 @@ pub enum SnapshotEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the thread for snapshots accepts no more tasks")]
 pub struct SnapshotsStopped;
-
-/// The execution history, as snapshots include it and restore it.
-pub trait History: Send + Sync {
-    /// Syncs all changes by entries up to `index`, and passes all blocks of the history to `put`.
-    /// Returns the last entry whose changes they contain: `index`, or a later one.
-    ///
-    /// # Errors
-    /// The error of `put`, which ends the export, or an error of reading the history.
-    fn export(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>>;
-
-    /// Like [`History::export`], but a history that is too large to be copied without need is only
-    /// synced, and `None` is returned.
-    ///
-    /// # Errors
-    /// As [`History::export`].
-    fn export_if_small(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>> {
-        self.export(index, put)
-    }
-
-    /// Replaces the history by the blocks of a snapshot, and syncs it.
-    ///
-    /// # Errors
-    /// [`ErrorKind::StorageFull`] if the blocks do not fit on the disk, and then nothing has
-    /// changed; or any other error.
-    fn replace(&self, blocks: Blocks) -> io::Result<()>;
-}
 
 type Report = Arc<dyn Fn(SnapshotEvent) + Send + Sync>;
 
@@ -210,50 +185,12 @@ impl Worker {
     }
 
     fn perform(&mut self, id: TaskId, task: SnapshotTask) -> io::Result<()> {
-        let done = match task {
-            SnapshotTask::Build(source) => return self.build(id, source),
-            SnapshotTask::Read { file, offset, len } => {
-                let read = self.files.read(file, offset, len);
-                if let Err(error) = &read {
-                    tracing::warn!(%error, "cannot read a snapshot");
-                }
-                SnapshotDone::Read(read.ok())
-            }
-            SnapshotTask::Close { file } => {
-                self.files.close(file);
-                return Ok(());
-            }
-            SnapshotTask::Receive { file, offset, data } => {
-                SnapshotDone::Received(match self.files.receive(file, offset, &data) {
-                    Ok(()) => Ok(()),
-                    // These parts were on their way when an earlier one did not fit on the disk.
-                    Err(error) if error.kind() == ErrorKind::InvalidInput || is_full(&error) => {
-                        Err(error.to_string())
-                    }
-                    Err(error) => return Err(error),
-                })
-            }
-            SnapshotTask::Verify { file, meta, restore } => {
-                let verified = match self.files.verify(file) {
-                    Ok((covers, mut state)) if covers == meta => {
-                        restore.read(&mut state).map_err(|error| error.to_string())
-                    }
-                    Ok(_) => Err("it is not the announced snapshot".to_owned()),
-                    Err(reason) => Err(reason),
-                };
-                if verified.is_err() {
-                    self.files.discard(file)?;
-                }
-                SnapshotDone::Verified(verified)
-            }
-            SnapshotTask::Install { file } => {
-                self.files.install(file)?;
-                if !self.replace_history(file)? {
-                    return Ok(());
-                }
-                SnapshotDone::Installed
-            }
-            SnapshotTask::Discard { file } => return self.files.discard(file),
+        let done = match self.files.perform(task)? {
+            Performed::Done(None) => return Ok(()),
+            Performed::Done(Some(done)) => done,
+            Performed::ToBuild(source) => return self.build(id, source),
+            Performed::Named(file) if self.replace_history(file)? => SnapshotDone::Installed,
+            Performed::Named(_) => return Ok(()),
         };
         (self.report)(SnapshotEvent::Done { id, done });
         Ok(())
@@ -332,19 +269,7 @@ impl Build {
     fn attempt(&self) -> io::Result<SnapshotDone> {
         let Self { id, place, source, history, .. } = self;
         let go_on = || if self.is_stopped() { Err(ErrorKind::Interrupted.into()) } else { Ok(()) };
-        let mut is_omitted = false;
-        let mut export = |put: PutBlock<'_>| match source.needs_history() {
-            true => history.export(source.index, put),
-            false => history
-                .export_if_small(source.index, put)
-                .inspect(|upto| is_omitted = upto.is_none()),
-        };
-        let file = place.build(id.0, source, &mut export, &go_on)?;
-        Ok(if is_omitted {
-            SnapshotDone::BuiltWithoutHistory(file)
-        } else {
-            SnapshotDone::Built(file)
-        })
+        place.build_with(*id, source, &**history, &go_on)
     }
 
     fn is_stopped(&self) -> bool {

@@ -1,15 +1,13 @@
 //! The file of the [superblock](cronclave_core::codec::superblock): [`SuperblockFile`].
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
 
 use cronclave_core::codec::log::LogWriter;
 use cronclave_core::codec::superblock::{SuperblockWrite, SuperblockWriter};
 use cronclave_core::id::Boot;
 
 use super::files;
+use super::fs::{DiskPath, File, Mode};
 use super::held_files::{Condition, HeldFile};
 
 /// The superblock of a running node. All methods that take a log need its steps to be done.
@@ -24,14 +22,14 @@ pub(super) struct SuperblockFile {
 impl SuperblockFile {
     /// Replaces the file `path`. `file_len` is the length of the file of the log's last segment.
     pub(super) fn create(
-        path: PathBuf,
+        path: DiskPath,
         boot: Boot,
         log: &LogWriter,
         file_len: u64,
     ) -> io::Result<Self> {
         let (writer, bytes) = SuperblockWriter::new(log, boot, file_len);
-        files::write_beside(&path, &[&bytes])?;
-        let file = File::options().write(true).open(&path).map_err(|it| files::at(&path, it))?;
+        files::write_beside(&path, &bytes)?;
+        let file = path.open(Mode::Write)?;
         Ok(Self { file, held: HeldFile::open(path)?, boot, writer })
     }
 
@@ -55,17 +53,16 @@ impl SuperblockFile {
             *self = Self::create(self.held.path.clone(), self.boot, log, file_len)?;
         }
         if !self.writer.is_synced() {
-            self.file.sync_data().map_err(|error| files::at(&self.held.path, error))?;
+            self.file.sync_data()?;
             self.writer.on_synced();
         }
         Ok(())
     }
 
     fn write(&mut self, mut writer: SuperblockWriter, write: &SuperblockWrite) -> io::Result<()> {
-        let at = |error| files::at(&self.held.path, error);
-        self.file.write_all_at(&write.bytes, write.at as u64).map_err(at)?;
+        self.file.write_all_at(&write.bytes, write.at as u64)?;
         if write.needs_sync {
-            self.file.sync_data().map_err(at)?;
+            self.file.sync_data()?;
             writer.on_synced();
         }
         self.writer = writer;

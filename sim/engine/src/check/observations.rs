@@ -226,7 +226,7 @@ pub struct Load {
     pub inputs: usize,
     /// Bytes of log entries that the node keeps in memory.
     pub log_bytes: u64,
-    /// Bytes of segment files on the disk.
+    /// Bytes of all files on the disk.
     pub disk_bytes: u64,
     /// Requests that the node has not answered.
     pub requests: usize,

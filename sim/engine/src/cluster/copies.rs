@@ -29,7 +29,7 @@ impl Sim {
     pub(super) fn delete_copy(&mut self, host: usize) {
         if self.machines[host].is_copy() {
             self.exit(host, "the copy is deleted");
-            self.machines[host].delete_copy(&self.options);
+            self.machines[host].delete_copy();
         }
     }
 

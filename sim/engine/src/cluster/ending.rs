@@ -208,6 +208,9 @@ impl Sim {
                 return Some(format!("n{name} knows {voters} voters, not the {}", ids.len()));
             }
         }
+        if let Some(damage) = members.iter().find_map(|host| self.unrepaired(*host)) {
+            return Some(damage);
+        }
         if let Some(overdue) = self.checkers.overdue(self.since_begin(), self.wall()) {
             return Some(overdue);
         }
@@ -272,7 +275,7 @@ impl Sim {
 
     /// Returns the history of all jobs on one server.
     fn rows(&self, index: usize, state: &State) -> Result<Vec<Arc<Execution>>, String> {
-        let store = self.machines[index].store.as_ref();
+        let store = self.machines[index].store();
         let store = store.ok_or_else(|| format!("n{} has no history", index + 1))?;
         let mut rows = Vec::new();
         for job in state.jobs() {
@@ -298,7 +301,7 @@ impl Sim {
 
     /// Returns the final state of the simulation.
     pub(crate) fn ending(&mut self) -> FinalState {
-        let disks = self.machines.iter_mut().enumerate();
+        let disks = self.machines.iter().enumerate();
         let disks: BTreeMap<usize, Recovered> = disks
             .filter_map(|(index, machine)| Some((index, machine.read_disk_without_power()?)))
             .collect();

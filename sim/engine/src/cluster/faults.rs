@@ -2,21 +2,18 @@
 
 use std::time::Duration;
 
-use cronclave_core::codec::log::Step as DiskStep;
 use cronclave_core::codec::record::Recovered;
-use cronclave_core::codec::startup::StartError;
 use cronclave_core::consensus::Role;
 use cronclave_core::node::io::Input;
 use cronclave_core::node::request::Request;
 
 use super::clients::Requester;
-use super::log_events::last_entry;
 use super::machine::kept;
 use super::running_node::AfterStop;
 use super::{Control, Event, NewIdentity, Sim};
 use crate::check::coverage::Situation;
 use crate::check::observations::{Loss, Observation};
-use crate::plan::{Action, Clock, Disk, During, Keep, Place, Target, Way};
+use crate::plan::{Action, Clock, Disk, During, Keep, Part, Target, Way};
 use crate::story::What;
 
 /// How long a node that is asked to stop waits for its processes.
@@ -101,6 +98,7 @@ impl Sim {
             Action::Detach(target) => self.detach(self.target(*target)),
             Action::Attach(target) => self.attach(self.target(*target)),
             Action::Rot(target, place) => self.rot(self.target(*target), *place),
+            Action::Damage(target, part, flaw) => self.damage(self.target(*target), *part, *flaw),
             Action::Disk(target, disk) => self.set_disk_fault(self.target(*target), *disk),
             Action::Cut(from, to) => self.cut(self.target(*from), self.target(*to)),
             Action::Mend(from, to) => self.mend(self.target(*from), self.target(*to)),
@@ -160,6 +158,11 @@ impl Sim {
     /// The power of a machine fails.
     pub(super) fn crash(&mut self, host: usize, keep: Keep) {
         let had = self.machines[host].host.as_ref().and_then(|node| node.status().last);
+        let machine = &mut self.machines[host];
+        if let (Some(node), Some((_, image))) = (&machine.host, &machine.image) {
+            machine.harm.may_lack_last_second =
+                keep != Keep::All && image.write_last >= node.writer.maintained.1;
+        }
         self.bury(host, "its power fails");
         self.lose_power(host, keep);
         let recovered = self.machines[host].read_disk();
@@ -220,26 +223,22 @@ impl Sim {
     fn lose_power(&mut self, host: usize, keep: Keep) {
         self.turn_off(host);
         let machine = &mut self.machines[host];
-        machine.disk.crash(|unsynced| kept(keep, &mut self.draws.crash, unsynced));
-        machine.files.crash(keep);
+        machine.fs.lose_power(&mut |unsynced| kept(keep, &mut self.draws.crash, unsynced));
         if machine.sync_failed.take().is_some_and(|boots| boots < machine.boots) {
             self.checkers.note(Situation::PowerCutAfterFailedSync);
         }
-        let draws = &mut self.draws.crash;
-        // The file belongs to the next node before the store closes it, because closing writes to
-        // it.
-        let found = machine.history.crash(|unsynced| match keep {
-            Keep::None => 0,
-            Keep::All => unsynced,
-            Keep::Torn => draws.index(unsynced + 1),
-        });
-        machine.history = found;
-        drop(machine.store.take());
-        machine.snapshots.crash();
-        if let Some(before) = machine.snapshots_at_boot.take()
-            && self.layer.loses_snapshots()
-        {
-            machine.snapshots = before;
+        if self.layer.loses_snapshots() {
+            machine.files_of(Part::Snapshot).iter().for_each(|it| drop(it.remove_file()));
+        }
+    }
+
+    /// Crashes the machines whose power has failed in the middle of a piece of work.
+    pub(super) fn crash_unpowered(&mut self) {
+        for host in 0..self.machines.len() {
+            if self.machines[host].disk_faults.loses_power && self.machines[host].fs.is_off() {
+                self.machines[host].disk_faults.loses_power = false;
+                self.carry_out(&Action::Crash(Target::Host(host), Keep::Torn));
+            }
         }
     }
 
@@ -249,17 +248,12 @@ impl Sim {
             return;
         }
         self.bury(host, why);
-        let machine = &mut self.machines[host];
-        // The file is closed by the operating system, so all written data is in it.
-        let found = machine.history.crash(|unsynced| unsynced);
-        machine.history = found;
-        drop(machine.store.take());
-        machine.snapshots.crash();
-        let recovered = machine.read_disk_without_power();
+        let recovered = self.machines[host].read_disk_without_power();
         self.show_disk(host, recovered.as_ref(), Loss::Nothing);
     }
 
     pub(super) fn show_disk(&mut self, host: usize, recovered: Option<&Recovered>, loss: Loss) {
+        let loss = if self.machines[host].harm.is_promised { Loss::Disk } else { loss };
         self.see(&Observation::Down { host, durable: recovered, loss });
     }
 
@@ -269,9 +263,9 @@ impl Sim {
         let incarnation = self.draws.boot.any();
         let machine = &mut self.machines[host];
         let (old, boots) = (machine.config.incarnation, machine.boots);
-        machine.wipe(&self.options, incarnation);
+        machine.wipe(incarnation);
         if self.layer.keeps_identity() {
-            machine.keep_identity(&self.options, old, boots);
+            (machine.config.incarnation, machine.boots) = (old, boots);
         }
         self.show_disk(host, None, Loss::Disk);
     }
@@ -302,7 +296,7 @@ impl Sim {
     fn detach(&mut self, host: usize) {
         self.crash(host, Keep::None);
         let incarnation = self.draws.boot.any();
-        self.machines[host].detach(&self.options, incarnation);
+        self.machines[host].detach(incarnation);
     }
 
     fn attach(&mut self, host: usize) {
@@ -324,43 +318,19 @@ impl Sim {
         if self.machines[host].host.is_some() {
             return;
         }
-        self.machines[host].take_new_identity(&self.options, incarnation, Some(cluster), join);
-        self.show_disk(host, None, Loss::Disk);
+        let machine = &mut self.machines[host];
+        machine.config.join.extend(join);
+        machine.config.join.sort();
+        machine.config.join.dedup();
+        machine.fs.seed(incarnation);
+        // If this fails, the node starts with its old data, and finds the same again.
+        drop(machine.put_aside(cluster));
         self.boot(host);
     }
 
-    fn rot(&mut self, host: usize, place: Place) {
-        let machine = &mut self.machines[host];
-        let Ok(recovery) = machine.disk.read() else { return };
-        let place = match place {
-            // A restart writes the end of the log again.
-            Place::End => recovery.repairs.iter().find_map(|step| match step {
-                DiskStep::Write { segment, at, bytes } => {
-                    Some((*segment, (at + bytes.len() as u64).checked_sub(1)?))
-                }
-                DiskStep::Create { .. }
-                | DiskStep::Sync { .. }
-                | DiskStep::SyncDir
-                | DiskStep::Remove { .. } => None,
-            }),
-            Place::Middle => {
-                let first = machine.disk.segments().next();
-                first.map(|(segment, len)| (segment, len as u64 / 2))
-            }
-        };
-        if let Some((segment, at)) = place {
-            let at = usize::try_from(at).expect("the disk is in memory");
-            machine.disk.rot(segment, at, 1 << self.draws.crash.number(0..=7));
-            machine.disk_faults.is_corrupt = true;
-            let recovered = self.machines[host].read_disk();
-            self.tell_loss(host, last_entry(&recovery.recovered), recovered.as_ref());
-            // The corrupt data is lost for this check. Others check whether it is missed.
-            self.show_disk(host, recovered.as_ref(), Loss::Disk);
-        }
-    }
-
     fn set_disk_fault(&mut self, host: usize, disk: Disk) {
-        let disk_faults = &mut self.machines[host].disk_faults;
+        let (fs, disk_faults) =
+            (self.machines[host].fs.clone(), &mut self.machines[host].disk_faults);
         match disk {
             Disk::Full => disk_faults.is_full = true,
             Disk::Slow(factor) => disk_faults.slow = factor,
@@ -368,8 +338,15 @@ impl Sim {
             Disk::FailSync => disk_faults.fails_sync = true,
             Disk::FailRead => disk_faults.fails_read = true,
             Disk::FailExec => disk_faults.fails_exec = true,
-            Disk::Well => self.heal_disk(host),
+            Disk::Free(kb) => disk_faults.capacity = Some(fs.used() + u64::from(kb) * 1_024),
+            Disk::HangIn(part) => disk_faults.hanging = Some(part),
+            Disk::PowerCut(after) => {
+                disk_faults.loses_power = true;
+                fs.fail_power_after(Some(after.into()));
+            }
+            Disk::Well => return self.heal_disk(host),
         }
+        fs.set_faults(disk_faults.of_files());
     }
 
     fn heal_disk(&mut self, host: usize) {
@@ -377,6 +354,8 @@ impl Sim {
         let machine = &mut self.machines[host];
         let is_corrupt = machine.disk_faults.is_corrupt;
         machine.disk_faults = super::machine::DiskFaults { is_corrupt, ..Default::default() };
+        machine.fs.set_faults(machine.disk_faults.of_files());
+        machine.fs.fail_power_after(None);
         self.disk_is_well(host);
     }
 
@@ -545,8 +524,8 @@ impl Sim {
             let is_founder = host < self.options.servers + self.options.agents;
             let was_started = self.machines[host].boots > 0;
             if is_founder || was_started {
-                self.refuses_to_start(host);
                 self.boot(host);
+                self.refuses_to_start(host);
             }
         }
     }
@@ -555,11 +534,9 @@ impl Sim {
     /// operator would replace the disk.
     fn refuses_to_start(&mut self, host: usize) {
         let machine = &self.machines[host];
-        if machine.host.is_none()
-            && machine.disk_faults.is_corrupt
-            && matches!(machine.start_error(), Some(StartError::Damaged(_)))
-        {
+        if machine.host.is_none() && machine.disk_faults.is_corrupt && !machine.has_left {
             self.wipe(host);
+            self.boot(host);
         }
     }
 

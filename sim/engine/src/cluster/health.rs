@@ -174,7 +174,7 @@ impl Sim {
         let machine = &self.machines[host];
         let Some(node) = &machine.host else { return false };
         let disk = machine.disk_faults;
-        let has_bad_disk = disk.is_full || disk.hangs || disk.fails_sync;
+        let has_bad_disk = disk.blocks_a_file() || disk.fails_sync;
         let off_max = CLOCK_OFF_MAX + Duration::from_millis(self.options.skew.into());
         let has_bad_clock = machine.clock.drifts() || machine.clock.off(self.now) > off_max;
         let is_unwanted = self.is_departing(host) || machine.is_expelled || machine.is_copy();

@@ -28,7 +28,7 @@ type Rows = Vec<Arc<Execution>>;
 impl Sim {
     /// Checks the store of a server.
     pub(super) fn check_history_queries(&mut self, host: usize) {
-        let Some(store) = &self.machines[host].store else { return };
+        let Some(store) = self.machines[host].store() else { return };
         let all = all_rows(store);
         let samples = all.iter().step_by(all.len().div_ceil(SAMPLES).max(1));
         let wrong =

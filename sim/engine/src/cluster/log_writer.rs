@@ -1,22 +1,22 @@
-//! The log of a machine and the thread that writes it: one write after the other, each synced
-//! before the next, with the duration and the faults of the disk. After a failed sync the data is
-//! lost, but the next start can still read it. Reads of old entries take time too.
+//! Plays the thread that writes the log: it performs the steps of the real [`LogFiles`], and lets
+//! time pass at each sync. Reads of old entries take time too.
 
 use std::collections::VecDeque;
+use std::fmt::Display;
 use std::time::Duration;
 
-use cronclave_consensus::codec::memory_reader::MemoryReader;
-use cronclave_consensus::consensus::{BootOptions, LogRead};
-use cronclave_core::codec::record::{Record, Recovered};
-use cronclave_core::history::store::Store;
+use cronclave_consensus::consensus::LogRead;
+use cronclave_core::codec::log::Step;
+use cronclave_core::codec::record::Record;
+use cronclave_core::codec::superblock::SYNC_EVERY;
 use cronclave_core::id::WriteId;
-use cronclave_core::node::config::NodeConfig;
 use cronclave_core::node::io::Input;
-use cronclave_core::node::{BootError, Node};
 use cronclave_core::time::Mono;
+use cronclave_disk::{LogFiles, WriteError};
 
 use super::{Event, Sim};
 use crate::check::observations::Observation;
+use crate::plan::Part;
 
 /// Bytes that a disk reads in a microsecond, unless it is slow.
 const READ_RATE: u64 = 200;
@@ -36,11 +36,12 @@ struct Write {
 }
 
 /// The thread that writes the log.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Writer {
     queue: VecDeque<Write>,
-    /// The entries that the node of a server can read back.
-    pub(super) readable: Option<MemoryReader>,
+    pub(super) files: LogFiles,
+    /// When the superblock was last synced, and the number of the last write then.
+    pub(super) maintained: (Mono, u64),
     /// The current write and its number on the machine. A seal has no id.
     current: Option<(Option<WriteId>, u64)>,
     /// Whether a sync is in progress.
@@ -59,6 +60,29 @@ pub(super) struct Writer {
 }
 
 impl Writer {
+    pub(super) fn new(files: LogFiles, maintained: (Mono, u64)) -> Self {
+        Self {
+            queue: VecDeque::new(),
+            files,
+            maintained,
+            current: None,
+            is_syncing: false,
+            told_full: false,
+            is_sealed: false,
+            has_failed: false,
+            cuts: false,
+            done_at: Mono::ZERO,
+            begun_at: Mono::ZERO,
+        }
+    }
+
+    fn run_to_sync(&mut self) -> Result<(), WriteError> {
+        while self.files.steps().front().is_some_and(|it| !matches!(it, Step::Sync { .. })) {
+            self.files.step()?;
+        }
+        Ok(())
+    }
+
     /// Returns since when the disk is full, or when the current write has taken `limit`.
     pub(super) fn blocked_since(&self, limit: Duration) -> Option<Mono> {
         if self.told_full {
@@ -80,24 +104,6 @@ impl Writer {
 }
 
 impl Sim {
-    /// Boots a node from its repaired log. Returns it with what it can read of that log.
-    pub(super) fn boot_node(
-        &mut self,
-        index: usize,
-        config: NodeConfig,
-        recovered: &Recovered,
-    ) -> Result<(Node, Option<MemoryReader>), BootError> {
-        let machine = &self.machines[index];
-        // A disk that confirms writes too early would still show them to readers.
-        let is_read = machine.config.is_server() && !self.layer.completes_early();
-        let readable = is_read.then(|| MemoryReader::open(&machine.disk));
-        let (history, now) =
-            (machine.store.as_ref().and_then(Store::upto), machine.clock.now(self.now));
-        let log = readable.as_ref().map(MemoryReader::reader);
-        let options = BootOptions::default().replaying_through(history).with_log(log);
-        Ok((Node::boot_with(config, self.draws.boot.any(), recovered, options, now)?, readable))
-    }
-
     /// Begins a read of old entries. It takes as long as a sync, and longer with each byte.
     pub(super) fn read_log(&mut self, index: usize, read: LogRead) {
         let machine = &self.machines[index];
@@ -134,99 +140,92 @@ impl Sim {
     }
 
     /// Begins the next write, if there is one and the disk is free.
-    pub(super) fn write_next(&mut self, index: usize) {
-        let machine = &mut self.machines[index];
-        let disk_faults = machine.disk_faults;
-        let Some(host) = &mut machine.host else { return };
+    fn write_next(&mut self, index: usize) {
+        let Some(host) = &mut self.machines[index].host else { return };
         let writer = &mut host.writer;
-        if writer.current.is_some() || writer.queue.is_empty() {
-            return;
-        }
-        if disk_faults.is_full {
-            if !writer.told_full {
-                (writer.told_full, writer.begun_at) = (true, self.now);
-                let reason = "no space is left on a simulated disk".to_owned();
-                self.give(index, Input::DiskFull { reason });
-            }
+        if writer.current.is_some() || writer.has_failed {
             return;
         }
         let Some(Write { write, number, records }) = writer.queue.pop_front() else { return };
         writer.current = Some((Some(write), number));
         (writer.is_sealed, writer.begun_at) = (false, self.now);
         writer.cuts = records.iter().any(|record| matches!(record, Record::Truncate { .. }));
-        let was_full = std::mem::take(&mut writer.told_full);
-        if let Err(error) = machine.disk.write(&records, None) {
-            let reason = error.to_string();
-            return self.give(index, Input::DiskFailed { reason });
+        let mut done = writer.files.begin_write(&records);
+        if !self.aims.waiting.is_empty() && writer.files.steps().len() > 1 {
+            done = done.and_then(|()| writer.files.step());
         }
-        if !self.aims.waiting.is_empty() && machine.disk.pending() > 1 {
-            machine.disk.step();
-        }
-        if was_full {
-            self.give(index, Input::DiskFree);
-        }
-        self.sync_next(index);
+        self.sync_next(index, done);
     }
 
-    /// Applies records that need no sync. Then begins the next sync, or ends the write.
-    fn sync_next(&mut self, index: usize) {
+    /// Performs the steps that need no sync, unless the last one has failed. Then begins the next
+    /// sync, or ends the write.
+    fn sync_next(&mut self, index: usize, mut done: Result<(), WriteError>) {
         let machine = &mut self.machines[index];
+        let Some(host) = &mut machine.host else { return };
+        let writer = &mut host.writer;
         // An aim can also strike between the steps that need no sync of a segment.
         if self.aims.waiting.is_empty() {
-            machine.disk.run_to_sync();
+            done = done.and_then(|()| writer.run_to_sync());
         }
         // Even a group without steps waits for a disk that hangs.
-        if machine.disk.pending() == 0 && !machine.disk_faults.hangs {
-            return self.end_write(index);
+        let ends = writer.files.steps().is_empty() && !machine.disk_faults.hangs_in(Part::Log);
+        match done.and_then(|()| if ends { writer.files.go_on() } else { Ok(()) }) {
+            // The steps of a seal stay queued for the next write.
+            Err(WriteError::Full(_)) if !writer.is_writing() => {
+                writer.current = None;
+                self.write_next(index);
+            }
+            Err(WriteError::Full(_)) if writer.told_full => {}
+            Err(WriteError::Full(reason)) => {
+                (writer.told_full, writer.begun_at) = (true, self.now);
+                self.give(index, Input::DiskFull { reason });
+            }
+            Err(error) => self.disk_failed(index, &std::io::Error::from(error)),
+            Ok(()) if ends => self.end_write(index),
+            Ok(()) => {
+                writer.is_syncing = true;
+                let (life, slow) = (machine.life, machine.disk_faults.slow.max(1));
+                let takes = self.draws.disk.span(self.options.sync) * slow;
+                self.after(takes, Event::Synced { host: index, life });
+            }
         }
-        let life = machine.life;
-        if let Some(host) = &mut machine.host {
-            host.writer.is_syncing = true;
-        }
-        let slow = machine.disk_faults.slow.max(1);
-        let takes = self.draws.disk.span(self.options.sync) * slow;
-        self.after(takes, Event::Synced { host: index, life });
     }
 
     pub(super) fn on_synced(&mut self, index: usize) {
         let machine = &mut self.machines[index];
         let Some(host) = &mut machine.host else { return };
-        if machine.disk_faults.hangs || !host.writer.is_syncing {
+        if machine.disk_faults.hangs_in(Part::Log) || !host.writer.is_syncing {
             // It ends when the disk works again.
             return;
         }
         host.writer.is_syncing = false;
-        if machine.disk_faults.fails_sync {
-            machine.fail_sync(&mut self.draws.crash);
-            return self.report_failed_sync(index, "the log");
-        }
-        machine.disk.step();
-        self.sync_next(index);
+        let done = host.writer.files.step();
+        self.sync_next(index, done);
     }
 
-    /// A sync has failed. As in production, that is final for any file: the node has to halt.
-    pub(super) fn report_failed_sync(&mut self, index: usize, file: &str) {
-        if let Some(host) = &mut self.machines[index].host {
-            host.writer.has_failed = true;
+    /// A file cannot be written. As in production, that is final: the node has to halt.
+    pub(super) fn disk_failed(&mut self, index: usize, error: &dyn Display) {
+        let machine = &mut self.machines[index];
+        let Some(host) = &mut machine.host else { return };
+        host.writer.has_failed = true;
+        if machine.disk_faults.fails_sync || machine.fs.has_dropped_pages() {
+            machine.sync_failed = Some(machine.boots);
         }
-        self.give(
-            index,
-            Input::DiskFailed { reason: format!("a simulated sync of {file} failed") },
-        );
+        if !machine.fs.is_off() {
+            self.give(index, Input::DiskFailed { reason: error.to_string() });
+        }
     }
 
     fn end_write(&mut self, index: usize) {
-        let now = self.now;
         let machine = &mut self.machines[index];
         let life = machine.life;
         let Some(host) = &mut machine.host else { return };
         let Some((write, number)) = host.writer.current.take() else { return };
-        host.writer.done_at = now;
+        host.writer.done_at = self.now;
         host.writer.is_sealed = write.is_none();
-        if let Some(readable) = &host.writer.readable {
-            readable.follow(&machine.disk);
+        if std::mem::take(&mut host.writer.told_full) {
+            self.give(index, Input::DiskFree);
         }
-        machine.follow_log();
         if let Some(write) = write {
             self.see(&Observation::Synced { host: index, write: number });
             if !self.layer.completes_early() {
@@ -234,7 +233,26 @@ impl Sim {
             }
             self.after(SEAL_AFTER, Event::Seal { host: index, life });
         }
+        self.maintain_log(index);
         self.write_next(index);
+    }
+
+    /// Does the work between two writes, if it is due.
+    pub(super) fn maintain_log(&mut self, index: usize) {
+        let machine = &mut self.machines[index];
+        let Some(host) = &mut machine.host else { return };
+        let writer = &mut host.writer;
+        if (writer.current.is_some() && !writer.told_full)
+            || self.now < writer.maintained.0 + SYNC_EVERY
+        {
+            return;
+        }
+        writer.maintained = (self.now, machine.write_last - writer.queue.len() as u64);
+        if let Err(WriteError::Failed(error)) =
+            writer.files.maintain().and_then(|()| Ok(writer.files.prepare()?))
+        {
+            self.disk_failed(index, &error);
+        }
     }
 
     /// Seals a log that has been idle.
@@ -246,12 +264,12 @@ impl Sim {
         let writer = &mut host.writer;
         let is_idle = writer.current.is_none() && writer.queue.is_empty();
         let idle_for = now.saturating_since(writer.done_at);
-        if !is_idle || writer.is_sealed || idle_for < SEAL_AFTER || machine.disk_faults.is_full {
+        if !is_idle || writer.is_sealed || idle_for < SEAL_AFTER || writer.has_failed {
             return;
         }
         writer.current = Some((None, number));
-        machine.disk.seal();
-        self.sync_next(index);
+        writer.files.begin_seal();
+        self.sync_next(index, Ok(()));
     }
 
     /// The disk works again: continues what was waiting.
@@ -262,8 +280,17 @@ impl Sim {
         if host.writer.is_syncing {
             self.after(Duration::from_micros(1), Event::Synced { host: index, life });
         }
-        self.write_next(index);
-        self.work_on(index);
+        self.resume_disk_work(index);
+    }
+
+    /// Tries again what has waited for space, or for a file that hung.
+    pub(super) fn resume_disk_work(&mut self, index: usize) {
+        let Some(host) = &mut self.machines[index].host else { return };
+        let waiting = std::mem::take(&mut host.waiting);
+        if host.writer.told_full && !host.writer.is_syncing && !host.writer.has_failed {
+            self.sync_next(index, Ok(()));
+        }
+        waiting.into_iter().for_each(|event| self.after(Duration::from_micros(1), event));
         self.archive_on(index);
     }
 }

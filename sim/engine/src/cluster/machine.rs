@@ -3,34 +3,35 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_core::codec::memory_disk::MemoryDisk;
-use cronclave_core::codec::memory_snapshots::MemorySnapshots;
+use cronclave_core::codec::log::{Owner, Recovery};
 use cronclave_core::codec::record::Recovered;
-use cronclave_core::codec::snapshot::Origin;
 use cronclave_core::consensus::LogBounds;
 use cronclave_core::dispatch::leader::Patience;
-use cronclave_core::history::memory_backend::MemoryBackend;
-use cronclave_core::history::store::Store;
-use cronclave_core::id::{Boot, ClusterId, ExecutionId, Incarnation, NodeName};
+use cronclave_core::id::{Boot, ExecutionId, Incarnation, NodeName};
 use cronclave_core::jobs::execution::RunResult;
 use cronclave_core::membership::Profile;
 use cronclave_core::node::config::{NodeConfig, NodeRole};
 use cronclave_core::node::policy::Policy;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
+use cronclave_disk::fs::{DiskPath, Faults, MemoryFs};
 
 use super::addresses::Address;
 use super::clock::Clock;
-use super::data_files::DataFiles;
+use super::damage::HarmDone;
 use super::job_processes::Process;
 use super::past_bugs::Past;
 use super::running_node::RunningNode;
 use super::sessions::{GOSSIP_PORT, PEER_PORT, addr_of};
-use crate::plan::{Keep, Options, Setting};
+use crate::plan::{Keep, Options, Part, Setting};
 use crate::random::RandomStream;
+
+/// The data directory on each disk.
+pub(super) const DATA_DIR: &str = "/data";
 
 /// The tag of agents, and its value.
 pub(crate) const POOL: (&str, &str) = ("pool", "agents");
@@ -41,17 +42,10 @@ pub(crate) const SSD: (&str, &str) = ("disk", "ssd");
 /// A machine: its disk, its clocks, its processes, and the node that runs on it.
 pub(crate) struct Machine {
     pub(crate) config: NodeConfig,
-    pub(crate) disk: MemoryDisk,
-    pub(crate) snapshots: MemorySnapshots,
-    pub(crate) files: DataFiles,
+    pub(crate) fs: MemoryFs,
+    pub(super) harm: HarmDone,
     pub(crate) address: Address,
     pub(super) past: Past,
-    /// The snapshots at the start of the node, for a planted fault that never syncs them.
-    pub(crate) snapshots_at_boot: Option<MemorySnapshots>,
-    /// The file of the execution history.
-    pub(crate) history: MemoryBackend,
-    /// The open history store, while a node runs.
-    pub(crate) store: Option<Store>,
     /// Number of starts on this disk.
     pub(crate) boots: u64,
     /// The number of starts when a sync failed, until the machine loses its power.
@@ -63,8 +57,8 @@ pub(crate) struct Machine {
     pub(crate) clock: Clock,
     pub(crate) disk_faults: DiskFaults,
     pub(crate) image: Option<(Mono, Box<Image>)>,
-    /// The disk that was taken out, with its history.
-    pub(crate) detached: Option<Box<(Image, MemoryBackend)>>,
+    /// The disk that was taken out.
+    pub(crate) detached: Option<Box<Image>>,
     pub(crate) host: Option<Box<RunningNode>>,
     pub(crate) is_paused: bool,
     /// Since when the machine is suspended.
@@ -101,23 +95,56 @@ pub(crate) struct Machine {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DiskFaults {
     pub(crate) is_full: bool,
+    /// The size of the disk, if it is nearly full.
+    pub(crate) capacity: Option<u64>,
+    /// The part whose syncs never end, although the others work.
+    pub(crate) hanging: Option<Part>,
     pub(crate) hangs: bool,
     /// Factor by which syncs are slower; 0 for none.
     pub(crate) slow: u32,
     pub(crate) fails_sync: bool,
     pub(crate) fails_read: bool,
     pub(crate) fails_exec: bool,
+    /// Whether the power is going to fail at some file operation.
+    pub(crate) loses_power: bool,
     /// Whether its log was corrupted, so that a node may refuse to start.
     pub(crate) is_corrupt: bool,
 }
 
+impl DiskFaults {
+    /// Returns the faults that the file system has for a running node.
+    pub(super) fn of_files(self) -> Faults {
+        let mut faults = Faults::default();
+        (faults.is_full, faults.capacity) = (self.is_full, self.capacity);
+        faults.failing_syncs = self.fails_sync.then(|| DATA_DIR.into());
+        // The log has to be safe even if the advice to drop its pages is ignored.
+        faults.stays_cached = Some(PathBuf::from(DATA_DIR).join("log"));
+        faults
+    }
+
+    /// Returns those for a start. On a full disk, it has the reserved space.
+    pub(super) fn at_start(self) -> Faults {
+        let mut faults = Self { is_full: false, ..self }.of_files();
+        faults.failing_reads = self.fails_read.then(|| DATA_DIR.into());
+        faults
+    }
+
+    /// Returns whether the syncs of `part` never end.
+    pub(super) fn hangs_in(self, part: Part) -> bool {
+        self.hangs || self.hanging == Some(part)
+    }
+
+    /// Returns whether some file cannot be written for now.
+    pub(super) fn blocks_a_file(self) -> bool {
+        self.is_full || self.hangs || self.capacity.is_some() || self.hanging.is_some()
+    }
+}
+
 /// A copy of a disk.
 pub(crate) struct Image {
-    pub(super) disk: MemoryDisk,
-    pub(super) files: DataFiles,
-    snapshots: MemorySnapshots,
-    /// The history, unless a node can rebuild it from snapshot and log.
-    history: Option<MemoryBackend>,
+    pub(super) fs: MemoryFs,
+    /// The number of the last write to the log that it may have.
+    pub(super) write_last: u64,
     boots: u64,
     config: NodeConfig,
 }
@@ -129,15 +156,11 @@ impl Machine {
         let off = draws.number(0..=u64::from(options.skew) * 2_000);
         let off = i64::try_from(off).expect("the skew is small") - skew;
         Self {
-            disk: empty_disk(&config, options),
-            snapshots: empty_snapshots(&config),
+            fs: MemoryFs::default(),
+            harm: HarmDone::default(),
             config,
-            files: DataFiles::default(),
             address: Address::default(),
             past: Past::default(),
-            snapshots_at_boot: None,
-            history: MemoryBackend::new(),
-            store: None,
             boots: 0,
             sync_failed: None,
             was_too_old: None,
@@ -190,7 +213,6 @@ impl Machine {
     pub(crate) fn policy(&self, options: &Options, host: usize) -> Policy {
         let mut policy = Policy::default();
         policy.level = self.level;
-        policy.last_peers.clone_from(&self.files.peers);
         policy.holds_level = self.holds_level;
         policy.leave_drain = Duration::from_secs(options.leave_drain.into());
         policy.max_runs = self.max_runs;
@@ -205,63 +227,44 @@ impl Machine {
 
     /// Deletes everything on the disk. The next node gets a new id, which is drawn from
     /// `incarnation`.
-    pub(crate) fn wipe(&mut self, options: &Options, incarnation: u64) {
-        self.config.incarnation = Incarnation(incarnation);
-        self.config.joins = None;
-        self.disk = empty_disk(&self.config, options);
-        self.snapshots = empty_snapshots(&self.config);
-        drop(self.store.take());
-        self.history = MemoryBackend::new();
-        self.boots = 0;
-        self.files = DataFiles::default();
-        self.disk_faults.is_corrupt = false;
+    pub(crate) fn wipe(&mut self, incarnation: u64) {
+        self.take_empty_disk(incarnation);
+        self.forget_damage();
         self.lost_disks += 1;
     }
 
-    /// A planted fault: the node comes back on an empty disk with its old id.
-    pub(crate) fn keep_identity(&mut self, options: &Options, old: Incarnation, boots: u64) {
-        self.config.incarnation = old;
-        self.boots = boots;
-        self.disk = empty_disk(&self.config, options);
-        self.snapshots = empty_snapshots(&self.config);
+    fn take_empty_disk(&mut self, incarnation: u64) {
+        (self.config.incarnation, self.config.joins) = (Incarnation(incarnation), None);
+        (self.fs, self.boots) = (MemoryFs::default(), 0);
     }
 
-    /// Starts a new life after [`cronclave_core::node::io::Output::Reincarnate`].
-    pub(crate) fn take_new_identity(
-        &mut self,
-        options: &Options,
-        incarnation: u64,
-        cluster: Option<ClusterId>,
-        join: Vec<String>,
-    ) {
-        let (lost_disks, peers) = (self.lost_disks, std::mem::take(&mut self.files.peers));
-        self.wipe(options, incarnation);
-        // It was counted when the disk was set back.
-        self.lost_disks = lost_disks.max(1);
-        (self.config.joins, self.files.peers) = (cluster, peers);
-        self.config.join.extend(join);
-        self.config.join.sort();
-        self.config.join.dedup();
+    /// The damaged files are gone, or moved aside.
+    pub(super) fn forget_damage(&mut self) {
+        (self.disk_faults.is_corrupt, self.harm) = Default::default();
     }
 
-    /// A sync of the log fails. The operating system drops some or all of the unsynced data.
-    pub(crate) fn fail_sync(&mut self, draws: &mut RandomStream) {
-        self.disk.fail_sync(|unsynced| kept(Keep::Torn, draws, unsynced));
-        self.sync_failed = Some(self.boots);
+    pub(super) fn dir(&self) -> DiskPath {
+        self.fs.path(DATA_DIR)
+    }
+
+    /// Returns the log of this machine's node in `fs`, or `None` if it is damaged.
+    pub(super) fn recovery(&self, fs: &MemoryFs) -> Option<Recovery> {
+        cronclave_disk::read_log(
+            &fs.path(DATA_DIR),
+            Owner { node: self.config.id(), cluster: None },
+        )
     }
 
     /// Returns what a start would find on the disk, or `None` if it is damaged.
-    pub(crate) fn read_disk(&mut self) -> Option<Recovered> {
-        self.disk.set_snapshot(self.snapshots.newest());
-        self.disk.read().ok().map(|read| read.recovered)
+    pub(crate) fn read_disk(&self) -> Option<Recovered> {
+        Some(self.recovery(&self.fs)?.recovered)
     }
 
     /// Returns the same after a power failure now, which loses everything that was not synced.
-    pub(crate) fn read_disk_without_power(&mut self) -> Option<Recovered> {
-        self.disk.set_snapshot(self.snapshots.newest());
-        let mut disk = self.disk.clone();
-        disk.crash(|_| 0..0);
-        disk.read().ok().map(|read| read.recovered)
+    pub(crate) fn read_disk_without_power(&self) -> Option<Recovered> {
+        let fs = self.fs.copy();
+        fs.lose_power(&mut |_| 0..0);
+        Some(self.recovery(&fs)?.recovered)
     }
 
     /// Ends a suspension. Returns when it began.
@@ -281,18 +284,15 @@ impl Machine {
         let own = std::mem::replace(&mut self.config, image.config);
         (self.config.gossip_addr, self.config.peer_addr) = (own.gossip_addr, own.peer_addr);
         self.own_config = Some(Box::new(own));
-        self.files = image.files;
-        self.history = image.history.unwrap_or_default();
-        (self.disk, self.snapshots, self.boots) = (image.disk, image.snapshots, image.boots);
-        self.disk.crash(|unsynced| 0..unsynced);
-        self.snapshots.crash();
+        (self.fs, self.boots) = (image.fs, image.boots);
+        self.fs.lose_power(&mut |unsynced| 0..unsynced);
     }
 
     /// Deletes the copy, so that the machine is an unused spare again.
-    pub(crate) fn delete_copy(&mut self, options: &Options) {
+    pub(crate) fn delete_copy(&mut self) {
         let Some(own) = self.own_config.take() else { return };
         self.config = *own;
-        self.wipe(options, self.config.incarnation.0);
+        self.wipe(self.config.incarnation.0);
         self.lost_disks = 0;
     }
 
@@ -302,10 +302,8 @@ impl Machine {
 
     pub(crate) fn image(&self) -> Image {
         Image {
-            disk: self.disk.clone(),
-            files: self.files.clone(),
-            snapshots: self.snapshots.clone(),
-            history: self.snapshot_without_history().map(|_| self.history.copy()),
+            fs: self.fs.copy(),
+            write_last: self.write_last,
             boots: self.boots,
             config: self.config.clone(),
         }
@@ -313,39 +311,24 @@ impl Machine {
 
     /// Takes the disk out. The next node starts on an empty one, with a new id that is drawn from
     /// `incarnation`. If a disk is out already, that one is kept.
-    pub(crate) fn detach(&mut self, options: &Options, incarnation: u64) {
-        drop(self.store.take());
-        let history = std::mem::replace(&mut self.history, MemoryBackend::new());
-        let disk = self.image();
-        self.detached.get_or_insert_with(|| Box::new((disk, history)));
-        self.files = DataFiles::default();
-        self.config.incarnation = Incarnation(incarnation);
-        self.config.joins = None;
-        self.disk = empty_disk(&self.config, options);
-        self.snapshots = empty_snapshots(&self.config);
-        self.boots = 0;
+    pub(crate) fn detach(&mut self, incarnation: u64) {
+        let disk = Box::new(self.image());
+        self.detached.get_or_insert(disk);
+        self.take_empty_disk(incarnation);
     }
 
     /// Puts back the disk that was taken out.
     pub(crate) fn attach(&mut self) {
-        let Some(detached) = self.detached.take() else { return };
-        let (Image { disk, files, snapshots, boots, config, .. }, history) = *detached;
-        drop(self.store.take());
-        (self.disk, self.snapshots, self.history) = (disk, snapshots, history);
-        (self.boots, self.config, self.files) = (boots, config, files);
+        let Some(disk) = self.detached.take() else { return };
+        (self.fs, self.boots, self.config) = (disk.fs, disk.boots, disk.config);
     }
 
     /// Replaces the contents of the disk by the image. Returns false if there is no image.
     pub(crate) fn set_back(&mut self) -> bool {
         let Some((_, image)) = self.image.take() else { return false };
-        (self.disk, self.files) = (image.disk, image.files);
-        self.disk.crash(|_| 0..0);
-        self.snapshots = image.snapshots;
-        self.snapshots.crash();
-        self.boots = image.boots;
-        self.config = image.config;
-        drop(self.store.take());
-        self.history = image.history.unwrap_or_default();
+        (self.fs, self.boots, self.config) = (image.fs, image.boots, image.config);
+        self.fs.lose_power(&mut |_| 0..0);
+        self.harm = HarmDone::default();
         self.lost_disks += 1;
         true
     }
@@ -362,14 +345,6 @@ pub(crate) fn kept(keep: Keep, draws: &mut RandomStream, unsynced: usize) -> Ran
             _ => 0..unsynced,
         },
     }
-}
-
-fn empty_disk(config: &NodeConfig, options: &Options) -> MemoryDisk {
-    MemoryDisk::new(config.id()).with_segment_len(u64::from(options.segment_kb) * 1_024)
-}
-
-pub(super) fn empty_snapshots(config: &NodeConfig) -> MemorySnapshots {
-    MemorySnapshots::new(Origin { cluster: ClusterId(0), node: config.id() })
 }
 
 /// Returns the name of a machine and its node.

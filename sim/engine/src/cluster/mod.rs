@@ -10,10 +10,10 @@
 //! |---|---|
 //! | `machine`, `clock` | what outlives a node: disk, clocks, processes |
 //! | `running_node` | one boot of a node, a [`World`](cronclave_core::driver::World) |
-//! | `log_writer`, `snapshots`, `history_store` | how long disks take, and their faults |
+//! | `log_writer`, `snapshots`, `history_thread` | how long disks take, and their faults |
 //! | `sessions`, `network` | sessions between nodes, and the fate of packets |
 //! | `bandwidth`, `send_queue` | the time that frames take on narrow links |
-//! | `data_files`, `addresses` | the decision at a start, and lost files; changes of addresses |
+//! | `startup`, `damage`, `addresses` | the start of a node; damaged files; changes of addresses |
 //! | `tunnels` | the way of agents that only dial out |
 //! | `job_processes` | processes of jobs, which outlive their node |
 //! | `receiver` | the webhook or mail server that gets the notifications |
@@ -47,7 +47,7 @@ mod clients;
 pub(crate) mod clock;
 mod copies;
 mod credentials;
-mod data_files;
+mod damage;
 mod ending;
 mod expectations;
 mod failover;
@@ -55,7 +55,7 @@ mod faults;
 pub mod fleet_cost;
 mod health;
 mod history_queries;
-mod history_store;
+mod history_thread;
 mod interactive;
 mod job_processes;
 mod log_events;
@@ -80,6 +80,7 @@ pub(crate) mod sessions;
 mod situations;
 mod slow_commits;
 mod snapshots;
+mod startup;
 mod tolerance;
 mod tunnels;
 mod voter_changes;
@@ -89,8 +90,8 @@ pub(crate) mod workload;
 use std::time::Duration;
 
 use cronclave_consensus::consensus::LogRead;
-use cronclave_core::codec::snapshot::History;
-use cronclave_core::consensus::{SnapshotTask, TaskId};
+use cronclave_core::consensus::{SnapshotSource, SnapshotTask, TaskId};
+use cronclave_core::history::store::View;
 use cronclave_core::id::{ClusterId, ExecutionId, NodeId};
 use cronclave_core::node::credentials::KeyTask;
 use cronclave_core::node::io::{Input, Output};
@@ -139,7 +140,9 @@ pub(crate) enum Event {
     /// The history store may have to sync its changes.
     Commit { host: usize, life: u64 },
     /// A snapshot was written.
-    Built { host: usize, life: u64, id: TaskId, built: Box<(SnapshotTask, History)> },
+    Built { host: usize, life: u64, id: TaskId, built: Box<(SnapshotSource, View)> },
+    /// A task with snapshots is tried again.
+    Retry { host: usize, life: u64, task: Box<history_thread::Task> },
     /// A snapshot of another server was synced.
     Install { host: usize, life: u64, id: TaskId, task: Box<SnapshotTask> },
     /// Sessions have to be checked for timeouts.
@@ -196,6 +199,7 @@ impl Event {
             | Self::Seal { host, life }
             | Self::Archive { host, life }
             | Self::Commit { host, life }
+            | Self::Retry { host, life, .. }
             | Self::Built { host, life, .. }
             | Self::Install { host, life, .. }
             | Self::Links { host, life }
@@ -578,8 +582,9 @@ impl Sim {
             Event::Seal { host, .. } => self.on_seal(host),
             Event::Archive { host, .. } => self.on_archive(host),
             Event::Commit { host, .. } => self.on_commit(host),
-            Event::Built { host, id, built, .. } => self.on_built(host, id, *built),
-            Event::Install { host, id, task, .. } => self.on_install(host, id, *task),
+            Event::Built { host, id, built, .. } => self.on_built(host, id, built),
+            Event::Retry { host, task, .. } => self.push_archive(host, *task),
+            Event::Install { host, id, task, .. } => self.on_install(host, id, task),
             Event::Links { host, .. } => self.on_links(host),
             Event::Ambush { host, .. } => self.on_ambush(host),
             Event::Resolved { host, name, .. } => self.on_resolved(host, name),
@@ -601,6 +606,7 @@ impl Sim {
             Event::Sample => self.on_sample(),
             Event::Settle => self.on_settle(),
         }
+        self.crash_unpowered();
     }
 
     /// Schedules an event for a given time.

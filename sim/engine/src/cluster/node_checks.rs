@@ -102,26 +102,31 @@ impl Sim {
         }
     }
 
-    /// Carries out the repairs of a node that has read `recovered` at its start.
-    pub(super) fn repair_log(&mut self, host: usize, recovered: &Recovered) {
-        let machine = &mut self.machines[host];
-        if machine.sync_failed.is_none() {
-            return machine.disk.finish();
-        }
-        let is_all = |found: Option<Recovered>| {
-            found.is_some_and(|found| {
-                (&found.vote, &found.entries, &found.locals)
-                    == (&recovered.vote, &recovered.entries, &recovered.locals)
-            })
-        };
-        if !is_all(machine.read_disk_without_power()) {
+    /// Notes whether a node that starts can read what a failed sync has dropped.
+    pub(super) fn note_dropped_pages(&mut self, host: usize) {
+        let machine = &self.machines[host];
+        if machine.sync_failed.is_some()
+            && machine.read_disk().is_some_and(|it| !self.is_on_disk(host, &it))
+        {
             self.checkers.note(Situation::DroppedPagesRead);
         }
-        machine.disk.finish();
+    }
+
+    /// Checks that a start after a failed sync has written again what it has read.
+    pub(super) fn check_repairs(&mut self, host: usize, recovered: &Recovered) {
+        if self.machines[host].sync_failed.is_none() {
+            return;
+        }
         self.own_checks.compared("failed syncs", 1);
-        if !is_all(machine.read_disk_without_power()) {
+        if !self.is_on_disk(host, recovered) {
             let text = format!("{} starts with records that are not on its disk", host_name(host));
             self.violated("failed syncs", &text);
         }
+    }
+
+    fn is_on_disk(&self, host: usize, log: &Recovered) -> bool {
+        self.machines[host].read_disk_without_power().is_some_and(|found| {
+            (&found.vote, &found.entries, &found.locals) == (&log.vote, &log.entries, &log.locals)
+        })
     }
 }

@@ -98,7 +98,9 @@ pub(super) fn setup(plan: &Plan) -> Setup {
         end: Some(Mono::ZERO + plan.end),
         lease: options.election_max(),
         grace: Duration::from_secs(u64::from(options.grace)),
-        may_rot: actions().any(|action| matches!(action, Action::Rot(..))),
+        may_rot: actions().any(|action| {
+            matches!(action, Action::Rot(..) | Action::Damage(_, crate::plan::Part::Log, _))
+        }),
         may_lose: may_lose(plan),
         history: options.history,
         takes_over: options.live_restore,
@@ -395,7 +397,7 @@ impl Sim {
             let load = Load {
                 inputs: host.inbox.len(),
                 log_bytes: host.status().log_bytes,
-                disk_bytes: machine.disk.segments().map(|(_, len)| len as u64).sum(),
+                disk_bytes: machine.fs.used(),
                 requests: host.open.len(),
                 frames: host.links.waiting(),
             };

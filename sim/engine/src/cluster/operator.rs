@@ -247,8 +247,7 @@ impl Sim {
             let (machine, disk) = (&self.machines[*a], self.machines[*a].disk_faults);
             !(machine.is_paused
                 || machine.address.is_stale()
-                || disk.is_full
-                || disk.hangs
+                || disk.blocks_a_file()
                 || disk.slow > 0)
                 && hosts.iter().all(|b| self.is_linked(*a, *b))
         })

@@ -95,8 +95,6 @@ impl Cluster {
         for (host, machine) in sim.machines.iter_mut().enumerate() {
             machine.config.log = LOG;
             configure(host, &mut machine.config);
-            // The disk belongs to an id, which depends on the name.
-            machine.wipe(&plan.options, machine.config.incarnation.0);
             machine.clock.shift(shift);
         }
         (0..sim.machines.len()).for_each(|host| sim.boot(host));

@@ -6,22 +6,23 @@ use std::time::Duration;
 use cronclave_core::codec::snapshot::SnapshotFile;
 use cronclave_core::consensus::{Role, SnapshotTask, Status, TaskId};
 use cronclave_core::driver::{Turn, World, turn};
-use cronclave_core::id::{Boot, LogIndex, NodeId, RequestId, Term};
+use cronclave_core::id::{LogIndex, NodeId, RequestId, Term};
 use cronclave_core::node::Node;
 use cronclave_core::node::io::{Event as Told, Identity, Input, Output};
 use cronclave_core::node::level::TOO_OLD;
 use cronclave_core::planted::stress::take_spent;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Now};
+use cronclave_disk::{DataDir, SnapshotFiles, Started};
 
-use super::history_store::{self, Archive, Task};
+use super::history_thread::{Archive, Task};
 use super::log_writer::Writer;
 use super::machine::host_name;
 use super::network::Kind;
 use super::sessions::{GOSSIP_PORT, Links, Packet};
 use super::{Event, NewIdentity, Sim};
 use crate::check::coverage::Situation;
-use crate::check::observations::{Answer, NodeProfile, Observation, OpId};
+use crate::check::observations::{Answer, Observation, OpId};
 use crate::plan::Range;
 use crate::story::What;
 use crate::words;
@@ -45,6 +46,10 @@ pub(crate) struct RunningNode {
     pub(super) node: Option<Box<Node>>,
     pub(super) inbox: VecDeque<Input>,
     pub(super) links: Links,
+    pub(super) data: DataDir,
+    pub(super) snapshots: SnapshotFiles,
+    /// Work on snapshots that waits for a disk that hangs.
+    pub(super) waiting: Vec<Event>,
     pub(super) writer: Writer,
     pub(super) archive: Archive,
     pub(super) tasks: VecDeque<(TaskId, SnapshotTask)>,
@@ -55,8 +60,7 @@ pub(crate) struct RunningNode {
     pub(super) is_receiving: bool,
     /// The position of the last part of a snapshot that has arrived.
     pub(super) received: u64,
-    /// Whether its newest snapshot is damaged, because it was read during the fault `fail-read`.
-    pub(super) has_bad_snapshot: bool,
+    pub(super) newest_snapshot: Option<LogIndex>,
     /// Snapshots that another server is reading.
     pub(super) sending: BTreeSet<SnapshotFile>,
     pub(super) open: BTreeMap<RequestId, OpId>,
@@ -66,7 +70,7 @@ pub(crate) struct RunningNode {
     /// The earliest scheduled wake-up.
     armed: Option<Mono>,
     /// The end of the node's last turn.
-    busy_until: Mono,
+    pub(super) busy_until: Mono,
     /// Whether a turn is scheduled.
     has_turn: bool,
     shown: Shown,
@@ -136,20 +140,30 @@ impl RunningNode {
 }
 
 impl RunningNode {
-    fn new(id: NodeId, node: Node, now: Mono) -> Self {
+    pub(super) fn new(
+        node: Node,
+        started: Started,
+        archive: Archive,
+        now: Mono,
+        write_last: u64,
+    ) -> Self {
+        let Started { data, log, recovered, .. } = started;
         Self {
-            id,
+            id: node.id(),
             node: Some(Box::new(node)),
             inbox: VecDeque::new(),
             links: Links::default(),
-            writer: Writer::default(),
-            archive: Archive::default(),
+            snapshots: data.snapshots(),
+            data,
+            waiting: Vec::new(),
+            writer: Writer::new(log, (now, write_last)),
+            archive,
             tasks: VecDeque::new(),
             is_installing: false,
             has_new_voters: false,
             is_receiving: false,
             received: 0,
-            has_bad_snapshot: false,
+            newest_snapshot: recovered.snapshot.map(|it| it.index()),
             sending: BTreeSet::new(),
             open: BTreeMap::new(),
             request_last: 0,
@@ -165,97 +179,14 @@ impl RunningNode {
 }
 
 impl Sim {
-    /// Starts the node of a machine with what the disk holds, unless one runs. If one is stopping,
-    /// the next one starts after it.
-    pub(super) fn boot(&mut self, host: usize) {
-        let machine = &mut self.machines[host];
-        if let Some(after_stop) = machine.host.as_mut().and_then(|host| host.stops.as_mut()) {
-            *after_stop = AfterStop::Restart;
-        }
-        if machine.host.is_some() || machine.has_left {
-            return;
-        }
-        machine.life += 1;
-        machine.is_paused = false;
-        machine.is_off = false;
-        machine.wake(self.now);
-        if machine.disk_faults.fails_read {
-            return self.fail_to_boot(host, "the disk cannot be read");
-        }
-        if let Err(error) = self.examine_files(host) {
-            self.checkers.note(Situation::CorruptRecordFound);
-            return self.fail_to_boot(host, &error.to_string());
-        }
-        let machine = &mut self.machines[host];
-        machine.boots += 1;
-        machine.snapshots_at_boot = Some(machine.snapshots.clone());
-        machine.disk.set_snapshot(machine.snapshots.newest());
-        let recovered = match machine.disk.recover_unrepaired() {
-            Ok(_) if machine.disk_faults.fails_sync => {
-                machine.fail_sync(&mut self.draws.crash);
-                return self.fail_to_boot(host, "a simulated sync failed");
-            }
-            Ok(recovered) => recovered,
-            Err(damage) => return self.fail_to_boot(host, &damage.to_string()),
-        };
-        self.repair_log(host, &recovered);
-        self.begin_files(host, &recovered);
-        let machine = &mut self.machines[host];
-        if machine.config.is_server()
-            && let Err(error) = history_store::open(machine, self.options.history)
-        {
-            return self.fail_to_boot(host, &error.to_string());
-        }
-        let mut config = machine.config.clone();
-        config.boot = Boot(machine.boots);
-        let (id, is_server) = (config.id(), config.is_server());
-        let profile =
-            NodeProfile { name: config.name.clone(), is_server, tags: config.tags.clone() };
-        let boots = machine.boots;
-        self.checkers.on_version(&config.name, machine.level);
-        self.see(&Observation::Boot { host, id, profile: &profile, recovered: &recovered });
-        if !is_server {
-            let issued = self.machines[host].certified;
-            self.see(&Observation::Certificate { host, name: &profile.name, issued });
-        }
-        let (mut node, readable) = match self.boot_node(host, config, &recovered) {
-            Ok(booted) => booted,
-            Err(error) => return self.fail_to_boot(host, &error.to_string()),
-        };
-        node.set_policy(self.machines[host].policy(&self.options, host));
-        self.tell(host, || What::Up { boot: boots });
-        self.note_id(host, id);
-        // A server acknowledges nothing before it has stored a vote.
-        self.protocol.on_boot(host, recovered.doubt.is_some() && recovered.vote.is_some());
-
-        let running = Box::new(RunningNode::new(id, node, self.now));
-        self.machines[host].host.insert(running).writer.readable = readable;
-        self.hang_links_of(host);
-        self.note_mixed(host);
-        self.see_boot(host);
-        self.load_credentials(host);
-        self.control.push(super::Control::Up(host));
-        self.after(LINKS_EVERY, Event::Links { host, life: self.machines[host].life });
-        self.turn(host);
-        if let Some(node) = &mut self.machines[host].host {
-            node.busy_until = node.busy_until + self.layer.stalls(boots);
-        }
-    }
-
-    fn fail_to_boot(&mut self, host: usize, reason: &str) {
-        let disk_faults = self.machines[host].disk_faults;
-        let is_excused = disk_faults.fails_read || disk_faults.fails_sync || disk_faults.is_corrupt;
-        self.see(&Observation::Halted { host, reason, is_excused });
-        let why = reason.to_owned();
-        self.tell(host, || What::Down { why: format!("cannot start: {why}") });
-    }
-
     /// Takes a node down. Its clients learn that they get no answer.
     pub(super) fn bury(&mut self, host: usize, why: &str) {
         let machine = &mut self.machines[host];
         machine.is_paused = false;
         machine.life += 1;
         let Some(dead) = machine.host.take() else { return };
+        // The store writes when it is dropped, which a process that dies does not.
+        machine.fs.end_process();
         machine.apply_changes();
         self.voter_changes.on_down(host);
         self.control.push(super::Control::Down(host));
@@ -452,7 +383,7 @@ impl Sim {
             host.node = Some(node);
         }
         // The node has restored a snapshot, from its disk or from the leader.
-        let snapshot = self.machines[index].snapshots.newest().map(|it| it.index());
+        let snapshot = self.machines[index].host.as_ref().and_then(|it| it.newest_snapshot);
         if before.applied < snapshot && snapshot <= shown.applied {
             self.check_state(index);
         }
@@ -554,7 +485,7 @@ impl Sim {
         let Some(host) = &mut machine.host else { return };
         if !is_paused {
             let inputs = host.links.on_tick(now);
-            machine.maintain_files(now);
+            self.maintain_files(index);
             self.give_all(index, inputs);
             self.send_all(index);
         }
@@ -668,7 +599,7 @@ impl Sim {
 
     fn halt(&mut self, index: usize, reason: &str) {
         let machine = &mut self.machines[index];
-        let has_failed = machine.host.as_ref().is_some_and(|host| host.writer.has_failed);
+        let has_failed = machine.sync_failed == Some(machine.boots);
         let is_too_old = machine.level < Level::KNOWN && reason.starts_with(TOO_OLD);
         let is_excused = has_failed || machine.disk_faults.is_corrupt || is_too_old;
         machine.was_too_old = is_too_old.then_some(machine.boots);

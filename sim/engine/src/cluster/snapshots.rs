@@ -1,16 +1,19 @@
-//! The snapshot files of one machine.
+//! Plays the thread for the snapshot files of a machine.
 
-use cronclave_core::codec::snapshot::History;
-use cronclave_core::consensus::{SnapshotDone, SnapshotTask, TaskId};
+use cronclave_core::consensus::{SnapshotDone, SnapshotSource, SnapshotTask, TaskId};
+use cronclave_core::history::store::View;
+use cronclave_core::id::LogIndex;
 use cronclave_core::node::io::Input;
+use cronclave_disk::fs::Harm;
+use cronclave_disk::{Performed, is_full};
 
-use super::history_store::Task;
+use super::history_thread::Task;
 use super::running_node::RunningNode;
 use super::situations::Origin;
 use super::{Event, Sim};
 use crate::check::coverage::Situation;
 use crate::check::observations::Observation;
-use crate::plan::Trigger;
+use crate::plan::{Part, Trigger};
 use crate::story::What;
 
 impl Sim {
@@ -26,64 +29,58 @@ impl Sim {
         loop {
             let machine = &mut self.machines[index];
             let life = machine.life;
-            let is_full = machine.disk_faults.is_full;
             let Some(host) = &mut machine.host else { return };
             if host.is_installing {
                 return;
             }
             let Some((id, task)) = host.tasks.pop_front() else { return };
-            match &task {
-                SnapshotTask::Build(source) => {
-                    let upto = source.index;
-                    host.has_bad_snapshot = false;
-                    self.check_snapshot_voters(index, upto, &source.meta);
-                    self.push_archive(index, Task::Export { index: upto, id, task });
-                }
-                SnapshotTask::Install { .. } if is_full => {
-                    host.tasks.push_front((id, task));
-                    return;
-                }
-                SnapshotTask::Install { .. } => {
-                    host.is_installing = true;
-                    let takes = self.draws.disk.span(self.options.sync);
-                    self.after(
-                        takes,
-                        Event::Install { host: index, life, id, task: Box::new(task) },
-                    );
-                }
+            if let SnapshotTask::Install { .. } = task {
+                host.is_installing = true;
+                let takes = self.draws.disk.span(self.options.sync);
+                self.after(takes, Event::Install { host: index, life, id, task: Box::new(task) });
+            } else {
                 // Tasks without a sync take no time.
-                SnapshotTask::Read { .. }
-                | SnapshotTask::Close { .. }
-                | SnapshotTask::Receive { .. }
-                | SnapshotTask::Verify { .. }
-                | SnapshotTask::Discard { .. } => self.perform_task(index, id, task, is_full),
+                self.perform_task(index, id, task);
             }
         }
     }
 
-    fn perform_task(&mut self, index: usize, id: TaskId, task: SnapshotTask, is_full: bool) {
+    fn perform_task(&mut self, index: usize, id: TaskId, task: SnapshotTask) {
         self.note_task(index, &task);
-        let snapshots = &mut self.machines[index].snapshots;
-        let done = if let (SnapshotTask::Receive { file, .. }, true) = (&task, is_full) {
-            snapshots.discard(*file);
-            let reason = "no space is left on a simulated disk".to_owned();
-            Some(SnapshotDone::Received(Err(reason)))
-        } else {
-            task.perform(snapshots, &History::default())
-        };
-        let Some(mut done) = done else { return };
-        if matches!(done, SnapshotDone::Verified(Err(_))) {
-            self.checkers.note(Situation::DamagedSnapshotRejected);
-        }
-        let machine = &mut self.machines[index];
-        if let (SnapshotDone::Read(Some(part)), Some(host)) = (&mut done, &mut machine.host) {
-            host.has_bad_snapshot |= machine.disk_faults.fails_read;
-            if let Some((last, rest)) = part.split_last().filter(|_| host.has_bad_snapshot) {
-                *part = [rest, &[!last]].concat().into();
-                self.checkers.on_damaged_snapshot(host.id);
+        self.spoil_read(index, &task);
+        let Some(host) = &mut self.machines[index].host else { return };
+        match host.snapshots.perform(task) {
+            Ok(Performed::Done(None)) => {}
+            Ok(Performed::Done(Some(done))) => {
+                if matches!(done, SnapshotDone::Verified(Err(_))) {
+                    self.checkers.note(Situation::DamagedSnapshotRejected);
+                }
+                self.give(index, Input::SnapshotDone { id, done });
             }
+            Ok(Performed::ToBuild(source)) => {
+                self.check_snapshot_voters(index, source.index, &source.meta);
+                self.push_archive(index, Task::Export { id, source });
+            }
+            // If the node dies before the history is replaced, the next node does that.
+            Ok(Performed::Named(file)) => {
+                self.show_snapshot(index, file.index);
+                self.push_archive(index, Task::Replace { id, file });
+                self.offer_to_aim(Trigger::Install, index);
+            }
+            Err(error) => self.disk_failed(index, &error),
         }
-        self.give(index, Input::SnapshotDone { id, done });
+    }
+
+    /// Damages a snapshot that is read during the fault `fail-read`.
+    fn spoil_read(&mut self, index: usize, task: &SnapshotTask) {
+        let machine = &self.machines[index];
+        if let SnapshotTask::Read { file, len: 1.., .. } = task
+            && machine.disk_faults.fails_read
+            && let Some(path) = machine.files_of(Part::Snapshot).last()
+        {
+            machine.fs.harm(path.as_path(), file.len - 1, Harm::ZeroedSector);
+            self.checkers.on_damaged_snapshot(machine.config.id());
+        }
     }
 
     /// Notes how a task changes the snapshots that are being sent or received.
@@ -120,67 +117,59 @@ impl Sim {
         }
     }
 
-    /// The history was exported: writes and syncs the snapshot file, which takes a while.
-    pub(super) fn built(
+    /// Begins to write and sync a snapshot file, which takes a while.
+    pub(super) fn build(&mut self, index: usize, id: TaskId, source: SnapshotSource, view: View) {
+        let machine = &self.machines[index];
+        let (life, slow) = (machine.life, machine.disk_faults.slow.max(1));
+        let takes = self.draws.disk.span(self.options.sync) * slow;
+        self.after(takes, Event::Built { host: index, life, id, built: Box::new((source, view)) });
+    }
+
+    pub(super) fn on_built(
         &mut self,
         index: usize,
         id: TaskId,
-        task: SnapshotTask,
-        history: &History,
+        built: Box<(SnapshotSource, View)>,
     ) {
-        let machine = &self.machines[index];
-        let life = machine.life;
-        let slow = machine.disk_faults.slow.max(1);
-        let takes = self.draws.disk.span(self.options.sync) * slow;
-        let built = Box::new((task, history.clone()));
-        self.after(takes, Event::Built { host: index, life, id, built });
-    }
-
-    pub(super) fn on_built(&mut self, index: usize, id: TaskId, built: (SnapshotTask, History)) {
-        let (task, history) = built;
-        if self.machines[index].disk_faults.fails_sync {
-            return self.fail_snapshot(index, task, &history);
+        let machine = &mut self.machines[index];
+        let Some(host) = &mut machine.host else { return };
+        if machine.disk_faults.hangs_in(Part::Snapshot) {
+            return host.waiting.push(Event::Built { host: index, life: machine.life, id, built });
         }
-        let newest = self.machines[index].snapshots.newest().map(|snapshot| snapshot.index());
-        if matches!(&task, SnapshotTask::Build(source) if Some(source.index) < newest) {
+        let (source, view) = *built;
+        if Some(source.index) < host.newest_snapshot {
             self.checkers.note(Situation::SnapshotBuiltLate);
         }
-        let done = task.perform(&mut self.machines[index].snapshots, &history);
-        self.show_snapshot(index);
-        if let Some(done) = done {
-            if matches!(done, SnapshotDone::BuiltWithoutHistory(_)) {
-                self.checkers.note(Situation::SnapshotWithoutHistory);
-            }
-            self.snapshots_built += 1;
-            self.check_state(index);
-            self.see_snapshot(index, Origin::Built);
-            self.give(index, Input::SnapshotDone { id, done });
+        let done = match host.snapshots.build(id, &source, &view) {
+            Ok(done) => done,
+            Err(error) if is_full(&error) => return self.retry(index, Task::Export { id, source }),
+            Err(error) => return self.disk_failed(index, &error),
+        };
+        self.show_snapshot(index, source.index);
+        if matches!(done, SnapshotDone::BuiltWithoutHistory(_)) {
+            self.checkers.note(Situation::SnapshotWithoutHistory);
+        }
+        self.snapshots_built += 1;
+        self.check_state(index);
+        self.see_snapshot(index, Origin::Built);
+        self.give(index, Input::SnapshotDone { id, done });
+    }
+
+    /// A received snapshot is synced, and gets its final name.
+    pub(super) fn on_install(&mut self, index: usize, id: TaskId, task: Box<SnapshotTask>) {
+        let machine = &mut self.machines[index];
+        let Some(host) = &mut machine.host else { return };
+        match machine.disk_faults.hangs_in(Part::Snapshot) {
+            true => host.waiting.push(Event::Install { host: index, life: machine.life, id, task }),
+            false => self.perform_task(index, id, *task),
         }
     }
 
-    /// A received snapshot gets its final name. If the node dies before the history is replaced,
-    /// the next node does that.
-    pub(super) fn on_install(&mut self, index: usize, id: TaskId, task: SnapshotTask) {
-        if self.machines[index].disk_faults.fails_sync {
-            return self.fail_snapshot(index, task, &History::default());
-        }
-        let done = task.perform(&mut self.machines[index].snapshots, &History::default());
-        assert!(matches!(done, Some(SnapshotDone::Installed)));
-        self.show_snapshot(index);
-        self.push_archive(index, Task::Replace { id });
-        self.offer_to_aim(Trigger::Install, index);
-    }
-
-    pub(super) fn installed(&mut self, index: usize, id: TaskId) {
+    pub(super) fn installed(&mut self, index: usize, id: TaskId, last: LogIndex) {
         self.snapshots_installed += 1;
         self.checkers.on_installed(index);
         self.see_snapshot(index, Origin::Installed);
-        if let Some(newest) = self.machines[index].snapshots.newest() {
-            let last = newest.index();
-            self.tell(index, || {
-                What::Event(format!("installs a snapshot of entries up to {last}"))
-            });
-        }
+        self.tell(index, || What::Event(format!("installs a snapshot of entries up to {last}")));
         if let Some(host) = &mut self.machines[index].host {
             host.is_installing = false;
             host.is_receiving = false;
@@ -189,21 +178,11 @@ impl Sim {
         self.work_on(index);
     }
 
-    /// The sync of a snapshot's file fails, or that of its directory, when the file has its name.
-    fn fail_snapshot(&mut self, index: usize, task: SnapshotTask, history: &History) {
-        if self.draws.crash.chance(500_000) {
-            task.perform(&mut self.machines[index].snapshots, history);
-            self.show_snapshot(index);
-        }
-        self.report_failed_sync(index, "a snapshot");
-    }
-
-    fn show_snapshot(&mut self, index: usize) {
-        if self.layer.loses_snapshots() {
-            return;
-        }
-        if let Some(newest) = self.machines[index].snapshots.newest() {
-            self.see(&Observation::Snapshot { host: index, index: newest.index() });
+    fn show_snapshot(&mut self, index: usize, named: LogIndex) {
+        let Some(host) = &mut self.machines[index].host else { return };
+        let newest = *host.newest_snapshot.insert(named.max(host.newest_snapshot.unwrap_or(named)));
+        if !self.layer.loses_snapshots() {
+            self.see(&Observation::Snapshot { host: index, index: newest });
         }
     }
 }

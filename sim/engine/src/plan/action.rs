@@ -55,6 +55,12 @@ pub enum Disk {
     FailRead,
     /// The programs of jobs cannot be read, so none starts. The node's own data is not affected.
     FailExec,
+    /// The disk has only this many free kilobytes left.
+    Free(u32),
+    /// The syncs of one part never end.
+    HangIn(Part),
+    /// The power fails after this many more file operations, also in the middle of a start.
+    PowerCut(u32),
     /// No fault: the disk works normally.
     Well,
 }
@@ -250,6 +256,8 @@ pub enum Action {
     Attach(Target),
     /// A bit of the log is flipped. A running node does not notice.
     Rot(Target, Place),
+    /// Damages a file, also of a node that runs. The node has to repair that by itself.
+    Damage(Target, Part, Flaw),
     /// The power fails, and files are lost.
     Lose(Target, Files),
     /// Kills as many healthy servers as the status has said for a while that the cluster can lose.
@@ -384,6 +392,7 @@ impl Action {
             | Self::SetBack(_)
             | Self::Detach(_)
             | Self::Rot(..)
+            | Self::Damage(..)
             | Self::Lose(..)
             | Self::LoseSpare
             | Self::Move(_)
@@ -407,5 +416,46 @@ impl Action {
             | Self::LeadAny
             | Self::Lead(_) => true,
         }
+    }
+}
+
+words! {
+    /// A part of a data directory.
+    #[non_exhaustive]
+    Part {
+        /// The segments of the log.
+        Log = "log",
+        /// The snapshot.
+        Snapshot = "snapshot",
+        /// The files of the execution history.
+        History = "history",
+        /// The superblock.
+        Superblock = "superblock",
+        /// `node.json`.
+        NodeFile = "node-file",
+    }
+}
+
+impl Part {
+    /// Returns whether a server keeps its vote whatever happens to this part.
+    pub(crate) fn is_derived(self) -> bool {
+        matches!(self, Self::Snapshot | Self::History)
+    }
+}
+
+words! {
+    /// A kind of damage to a file.
+    #[non_exhaustive]
+    Flaw {
+        /// One bit is flipped.
+        Bit = "bit",
+        /// A sector has only zeros.
+        Zeros = "zeros",
+        /// A sector cannot be read.
+        BadSector = "bad-sector",
+        /// The file has lost its end.
+        Cut = "cut",
+        /// The file is deleted.
+        Missing = "missing",
     }
 }

@@ -13,6 +13,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::CERTIFICATES;
+use super::damage::add_damage;
 use super::outages::{FaultKind, Outages, millis, pick, wide};
 use super::slow_period::add_slow_period;
 use super::{
@@ -85,6 +86,7 @@ pub fn generate(seed: u64) -> Plan {
     steps.sort_by_key(|step| step.at);
     let mut plan = Plan { options, steps, end };
     add_slow_period(&mut plan);
+    add_damage(&mut plan);
     plan
 }
 
@@ -360,6 +362,7 @@ fn is_mutable(plan: &Plan) -> bool {
     use Action::{Config, Copy, Detach, Lose, Rot, SetBack, Wipe};
     let needs_order = |step: &Step| {
         matches!(step.action, Wipe(_) | SetBack(_) | Detach(_) | Rot(..) | Lose(..) | Copy(..))
+            || matches!(step.action, Action::Damage(..))
             || matches!(step.action, Config(_, Setting::Level(it)) if it < Level::KNOWN.0)
     };
     plan.end.as_secs() <= 1_200

@@ -20,6 +20,7 @@
 
 mod action;
 mod aim;
+mod damage;
 mod expect;
 mod features;
 mod generate;
@@ -35,7 +36,7 @@ use std::time::Duration;
 
 pub(crate) use self::action::CHANGING_ZONE;
 pub use self::action::{
-    Action, Clock, Disk, During, Files, Keep, Place, Rollout, Setting, Target, Way,
+    Action, Clock, Disk, During, Files, Flaw, Keep, Part, Place, Rollout, Setting, Target, Way,
 };
 pub use self::aim::{Aim, Strike, Trigger};
 pub use self::expect::Expect;

@@ -89,6 +89,7 @@ impl fmt::Display for Action {
             Self::Restart(target) => write!(f, "restart {target}"),
             Self::Config(target, setting) => write!(f, "config {target} {setting}"),
             Self::Lose(target, files) => write!(f, "lose {target} {files}"),
+            Self::Damage(target, part, flaw) => write!(f, "damage {target} {part} {flaw}"),
             Self::LoseSpare => f.write_str("lose-spare"),
             Self::Move(target) => write!(f, "move {target}"),
             Self::Publish(target) => write!(f, "publish {target}"),
@@ -242,6 +243,7 @@ fn output_len(text: &str) -> Result<u32, String> {
 impl FromStr for Action {
     type Err = String;
 
+    #[expect(clippy::too_many_lines, reason = "it is a table")]
     fn from_str(text: &str) -> Result<Self, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         Ok(match words[..] {
@@ -262,6 +264,9 @@ impl FromStr for Action {
             ["restart", host] => Self::Restart(target(host)?),
             ["config", host, what] => Self::Config(target(host)?, what.parse()?),
             ["lose", host, what] => Self::Lose(target(host)?, what.parse()?),
+            ["damage", host, part, flaw] => {
+                Self::Damage(target(host)?, part.parse()?, flaw.parse()?)
+            }
             ["lose-spare"] => Self::LoseSpare,
             ["move", host] => Self::Move(target(host)?),
             ["publish", host] => Self::Publish(target(host)?),
@@ -357,6 +362,9 @@ impl fmt::Display for Disk {
             Self::Slow(factor) => write!(f, "slow={factor}"),
             Self::Hang => f.write_str("hang"),
             Self::FailSync => f.write_str("fail-sync"),
+            Self::Free(kb) => write!(f, "free-kb={kb}"),
+            Self::HangIn(part) => write!(f, "hang={part}"),
+            Self::PowerCut(after) => write!(f, "power-cut={after}"),
             Self::FailRead => f.write_str("fail-read"),
             Self::FailExec => f.write_str("fail-exec"),
             Self::Well => f.write_str("well"),
@@ -367,6 +375,9 @@ impl fmt::Display for Disk {
 fn disk(text: &str) -> Result<Disk, String> {
     Ok(match text.split_once('=') {
         Some(("slow", factor)) => Disk::Slow(number(factor)?),
+        Some(("free-kb", kb)) => Disk::Free(number(kb)?),
+        Some(("hang", part)) => Disk::HangIn(part.parse()?),
+        Some(("power-cut", after)) => Disk::PowerCut(number(after)?),
         None if text == "full" => Disk::Full,
         None if text == "hang" => Disk::Hang,
         None if text == "fail-sync" => Disk::FailSync,
@@ -374,7 +385,8 @@ fn disk(text: &str) -> Result<Disk, String> {
         None if text == "fail-exec" => Disk::FailExec,
         None if text == "well" => Disk::Well,
         _ => {
-            let known = "full, slow=N, hang, fail-sync, fail-read, fail-exec or well";
+            let known = "full, free-kb=N, slow=N, hang, hang=PART, power-cut=N, fail-sync, \
+                         fail-read, fail-exec or well";
             return Err(format!("{text:?}: {known}"));
         }
     })
@@ -508,6 +520,7 @@ impl Action {
             | Self::Attach(target)
             | Self::Rot(target, _)
             | Self::Lose(target, _)
+            | Self::Damage(target, ..)
             | Self::Move(target)
             | Self::Publish(target)
             | Self::Disk(target, _)

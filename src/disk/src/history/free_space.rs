@@ -1,19 +1,15 @@
 //! Free disk space for the history: [`Space`].
 
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use std::{fmt, fs, io};
+use std::{fmt, io};
 
 use cronclave_core::history::store::CACHE_LEN;
 
 use super::super::held_files::HeldFile;
 use super::waiting_file::Patience;
+use crate::fs::DiskPath;
 
 /// Number of bytes that stay free on the disk: the log and the history's own bookkeeping need them.
 pub const RESERVE_LEN: u64 = 8 << 20;
-
-/// Unit in which the system counts the allocated space of a file.
-const BLOCK_LEN: u64 = 512;
 
 /// Whether something fits on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +35,7 @@ impl Space {
     /// Returns a check for the disk that holds the file `path`. That file waits for space as
     /// `patience` says. The check fails if the file was deleted, but puts it back for the next
     /// start: it may be the server's only copy.
-    pub(super) fn of_file(path: PathBuf, patience: Patience) -> io::Result<Self> {
+    pub(super) fn of_file(path: DiskPath, patience: Patience) -> io::Result<Self> {
         let mut file = HeldFile::open(path)?;
         let check = move |len| file.fail_if_deleted().and_then(|()| room(&file.path, len));
         Ok(Self { patience, ..Self::new(check) })
@@ -62,14 +58,13 @@ impl fmt::Debug for Space {
     }
 }
 
-fn room(path: &Path, len: u64) -> io::Result<Room> {
-    let meta = fs::metadata(path)?;
+fn room(path: &DiskPath, len: u64) -> io::Result<Room> {
+    let meta = path.stat()?;
     // The database delays its writes, and its file is longer than the space that the disk has
     // allocated.
-    let holes = meta.len().saturating_sub(meta.blocks().saturating_mul(BLOCK_LEN));
+    let holes = meta.len.saturating_sub(meta.allocated);
     let unwritten = holes.min(CACHE_LEN as u64);
-    let disk = rustix::fs::statvfs(path)?;
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    let free = path.free_space()?;
     let wanted = RESERVE_LEN + unwritten + len;
     Ok(if free >= wanted {
         Room::Enough

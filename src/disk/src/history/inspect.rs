@@ -4,21 +4,19 @@
 //! memory, and the file is only read.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt;
+use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread::Builder;
 
 use cronclave_core::history::retention::Limits;
 use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_core::id::LogIndex;
 use redb::StorageBackend;
 
-use super::super::files::at;
 use super::super::names::HISTORY_DIR;
 use super::{ArchiveError, HISTORY_FILE};
+use crate::fs::{DiskPath, File, Mode};
 
 /// Size of the pages that are kept in memory after a write, in bytes.
 const PAGE_LEN: u64 = 4_096;
@@ -51,24 +49,34 @@ pub enum Depth {
 ///
 /// # Errors
 /// If it cannot be read, or a newer version has written it.
+#[cfg(target_os = "linux")]
 pub fn inspect(data_dir: &Path, depth: Depth) -> Result<Option<HistorySummary>, ArchiveError> {
+    inspect_at(&DiskPath::real(data_dir), depth)
+}
+
+/// Like `inspect`, in any file system.
+#[doc(hidden)]
+pub fn inspect_at(
+    data_dir: &DiskPath,
+    depth: Depth,
+) -> Result<Option<HistorySummary>, ArchiveError> {
     let path = data_dir.join(HISTORY_DIR).join(HISTORY_FILE);
-    let io = |error| ArchiveError::Io(at(&path, error));
-    let file = match File::open(&path) {
+    let io = ArchiveError::Io;
+    let file = match path.open(Mode::Read) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(io(error)),
     };
-    let len = file.metadata().map_err(io)?.len();
-    // The database panics on some damage. On a separate thread, that becomes an error.
-    let reading = Builder::new().name("cronclave-inspect".into()).spawn(move || {
+    let (len, path) = (file.stat().map_err(io)?.len, path.to_path_buf());
+    // The database panics on some damage.
+    let read = catch_unwind(move || {
         let store = Store::open(Overlay::new(file, len), Limits::default())?;
         if depth == Depth::Whole {
             store.view()?.digest()?;
         }
         Ok((store.upto(), store.rows()))
     });
-    let read = reading.map_err(io)?.join();
+
     let damaged = |reason| (None, 0, Some(reason));
     let (upto, rows, damage) = match read {
         Ok(Ok((upto, rows))) => (upto, rows, None),
@@ -205,7 +213,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         fs::write(&path, content).unwrap();
-        let file = File::open(path).unwrap();
+        let file = DiskPath::real(&path).open(Mode::Read).unwrap();
         (dir, Overlay::new(file, content.len() as u64))
     }
 

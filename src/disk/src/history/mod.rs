@@ -22,44 +22,40 @@
 //! - Every disk error except a lack of space is final: it is reported once, and the thread ends.
 
 mod free_space;
+mod handle;
 mod held_reads;
 mod inspect;
 mod queue;
+#[cfg(target_os = "linux")]
 mod thread;
 mod waiting_file;
+mod worker;
 
 #[cfg(test)]
 mod tests;
 
-use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::io;
+use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, sync_channel};
-use std::thread::{Builder, JoinHandle};
 
-use bytes::Bytes;
-use cronclave_core::history::change::Change;
-use cronclave_core::history::query::{Page, Query};
+use cronclave_core::history::query::Page;
 use cronclave_core::history::retention::Limits;
-use cronclave_core::history::store::{HistoryError, Store, View};
+use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_core::id::{LogIndex, RequestId};
-use cronclave_handle::counters::Gauge;
-use cronclave_process::exit::{ExitClass, ExitError};
-use redb::backends::FileBackend;
+use cronclave_core::node::io::Input;
 
 pub use self::free_space::{RESERVE_LEN, Room, Space};
-pub use self::inspect::{Depth, HistorySummary, inspect};
+pub use self::handle::{ArchiveSnapshots, PendingView};
+pub use self::inspect::{Depth, HistorySummary, inspect_at};
 pub use self::queue::{ArchiveStopped, READS_MAX};
-use self::queue::{Command, Queue};
-use self::thread::Worker;
 use self::waiting_file::{Patience, WaitingFile};
-use super::files::{at, forget_cached, sync_dir};
+#[doc(hidden)]
+pub use self::worker::{Progress, Worker};
+#[cfg(target_os = "linux")]
+pub use self::{inspect::inspect, thread::Archive};
+use super::files::{create_dir, forget_cached};
 use super::names::HISTORY_DIR;
-use super::snapshot_files::{Blocks, PutBlock};
-use super::snapshots::History;
+use crate::fs::{DiskPath, File, Mode, at};
 
 /// File name of the history, in its directory.
 pub const HISTORY_FILE: &str = "history.redb";
@@ -86,6 +82,20 @@ pub enum ArchiveEvent {
         /// The reason, for people.
         reason: String,
     },
+}
+
+impl From<ArchiveEvent> for Input {
+    fn from(event: ArchiveEvent) -> Self {
+        match event {
+            ArchiveEvent::Kept { upto } => Self::HistoryKept { upto },
+            ArchiveEvent::Read { id, page } => Self::HistoryRead { id, page },
+            ArchiveEvent::Room(Room::Enough) => Self::HistoryRoom(None),
+            ArchiveEvent::Room(Room::Short(reason)) => Self::HistoryRoom(Some(reason)),
+            ArchiveEvent::Failed { reason } => {
+                Self::DiskFailed { reason: format!("execution history: {reason}") }
+            }
+        }
+    }
 }
 
 /// Reason why the history cannot be opened.
@@ -118,22 +128,6 @@ pub enum ArchiveError {
     },
 }
 
-impl ArchiveError {
-    /// Returns the exit class of this error.
-    pub fn exit_class(&self) -> ExitClass {
-        match self {
-            Self::Io(_) | Self::NewerFormat { .. } => ExitClass::Environment,
-            Self::Damaged { .. } => ExitClass::Damaged,
-        }
-    }
-}
-
-impl From<ArchiveError> for ExitError {
-    fn from(error: ArchiveError) -> Self {
-        error.exit_class().error(error.to_string())
-    }
-}
-
 const REPAIR: &str = "Move this file away and start again: the history is then restored from the \
                       newest snapshot and the log, or fetched from the other servers";
 
@@ -142,22 +136,26 @@ const REPAIR: &str = "Move this file away and start again: the history is then r
 ///
 /// # Errors
 /// If the file is damaged or of a newer version, or cannot be read or written.
+#[cfg(target_os = "linux")]
 pub fn open(data_dir: &Path, limits: Limits) -> Result<(Store, Space), ArchiveError> {
+    open_at(&DiskPath::real(data_dir), limits)
+}
+
+/// Like `open`, in any file system.
+#[doc(hidden)]
+pub fn open_at(data_dir: &DiskPath, limits: Limits) -> Result<(Store, Space), ArchiveError> {
     let dir = data_dir.join(HISTORY_DIR);
     let path = dir.join(HISTORY_FILE);
-    let file = create(data_dir, &dir, &path).map_err(ArchiveError::Io)?;
-    // The database panics on some damage. On a separate thread, that becomes an error.
+    let file = create(&dir, &path).map_err(ArchiveError::Io)?;
     let patience = Patience::default();
     let space = Space::of_file(path.clone(), patience.clone()).map_err(ArchiveError::Io)?;
-    let opening = Builder::new().name("cronclave-archive".into()).spawn(move || {
-        let backend = FileBackend::new(file).map_err(redb::Error::from)?;
-        Store::open(WaitingFile::new(backend, patience), limits)
-    });
-    let opened = opening.map_err(ArchiveError::Io)?.join();
+    // The database panics on some damage.
+    let opened = catch_unwind(|| Store::open(WaitingFile::new(file, patience), limits));
+    let path = path.to_path_buf();
     let damaged = |reason| ArchiveError::Damaged { path: path.clone(), reason };
     let store = match opened {
         Ok(Ok(store)) => store,
-        Ok(Err(HistoryError::Io(error))) => return Err(ArchiveError::Io(at(&path, error))),
+        Ok(Err(HistoryError::Io(error))) => return Err(ArchiveError::Io(error)),
         Ok(Err(HistoryError::NewerFormat { found, known })) => {
             return Err(ArchiveError::NewerFormat { path, found, known });
         }
@@ -175,204 +173,25 @@ pub fn open(data_dir: &Path, limits: Limits) -> Result<(Store, Space), ArchiveEr
 /// # Errors
 /// If it cannot be renamed.
 #[doc(hidden)]
+#[cfg(target_os = "linux")]
 pub fn put_aside(data_dir: &Path) -> io::Result<PathBuf> {
+    put_aside_at(&DiskPath::real(data_dir))
+}
+
+/// Like `put_aside`, in any file system.
+#[doc(hidden)]
+pub fn put_aside_at(data_dir: &DiskPath) -> io::Result<PathBuf> {
     let (path, aside) =
         (data_dir.join(HISTORY_DIR).join(HISTORY_FILE), data_dir.join("damaged-history.redb"));
-    std::fs::rename(&path, &aside).map_err(|error| at(&path, error))?;
-    Ok(aside)
+    path.rename(&aside)?;
+    Ok(aside.to_path_buf())
 }
 
 /// Opens the file of the history, and creates it and its directory if necessary.
-fn create(data_dir: &Path, dir: &Path, path: &Path) -> io::Result<File> {
-    match DirBuilder::new().mode(0o700).create(dir) {
-        Ok(()) => sync_dir(data_dir)?,
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-        Err(error) => return Err(at(dir, error)),
-    }
-    let mut options = OpenOptions::new();
-    let file = options.read(true).write(true).create(true).truncate(false).mode(0o600);
-    let file = file.open(path).map_err(|error| at(path, error))?;
-    sync_dir(dir)?;
-    forget_cached(&file).map_err(|error| at(path, error))?;
+fn create(dir: &DiskPath, path: &DiskPath) -> io::Result<File> {
+    create_dir(dir)?;
+    let file = path.open(Mode::Create)?;
+    dir.sync_dir()?;
+    forget_cached(&file)?;
     Ok(file)
-}
-
-/// The thread that owns the history. It ends when it is stopped, or after an error that it has
-/// reported.
-#[derive(Debug)]
-pub struct Archive {
-    /// Last log entry that the history contained at the start.
-    found: Option<LogIndex>,
-    queue: Arc<Queue>,
-    patience: Patience,
-    thread: JoinHandle<()>,
-    bytes: Arc<Gauge>,
-}
-
-impl Archive {
-    /// Starts the thread. It calls `report` with its results, in the order of its commands. After
-    /// [`ArchiveEvent::Failed`] it never calls it again.
-    ///
-    /// # Errors
-    /// If the system cannot start a thread.
-    pub fn start(
-        store: Store,
-        space: Space,
-        report: Box<dyn Fn(ArchiveEvent) + Send>,
-    ) -> io::Result<Self> {
-        let queue = Arc::new(Queue::default());
-        let patience = space.patience();
-        patience.begin();
-        let found = store.upto();
-        let bytes = Arc::new(Gauge::default());
-        let worker = Worker::new(store, space, Arc::clone(&queue), report, Arc::clone(&bytes));
-        let thread = Builder::new().name("cronclave-archive".into()).spawn(|| worker.run())?;
-        Ok(Self { found, queue, patience, thread, bytes })
-    }
-
-    /// Returns the last entry whose changes the history contained at the start.
-    pub fn found(&self) -> Option<LogIndex> {
-        self.found
-    }
-
-    /// Returns the size of the history in bytes, as its limit counts them.
-    pub fn bytes(&self) -> Arc<Gauge> {
-        Arc::clone(&self.bytes)
-    }
-
-    /// Queues the changes of the history by the entries up to `upto`. Answered by
-    /// [`ArchiveEvent::Kept`].
-    ///
-    /// # Errors
-    /// If the thread has ended.
-    pub fn apply(
-        &self,
-        upto: LogIndex,
-        changes: Vec<(LogIndex, Change)>,
-    ) -> Result<(), ArchiveStopped> {
-        self.queue.push(Command::Apply { upto, changes })
-    }
-
-    /// Requests executions. Answered by [`ArchiveEvent::Read`], with an error if more than
-    /// [`READS_MAX`] reads are queued.
-    ///
-    /// # Errors
-    /// If the thread has ended.
-    pub fn read(&self, id: RequestId, query: Query) -> Result<(), ArchiveStopped> {
-        self.queue.push(Command::Read { id, query })
-    }
-
-    /// Lets the file change to a format that versions before 0.6.0 cannot read.
-    #[doc(hidden)]
-    pub fn allow_migration(&self) {
-        self.queue.may_migrate.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns a handle for creating snapshots of the history, and for replacing it by one.
-    pub fn snapshots(&self) -> ArchiveSnapshots {
-        ArchiveSnapshots { queue: Arc::clone(&self.queue) }
-    }
-
-    /// Waits until everything in the queue is processed and synced, and the file is closed. Changes
-    /// for which the disk has no space are left to the log.
-    pub fn stop(self) {
-        self.queue.close();
-        self.patience.end();
-        if self.thread.join().is_err() {
-            tracing::error!("the thread of the execution history has failed");
-        }
-    }
-}
-
-/// Creates snapshots of the history, and replaces it by one, from any thread.
-#[derive(Clone, Debug)]
-pub struct ArchiveSnapshots {
-    queue: Arc<Queue>,
-}
-
-impl ArchiveSnapshots {
-    /// Requests a view of the history after everything in the queue is applied, which has to end
-    /// with the changes of the entry `upto`. Does not wait.
-    ///
-    /// # Errors
-    /// If the thread has ended.
-    pub fn view(&self, upto: LogIndex) -> Result<PendingView, ArchiveStopped> {
-        let (reply, answer) = sync_channel(1);
-        self.queue.push(Command::View { upto, reply })?;
-        Ok(PendingView(answer))
-    }
-
-    /// Replaces the history by the blocks of a history up to `upto`, completely or not at all, and
-    /// waits until that is synced. The blocks have `len` bytes. See [`Store::replace`].
-    ///
-    /// # Errors
-    /// As [`Store::replace`], with [`ErrorKind::StorageFull`] if they do not fit on the disk, or if
-    /// the thread has ended. The thread continues only after the errors that the blocks do not fit
-    /// or are not a history.
-    pub fn replace(
-        &self,
-        upto: LogIndex,
-        len: u64,
-        blocks: impl Iterator<Item = io::Result<Bytes>> + Send + 'static,
-    ) -> Result<(), HistoryError> {
-        let (reply, answer) = sync_channel(1);
-        let blocks = queue::Blocks(Box::new(blocks));
-        self.queue.push(Command::Replace { upto, blocks, len, reply }).map_err(|_| stopped())?;
-        answer.recv().map_err(|_| stopped())?
-    }
-}
-
-impl History for ArchiveSnapshots {
-    fn export(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>> {
-        let asked = self.view(index).map_err(io::Error::other)?;
-        let view = asked.wait().map_err(io_error)?;
-        view.export(put).map_err(io_error)?;
-        Ok(view.upto())
-    }
-
-    fn export_if_small(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>> {
-        let view = self.view(index).map_err(io::Error::other)?.wait().map_err(io_error)?;
-        if view.is_large() {
-            return Ok(None);
-        }
-        view.export(put).map_err(io_error)?;
-        Ok(view.upto())
-    }
-
-    fn replace(&self, blocks: Blocks) -> io::Result<()> {
-        let upto = blocks.upto();
-        let upto =
-            upto.ok_or_else(|| io::Error::other("the snapshot contains no execution history"))?;
-        let len = blocks.len();
-        Self::replace(self, upto, len, blocks).map_err(io_error)
-    }
-}
-
-/// Converts an error, and keeps the kind of a system error.
-fn io_error(error: HistoryError) -> io::Error {
-    match error {
-        HistoryError::Io(error) => error,
-        error @ (HistoryError::NewerFormat { .. }
-        | HistoryError::Damaged(_)
-        | HistoryError::Block(_)
-        | HistoryError::Stopped(_)) => io::Error::other(error),
-    }
-}
-
-/// A view that was requested.
-#[derive(Debug)]
-pub struct PendingView(Receiver<Result<View, HistoryError>>);
-
-impl PendingView {
-    /// Waits for the view. Its content is synced.
-    ///
-    /// # Errors
-    /// If the thread ends first.
-    pub fn wait(self) -> Result<View, HistoryError> {
-        self.0.recv().map_err(|_| stopped())?
-    }
-}
-
-fn stopped() -> HistoryError {
-    HistoryError::Stopped(ArchiveStopped.to_string())
 }

@@ -57,7 +57,8 @@ impl fmt::Debug for Blocks {
 /// What the thread gets from the queue.
 #[derive(Debug)]
 pub(super) enum Next {
-    Command(Command),
+    /// A command is queued.
+    Command,
     /// No command came within the time.
     Idle,
     /// The queue is empty, and no more commands will come.
@@ -121,13 +122,20 @@ impl Queue {
         Ok(())
     }
 
-    /// Returns the next command. Waits for one, at most for `patience` if it is set.
-    pub(super) fn next(&self, patience: Option<Duration>) -> Next {
+    /// Takes the next command.
+    pub(super) fn pop(&self) -> Option<Command> {
+        let mut inner = self.lock();
+        let command = inner.commands.pop_front()?;
+        inner.reads -= usize::from(matches!(command, Command::Read { .. }));
+        Some(command)
+    }
+
+    /// Waits for a command, at most for `patience` if it is set.
+    pub(super) fn wait(&self, patience: Option<Duration>) -> Next {
         let mut inner = self.lock();
         loop {
-            if let Some(command) = inner.commands.pop_front() {
-                inner.reads -= usize::from(matches!(command, Command::Read { .. }));
-                return Next::Command(command);
+            if !inner.commands.is_empty() {
+                return Next::Command;
             }
             if inner.door == Door::Closed {
                 return Next::Closed;

@@ -3,16 +3,21 @@
 #![expect(clippy::unwrap_in_result, reason = "a test fails by unwinding")]
 
 use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::sync_channel;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
+use cronclave_core::history::change::Change;
+use cronclave_core::history::query::Query;
 use cronclave_core::history::query::{Order, Select, Sort};
 use cronclave_core::id::{ExecutionId, JobName, Revision};
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::time::Wall;
 use tempfile::TempDir;
 
+use super::queue::{Command, Queue};
 use super::*;
 
 /// More time than any step takes on a busy machine.
@@ -266,11 +271,11 @@ fn reads_that_are_too_many_are_refused() {
         queue.push(Command::Read { id: RequestId(id), query: newest_first() }).unwrap();
     }
     for _ in 0..READS_MAX {
-        let next = queue.next(None);
-        assert!(matches!(next, queue::Next::Command(Command::Read { .. })), "{next:?}");
+        let next = queue.pop();
+        assert!(matches!(next, Some(Command::Read { .. })), "{next:?}");
     }
-    let next = queue.next(None);
-    assert!(matches!(next, queue::Next::Command(Command::Refuse { .. })), "{next:?}");
+    let next = queue.pop();
+    assert!(matches!(next, Some(Command::Refuse { .. })), "{next:?}");
 }
 
 #[test]
@@ -279,12 +284,12 @@ fn changes_that_wait_become_one_command() {
     for claim in 1..=100 {
         queue.push(Command::Apply { upto: LogIndex(claim), changes: vec![put(claim)] }).unwrap();
     }
-    let queue::Next::Command(Command::Apply { upto, changes }) = queue.next(None) else {
+    let Some(Command::Apply { upto, changes }) = queue.pop() else {
         panic!("the changes come first");
     };
     assert_eq!((upto, changes.len()), (LogIndex(100), 100));
     queue.close();
-    assert!(matches!(queue.next(None), queue::Next::Closed));
+    assert!(matches!(queue.wait(None), queue::Next::Closed));
 }
 
 #[test]

@@ -1,36 +1,22 @@
-//! The thread of the archive: [`Worker`].
+//! The thread that runs the [`Worker`] of the history: [`Archive`].
 
-use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 use cronclave_core::history::change::Change;
 use cronclave_core::history::query::Query;
-use cronclave_core::history::store::{HistoryError, ROW_OVERHEAD, Store, View};
+use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_core::id::{LogIndex, RequestId};
 use cronclave_handle::counters::Gauge;
 
 use super::ArchiveEvent;
-use super::free_space::{Room, Space};
-use super::queue::{Blocks, Command, Next, Pause, Queue, READS_MAX};
-
-/// Idle time after which applied changes are synced.
-const COMMIT_AFTER: Duration = Duration::from_secs(1);
-
-/// Shortest time between two such syncs. Each writes some hundred kilobytes, even for one run.
-const COMMIT_EVERY: Duration = Duration::from_secs(300);
-
-/// Idle time between two steps of the store's maintenance, in which the log has the disk.
-const MAINTAIN_AFTER: Duration = Duration::from_millis(20);
-
-/// Free space that one such step needs.
-const MAINTENANCE_LEN: u64 = 8 << 20;
-
-/// After about this many bytes of changes they are synced at once, so that only little of the log
-/// has to be applied again after a crash, and the database can reuse its space.
-const COMMIT_LEN: u64 = 16 << 20;
+use super::free_space::Space;
+use super::handle::ArchiveSnapshots;
+use super::queue::{ArchiveStopped, Next, Pause};
+use super::waiting_file::Patience;
+use super::worker::{Progress, Worker};
 
 /// Pause after a transaction, in which the changes for the next one gather. A transaction copies
 /// each page that it changes, so a large one costs less for each change. A read ends the pause.
@@ -39,292 +25,114 @@ const GATHERS_FOR: Duration = Duration::from_millis(400);
 /// Pause before a full disk is checked again.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 
-/// Upper limit of the bytes that the database writes for a byte of changes, and in addition for
-/// each group of changes: it also rewrites the pages above each record.
-const WRITTEN_PER_BYTE: u64 = 4;
-const WRITTEN_PER_GROUP: u64 = 1 << 20;
-
-/// Whether the thread continues.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Flow {
-    On,
-    End,
-}
-
-/// State of the thread.
-pub(super) struct Worker {
-    store: Store,
-    space: Space,
-    queue: Arc<Queue>,
-    report: Box<dyn Fn(ArchiveEvent) + Send>,
-    /// Size of the store in bytes, shared with other threads.
+/// The thread that owns the history. It ends when it is stopped, or after an error that it has
+/// reported.
+#[derive(Debug)]
+pub struct Archive {
+    /// Last log entry that the history contained at the start.
+    found: Option<LogIndex>,
+    handle: ArchiveSnapshots,
+    patience: Patience,
+    thread: JoinHandle<()>,
     bytes: Arc<Gauge>,
-    /// Approximate size of the changes that are not synced.
-    uncommitted: u64,
-    /// Time of the last sync.
-    committed: Option<Instant>,
-    /// Whether the disk had enough space at the last check.
-    has_room: bool,
 }
 
-impl Worker {
-    pub(super) fn new(
+impl Archive {
+    /// Starts the thread. It calls `report` with its results, in the order of its commands. After
+    /// [`ArchiveEvent::Failed`] it never calls it again.
+    ///
+    /// # Errors
+    /// If the system cannot start a thread.
+    pub fn start(
         store: Store,
         space: Space,
-        queue: Arc<Queue>,
         report: Box<dyn Fn(ArchiveEvent) + Send>,
-        bytes: Arc<Gauge>,
-    ) -> Self {
-        let worker = Self {
-            store,
-            space,
-            queue,
-            report,
-            bytes,
-            uncommitted: 0,
-            committed: None,
-            has_room: true,
-        };
-        worker.count();
-        worker
-    }
-
-    fn count(&self) {
-        self.bytes.set(usize::try_from(self.store.bytes()).unwrap_or(usize::MAX));
-    }
-
-    pub(super) fn run(mut self) {
-        match self.work() {
-            // Callers that wait for a command left in the queue get an error.
-            Ok(()) => self.queue.stop(),
-            Err(error) => self.fail(error.to_string()),
-        }
-    }
-
-    fn work(&mut self) -> Result<(), HistoryError> {
-        loop {
-            let patience = match self.store.needs_maintenance() {
-                true => Some(MAINTAIN_AFTER),
-                false => (self.store.durable() != self.store.upto()).then_some(COMMIT_AFTER),
-            };
-            match self.queue.next(patience) {
-                Next::Command(Command::Apply { upto, changes }) => {
-                    if self.wait_for_room(&changes)? == Flow::End {
-                        return Ok(());
-                    }
-                    self.apply(upto, &changes)?;
-                    if self.queue.is_far_behind() {
-                        self.read_ahead(&[], None)?;
-                    }
-                    self.maintain()?;
-                    self.queue.gather(GATHERS_FOR);
-                }
-                Next::Command(Command::Read { id, query }) => self.read(id, &query)?,
-                Next::Command(Command::Refuse { id }) => {
-                    self.refuse(id, format!("more than {READS_MAX} reads are waiting"));
-                }
-                Next::Command(Command::View { upto, reply }) => {
-                    if self.wait_for_room(&[])? == Flow::End {
-                        return Ok(());
-                    }
-                    // It fails only if the caller no longer waits.
-                    let _ = reply.send(Ok(self.view(upto)?));
-                }
-                Next::Command(Command::Replace { upto, blocks, len, reply }) => {
-                    let done = self.replace(upto, blocks, len);
-                    let failed = done.as_ref().err().filter(|error| ends(error));
-                    let failed = failed.map(ToString::to_string);
-                    // It fails only if the caller no longer waits.
-                    let _ = reply.send(done);
-                    if let Some(reason) = failed {
-                        return Err(HistoryError::Stopped(reason));
-                    }
-                }
-                Next::Idle => self.on_idle()?,
-                Next::Closed => {
-                    self.commit_if_room()?;
-                    return Ok(());
-                }
+    ) -> io::Result<Self> {
+        let patience = space.patience();
+        patience.begin();
+        let found = store.upto();
+        let bytes = Arc::new(Gauge::default());
+        bytes.set(usize::try_from(store.bytes()).unwrap_or(usize::MAX));
+        let mut worker = Worker::new(store, space, report);
+        let (handle, gauge) = (worker.handle(), Arc::clone(&bytes));
+        let thread = Builder::new().name("cronclave-archive".into()).spawn(move || {
+            if let Err(error) = run(&mut worker, &gauge) {
+                worker.fail(error.to_string());
             }
-        }
+        })?;
+        Ok(Self { found, handle, patience, thread, bytes })
     }
 
-    fn apply(
-        &mut self,
-        upto: LogIndex,
-        changes: &[(LogIndex, Change)],
-    ) -> Result<(), HistoryError> {
-        self.store.apply(upto, changes)?;
-        self.count();
-        (self.report)(ArchiveEvent::Kept { upto });
-        self.uncommitted += len_of(changes);
-        if self.uncommitted >= COMMIT_LEN { self.commit() } else { Ok(()) }
+    /// Returns the last entry whose changes the history contained at the start.
+    pub fn found(&self) -> Option<LogIndex> {
+        self.found
     }
 
-    fn on_idle(&mut self) -> Result<(), HistoryError> {
-        let is_due = self.committed.is_none_or(|at| at.elapsed() >= COMMIT_EVERY);
-        if self.look_for_room(0)? == Room::Enough && is_due {
-            self.commit()?;
-        }
-        self.maintain()
+    /// Returns the size of the history in bytes, as its limit counts them.
+    pub fn bytes(&self) -> Arc<Gauge> {
+        Arc::clone(&self.bytes)
     }
 
-    /// Does a step of the store's maintenance, if there is any and the disk has space for it.
-    fn maintain(&mut self) -> Result<(), HistoryError> {
-        if self.queue.may_migrate.load(Ordering::Relaxed) {
-            self.store.allow_migration();
-        }
-        if self.store.needs_maintenance()
-            && self.space.room(MAINTENANCE_LEN).map_err(HistoryError::Io)? == Room::Enough
-        {
-            self.store.maintain()?;
-            self.count();
-        }
-        Ok(())
-    }
-
-    fn commit(&mut self) -> Result<(), HistoryError> {
-        self.store.commit()?;
-        self.committed = Some(Instant::now());
-        self.uncommitted = 0;
-        Ok(())
-    }
-
-    /// Syncs the applied changes, unless the disk is full: the database would wait for space in the
-    /// middle of the work, and nothing could be read. The log keeps the changes until there is
-    /// space.
-    fn commit_if_room(&mut self) -> Result<(), HistoryError> {
-        match self.look_for_room(0)? {
-            Room::Enough => self.commit(),
-            Room::Short(_) => Ok(()),
-        }
-    }
-
-    /// Checks whether `len` bytes of changes fit on the disk. Reports it when that changes.
-    fn look_for_room(&mut self, len: u64) -> Result<Room, HistoryError> {
-        let needed = len.saturating_mul(WRITTEN_PER_BYTE).saturating_add(WRITTEN_PER_GROUP);
-        let room = self.space.room(needed).map_err(HistoryError::Io)?;
-        let has_room = room == Room::Enough;
-        if std::mem::replace(&mut self.has_room, has_room) != has_room {
-            match &room {
-                Room::Enough => {
-                    tracing::info!("the disk has space for the execution history again");
-                }
-                Room::Short(reason) => {
-                    tracing::warn!("the disk has no space for the execution history: {reason}");
-                }
-            }
-            (self.report)(ArchiveEvent::Room(room.clone()));
-        }
-        Ok(room)
-    }
-
-    /// Reads executions. An error here is final, so it goes to the caller as well.
-    fn read(&self, id: RequestId, query: &Query) -> Result<(), HistoryError> {
-        match self.store.page(query) {
-            Ok(page) => {
-                (self.report)(ArchiveEvent::Read { id, page: Ok(page) });
-                Ok(())
-            }
-            Err(error) => {
-                self.refuse(id, error.to_string());
-                Err(error)
-            }
-        }
-    }
-
-    /// Answers the queued reads before their turn. `first` are changes that come before the whole
-    /// queue. A read that needs more than the store and the queued executions gets the `refusal`,
-    /// or waits without one.
-    fn read_ahead(
+    /// Queues the changes of the history by the entries up to `upto`. Answered by
+    /// [`ArchiveEvent::Kept`].
+    ///
+    /// # Errors
+    /// If the thread has ended.
+    pub fn apply(
         &self,
-        first: &[(LogIndex, Change)],
-        refusal: Option<&str>,
-    ) -> Result<(), HistoryError> {
-        let mut answered = BTreeSet::new();
-        for read in self.queue.reads(first) {
-            let id = read.id;
-            match (read.query(&self.store)?, refusal) {
-                (Some(query), _) => self.read(id, &query)?,
-                (None, Some(refusal)) => self.refuse(id, refusal.to_owned()),
-                (None, None) => continue,
-            }
-            answered.insert(id);
-        }
-        self.queue.remove(&answered);
-        Ok(())
+        upto: LogIndex,
+        changes: Vec<(LogIndex, Change)>,
+    ) -> Result<(), ArchiveStopped> {
+        self.handle.apply(upto, changes)
     }
 
-    /// Returns a view of the history. All changes up to `upto` have to be in the queue before this
-    /// command.
-    fn view(&mut self, upto: LogIndex) -> Result<View, HistoryError> {
-        self.store.apply(upto, &[])?;
-        self.commit()?;
-        self.store.view()
+    /// Requests executions. Answered by [`ArchiveEvent::Read`], with an error if more than
+    /// [`READS_MAX`](super::READS_MAX) reads are queued.
+    ///
+    /// # Errors
+    /// If the thread has ended.
+    pub fn read(&self, id: RequestId, query: Query) -> Result<(), ArchiveStopped> {
+        self.handle.read(id, query)
     }
 
-    fn replace(&mut self, upto: LogIndex, blocks: Blocks, len: u64) -> Result<(), HistoryError> {
-        let needed = len.saturating_mul(WRITTEN_PER_BYTE).saturating_add(WRITTEN_PER_GROUP);
-        if let Room::Short(reason) = self.space.room(needed).map_err(HistoryError::Io)? {
-            return Err(HistoryError::Io(io::Error::new(ErrorKind::StorageFull, reason)));
-        }
-        self.store.replace(upto, blocks.0)?;
-        self.count();
-        self.uncommitted = 0;
-        Ok(())
+    /// Lets the file change to a format that versions before 0.6.0 cannot read.
+    #[doc(hidden)]
+    pub fn allow_migration(&self) {
+        self.handle.allow_migration();
     }
 
-    fn refuse(&self, id: RequestId, reason: String) {
-        (self.report)(ArchiveEvent::Read { id, page: Err(reason) });
+    /// Returns a handle for creating snapshots of the history, and for replacing it by one.
+    pub fn snapshots(&self) -> ArchiveSnapshots {
+        self.handle.clone()
     }
 
-    /// Waits until `changes` fit on the disk, or no more commands will come: held changes then stay
-    /// in the log. Meanwhile, reads are answered from the store and the held changes.
-    fn wait_for_room(&mut self, changes: &[(LogIndex, Change)]) -> Result<Flow, HistoryError> {
-        loop {
-            let reason = match self.look_for_room(len_of(changes))? {
-                Room::Enough => return Ok(Flow::On),
-                Room::Short(reason) => reason,
-            };
-            self.read_ahead(changes, Some(&format!("the disk is full: {reason}")))?;
-            if self.queue.pause(FULL_PAUSE) == Pause::Closed {
-                return Ok(Flow::End);
-            }
-        }
-    }
-
-    fn fail(&self, reason: String) {
-        self.queue.stop();
-        (self.report)(ArchiveEvent::Failed { reason });
-    }
-}
-
-impl Drop for Worker {
-    fn drop(&mut self) {
-        // Callers that wait for an answer get an error.
-        self.queue.stop();
-        // The database panics on some damage.
-        if std::thread::panicking() {
-            self.fail("the thread of the execution history has failed".into());
+    /// Waits until everything in the queue is processed and synced, and the file is closed. Changes
+    /// for which the disk has no space are left to the log.
+    pub fn stop(self) {
+        self.handle.queue.close();
+        self.patience.end();
+        if self.thread.join().is_err() {
+            tracing::error!("the thread of the execution history has failed");
         }
     }
 }
 
-/// Whether the archive cannot continue after this error of replacing the history.
-fn ends(error: &HistoryError) -> bool {
-    match error {
-        HistoryError::Block(_) | HistoryError::NewerFormat { .. } => false,
-        HistoryError::Io(error) => error.kind() != ErrorKind::StorageFull,
-        HistoryError::Damaged(_) | HistoryError::Stopped(_) => true,
+/// Lets `worker` work until its queue is closed, and publishes the size of its store in `bytes`.
+fn run(worker: &mut Worker, bytes: &Gauge) -> Result<(), HistoryError> {
+    let (queue, started) = (worker.handle().queue, Instant::now());
+    loop {
+        let progress = worker.step()?;
+        bytes.set(usize::try_from(worker.store().bytes()).unwrap_or(usize::MAX));
+        match progress {
+            Progress::Applied => queue.gather(GATHERS_FOR),
+            // Held changes stay in the log.
+            Progress::Full if queue.pause(FULL_PAUSE) == Pause::Closed => return Ok(()),
+            Progress::Done | Progress::Full => {}
+            Progress::Idle => match queue.wait(worker.patience()) {
+                Next::Command => {}
+                Next::Idle => worker.on_idle(started.elapsed())?,
+                Next::Closed => return worker.commit_if_room(),
+            },
+        }
     }
-}
-
-/// Returns the approximate size of the changes in bytes.
-fn len_of(changes: &[(LogIndex, Change)]) -> u64 {
-    let len = |change: &Change| match change {
-        Change::Put(row) => ROW_OVERHEAD + (row.output.len() + row.reason.len()) as u64,
-        Change::Forget(_) | Change::Rename { .. } => ROW_OVERHEAD,
-        Change::Did(_) => 4 * ROW_OVERHEAD,
-    };
-    changes.iter().map(|(_, change)| len(change)).sum()
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use redb::StorageBackend;
 
 use super::super::files::is_full;
+use crate::fs::File;
 
 /// Pause before a write to a full disk is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
@@ -90,6 +91,28 @@ impl<B: StorageBackend> StorageBackend for WaitingFile<B> {
 
     fn close(&self) -> io::Result<()> {
         self.inner.close()
+    }
+}
+
+impl StorageBackend for File {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.stat()?.len)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.read_exact_at(out, offset)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        Self::set_len(self, len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Self::sync_data(self)
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.write_all_at(data, offset)
     }
 }
 

@@ -1,4 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::sync::mpsc::channel;
 
 use cronclave_core::codec::encode;

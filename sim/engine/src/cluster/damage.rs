@@ -1,0 +1,172 @@
+//! Takes files away from a machine or damages them, and the checker `repairs`: at the end of a run,
+//! `log verify` finds nothing on a damaged machine.
+
+use std::io;
+
+use cronclave_core::codec::log::Step;
+use cronclave_core::codec::record::Recovered;
+use cronclave_disk::Inspection;
+use cronclave_disk::fs::{DiskPath, Harm, Mode};
+use cronclave_disk::history::Depth;
+
+use super::Sim;
+use super::log_events::last_entry;
+use super::machine::{DATA_DIR, Machine, host_name};
+use crate::check::observations::Loss;
+use crate::plan::{Files, Flaw, Keep, Part, Place};
+use crate::story::What;
+
+/// What has happened to the files of a machine.
+#[derive(Debug, Default)]
+pub(super) struct HarmDone {
+    /// Whether any file was damaged.
+    is_any: bool,
+    /// Whether the damage may have hit what the node has promised, so that it may need a new id.
+    pub(super) is_promised: bool,
+    /// The synced content of the log before files were lost, until the next start.
+    pub(super) before_loss: Option<Box<Recovered>>,
+    /// Whether a segment was cut since the last start.
+    pub(super) is_truncated: bool,
+    /// Whether the power has failed before the superblock was synced beyond the machine's image.
+    pub(super) may_lack_last_second: bool,
+}
+
+fn written(path: &DiskPath) -> bytes::Bytes {
+    path.open(Mode::Read).and_then(|file| file.read_written()).unwrap_or_default()
+}
+
+impl Machine {
+    /// Returns the files of a part of the data directory, in the order of their names.
+    pub(super) fn files_of(&self, part: Part) -> Vec<DiskPath> {
+        let (dir, end) = match part {
+            Part::Log => ("log", ".log"),
+            Part::Snapshot => ("snapshots", ".snap"),
+            Part::History => ("history", ""),
+            Part::Superblock => ("", "superblock"),
+            Part::NodeFile => ("", "node.json"),
+        };
+        let mut files = self.dir().join(dir).list().unwrap_or_default();
+        files.retain(|file| file.name().ends_with(end));
+        files
+    }
+
+    /// Replaces a file by the one in the machine's image, or removes it if there is none.
+    fn set_file_back(&self, path: &DiskPath) -> io::Result<()> {
+        path.remove_file()?;
+        let Some((_, image)) = &self.image else { return Ok(()) };
+        let older = image.fs.path(path.as_path());
+        let (len, file) = (older.stat()?.len, path.open(Mode::Create)?);
+        file.write_all_at(&written(&older), 0)?;
+        file.set_len(len)
+    }
+}
+
+impl Sim {
+    /// Stops a machine, and takes files away from it.
+    pub(super) fn lose_files(&mut self, host: usize, files: Files) {
+        if self.machines[host].harm.before_loss.is_none() {
+            let before = self.machines[host].read_disk_without_power();
+            self.crash(host, Keep::All);
+            self.machines[host].harm.before_loss = before.map(Box::new);
+            self.machines[host].lost_disks += 1;
+        }
+        let machine = &mut self.machines[host];
+        machine.fs.set_faults(Default::default());
+        machine.fs.fail_power_after(None);
+        let segments = machine.files_of(Part::Log);
+        let any = segments.get(self.draws.crash.index(segments.len().max(1))).cloned();
+        let lost = match files {
+            Files::Log => segments,
+            // To lack only the last second before a power cut is beyond `identity.md`.
+            Files::NewerLog if machine.harm.may_lack_last_second => segments,
+            Files::NewerLog => {
+                segments.iter().for_each(|it| drop(machine.set_file_back(it)));
+                Vec::new()
+            }
+            Files::Segment => Vec::from_iter(any),
+            Files::SegmentEnd => {
+                if let Some(path) = any {
+                    let left = self.draws.crash.index(written(&path).len().max(1)) as u64;
+                    machine.harm.is_truncated =
+                        path.open(Mode::Write).and_then(|it| it.set_len(left)).is_ok();
+                }
+                Vec::new()
+            }
+            Files::Snapshot => machine.files_of(Part::Snapshot),
+            Files::Superblock => machine.files_of(Part::Superblock),
+            Files::History => machine.files_of(Part::History),
+            Files::NodeFile => machine.files_of(Part::NodeFile),
+        };
+        lost.iter().for_each(|it| it.remove_file().expect("the disk has no faults"));
+        machine.fs.lose_power(&mut |len| 0..len);
+        machine.disk_faults.is_corrupt = true;
+        self.show_disk(host, None, Loss::Disk);
+    }
+
+    /// Flips a bit in the log of a machine that is down.
+    pub(super) fn rot(&mut self, host: usize, place: Place) {
+        let machine = &mut self.machines[host];
+        let Some(recovery) = machine.recovery(&machine.fs) else { return };
+        let segments = machine.files_of(Part::Log);
+        let place = match place {
+            // A restart writes the end of the log again.
+            Place::End => recovery.repairs.iter().find_map(|step| {
+                let Step::Write { at, bytes, .. } = step else { return None };
+                segments.last().zip((at + bytes.len() as u64).checked_sub(1))
+            }),
+            Place::Middle => segments.first().map(|it| (it, written(it).len() as u64 / 2)),
+        };
+        let Some((path, at)) = place else { return };
+        machine.fs.harm(path.as_path(), at, Harm::Bit(self.draws.crash.number(0..=7) as u8));
+        machine.disk_faults.is_corrupt = true;
+        let recovered = machine.read_disk();
+        self.tell_loss(host, last_entry(&recovery.recovered), recovered.as_ref());
+        // The corrupt data is lost for this check. Others check whether it is missed.
+        self.show_disk(host, recovered.as_ref(), Loss::Disk);
+    }
+
+    /// Damages a file of a machine, whether its node runs or not. That excuses no halt.
+    pub(super) fn damage(&mut self, host: usize, part: Part, flaw: Flaw) {
+        let (machine, draws) = (&mut self.machines[host], &mut self.draws.crash);
+        let files = machine.files_of(part);
+        let Some(path) = files.get(draws.index(files.len().max(1))) else { return };
+        // Most of a file can be unused space, which has only zeros.
+        let bytes = written(path);
+        let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
+        let at = used.get(draws.index(used.len().max(1))).map_or(0, |at| *at as u64);
+        let harm = |harm| machine.fs.harm(path.as_path(), at, harm);
+        match flaw {
+            Flaw::Bit => harm(Harm::Bit(draws.index(8) as u8)),
+            Flaw::Zeros => harm(Harm::ZeroedSector),
+            Flaw::BadSector => harm(Harm::BadSector),
+            Flaw::Cut => drop(path.open(Mode::Write).and_then(|file| file.set_len(at))),
+            Flaw::Missing => drop(path.remove_file()),
+        }
+        machine.harm.is_any = true;
+        machine.harm.is_promised |= !part.is_derived();
+        if part == Part::Snapshot {
+            self.checkers.on_damaged_snapshot(machine.config.id());
+        }
+        if machine.host.is_none() && !part.is_derived() {
+            let recovered = machine.read_disk();
+            self.show_disk(host, recovered.as_ref(), Loss::Disk);
+        }
+        self.tell(host, || What::Event(format!("{} is damaged at byte {at}", path.name())));
+    }
+
+    /// Returns the damage that `log verify` still finds on a machine that was damaged.
+    pub(super) fn unrepaired(&mut self, host: usize) -> Option<String> {
+        let machine = &mut self.machines[host];
+        if !machine.harm.is_any {
+            return None;
+        }
+        self.own_checks.compared("repairs", 1);
+        let found =
+            match Inspection::read_at(&machine.fs.copy().path(DATA_DIR), Depth::Whole, |_| ()) {
+                Ok(found) => found.damage.first().map(|place| place.describe()),
+                Err(error) => Some(error.to_string()),
+            };
+        machine.harm.is_any = found.is_some();
+        found.map(|damage| format!("{} has not repaired its files: {damage}", host_name(host)))
+    }
+}

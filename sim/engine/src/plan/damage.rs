@@ -1,0 +1,103 @@
+//! Adds faults of single files to generated plans: damage, a part that hangs, a disk that fills,
+//! and power failures in the middle of a piece of work. They have random numbers of their own.
+
+use std::time::Duration;
+
+use cronclave_core::state::level::Level;
+
+use super::{Action, Disk, Flaw, Keep, Options, Part, Plan, Range, Step, Target};
+use crate::random::RandomStream;
+
+/// The share of the suitable plans that end with a period of damage.
+const DAMAGE_PPM: u32 = 200_000;
+
+/// The time in which a simulated server finds and repairs damage.
+const REPAIRED: Duration = Duration::from_secs(8);
+
+/// Adds the faults that the seed of `plan` draws.
+pub(super) fn add_damage(plan: &mut Plan) {
+    let draws = &mut RandomStream::new(plan.options.seed, "damage");
+    add_power_cuts(plan, draws);
+    let healed = plan.steps.iter().rfind(|step| step.action == Action::HealAll).map(|it| it.at);
+    if let Some(healed) = healed
+        && is_suitable(plan, healed)
+        && draws.chance(DAMAGE_PPM)
+    {
+        let mut at = healed + Duration::from_secs(4) * plan.options.slowness();
+        for (actions, pause) in period(&plan.options, draws) {
+            plan.steps.extend(actions.into_iter().map(|action| Step { at, action }));
+            at += pause;
+        }
+        plan.steps.push(Step { at, action: Action::HealAll });
+        plan.end = plan.end.max(at + Duration::from_secs(1));
+    }
+    plan.steps.sort_by_key(|step| step.at);
+}
+
+/// Lets some machines that may lose unsynced data also crash at one of their next file operations.
+fn add_power_cuts(plan: &mut Plan, draws: &mut RandomStream) {
+    for Step { at, action } in plan.steps.clone() {
+        if let Action::Crash(it, Keep::Torn) = action
+            && draws.chance(500_000)
+        {
+            let action = Action::Disk(it, Disk::PowerCut(draws.index(100) as u32));
+            plan.steps.push(Step { at, action });
+        }
+    }
+}
+
+/// Returns whether the cluster has all its servers soon after `healed`, and nothing follows.
+fn is_suitable(plan: &Plan, healed: Duration) -> bool {
+    use Action::{ForceRemove, Leave, Lose, Remove, Rot, SetBack, Wipe};
+    let shrinks = |it: &Action| {
+        matches!(
+            it,
+            Leave(_) | Remove(_) | ForceRemove(_) | Wipe(_) | SetBack(_) | Lose(..) | Rot(..)
+        )
+    };
+    let options = &plan.options;
+    (options.bootstrap_expect, options.level) == (0, Level::KNOWN.0)
+        && !options.has_night()
+        && plan.steps.iter().all(|step| step.at <= healed && !shrinks(&step.action))
+}
+
+/// Draws groups of steps, each with the pause after it.
+fn period(options: &Options, draws: &mut RandomStream) -> Vec<(Vec<Action>, Duration)> {
+    let servers = options.servers;
+    let first = draws.index(servers);
+    let server = |place: usize| Target::Host((first + place) % servers);
+    let (it, moment) = (server(0), draws.span(Range::micros(1_000, 1_500_000)));
+    let (part, derived) =
+        (Part::ALL[draws.index(8) % 5], [Part::History, Part::Snapshot][draws.index(2)]);
+    let while_down = |it, part, draws: &mut RandomStream| {
+        let flaw = Flaw::ALL[draws.index(Flaw::ALL.len())];
+        vec![Action::Kill(it), Action::Damage(it, part, flaw), Action::Restart(it)]
+    };
+    match draws.index(8) {
+        0 if servers >= 3 => vec![(while_down(it, part, draws), moment)],
+        // More servers than may fail: one good copy has to be enough.
+        1 if servers >= 2 => {
+            vec![(
+                (1..servers).flat_map(|at| while_down(server(at), derived, draws)).collect(),
+                moment,
+            )]
+        }
+        0 | 1 => vec![(while_down(it, Part::History, draws), moment)],
+        2 => {
+            let fault =
+                [Disk::HangIn(derived), Disk::Free(draws.index(200) as u32)][draws.index(2)];
+            vec![(vec![Action::Lead(it), Action::Disk(it, fault)], moment * 20)]
+        }
+        _ => {
+            let harm = Action::Damage(it, part, Flaw::ALL[draws.index(3)]);
+            // A new server makes the leader read what it otherwise would not.
+            let spare = Action::Restart(Target::Host(servers + options.agents));
+            let during = [harm].into_iter().chain(draws.chance(500_000).then_some(spare));
+            vec![
+                (vec![Action::Lead(it)], moment),
+                (during.collect(), REPAIRED * options.slowness()),
+                (vec![Action::Kill(it), Action::Restart(it)], moment),
+            ]
+        }
+    }
+}

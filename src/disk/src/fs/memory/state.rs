@@ -1,0 +1,179 @@
+//! The state of a simulated disk, and the faults of its operations: [`State`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Weak;
+use std::time::Duration;
+
+use super::content::Content;
+use super::names::{Inode, NameChange, Names};
+use crate::fs::interface::Stat;
+
+/// Free space of a disk without a capacity.
+const UNLIMITED: u64 = 1 << 40;
+
+/// The faults of a simulated disk.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Faults {
+    /// The size of the disk in bytes.
+    pub capacity: Option<u64>,
+    /// Whether even allocated space cannot be written, as on a full copy-on-write file system.
+    pub is_full: bool,
+    /// The file or directory in which reads fail.
+    pub failing_reads: Option<PathBuf>,
+    /// The file or directory in which writes fail.
+    pub failing_writes: Option<PathBuf>,
+    /// The file or directory in which syncs fail, and drop a part of their data.
+    pub failing_syncs: Option<PathBuf>,
+    /// The file or directory that stays in the page cache against advice, as a mapped file does.
+    pub stays_cached: Option<PathBuf>,
+}
+
+/// Returns whether a fault with this scope concerns `path`.
+pub(super) fn covers(scope: Option<&PathBuf>, path: &Path) -> bool {
+    scope.is_some_and(|scope| path.starts_with(scope))
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct State {
+    pub(super) names: Names,
+    /// The files. All other inodes are directories.
+    pub(super) files: BTreeMap<Inode, Content>,
+    last_inode: Inode,
+    /// The number of handles of each open file.
+    pub(super) open: BTreeMap<Inode, usize>,
+    pub(super) volumes: BTreeSet<PathBuf>,
+    pub(super) lock: Weak<()>,
+    /// The number of the running process. The files of earlier ones are closed.
+    pub(super) process: u64,
+    pub(super) faults: Faults,
+    /// The number of changes and syncs that succeed before the power fails.
+    pub(super) power_left: Option<u64>,
+    pub(super) is_off: bool,
+    pub(super) random: u64,
+    pub(super) now: Duration,
+}
+
+impl State {
+    /// Begins an operation that changes or syncs something.
+    pub(super) fn operate(&mut self) -> io::Result<()> {
+        self.is_off |= self.power_left == Some(0);
+        self.power_left = self.power_left.map(|left| left.saturating_sub(1));
+        if self.is_off { Err(io::Error::other("the power has failed")) } else { Ok(()) }
+    }
+
+    pub(super) fn draw(&mut self) -> u64 {
+        let next = (self.random ^ (self.random >> 29)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        std::mem::replace(&mut self.random, next.wrapping_add(0x2545_f491_4f6c_dd1d))
+    }
+
+    pub(super) fn file(&mut self, inode: Inode) -> io::Result<&mut Content> {
+        self.files.get_mut(&inode).ok_or_else(|| ErrorKind::IsADirectory.into())
+    }
+
+    pub(super) fn stat(&self, inode: Inode) -> Stat {
+        let file = self.files.get(&inode);
+        let [len, allocated] =
+            [Content::len, Content::allocated].map(|of| file.map_or(0, of) as u64);
+        let modified = Duration::from_micros(inode);
+        Stat { len, allocated, is_dir: file.is_none(), id: (0, inode), modified }
+    }
+
+    pub(super) fn used(&self) -> u64 {
+        let named = self.names.named();
+        let used =
+            self.files.iter().filter(|it| named.contains(it.0) || self.open.contains_key(it.0));
+        used.map(|(_, file)| file.allocated() as u64).sum()
+    }
+
+    pub(super) fn free(&self) -> u64 {
+        match self.faults.capacity {
+            _ if self.faults.is_full => 0,
+            Some(capacity) => capacity.saturating_sub(self.used()),
+            None => UNLIMITED,
+        }
+    }
+
+    /// Begins a write to `range` of a file, and returns the file.
+    pub(super) fn write_to(
+        &mut self,
+        inode: Inode,
+        path: &Path,
+        range: Range<usize>,
+    ) -> io::Result<&mut Content> {
+        self.operate()?;
+        if covers(self.faults.failing_writes.as_ref(), path) {
+            return Err(io::Error::other("a simulated write failed"));
+        }
+        let needed = self.file(inode)?.space_for(range) as u64;
+        if self.faults.is_full || (needed > 0 && needed > self.free()) {
+            let text = "no space is left on a simulated disk";
+            return Err(io::Error::new(ErrorKind::StorageFull, text));
+        }
+        self.file(inode)
+    }
+
+    pub(super) fn sync(&mut self, inode: Inode, path: &Path) -> io::Result<()> {
+        self.operate()?;
+        if covers(self.faults.failing_syncs.as_ref(), path) {
+            let mut bits = self.draw();
+            if let Some(file) = self.files.get_mut(&inode) {
+                file.fail_sync(&mut |len| {
+                    bits = bits.rotate_left(7);
+                    0..[0, (bits >> 40) as usize % (len + 1), len][(bits % 3) as usize]
+                });
+            }
+            return Err(io::Error::other("a simulated sync failed"));
+        }
+        match self.files.get_mut(&inode) {
+            Some(file) => file.sync(),
+            None => {
+                self.names.sync(inode);
+                self.forget_unreachable();
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn forget_unreachable(&mut self) {
+        let recoverable = self.names.recoverable();
+        self.files.retain(|it, _| recoverable.contains(it) || self.open.contains_key(it));
+    }
+
+    /// Creates a file with this content, or without one a directory.
+    pub(super) fn create(&mut self, path: &Path, content: Option<Content>) -> io::Result<Inode> {
+        if self.names.find(path).is_ok() {
+            return Err(ErrorKind::AlreadyExists.into());
+        }
+        let to = Some(self.names.entry(path)?);
+        self.operate()?;
+        self.last_inode += 1;
+        self.files.extend(content.map(|content| (self.last_inode, content)));
+        self.names.change(NameChange { inode: self.last_inode, from: None, to });
+        Ok(self.last_inode)
+    }
+
+    /// Renames a file or a directory, or without a new name removes it.
+    pub(super) fn rename(&mut self, from: &Path, to: Option<&Path>) -> io::Result<()> {
+        let inode = self.names.find(from)?;
+        if self.volumes.contains(from) || to.is_some_and(|to| self.volumes.contains(to)) {
+            return Err(ErrorKind::ResourceBusy.into());
+        }
+        let volume = |path: &Path| self.volumes.iter().rfind(|it| path.starts_with(it));
+        if to.is_some_and(|to| volume(to) != volume(from)) {
+            return Err(ErrorKind::CrossesDevices.into());
+        }
+        let replaced = to.and_then(|to| self.names.find(to).ok());
+        if replaced.is_some_and(|it| self.names.list(it).next().is_some()) {
+            return Err(ErrorKind::DirectoryNotEmpty.into());
+        }
+        let from = Some(self.names.entry(from)?);
+        let to = to.map(|to| self.names.entry(to)).transpose()?;
+        self.operate()?;
+        self.names.change(NameChange { inode, from, to });
+        Ok(())
+    }
+}

@@ -1,0 +1,305 @@
+//! Carries out the commands to the history, one at a time and without waiting: [`Worker`].
+
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use cronclave_core::history::change::Change;
+use cronclave_core::history::query::Query;
+use cronclave_core::history::store::{HistoryError, ROW_OVERHEAD, Store, View};
+use cronclave_core::id::{LogIndex, RequestId};
+
+use super::ArchiveEvent;
+use super::free_space::{Room, Space};
+use super::handle::ArchiveSnapshots;
+use super::queue::{Blocks, Command, Queue, READS_MAX};
+
+/// Idle time after which applied changes are synced.
+const COMMIT_AFTER: Duration = Duration::from_secs(1);
+
+/// Shortest time between two such syncs. Each writes some hundred kilobytes, even for one run.
+const COMMIT_EVERY: Duration = Duration::from_secs(300);
+
+/// Idle time between two steps of the store's maintenance, in which the log has the disk.
+const MAINTAIN_AFTER: Duration = Duration::from_millis(20);
+
+/// Free space that one such step needs.
+const MAINTENANCE_LEN: u64 = 8 << 20;
+
+/// After about this many bytes of changes they are synced at once, so that only little of the log
+/// has to be applied again after a crash, and the database can reuse its space.
+const COMMIT_LEN: u64 = 16 << 20;
+
+/// Upper limit of the bytes that the database writes for a byte of changes, and in addition for
+/// each group of changes: it also rewrites the pages above each record.
+const WRITTEN_PER_BYTE: u64 = 4;
+const WRITTEN_PER_GROUP: u64 = 1 << 20;
+
+/// The result of a [step](Worker::step).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Progress {
+    /// Changes were applied.
+    Applied,
+    /// Another command was carried out.
+    Done,
+    /// No command is queued.
+    Idle,
+    /// The next command waits for disk space.
+    Full,
+}
+
+/// The owner of the store.
+pub struct Worker {
+    store: Store,
+    space: Space,
+    queue: Arc<Queue>,
+    /// The command that waits for disk space. It comes before the whole queue.
+    held: Option<Command>,
+    report: Box<dyn Fn(ArchiveEvent) + Send>,
+    /// Approximate size of the changes that are not synced.
+    uncommitted: u64,
+    /// Time of the last sync while it was idle.
+    committed: Option<Duration>,
+    /// Whether the disk had enough space at the last check.
+    has_room: bool,
+}
+
+impl Worker {
+    /// Returns a worker that passes its results to `report`.
+    pub fn new(store: Store, space: Space, report: Box<dyn Fn(ArchiveEvent) + Send>) -> Self {
+        let (queue, held, uncommitted, committed) = Default::default();
+        Self { store, space, queue, held, report, uncommitted, committed, has_room: true }
+    }
+
+    /// Returns a sender of commands.
+    pub fn handle(&self) -> ArchiveSnapshots {
+        ArchiveSnapshots { queue: Arc::clone(&self.queue) }
+    }
+
+    /// Returns the store.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Returns the idle time after which [`Worker::on_idle`] has work.
+    pub(super) fn patience(&self) -> Option<Duration> {
+        match self.store.needs_maintenance() {
+            true => Some(MAINTAIN_AFTER),
+            false => (self.store.durable() != self.store.upto()).then_some(COMMIT_AFTER),
+        }
+    }
+
+    /// Carries out the next command. An error is final.
+    pub fn step(&mut self) -> Result<Progress, HistoryError> {
+        let Some(command) = self.held.take().or_else(|| self.queue.pop()) else {
+            return Ok(Progress::Idle);
+        };
+        if !self.fits(&command)? {
+            self.held = Some(command);
+            return Ok(Progress::Full);
+        }
+        match command {
+            Command::Apply { upto, changes } => {
+                self.apply(upto, &changes)?;
+                if self.queue.is_far_behind() {
+                    self.read_ahead(&[], None)?;
+                }
+                self.maintain()?;
+                return Ok(Progress::Applied);
+            }
+            Command::Read { id, query } => self.read(id, &query)?,
+            Command::Refuse { id } => {
+                self.refuse(id, format!("more than {READS_MAX} reads are waiting"));
+            }
+            // An answer fails only if the caller no longer waits.
+            Command::View { upto, reply } => drop(reply.send(Ok(self.view(upto)?))),
+            Command::Replace { upto, blocks, len, reply } => {
+                let done = self.replace(upto, blocks, len);
+                let failed = done.as_ref().err().filter(|it| ends(it)).map(ToString::to_string);
+                drop(reply.send(done));
+                failed.map_or(Ok(()), |reason| Err(HistoryError::Stopped(reason)))?;
+            }
+        }
+        Ok(Progress::Done)
+    }
+
+    fn apply(
+        &mut self,
+        upto: LogIndex,
+        changes: &[(LogIndex, Change)],
+    ) -> Result<(), HistoryError> {
+        self.store.apply(upto, changes)?;
+        (self.report)(ArchiveEvent::Kept { upto });
+        self.uncommitted += len_of(changes);
+        if self.uncommitted >= COMMIT_LEN { self.commit() } else { Ok(()) }
+    }
+
+    /// Does the work that no command asks for. `now` is the time on a monotonic clock.
+    pub fn on_idle(&mut self, now: Duration) -> Result<(), HistoryError> {
+        let is_due = self.committed.is_none_or(|at| now >= at + COMMIT_EVERY);
+        if self.look_for_room(0)? == Room::Enough && is_due {
+            self.committed = Some(now);
+            self.commit()?;
+        }
+        self.maintain()
+    }
+
+    /// Does a step of the store's maintenance, if there is any and the disk has space for it.
+    fn maintain(&mut self) -> Result<(), HistoryError> {
+        if self.queue.may_migrate.load(Ordering::Relaxed) {
+            self.store.allow_migration();
+        }
+        if self.store.needs_maintenance()
+            && self.space.room(MAINTENANCE_LEN).map_err(HistoryError::Io)? == Room::Enough
+        {
+            self.store.maintain()?;
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self) -> Result<(), HistoryError> {
+        self.store.commit()?;
+        self.uncommitted = 0;
+        Ok(())
+    }
+
+    /// Syncs the applied changes, unless the disk is full: the database would wait for space in the
+    /// middle of the work, and nothing could be read. The log keeps the changes until there is
+    /// space.
+    pub(super) fn commit_if_room(&mut self) -> Result<(), HistoryError> {
+        match self.look_for_room(0)? {
+            Room::Enough => self.commit(),
+            Room::Short(_) => Ok(()),
+        }
+    }
+
+    /// Checks whether `len` bytes of changes fit on the disk. Reports it when that changes.
+    fn look_for_room(&mut self, len: u64) -> Result<Room, HistoryError> {
+        let needed = len.saturating_mul(WRITTEN_PER_BYTE).saturating_add(WRITTEN_PER_GROUP);
+        let room = self.space.room(needed).map_err(HistoryError::Io)?;
+        let has_room = room == Room::Enough;
+        if std::mem::replace(&mut self.has_room, has_room) != has_room {
+            match &room {
+                Room::Enough => {
+                    tracing::info!("the disk has space for the execution history again");
+                }
+                Room::Short(reason) => {
+                    tracing::warn!("the disk has no space for the execution history: {reason}");
+                }
+            }
+            (self.report)(ArchiveEvent::Room(room.clone()));
+        }
+        Ok(room)
+    }
+
+    /// Reads executions. An error here is final, so it goes to the caller as well.
+    fn read(&self, id: RequestId, query: &Query) -> Result<(), HistoryError> {
+        match self.store.page(query) {
+            Ok(page) => {
+                (self.report)(ArchiveEvent::Read { id, page: Ok(page) });
+                Ok(())
+            }
+            Err(error) => {
+                self.refuse(id, error.to_string());
+                Err(error)
+            }
+        }
+    }
+
+    /// Answers the queued reads before their turn. `first` are changes that come before the whole
+    /// queue. A read that needs more than the store and the queued executions gets the `refusal`,
+    /// or waits without one.
+    fn read_ahead(
+        &self,
+        first: &[(LogIndex, Change)],
+        refusal: Option<&str>,
+    ) -> Result<(), HistoryError> {
+        let mut answered = BTreeSet::new();
+        for read in self.queue.reads(first) {
+            let id = read.id;
+            match (read.query(&self.store)?, refusal) {
+                (Some(query), _) => self.read(id, &query)?,
+                (None, Some(refusal)) => self.refuse(id, refusal.to_owned()),
+                (None, None) => continue,
+            }
+            answered.insert(id);
+        }
+        self.queue.remove(&answered);
+        Ok(())
+    }
+
+    /// Returns a view of the history. All changes up to `upto` have to be in the queue before this
+    /// command.
+    fn view(&mut self, upto: LogIndex) -> Result<View, HistoryError> {
+        self.store.apply(upto, &[])?;
+        self.commit()?;
+        self.store.view()
+    }
+
+    fn replace(&mut self, upto: LogIndex, blocks: Blocks, len: u64) -> Result<(), HistoryError> {
+        let needed = len.saturating_mul(WRITTEN_PER_BYTE).saturating_add(WRITTEN_PER_GROUP);
+        if let Room::Short(reason) = self.space.room(needed).map_err(HistoryError::Io)? {
+            return Err(HistoryError::Io(io::Error::new(ErrorKind::StorageFull, reason)));
+        }
+        self.store.replace(upto, blocks.0)?;
+        self.uncommitted = 0;
+        Ok(())
+    }
+
+    fn refuse(&self, id: RequestId, reason: String) {
+        (self.report)(ArchiveEvent::Read { id, page: Err(reason) });
+    }
+
+    /// Returns whether the disk has space for `command`. If not, reads are answered from the store
+    /// and the held changes.
+    fn fits(&mut self, command: &Command) -> Result<bool, HistoryError> {
+        let changes = match command {
+            Command::Apply { changes, .. } => &changes[..],
+            Command::View { .. } => &[],
+            Command::Read { .. } | Command::Refuse { .. } | Command::Replace { .. } => {
+                return Ok(true);
+            }
+        };
+        let Room::Short(reason) = self.look_for_room(len_of(changes))? else { return Ok(true) };
+        self.read_ahead(changes, Some(&format!("the disk is full: {reason}")))?;
+        Ok(false)
+    }
+
+    pub(super) fn fail(&self, reason: String) {
+        self.queue.stop();
+        (self.report)(ArchiveEvent::Failed { reason });
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        // Callers that wait for an answer get an error.
+        self.queue.stop();
+        // The database panics on some damage.
+        if std::thread::panicking() {
+            self.fail("the thread of the execution history has failed".into());
+        }
+    }
+}
+
+/// Whether the archive cannot continue after this error of replacing the history.
+fn ends(error: &HistoryError) -> bool {
+    match error {
+        HistoryError::Block(_) | HistoryError::NewerFormat { .. } => false,
+        HistoryError::Io(error) => error.kind() != ErrorKind::StorageFull,
+        HistoryError::Damaged(_) | HistoryError::Stopped(_) => true,
+    }
+}
+
+/// Returns the approximate size of the changes in bytes.
+fn len_of(changes: &[(LogIndex, Change)]) -> u64 {
+    let len = |change: &Change| match change {
+        Change::Put(row) => ROW_OVERHEAD + (row.output.len() + row.reason.len()) as u64,
+        Change::Forget(_) | Change::Rename { .. } => ROW_OVERHEAD,
+        Change::Did(_) => 4 * ROW_OVERHEAD,
+    };
+    changes.iter().map(|(_, change)| len(change)).sum()
+}
