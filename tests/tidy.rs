@@ -349,6 +349,23 @@ fn src_holds_only_crates_of_the_usual_form() {
     report(rule, "Move it into a crate, or make it one and add it to default-members", &broken);
 }
 
+/// A library of the tests turns that feature on for all crates, so only `cargo build` would fail.
+#[test]
+fn crates_that_read_the_clock_of_chrono_ask_for_it() {
+    let readers = files()
+        .into_iter()
+        .filter(|it| it.path.starts_with("src/") && it.text.contains("Utc::now"));
+    let manifests =
+        readers.filter_map(|it| Some(format!("{}/Cargo.toml", it.path.split_once("/src/")?.0)));
+    let lacks =
+        |path: &String| !fs::read_to_string(root().join(path)).unwrap().contains("[\"now\"]");
+    report(
+        "A crate names the features that it uses",
+        "Add the feature now to chrono",
+        &manifests.filter(lacks).collect::<Vec<_>>(),
+    );
+}
+
 /// To look for examples takes seconds in each crate, so only the package `cronclave` does it.
 #[test]
 fn examples_are_where_they_run() {
