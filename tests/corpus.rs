@@ -33,6 +33,12 @@ fn no_kept_fate_of_a_cluster_breaks_a_rule() {
 }
 
 #[test]
+#[cfg(feature = "server")]
+fn no_kept_fault_of_a_disk_loses_data() {
+    replay("storage", 4, cronclave_disk::fuzzing::storage);
+}
+
+#[test]
 fn mutations_keep_the_steps_of_a_cluster_whole() {
     let mut input = Vec::new();
     for seed in 0..1_000 {

@@ -280,6 +280,8 @@ fn a_cluster_goes_on_without_the_leader_whose_disk_is_full() {
     load.check(&cluster, successor);
 
     assert_eq!(cluster.get(full, "/v1/jobs?stale&_end=1").map(|answer| answer.status), Some(200));
+    // It has handed over when its history had no room. Its log fills later.
+    wait("a full log", || cluster.get(full, "/v1/jobs?_end=1").filter(|it| it.status == 507));
     load.stop();
     let ready = wait("an answer", || cluster.get(full, "/health?ready"));
     assert_eq!((ready.status, &ready.json()["code"]), (503, &Value::from("disk_full")));

@@ -11,7 +11,7 @@ use crate::lives::{data, id, job, replaced};
 
 const SMALL: [&str; 2] = ["--snapshot-after", "16KiB"];
 
-fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+pub(crate) fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let all = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     all.filter(|path| path.extension().is_some_and(|it| it == extension)).collect()
 }
@@ -21,9 +21,11 @@ fn truncate(path: &Path, len: u64) {
     file.and_then(|file| file.set_len(len)).expect("the file is ours");
 }
 
-fn exit_code(words: &str, dir: &Path) -> Option<i32> {
+pub(crate) fn exit_code(words: &str, dir: &Path) -> Option<i32> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cronclave"));
-    command.args(words.split(' ')).arg(dir).output().expect("it starts").status.code()
+    let output = command.args(words.split(' ')).arg(dir).output().expect("it starts");
+    eprintln!("{words}: {}", String::from_utf8_lossy(&output.stderr));
+    output.status.code()
 }
 
 fn await_snapshot(cluster: &Cluster, node: usize) {
@@ -33,7 +35,7 @@ fn await_snapshot(cluster: &Cluster, node: usize) {
     wait("a snapshot", || files(&data(cluster, node).join("snapshots"), "snap").pop());
 }
 
-fn assert_has(cluster: &Cluster, node: usize, job: &str) {
+pub(crate) fn assert_has(cluster: &Cluster, node: usize, job: &str) {
     let read = || cluster.get(node, &format!("/v1/jobs/{job}")).filter(|it| it.status < 500);
     assert_eq!(wait("an answer", read).status, 200, "{job}");
 }
@@ -109,7 +111,7 @@ fn single_server_with_a_truncated_log_stops_until_the_loss_is_accepted() {
 
 /// Runs the job `loud` until the snapshots of all servers leave the history out. Returns the number
 /// of its executions.
-fn fill_history(cluster: &Cluster) -> usize {
+pub(crate) fn fill_history(cluster: &Cluster) -> usize {
     let mut loud = job("loud");
     loud["executor_config"]["command"] = json!("printf %0250000d 1");
     loud["tags"] = json!({ "dc": "dc1:1" });
@@ -120,13 +122,14 @@ fn fill_history(cluster: &Cluster) -> usize {
     };
     let is_enough = |runs: &usize| {
         cluster.post(0, "/v1/jobs/loud/run", "");
-        await_history(cluster, 0, *runs);
+        // A follower that falls behind would need a snapshot with the history.
+        (0..3).for_each(|node| await_history(cluster, node, *runs));
         *runs > 20 && (0..3).all(is_small)
     };
     (1..80).find(is_enough).expect("snapshots stop growing with the history")
 }
 
-fn await_history(cluster: &Cluster, node: usize, runs: usize) {
+pub(crate) fn await_history(cluster: &Cluster, node: usize, runs: usize) {
     wait("all executions", || {
         let all =
             cluster.get(node, "/v1/jobs/loud/executions?output_size_limit=1&_end=100")?.json();
@@ -154,12 +157,10 @@ fn large_history_is_restored_or_fetched_from_a_peer_or_given_up_by_the_operator(
     cluster.spawn(2);
     await_history(&cluster, 2, runs);
 
-    // What it has put aside is all that would be left if every server had lost its history.
-    let aside = replaced(&cluster, 2).pop().expect("it has rejoined");
+    assert!(replaced(&cluster, 2).is_empty());
+
     (0..3).for_each(|node| cluster.kill(node));
-    fs::rename(aside, cluster.path("aside")).expect("the directory is ours");
-    fs::remove_dir_all(&third).expect("the directory is ours");
-    fs::rename(cluster.path("aside"), &third).expect("the directory is ours");
+    fs::remove_file(third.join(file)).expect("the file is ours");
     let recover = format!("raft recover --unsafe --yes {}", cluster.nodes[2].name);
     assert_eq!(exit_code(&recover, &third), Some(0));
     cluster.spawn(2);

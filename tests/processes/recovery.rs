@@ -182,7 +182,7 @@ fn a_peers_file_means_the_same_recovery_and_is_carried_out_once() {
 }
 
 #[test]
-fn a_server_with_a_damaged_log_is_refused_repaired_and_comes_back_as_a_new_one() {
+fn a_server_with_a_damaged_log_is_inspected_repaired_and_comes_back_as_a_new_one() {
     let mut cluster = Cluster::start(3, 0);
     cluster.put_job(0, &job("kept"));
     let node = (cluster.leader() + 1) % 3;
@@ -204,16 +204,11 @@ fn a_server_with_a_damaged_log_is_refused_repaired_and_comes_back_as_a_new_one()
     let dir = data(&cluster, node).display().to_string();
     let name = cluster.nodes[node].name.clone();
 
-    cluster.spawn(node);
-    assert_eq!(cluster.wait_exit(node).code(), Some(3));
-    let log = cluster.log(node);
-    let named = format!("`cronclave log repair {dir}`");
-    assert!(log.contains("log segment 1 is damaged at byte") && log.contains(&named), "{log}");
     let said = expect(3, &["log", "verify", &dir]);
     assert!(said.contains("DAMAGED") && said.contains("segment 1, byte"), "{said}");
     let said = expect(0, &["log", "inspect", &dir]);
-    assert!(said.contains(&format!("To repair it: cronclave log repair {dir}")), "{said}");
-    assert!(said.contains("A single server needs a backup"), "{said}");
+    assert!(said.contains(&format!("instead: cronclave log repair {dir}")), "{said}");
+    assert!(said.contains(&format!("raft recover {dir} --unsafe")), "{said}");
     let said = expect(0, &["log", "inspect", "--json", &dir]);
     let seen: Value = serde_json::from_str(&said).unwrap_or_else(|e| panic!("{e}: {said}"));
     assert_eq!(seen["damage"][0]["segment"], 1, "{said}");

@@ -110,6 +110,10 @@ fn hash_output(output: &Output) -> (&'static str, Hash) {
         }
         Output::Reply { id, reply } => ("reply", hash_reply(reply).word(id.0)),
         Output::Event(event) => ("event", hash_event(event)),
+        Output::Repair(task) => {
+            ("repair", Hash::of(&format!("{:?}", std::mem::discriminant(task))))
+        }
+        Output::Restart => ("restart", Hash::default()),
         Output::Stopped => ("stopped", Hash::default()),
         Output::Reincarnate { reason, cluster, join } => {
             ("new-identity", Hash::of(&(reason, cluster, join)))

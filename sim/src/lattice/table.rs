@@ -3,7 +3,7 @@
 //! With as many failed servers as tolerated, the leader among them, the others work. With one more,
 //! the cluster stops. In both cases every checker watches that nothing is lost or invented.
 
-use cronclave_sim_engine::plan::{Action, Disk, Files, Keep, Plan, Target, Way};
+use cronclave_sim_engine::plan::{Action, Disk, Files, Flaw, Keep, Part, Place, Plan, Target, Way};
 use cronclave_sim_engine::run::World;
 
 use super::disks::{NOTICED, SWAPPED};
@@ -25,16 +25,22 @@ pub enum Outage {
     FilesLost,
     /// The server runs, but its syncs never end.
     DiskHangs,
+    /// The server starts with a flipped bit in the middle of its log.
+    BitRot,
+    /// The server runs, but its disk takes no more bytes.
+    DiskFull,
 }
 
 impl Outage {
     /// All of them, with their headings.
-    pub const ALL: [(Self, &str); 5] = [
+    pub const ALL: [(Self, &str); 7] = [
         (Self::Crashed, "crashed"),
         (Self::Partitioned, "partitioned"),
         (Self::Wiped, "wiped"),
         (Self::FilesLost, "files lost"),
         (Self::DiskHangs, "disk hangs"),
+        (Self::BitRot, "bit rot"),
+        (Self::DiskFull, "disk full"),
     ];
 }
 
@@ -62,6 +68,9 @@ pub fn verify(size: usize, outage: Outage) -> Result<Cell, String> {
     if most > 0 && matches!(outage, Outage::Wiped | Outage::FilesLost) {
         plans.push(only_copies(script("only-copies"), size, outage));
     }
+    if outage == Outage::BitRot {
+        plans.push(rot_while_running(script("running"), everyone));
+    }
     for plan in plans {
         let verdict = stored::judge(&plan, World::Madsim, "replay FILE");
         verdict.map_err(|error| format!("{error}\nFILE:\n{plan}"))?;
@@ -81,16 +90,16 @@ fn within(mut script: Script, everyone: Places, count: usize, outage: Outage) ->
 
 fn beyond(mut script: Script, everyone: Places, count: usize, outage: Outage) -> Plan {
     let failed = everyone.first(count);
-    let loses_data = matches!(outage, Outage::Wiped | Outage::FilesLost);
+    let loses_data = matches!(outage, Outage::BitRot | Outage::Wiped | Outage::FilesLost);
     if loses_data {
         script.crash(failed, Keep::All);
         script.each(failed, Action::Image);
     }
     fail(&mut script, failed, outage);
     match outage {
-        Outage::DiskHangs => script.read_only(everyone),
+        Outage::DiskHangs | Outage::DiskFull => script.read_only(everyone),
         Outage::Crashed | Outage::Partitioned => script.still(everyone.without(failed)),
-        Outage::Wiped | Outage::FilesLost => script.still(everyone),
+        Outage::Wiped | Outage::FilesLost | Outage::BitRot => script.still(everyone),
     }
     if loses_data {
         // An operator finds the data again, so that the run can end.
@@ -123,10 +132,29 @@ fn only_copies(mut script: Script, size: usize, outage: Outage) -> Plan {
     script.into_plan()
 }
 
+/// A bit flips in each file of all servers while they run. They repair that before they restart, so
+/// none of them counts as failed.
+fn rot_while_running(mut script: Script, everyone: Places) -> Plan {
+    // The history is rebuilt from the log, so it has to be first.
+    for parts in [&[Part::History][..], &[Part::Log, Part::Superblock, Part::NodeFile]] {
+        for part in parts {
+            script.each(everyone, |it| Action::Damage(it, *part, Flaw::Bit));
+        }
+        script.wait(NOTICED * 2);
+    }
+    script.crash(everyone, Keep::All);
+    script.restart(everyone);
+    script.progress(everyone);
+    script.into_plan()
+}
+
 /// Lets servers fail. Those that lose data start again.
 fn fail(script: &mut Script, failed: Places, outage: Outage) {
     const LOST: [Files; 4] = [Files::Log, Files::SegmentEnd, Files::Superblock, Files::NodeFile];
     let first = script.draws.index(LOST.len());
+    if outage == Outage::BitRot {
+        script.crash(failed, Keep::All);
+    }
     for (place, it) in failed.iter().map(|place| (place, Target::After(place))) {
         script.act(match outage {
             Outage::Crashed => Action::Crash(it, Keep::None),
@@ -134,12 +162,14 @@ fn fail(script: &mut Script, failed: Places, outage: Outage) {
             Outage::Wiped => Action::Wipe(it),
             Outage::FilesLost => Action::Lose(it, LOST[(first + place) % LOST.len()]),
             Outage::DiskHangs => Action::Disk(it, Disk::Hang),
+            Outage::BitRot => Action::Rot(it, Place::Middle),
+            Outage::DiskFull => Action::Disk(it, Disk::Full),
         });
     }
     match outage {
         Outage::Crashed | Outage::Partitioned => {}
-        Outage::DiskHangs => script.wait(NOTICED),
-        Outage::Wiped | Outage::FilesLost => {
+        Outage::DiskHangs | Outage::DiskFull => script.wait(NOTICED),
+        Outage::Wiped | Outage::FilesLost | Outage::BitRot => {
             script.wait(SWAPPED);
             script.restart(failed);
         }

@@ -55,6 +55,9 @@ pub enum End {
     },
     /// The node could not continue, for this reason.
     Halted(String),
+    /// It has repaired its files, and has to start again.
+    #[doc(hidden)]
+    Repaired,
 }
 
 /// Channels that bring the node's inputs.
@@ -444,6 +447,8 @@ impl World for TokioWorld {
                 self.feed.publish(event);
                 self.has_told = true;
             }
+            Output::Repair(task) => self.ask(|archive| archive.snapshots().repair(task)),
+            Output::Restart => self.end = Some(End::Repaired),
             Output::Stopped => self.end = Some(End::Stopped),
             Output::Rehome { cluster, join } => self.end = Some(End::Rehomed { cluster, join }),
             Output::Reincarnate { reason, cluster, join } => {

@@ -19,7 +19,6 @@ use std::time::{Duration, Instant};
 use cronclave_config::settings::MailTls;
 use cronclave_config::{AgentConfig, Mode};
 use cronclave_consensus::codec::log::LogReader;
-use cronclave_consensus::consensus::BootOptions;
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::dispatch::leader::Patience;
 use cronclave_core::driver::{Turn, World, turn};
@@ -108,11 +107,11 @@ async fn serve(config: AgentConfig, workers: &Handle, busy: &Arc<Busy>) -> Resul
     let limits = process_limits::raise();
     workers.spawn(exec::reap_orphans());
     let mut signals = Signals::new()?;
-    let mut known = Vec::new();
+    let (mut known, mut damage) = (Vec::new(), 0);
     loop {
-        match live(&config, (workers, busy), signals, &known, &limits).await? {
+        match live(&config, (workers, busy), signals, (&known, damage), &limits).await? {
             Life::Over => return Ok(()),
-            Life::Again(next, join) => (signals, known) = (next, join),
+            Life::Again(next, join, found) => (signals, known, damage) = (next, join, found),
         }
     }
 }
@@ -121,8 +120,9 @@ async fn serve(config: AgentConfig, workers: &Handle, busy: &Arc<Busy>) -> Resul
 enum Life {
     /// The process ends.
     Over,
-    /// The node starts again with these signal handlers, and these addresses to join.
-    Again(Signals, Vec<String>),
+    /// The node starts again with these signal handlers, these addresses to join, and this count of
+    /// the damage that it has found, which a repair must not hide from the metrics.
+    Again(Signals, Vec<String>, u64),
 }
 
 /// Runs the node once, from opening its data directory to its end. `known` are addresses where
@@ -132,12 +132,12 @@ async fn live(
     config: &AgentConfig,
     (workers, busy): (&Handle, &Arc<Busy>),
     mut signals: Signals,
-    known: &[String],
+    (known, damage): (&[String], u64),
     limits: &Inherited,
 ) -> Result<Life, ExitError> {
     let sockets = Sockets::bind(config).await?;
     let reserve = Reserve::of(&config.data_dir);
-    let started = open_data(config, &reserve, &mut signals).await?;
+    let started = open_data(config, &reserve, &mut signals, damage).await?;
     let (counters, entries) = (started.log.counters(), started.log.reader());
     let (disk_done, disk) = mpsc::channel(QUEUE_LEN_MAX);
     let (net_events, net) = mpsc::channel(QUEUE_LEN_MAX);
@@ -146,10 +146,11 @@ async fn live(
     let (control_in, control) = mpsc::channel(16);
     let (archive_events, archive) = mpsc::channel(QUEUE_LEN_MAX);
     let (snapshot_events, snapshots) = mpsc::channel(QUEUE_LEN_MAX);
-    let (kept, dir) = (config.history, &started);
-    let start = move || server_storage::start(dir, kept, &archive_events, &snapshot_events);
+    let (kept, dir, to) = (config.history, &started, &control_in);
+    let start = move || server_storage::start(dir, kept, &archive_events, &snapshot_events, to);
     let start = move || config.server.then(&start).transpose();
     let storage = with_space(&reserve, &mut signals, start).await?;
+    let _scrubbing = server_storage::scrub(config, &started, storage.as_ref(), &control_in)?;
     let Started { mut data, recovered, log, .. } = started;
     let writer = start_disk(log, disk_done)?;
     let history = storage.as_ref().and_then(|storage| storage.archive.found());
@@ -162,8 +163,7 @@ async fn live(
     let terms = terms(config, data.id(), limits, vault.clone());
     let executor = executor(config, &data, terms, exec_events, workers).await;
     let inputs = InputChannels { disk, archive, snapshots, net, exec, calls, control };
-    let running = executor.clone();
-    let world = TokioWorld::new(inputs, links, writer, storage, executor, Arc::clone(&counters));
+    let world = TokioWorld::new(inputs, links, writer, storage, executor.clone(), counters.clone());
     let auth = Arc::new(with_space(&reserve, &mut signals, || http_auth(config, &data)).await?);
     let notifier = notifier(config, vault.clone(), node.clone(), control_in.clone(), workers)?;
     let mut world = world
@@ -179,10 +179,10 @@ async fn live(
     let http = http_config(config, &observed, auth, vault, notifier)?;
     let node_config = node_config(config, &data, known);
     tell_start(config, &node_config, &data);
-    let (now, policy) = (World::now(&mut world), policy(config, &data, &running));
+    let (now, policy) = (World::now(&mut world), policy(config, &data, &executor));
     let offer = policy.zone_rules.clone().map(|rules| (node.clone(), rules));
     let state = with_space(&reserve, &mut signals, || Ok(data.state_of(&recovered)?)).await?;
-    let mut machine = boot(node_config, (recovered, state, entries), history, policy, now)?;
+    let mut machine = boot(node_config, recovered, state, history, entries, policy, now)?;
     let tls = https::acceptor(config, &trust, resources.https.clone())?;
     sockets.http.publish(config);
     let servers = HttpServers::start(sockets.http, tls, entry, node, http, workers);
@@ -197,7 +197,7 @@ async fn live(
     // Signal handlers for a next incarnation. They record signals from here on, so that none is
     // missed.
     let (next, keys, cert) = (Signals::new()?, Arc::clone(&trust), resources.https.clone());
-    let watcher = tokio::spawn(signals.watch(config.clone(), keys, cert, running, control_in));
+    let watcher = tokio::spawn(signals.watch(config.clone(), keys, cert, executor, control_in));
     let first = First::take();
     let end = drive(&mut machine, &mut world, &mut data, &trust).await;
     drop(first);
@@ -215,6 +215,7 @@ async fn open_data(
     config: &AgentConfig,
     reserve: &Reserve,
     signals: &mut Signals,
+    earlier_damage: u64,
 ) -> Result<Started, ExitError> {
     recover_if_told(config)?;
     let dir = DiskPath::real(&config.data_dir);
@@ -226,7 +227,9 @@ async fn open_data(
             error: open_error(config, error),
         })
     };
-    with_space(reserve, signals, open).await
+    let started = with_space(reserve, signals, open).await?;
+    started.data.count_damage(earlier_damage);
+    Ok(started)
 }
 
 fn tell_rejoin(reason: &str, aside: &std::path::Path) {
@@ -281,6 +284,7 @@ fn runs_jobs(config: &AgentConfig) -> bool {
 fn policy(config: &AgentConfig, data: &DataDir, executor: &Executor) -> Policy {
     let mut policy = Policy::default();
     policy.last_peers = data.peers().to_vec();
+    policy.repairs = Some(server_storage::scrub_interval(config));
     policy.dials_out = sockets::dials_out(config);
     policy.holds_level = config.upgrade_hold;
     policy.runs_jobs = runs_jobs(config);
@@ -442,6 +446,7 @@ fn http_auth(config: &AgentConfig, data: &DataDir) -> Result<HttpAuth, StepError
 /// Cleans up after a node has ended, and returns what follows. `next` are the signal handlers for
 /// the next incarnation.
 fn what_follows(end: End, stop: Stop, data: DataDir, next: Signals) -> Result<Life, ExitError> {
+    let damage = data.count_damage(matches!(end, End::Reborn { .. }).into());
     match end {
         End::Stopped if stop == Stop::Hurried => Err(ExitError::Environment(
             "stopped by a second signal before all runs had ended".to_owned(),
@@ -452,12 +457,16 @@ fn what_follows(end: End, stop: Stop, data: DataDir, next: Signals) -> Result<Li
         }
         End::Reborn { reason, cluster, join } => {
             tell_rejoin(&reason, &data.put_aside(cluster)?);
-            Ok(Life::Again(next, join))
+            Ok(Life::Again(next, join, damage))
         }
         End::Rehomed { cluster, join } => {
             rehome(data, cluster)?;
             tracing::info!(%cluster, "this agent moves to its recovered cluster, with its runs");
-            Ok(Life::Again(next, join))
+            Ok(Life::Again(next, join, damage))
+        }
+        End::Repaired => {
+            tracing::info!("fetched a snapshot from another server, and starts again with it");
+            Ok(Life::Again(next, Vec::new(), damage))
         }
         End::Halted(reason) => Err(ExitError::Environment(format!(
             "the node has stopped because of an error: {reason}"
@@ -515,6 +524,7 @@ fn save_facts(
     data: &mut DataDir,
     peers_at: &mut Instant,
 ) -> Result<(), DataDirError> {
+    data.repair_node_file()?;
     if Instant::now() >= *peers_at
         && let Some(peers) = node.other_voters()
     {
@@ -563,13 +573,16 @@ fn recover_if_told(config: &AgentConfig) -> Result<(), ExitError> {
 /// execution history contains.
 fn boot(
     config: NodeConfig,
-    (recovered, mut state, entries): (Recovered, Box<dyn Read>, LogReader),
+    recovered: Recovered,
+    mut state: Box<dyn Read>,
     history: Option<LogIndex>,
+    log: LogReader,
     policy: Policy,
     now: Now,
 ) -> Result<Node, ExitError> {
     let seed = rand::rng().random();
-    let options = BootOptions::default().replaying_through(history).with_log(Some(entries));
+    let options = Started::boot_options(log).replaying_through(history);
+
     let node =
         Node::boot_with(config, seed, &recovered, options.with_snapshot_state(&mut state), now);
     let mut node = node.map_err(|error| match error {

@@ -308,6 +308,9 @@ settings! {
     /// Number of log entries that are kept after a snapshot.
     /// Whichever of this and log-keep-size is reached first counts.
     log_keep_entries: Count = "500000";
+    /// Pause between two checks of all files for damage; 0 for none.
+    /// Servers with the same value also compare digests of their data this often.
+    scrub_interval: Duration<0> = "1h";
     /// Size of the log without a snapshot at which writes are rejected.
     /// At least twice snapshot-after.
     log_max_size: Size<{ 32 * KIB }, LOG_SIZE_MAX> = "1GiB";

@@ -25,8 +25,8 @@ const FORMAT: u64 = 1;
 /// File name of the list.
 pub(super) const FILE: &str = "moves.json";
 
-/// Largest number of renames in a list. A repair needs about ten.
-const MOVES_MAX: usize = 64;
+/// Largest number of renames in a list. A repair needs one for each file on a volume.
+const MOVES_MAX: usize = 1 << 20;
 
 /// Renames in order. All paths are relative to the data directory.
 #[derive(Debug, Default)]
@@ -54,10 +54,49 @@ struct FormatOnly {
     format: u64,
 }
 
+/// Returns the path of `part` among the files that are kept under the name `set`, or without one
+/// among those in use. Nothing can be renamed out of a volume, so it holds its own sets.
+pub(super) fn place(dir: &DiskPath, part: &str, set: Option<&str>) -> String {
+    match set {
+        None => part.to_owned(),
+        Some(set) if is_volume(dir, part) => format!("{part}/{set}"),
+        Some(set) => format!("{set}/{part}"),
+    }
+}
+
+fn is_volume(dir: &DiskPath, part: &str) -> bool {
+    dir.join(part).is_dir() && dir.join(part).is_volume()
+}
+
 impl Renames {
     /// Adds a rename of `from` to `to`. It is skipped if `from` does not exist at that time.
     pub(super) fn add(&mut self, from: &str, to: &str) {
         self.moves.push(Move { from: from.to_owned(), to: to.to_owned() });
+    }
+
+    /// Adds the renames that take `part` from one [set](place) to another.
+    pub(super) fn add_part(
+        &mut self,
+        dir: &DiskPath,
+        part: &str,
+        from: Option<&str>,
+        to: Option<&str>,
+    ) -> Result<(), DataDirError> {
+        let (from, to) = (place(dir, part, from), place(dir, part, to));
+        // After a crash the renames are repeated, and must not take a new file away.
+        if !dir.join(&from).exists() {
+            return Ok(());
+        }
+        if !is_volume(dir, part) {
+            self.add(&from, &to);
+            return Ok(());
+        }
+        for file in dir.join(&from).list().map_err(DataDirError::Io)? {
+            if !file.is_dir() && !file.name().is_empty() {
+                self.add(&format!("{from}/{}", file.name()), &format!("{to}/{}", file.name()));
+            }
+        }
+        Ok(())
     }
 
     /// Performs all renames. The caller holds the directory's lock, and everything that is moved is

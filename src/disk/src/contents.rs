@@ -2,9 +2,8 @@
 
 use std::io;
 
-use cronclave_core::codec::log::{LogLimits, Recovery, SegmentNumber, survey_segment};
-use cronclave_core::codec::log::{Owner, recover};
-use cronclave_core::codec::startup::{Contents, StartError, StoredNode};
+use cronclave_core::codec::log::{SegmentNumber, survey_segment};
+use cronclave_core::codec::startup::{Contents, StoredNode};
 use cronclave_core::id::{ClusterId, LogIndex};
 
 use super::files::{self, SEGMENT};
@@ -21,14 +20,15 @@ pub(super) fn list(dir: &DiskPath, node: Option<StoredNode>) -> io::Result<Conte
     let mut contents = Contents::default();
     contents.node = node;
     // First, so that it is not ahead of the log of a running node.
-    contents.superblock = dir.join(SUPERBLOCK_FILE).read(SUPERBLOCK_LEN_MAX)?;
+    contents.superblock = files::read_start(&dir.join(SUPERBLOCK_FILE), SUPERBLOCK_LEN_MAX)?;
     if dir.join(LOG_DIR).is_dir() {
         for (number, path) in files::list(&dir.join(LOG_DIR), SEGMENT)? {
             let file = path.stat()?;
             contents.segments.insert(SegmentNumber(number), file.len);
         }
     }
-    let has_files = |part| dir.join(part).list().is_ok_and(|it| !it.is_empty());
+    // A volume has directories of its own, such as `lost+found`.
+    let has_files = |part| dir.join(part).list().is_ok_and(|it| it.iter().any(|it| !it.is_dir()));
     contents.has_other_files = [LOG_DIR, SNAPSHOT_DIR].into_iter().any(has_files)
         || dir.join(HISTORY_DIR).join(HISTORY_FILE).exists()
         || dir.join(NODE_FILE).exists();
@@ -48,19 +48,6 @@ pub(super) fn history_lost_at(dir: &DiskPath) -> io::Result<Option<LogIndex>> {
     }
 }
 
-/// Returns what a start with these contents of `dir` would find. Changes nothing.
-pub(super) fn examine(
-    dir: &DiskPath,
-    contents: &Contents,
-) -> io::Result<Result<Recovery, StartError>> {
-    let (log, snapshots) = (dir.join(LOG_DIR), dir.join(SNAPSHOT_DIR));
-    let newest = match snapshots.is_dir() {
-        true => snapshot_files::newest(&snapshots, snapshot_files::Keep::State)?.0,
-        false => None,
-    };
-    contents.examine(LogLimits::default(), |segment| log_files::read_segment(&log, segment), newest)
-}
-
 /// Returns the cluster of the node, even if only a segment still names it.
 pub(super) fn cluster(dir: &DiskPath, contents: &Contents) -> Option<ClusterId> {
     let named_by = |segment: &SegmentNumber| {
@@ -68,16 +55,4 @@ pub(super) fn cluster(dir: &DiskPath, contents: &Contents) -> Option<ClusterId> 
         survey_segment(*segment, &bytes, None, |_, _, _| ()).header?.cluster
     };
     contents.cluster().or_else(|| contents.segments.keys().rev().find_map(named_by))
-}
-
-/// Returns the content of log and snapshot, whatever the other files say; `None` if the log is
-/// damaged. Changes nothing.
-pub fn read_log(dir: &DiskPath, owner: Owner) -> Option<Recovery> {
-    let (log, snapshots) = (dir.join(LOG_DIR), dir.join(SNAPSHOT_DIR));
-    let newest =
-        snapshot_files::newest(&snapshots, snapshot_files::Keep::State).unwrap_or_default().0;
-    let segments = files::list(&log, SEGMENT).unwrap_or_default();
-    let segments: Vec<SegmentNumber> = segments.into_keys().map(SegmentNumber).collect();
-    let load = |segment| log_files::read_segment(&log, segment);
-    recover(owner, LogLimits::default(), &segments, load, newest).ok()
 }

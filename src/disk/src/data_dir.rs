@@ -9,24 +9,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use cronclave_core::codec::log::{DamageReason, LOG_FORMAT, LogLimits, Recovery};
-use cronclave_core::codec::record::{Recovered, Snapshot};
-use cronclave_core::codec::snapshot;
-use cronclave_core::codec::snapshot::{Origin, SnapshotDamage, SnapshotFile};
-use cronclave_core::codec::startup::{DataLoss, StartError};
+use cronclave_core::codec::record::Recovered;
+use cronclave_core::codec::snapshot::{Origin, SnapshotFile};
+use cronclave_core::codec::startup::{Contents, DataLoss, StartError};
 use cronclave_core::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
 use cronclave_core::state::level::Level;
 
 use super::atomic_renames;
 use super::error::DataDirError;
+use super::examination::{Examination, place_of};
 use super::files::{self, TEMPORARY};
+use super::findings::Findings;
 use super::fs::{DiskPath, Lock};
 use super::log_files::{self, LogFiles};
 use super::names::{
-    HISTORY_DIR, LOCK_FILE, LOG_DIR, NEXT_FILE, NODE_FILE, PROBE_FILE, SNAPSHOT_DIR,
-    SUPERBLOCK_FILE,
+    DAMAGED_SNAPSHOT, HISTORY_DIR, LOCK_FILE, LOG_DIR, NEXT_FILE, NODE_FILE, PROBE_FILE,
+    SNAPSHOT_DIR, SUPERBLOCK_FILE,
 };
 use super::node_file::{NodeFacts, new_facts, read_node, write_node};
-use super::snapshot_files::{self, Blocks, Damaged, Keep, SnapshotFiles};
+use super::snapshot_files::{self, Blocks, Keep, SnapshotFiles};
 use super::{contents, format_check, replaced_data};
 
 /// Number of bytes that are written to check whether the disk is writable: more than a start needs.
@@ -36,6 +37,17 @@ const PROBE_LEN: usize = 64 << 10;
 /// at a start. A failed sync concerns no older ones.
 const RECENT_SEGMENTS: usize = 2;
 
+/// What a recovery returns, and what it demands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reading {
+    /// The whole log, with its entries.
+    Entries,
+    /// The whole log and the history. The entries stay on the disk.
+    InPlace,
+    /// Only what the node has promised. The entries stay on the disk.
+    Promised { expects_peers: bool },
+}
+
 /// A data directory that this process has locked. The lock is released when this and all its
 /// [`LogFiles`] are dropped.
 #[derive(Debug)]
@@ -44,6 +56,7 @@ pub struct DataDir {
     lock: Lock,
     node: NodeFacts,
     log_limits: LogLimits,
+    pub(super) findings: Arc<Findings>,
     /// Whether a recovery has written the first superblock, which `node` does not say yet.
     wrote_superblock: AtomicBool,
     /// Receives the facts with new peers, when they are stored in the background.
@@ -108,6 +121,7 @@ impl DataDir {
             log_limits: LogLimits::default(),
             wrote_superblock: AtomicBool::new(false),
             storing: None,
+            findings: Arc::default(),
         })
     }
 
@@ -124,7 +138,7 @@ impl DataDir {
     /// If the log is damaged or has a newer format, and then nothing in the directory was changed;
     /// or if it cannot be read or repaired.
     pub fn recover(&self) -> Result<(Recovered, LogFiles), DataDirError> {
-        self.recover_keeping(Keep::State, false)
+        self.recover_keeping(Keep::State, Reading::Entries)
     }
 
     /// Like [`DataDir::recover`], but the state of the snapshot stays on the disk: see
@@ -133,14 +147,30 @@ impl DataDir {
     /// # Errors
     /// As [`DataDir::recover`].
     pub fn recover_without_state(&self) -> Result<(Recovered, LogFiles), DataDirError> {
-        self.recover_keeping(Keep::NoState, false)
+        self.recover_keeping(Keep::NoState, Reading::Entries)
     }
 
     /// Like [`DataDir::recover_without_state`], but the entries stay on the disk too: see
     /// [`LogFiles::reader`]. It also fails if the only copy of the history is lost.
     #[doc(hidden)]
     pub fn recover_in_place(&self) -> Result<(Recovered, LogFiles), DataDirError> {
-        self.recover_keeping(Keep::NoState, true)
+        self.recover_keeping(Keep::NoState, Reading::InPlace)
+    }
+
+    /// Like [`DataDir::recover_in_place`], for a node that repairs its derived data.
+    pub(super) fn recover_promised(
+        &self,
+        expects_peers: bool,
+    ) -> Result<(Recovered, LogFiles), DataDirError> {
+        self.recover_keeping(Keep::NoState, Reading::Promised { expects_peers })
+    }
+
+    /// Adds `more` to the count of the damage that was found, and returns the sum.
+    #[doc(hidden)]
+    pub fn count_damage(&self, more: u64) -> u64 {
+        let mut known = self.findings.get();
+        known.found += more;
+        known.found
     }
 
     /// Returns a reader of the state in the recovered snapshot. It is empty if there is none.
@@ -157,28 +187,46 @@ impl DataDir {
     fn recover_keeping(
         &self,
         keep: Keep,
-        is_in_place: bool,
+        reading: Reading,
     ) -> Result<(Recovered, LogFiles), DataDirError> {
         let (log_dir, snapshot_dir) = (self.path.join(LOG_DIR), self.path.join(SNAPSHOT_DIR));
         let mut found =
             contents::list(&self.path, Some(self.node.stored())).map_err(DataDirError::Io)?;
-        if is_in_place {
-            found.leaves_entries = true;
+        found.leaves_entries = reading != Reading::Entries;
+        if reading == Reading::InPlace {
             found.history_lost_at =
                 contents::history_lost_at(&self.path).map_err(DataDirError::Io)?;
         }
-        let snapshot = self.newest_snapshot(&snapshot_dir, keep)?;
         // The page cache may show data that a failed sync has dropped. Only what the disk has
         // counts.
         for segment in found.segments.keys().rev().take(RECENT_SEGMENTS) {
             log_files::forget_cached(&log_dir, *segment).map_err(DataDirError::Io)?;
         }
-        let load = |segment| log_files::read_segment(&log_dir, segment);
-        let recovery = found.examine(self.log_limits, load, snapshot).map_err(DataDirError::Io)?;
+        let seen = Examination::new(&self.path, found.clone(), self.log_limits, keep)
+            .map_err(DataDirError::Io)?;
+        if let Some((path, found)) = seen.newer_format {
+            let known = cronclave_core::codec::snapshot::FORMAT.into();
+            return Err(DataDirError::NewerFormat { path: path.to_path_buf(), found, known });
+        }
+        let mut recovery = seen.whole().map_err(DataDirError::Io)?;
+        if let (Err(error), Reading::Promised { expects_peers }) = (&recovery, reading)
+            && let rest @ Ok(_) =
+                seen.promised(found.may_rejoin(expects_peers)).map_err(DataDirError::Io)?
+        {
+            self.findings.note(error);
+            recovery = rest;
+        }
         let Recovery { recovered, writer, repairs, cut } =
             recovery.map_err(|error| start_error(&self.path, error))?;
         // A directory that is rejected stays unchanged, so a boot is counted only here.
         write_node(&self.path, &self.node).map_err(DataDirError::Io)?;
+        for (path, reason) in &seen.bad_snapshots {
+            self.findings.note(&format_args!("{}: {reason}", path.display()));
+            path.rename(&snapshot_dir.join(DAMAGED_SNAPSHOT)).map_err(DataDirError::Io)?;
+        }
+        // An earlier process may have died between the rename of the snapshot and its sync.
+        snapshot_dir.sync_dir().map_err(DataDirError::Io)?;
+        self.findings.get().snapshot = recovered.snapshot.as_ref().map(|it| it.file);
         if let Some(cut) = cut {
             let (segment, offset, len) = (cut.segment.0, cut.offset, cut.len);
             tracing::warn!(
@@ -192,7 +240,7 @@ impl DataDir {
         let files = LogFiles::new(log_dir, writer, self.log_limits, lock);
         let mut files = files.map_err(DataDirError::Io)?;
         files.perform(repairs).map_err(|error| DataDirError::Io(error.into()))?;
-        files.guard(&self.path, self.node.boot).map_err(DataDirError::Io)?;
+        files.guard(&self.path, self.node.boot, &self.findings).map_err(DataDirError::Io)?;
         if !self.node.has_superblock {
             write_node(&self.path, &NodeFacts { has_superblock: true, ..self.node.clone() })
                 .map_err(DataDirError::Io)?;
@@ -228,7 +276,12 @@ impl DataDir {
     pub fn snapshots(&self) -> SnapshotFiles {
         let cluster = self.node.cluster.unwrap_or_default();
         let origin = Origin { cluster, node: self.node.id };
-        SnapshotFiles::new(self.path.join(SNAPSHOT_DIR), origin, Arc::clone(&self.lock))
+        SnapshotFiles::new(
+            self.path.join(SNAPSHOT_DIR),
+            origin,
+            Arc::clone(&self.findings),
+            Arc::clone(&self.lock),
+        )
     }
 
     /// Returns the blocks of history in a recovered snapshot.
@@ -237,33 +290,6 @@ impl DataDir {
     /// If they cannot be read.
     pub fn history_of(&self, file: SnapshotFile) -> Result<Blocks, DataDirError> {
         snapshot_files::history(&self.path.join(SNAPSHOT_DIR), file).map_err(DataDirError::Io)
-    }
-
-    fn newest_snapshot(
-        &self,
-        dir: &DiskPath,
-        keep: Keep,
-    ) -> Result<Option<Snapshot>, DataDirError> {
-        let found = snapshot_files::newest(dir, keep).map_err(DataDirError::Io)?;
-        let (snapshot, damaged) = found;
-        for Damaged { path, damage } in damaged {
-            match damage {
-                SnapshotDamage::NewerFormat(found) => {
-                    let (found, known) = (found.into(), snapshot::FORMAT.into());
-                    return Err(DataDirError::NewerFormat {
-                        path: path.to_path_buf(),
-                        found,
-                        known,
-                    });
-                }
-                // The damage is fatal only if the log needs this snapshot, which recovery finds
-                // out.
-                SnapshotDamage::Checksum | SnapshotDamage::Unreadable => {
-                    tracing::warn!(path = %path.display(), %damage, "ignored a damaged snapshot");
-                }
-            }
-        }
-        Ok(snapshot)
     }
 
     /// Stores and syncs that the node is a member of `cluster`. Does nothing if that is already
@@ -315,6 +341,16 @@ impl DataDir {
         };
         self.path.fs().in_background(Box::new(store)).map_err(DataDirError::Io)?;
         self.storing = Some(Mutex::new(result));
+        Ok(())
+    }
+
+    /// Writes `node.json` again, if it was found damaged.
+    #[doc(hidden)]
+    pub fn repair_node_file(&mut self) -> Result<(), DataDirError> {
+        if self.findings.get().is_node_file_damaged {
+            self.store(self.node.clone())?;
+            self.findings.get().is_node_file_damaged = false;
+        }
         Ok(())
     }
 
@@ -385,16 +421,25 @@ impl DataDir {
         name: &NodeName,
         expects_peers: bool,
     ) -> Result<Option<(DataLoss, PathBuf)>, DataDirError> {
-        Self::rejoin_at(&DiskPath::real(path), name, expects_peers)
+        let path = &DiskPath::real(path);
+        Self::rejoin(path, name, expects_peers, |mut found| {
+            found.history_lost_at = contents::history_lost_at(path)?;
+            let seen = Examination::new(path, found, LogLimits::default(), Keep::NoState)?;
+            Ok(if let Err(StartError::Incomplete(loss)) = seen.whole()? {
+                Some(loss)
+            } else {
+                None
+            })
+        })
     }
 
-    /// Like `rejoin_if_incomplete`, in any file system.
-    #[doc(hidden)]
-    pub fn rejoin_at(
+    /// Sets the data of a node with peers aside, if `reason` finds one in its files.
+    pub(super) fn rejoin<T>(
         path: &DiskPath,
         name: &NodeName,
         expects_peers: bool,
-    ) -> Result<Option<(DataLoss, PathBuf)>, DataDirError> {
+        reason: impl FnOnce(Contents) -> io::Result<Option<T>>,
+    ) -> Result<Option<(T, PathBuf)>, DataDirError> {
         let _lock = lock(path)?;
         atomic_renames::finish(path)?;
         let old = match read_node(path) {
@@ -404,13 +449,10 @@ impl DataDir {
         let mut found =
             contents::list(path, old.as_ref().map(NodeFacts::stored)).map_err(DataDirError::Io)?;
         found.leaves_entries = true;
-        found.history_lost_at = contents::history_lost_at(path).map_err(DataDirError::Io)?;
         if !found.may_rejoin(expects_peers) {
             return Ok(None);
         }
-        let Err(StartError::Incomplete(loss)) =
-            contents::examine(path, &found).map_err(DataDirError::Io)?
-        else {
+        let Some(loss) = reason(found.clone()).map_err(DataDirError::Io)? else {
             return Ok(None);
         };
         let cluster = contents::cluster(path, &found).or(old.as_ref().and_then(|it| it.joins));
@@ -432,8 +474,7 @@ impl DataDir {
 /// Returns the error for a data directory `dir` with which no node may start.
 pub(super) fn start_error(dir: &DiskPath, error: StartError) -> DataDirError {
     let path = dir.to_path_buf();
-    let (StartError::Damaged(damage) | StartError::Incomplete(DataLoss::Gap(damage))) = error
-    else {
+    let Some(damage) = place_of(&error) else {
         let part = if error == DataLoss::NodeFile.into() {
             NODE_FILE
         } else if error == DataLoss::History.into() {

@@ -99,9 +99,9 @@ fn repair(dir: Option<&Path>) -> String {
     format!(
         "Nothing was changed. `cronclave log inspect {dir}` shows the damage. If most of the other \
          servers work, `cronclave log repair {dir}` moves the data aside, and this server joins \
-         again as a new one and fetches all data from them. A single server needs a backup \
-         instead, or continues with what is left of its log after `cronclave raft recover {dir} \
-         --unsafe`"
+         again as a new one and fetches all data from them. A single server continues with \
+         what is left of its log after `cronclave raft recover {dir} --unsafe`. If too little is \
+         left, move {dir} away, start the server, and restore a backup"
     )
 }
 

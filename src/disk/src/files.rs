@@ -17,7 +17,7 @@ pub(super) fn create_dir(path: &DiskPath) -> io::Result<()> {
         return Ok(());
     }
     let parent = path.parent();
-    if parent.as_path() != path.as_path() {
+    if parent.as_path() != path.as_path() && parent.stat().is_err() {
         create_dir(&parent)?;
     }
     match path.create_dir() {
@@ -59,6 +59,22 @@ pub(super) fn remove_if_there(path: &DiskPath) -> io::Result<()> {
 /// Whether a write has failed because the disk or the quota of the user is full.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+/// Returns whether a read has failed because the data is wrong or gone.
+pub(super) fn is_damage(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)
+}
+
+/// Returns such an error.
+pub(super) fn damage(reason: impl ToString) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, reason.to_string())
+}
+
+/// Reads the start of a file; `None` if it does not exist. With a bad sector there, it is empty.
+pub(super) fn read_start(path: &DiskPath, len_max: u64) -> io::Result<Option<Vec<u8>>> {
+    path.read(len_max)
+        .or_else(|error| if is_damage(&error) { Ok(Some(Vec::new())) } else { Err(error) })
 }
 
 /// Creates the file `path` with access for the owner only, or empties it.

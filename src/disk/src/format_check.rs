@@ -48,7 +48,8 @@ fn check_files(
         return Ok(());
     }
     for path in files::list(dir, extension).map_err(DataDirError::Io)?.into_values() {
-        let start = path.read(START_LEN).map_err(DataDirError::Io)?.unwrap_or_default();
+        let start =
+            files::read_start(&path, START_LEN).map_err(DataDirError::Io)?.unwrap_or_default();
         if let Some(found) = newer(&start) {
             let (found, known) = (found.into(), known.into());
             return Err(DataDirError::NewerFormat { path: path.to_path_buf(), found, known });
@@ -89,6 +90,7 @@ mod tests {
             assert_eq!((node.cluster, node.joins, node.boot), (cluster, joins, Boot(boot)));
             write_node(&DiskPath::real(dir), &node).unwrap();
             let written = fs::read_to_string(dir.join("node.json")).unwrap();
+            let written = written.split(",\n  \"checksum").next().unwrap().to_owned() + "\n}\n";
             let version = concat!("\"version\": \"", env!("CARGO_PKG_VERSION"), "\"");
             let written = written
                 .replace(version, "\"version\": \"0.1.0\"")

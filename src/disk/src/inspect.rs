@@ -8,7 +8,8 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use cronclave_core::codec::log::{
-    DamageReason, LOG_FORMAT, Owner, Seen, SegmentEnd, SegmentNumber, SegmentSurvey, survey_segment,
+    DamageReason, LOG_FORMAT, LogLimits, Owner, Seen, SegmentEnd, SegmentNumber, SegmentSurvey,
+    survey_segment,
 };
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::codec::snapshot;
@@ -19,6 +20,7 @@ use cronclave_core::node::rescue::{Position, Survey};
 use serde::Serialize;
 
 use super::error::DataDirError;
+use super::examination::Examination;
 use super::files::SEGMENT;
 use super::fs::DiskPath;
 use super::history::{ArchiveError, Depth, HISTORY_FILE, HistorySummary, inspect_at};
@@ -302,6 +304,12 @@ impl Inspection {
             }
             Err(error) => return Err(error),
         };
+        if node_file::needs_correction(path) {
+            damage.push(place(
+                path.join(NODE_FILE).as_path(),
+                "it has a wrong bit, which the next start corrects".to_owned(),
+            ));
+        }
         let segments = read_segments(&path.join(LOG_DIR), &mut visit)?;
         let snapshots = read_snapshots(&path.join(SNAPSHOT_DIR))?;
         let header = segments.iter().find_map(|(_, survey)| survey.header);
@@ -332,6 +340,9 @@ impl Inspection {
         if let Some(id) = id {
             inspection.judge(path, id, node.as_ref())?;
         }
+        for SnapshotView { file, damage, .. } in &inspection.snapshots {
+            inspection.damage.extend(damage.clone().map(|it| place(Path::new(file), it)));
+        }
         if let Some(history) = &inspection.history
             && let Some(reason) = &history.damage
         {
@@ -357,7 +368,14 @@ impl Inspection {
         if self.used_by.is_none() {
             found.history_lost_at = contents::history_lost_at(path).map_err(DataDirError::Io)?;
         }
-        let recovery = contents::examine(path, &found).map_err(DataDirError::Io)?;
+        let seen = Examination::new(path, found, LogLimits::default(), Keep::NoState)
+            .map_err(DataDirError::Io)?;
+        for (file, reason) in &seen.bad_snapshots {
+            let damage = place(file.as_path(), reason.clone());
+            let views = self.snapshots.iter_mut().filter(|it| it.file == damage.file);
+            views.for_each(|it| it.damage = Some(reason.clone()));
+        }
+        let recovery = seen.whole().map_err(DataDirError::Io)?;
         match recovery {
             Ok(recovery) => {
                 let file = |segment: SegmentNumber| files::file_path(&log, segment.0, SEGMENT);
@@ -513,7 +531,10 @@ fn read_segments(
     let mut segments: Segments = Vec::new();
     for (number, file) in list(dir, SEGMENT).map_err(io)? {
         let number = SegmentNumber(number);
-        let bytes = log_files::read_segment(dir, number).map_err(io)?;
+        let bytes = match log_files::read_segment(dir, number) {
+            Err(error) if files::is_damage(&error) => Default::default(),
+            read => read.map_err(io)?,
+        };
         let last = segments.last().filter(|(_, last)| last.number.next() == number);
         let before = last.map(|(_, last)| last.chain);
         let survey = survey_segment(number, &bytes, before, |offset, len, seen| {

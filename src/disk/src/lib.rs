@@ -1,4 +1,4 @@
-//! The data directory on disk: identity of the node, log and snapshots.
+//! The data directory on disk: identity of the node, log, snapshots and history.
 //!
 //! | file | what |
 //! |---|---|
@@ -11,11 +11,16 @@
 //! | `replaced-BOOT-INCARNATION/` | data of earlier incarnations that was older or incomplete |
 //! | `log/NUMBER.spare` | files that will become segments; their content is ignored |
 //! | `snapshots/INDEX.snap` | the newest [snapshot](cronclave_core::codec::snapshot) |
+//! | `snapshots/damaged` | the last snapshot that a start could not use |
+//! | `history/history.redb`, `history.sums` | the [`history`], and the checksums of its pages |
 //!
-//! [`DataDir::open`] locks the directory. [`DataDir::recover`] counts a boot, and reads and repairs
+//! All files are reached through [`fs`], so the simulator runs this code on a disk in memory. Work
+//! comes in steps, which a thread calls in production, and an event in the simulator.
+//!
+//! [`Started::open`] locks the directory, counts a boot, and reads and repairs
 //! the log. [`Disk::start`] passes the files of the log to a thread that writes in groups:
 //! everything that is queued when a sync ends is the next group. [`Snapshots::start`] passes the
-//! snapshot files to another thread.
+//! snapshot files to another thread. The [`Scrubber`] reads all files again and again.
 //!
 //! **Invariants**
 //! - Every file except segments is created under a temporary name, synced and renamed, and then its
@@ -23,9 +28,10 @@
 //! - No write is acknowledged that went to a deleted or truncated segment.
 //! - A full disk loses nothing: the group waits and is retried until there is space or the process
 //!   ends.
-//! - Any other disk error is final: after a failed sync it is unknown what is on the disk, so the
+//! - Any other failed write is final: after a failed sync it is unknown what is on the disk, so the
 //!   thread reports the error once and stops. Only the next start reads what is there, and writes
 //!   the end of the log again before relying on it.
+//! - Damage costs the node its id only if it has lost a vote, or an entry that no snapshot covers.
 //! - A directory with a newer format is rejected before anything in it is changed.
 //!
 //! **Left out on purpose**
@@ -37,12 +43,16 @@ mod atomic_renames;
 mod contents;
 mod data_dir;
 mod error;
+mod examination;
 #[cfg(target_os = "linux")]
 mod exit_codes;
 mod files;
+mod findings;
 mod format_check;
 #[doc(hidden)]
 pub mod fs;
+#[doc(hidden)]
+pub mod fuzzing;
 mod held_files;
 pub mod history;
 mod inspect;
@@ -55,6 +65,7 @@ mod offline;
 mod replaced_data;
 mod rescue;
 mod reserve;
+mod scrubber;
 mod segment_reader;
 mod snapshot_files;
 mod snapshot_tasks;
@@ -83,7 +94,8 @@ pub use self::snapshot_tasks::History;
 pub use self::snapshots::{SnapshotEvent, Snapshots, SnapshotsStopped};
 #[doc(hidden)]
 pub use self::{
-    contents::read_log, log_files::WriteError, snapshot_tasks::Performed, start::Started,
+    examination::read_log, findings::Reporter, log_files::WriteError, scrubber::Scrubber,
+    snapshot_tasks::Performed, start::Started,
 };
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use cronclave_core::id::{Boot, ClusterId};
 use cronclave_handle::counters::Counters;
 
 use super::files::{self, SEGMENT, TEMPORARY, file_path, is_full};
+use super::findings::Findings;
 use super::fs::{DiskPath, File, Lock, Mode};
 use super::held_files::HeldFiles;
 use super::names::SUPERBLOCK_FILE;
@@ -44,6 +45,7 @@ pub struct LogFiles {
     spares: Spares,
     /// What protects the log of a node against other programs; `None` for that of a tool.
     guards: Option<(HeldFiles, SuperblockFile)>,
+    findings: Arc<Findings>,
     #[cfg(target_os = "linux")]
     counters: Arc<Counters>,
     /// Held as long as something may be written.
@@ -114,6 +116,7 @@ impl LogFiles {
             allocated: None,
             has_advance: true,
             guards: None,
+            findings: Arc::default(),
             spares,
             #[cfg(target_os = "linux")]
             counters: Arc::default(),
@@ -133,7 +136,13 @@ impl LogFiles {
     }
 
     /// Writes the superblock of the data directory `dir`, and keeps it up to date from now on.
-    pub(super) fn guard(&mut self, dir: &DiskPath, boot: Boot) -> io::Result<()> {
+    pub(super) fn guard(
+        &mut self,
+        dir: &DiskPath,
+        boot: Boot,
+        findings: &Arc<Findings>,
+    ) -> io::Result<()> {
+        self.findings = Arc::clone(findings);
         let held = HeldFiles::open(dir, Arc::clone(&self.readable))?;
         let superblock =
             SuperblockFile::create(dir.join(SUPERBLOCK_FILE), boot, &self.writer, held.last_len())?;
@@ -141,9 +150,21 @@ impl LogFiles {
         Ok(())
     }
 
-    /// Restores the files that another program has deleted, and syncs the superblock.
+    /// Does the periodic work: repairs files, and leaves a damaged segment for a new one.
     #[doc(hidden)]
     pub fn maintain(&mut self) -> Result<(), WriteError> {
+        let is_due = std::mem::take(&mut self.findings.get().is_superblock_due);
+        if is_due && self.guards.as_mut().is_some_and(|(_, superblock)| superblock.check()) {
+            self.findings.note(&"the superblock is not as it was written");
+        }
+        self.restore()?;
+        let Some((damaged, _)) = self.reader.damage() else { return Ok(()) };
+        let steps = self.writer.leave(damaged);
+        self.perform(steps)
+    }
+
+    /// Restores the files that another program has deleted, and syncs the superblock.
+    fn restore(&mut self) -> Result<(), WriteError> {
         let Some((held, superblock)) = &mut self.guards else { return Ok(()) };
         let restored = held.restore();
         if self.open.as_ref().is_some_and(|(segment, file)| !held.holds(*segment, file)) {
@@ -239,7 +260,7 @@ impl LogFiles {
     #[doc(hidden)]
     pub fn go_on(&mut self) -> Result<(), WriteError> {
         if self.guards.as_mut().is_some_and(|(held, _)| !held.is_last_intact()) {
-            self.maintain()?;
+            self.restore()?;
         }
         while !self.steps.is_empty() {
             self.step()?;
@@ -388,6 +409,10 @@ impl LogFiles {
         let path = file_path(&self.log_dir, segment.0, SEGMENT);
         if let Some((held, _)) = &mut self.guards {
             held.release(segment);
+        }
+        if self.reader.damage().is_some_and(|(damaged, _)| segment <= damaged) {
+            // Its sectors may be bad, and no crash must bring it back.
+            return files::remove_if_there(&path).and_then(|()| self.sync_dir());
         }
         if self.spares.ready.len() + self.spares.renamed.len() >= self.spares.count_max {
             return files::remove_if_there(&path);

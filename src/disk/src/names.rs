@@ -18,3 +18,11 @@ pub(super) const LOG_DIR: &str = "log";
 pub(super) const SNAPSHOT_DIR: &str = "snapshots";
 /// Directory of the execution history.
 pub(super) const HISTORY_DIR: &str = "history";
+
+/// The last damaged snapshot, in its directory.
+pub(super) const DAMAGED_SNAPSHOT: &str = "damaged";
+/// The last damaged history. It stays in the directory of the history if that is a volume.
+pub(super) const DAMAGED_HISTORY: &str = "damaged-history.redb";
+/// The parts that belong to one incarnation of a node.
+pub(super) const PARTS: [&str; 5] =
+    [NODE_FILE, SUPERBLOCK_FILE, LOG_DIR, SNAPSHOT_DIR, HISTORY_DIR];

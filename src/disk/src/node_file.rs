@@ -11,13 +11,16 @@ use serde::{Deserialize, Serialize};
 
 use super::error::DataDirError;
 use super::files;
-use super::fs::DiskPath;
+use super::fs::{DiskPath, Mode};
 use super::names::NODE_FILE;
 
 /// Format of the whole directory. Any change of the format of a file in it increases this number,
 /// so that an older version rejects the directory before it changes anything.
 /// `docs/reference/compatibility.md` lists all formats.
 pub(super) const FORMAT: u64 = 2;
+
+/// More bytes than the file has.
+const LEN_MAX: u64 = 16 << 10;
 
 /// Content of `node.json`.
 #[derive(Clone, Debug)]
@@ -73,8 +76,10 @@ struct FormatOnly {
 /// Reads the identity of the node; `None` if there is no `node.json`.
 pub(super) fn read_node(dir: &DiskPath) -> Result<Option<NodeFacts>, DataDirError> {
     let path = dir.join(NODE_FILE);
-    let Some(text) = path.read(u64::MAX).map_err(DataDirError::Io)? else { return Ok(None) };
-    let path = path.to_path_buf();
+    let Some(text) = files::read_start(&path, LEN_MAX).map_err(DataDirError::Io)? else {
+        return Ok(None);
+    };
+    let (path, text) = (path.to_path_buf(), corrected(text));
     let damaged = |reason: String| DataDirError::Damaged { path: path.clone(), reason };
     let FormatOnly { format } =
         serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
@@ -156,6 +161,48 @@ pub(super) fn write_facts(path: &DiskPath, node: &NodeFacts) -> io::Result<()> {
         peers: node.peers.clone(),
     };
     let mut text = serde_json::to_string_pretty(&file).map_err(io::Error::other)?;
-    text.push('\n');
+    text.truncate(text.len() - "\n}".len());
+    text += &ending(text.as_bytes());
     files::write_beside(path, text.as_bytes())
+}
+
+/// Returns the end of a file that begins with `start`: a last field with its checksum.
+fn ending(start: &[u8]) -> String {
+    format!(",\n  \"checksum\": \"{:08x}\"\n}}\n", crc32c::crc32c(start))
+}
+
+fn has_checksum(text: &[u8]) -> bool {
+    let (start, end) = text.split_at(text.len().saturating_sub(ending(&[]).len()));
+    ending(start).as_bytes() == end
+}
+
+/// Corrects one flipped bit, which could pass for a newer format or another cluster. Any other text
+/// is left to the parser: older versions write no checksum.
+fn corrected(mut text: Vec<u8>) -> Vec<u8> {
+    if has_checksum(&text) {
+        return text;
+    }
+    for bit in 0..text.len() * 8 {
+        text[bit / 8] ^= 1 << (bit % 8);
+        if has_checksum(&text) {
+            break;
+        }
+        text[bit / 8] ^= 1 << (bit % 8);
+    }
+    text
+}
+
+/// Returns whether the `node.json` on the disk has a flipped bit that a start corrects.
+pub(super) fn needs_correction(dir: &DiskPath) -> bool {
+    dir.join(NODE_FILE)
+        .read(LEN_MAX)
+        .ok()
+        .flatten()
+        .is_some_and(|text| corrected(text.clone()) != text)
+}
+
+/// Returns whether the disk has the `node.json` that the running node has written.
+pub(super) fn is_intact(dir: &DiskPath) -> io::Result<bool> {
+    let file = dir.join(NODE_FILE).open(Mode::Read)?;
+    Ok(file.read_uncached(0, file.stat()?.len.min(LEN_MAX)).is_ok_and(|text| has_checksum(&text)))
 }

@@ -14,13 +14,15 @@ use cronclave_core::codec::startup::StartError;
 use cronclave_core::id::{ClusterId, NodeName};
 use cronclave_core::node::rescue::RescueError;
 
-use super::atomic_renames::{self, Renames};
+use super::atomic_renames::{self, Renames, place};
 use super::error::DataDirError;
+use super::examination::Examination;
 use super::fs::{DiskPath, Lock};
 use super::log_files::LogFiles;
-use super::names::{LOG_DIR, NODE_FILE, SUPERBLOCK_FILE};
+use super::names::{LOG_DIR, NODE_FILE, PARTS, SUPERBLOCK_FILE};
 use super::node_file::{self, NodeFacts};
-use super::{contents, data_dir, files, format_check};
+use super::snapshot_files::Keep;
+use super::{contents, data_dir, files, format_check, replaced_data};
 
 /// Directory in which a tool writes new files.
 const STAGE: &str = "stage.tmp";
@@ -100,12 +102,7 @@ impl Offline {
         format_check::check(path)?;
         let lock = data_dir::lock(path)?;
         atomic_renames::finish(path)?;
-        let node = refuse_newer(node_file::read_node(path))?.and_then(|node| {
-            node.ok_or_else(|| DataDirError::Damaged {
-                path: path.as_path().join(NODE_FILE),
-                reason: "it is missing".to_owned(),
-            })
-        });
+        let node = identity(path)?;
         Ok(Self { path: path.to_owned(), lock, node })
     }
 
@@ -135,7 +132,12 @@ impl Offline {
         let mut found =
             contents::list(&self.path, Some(node.stored())).map_err(DataDirError::Io)?;
         found.superblock = None;
-        let read = contents::examine(&self.path, &found).map_err(DataDirError::Io)?;
+        // A server with peers has a better source than the beginning of a damaged log.
+        let has_peers = found.may_rejoin(true);
+        let seen = Examination::new(&self.path, found, LogLimits::default(), Keep::State);
+        let read = seen
+            .and_then(|it| if has_peers { it.promised(false) } else { it.before_damage() })
+            .map_err(DataDirError::Io)?;
         Ok(read.map(|recovery| recovery.recovered))
     }
 
@@ -145,9 +147,9 @@ impl Offline {
     /// If a file cannot be read.
     pub fn start_error(&self) -> Result<Option<StartError>, DataDirError> {
         let found = contents::list(&self.path, self.node().ok().map(NodeFacts::stored));
-        let read = found.and_then(|mut found| {
-            found.history_lost_at = contents::history_lost_at(&self.path)?;
-            contents::examine(&self.path, &found)
+        let read = found.and_then(|found| {
+            Examination::new(&self.path, found, LogLimits::default(), Keep::NoState)?
+                .promised(false)
         });
         Ok(read.map_err(DataDirError::Io)?.err())
     }
@@ -173,8 +175,8 @@ impl Offline {
     /// unchanged; after that, they are completed when it is opened next.
     pub(super) fn replace(self, stage: Stage) -> Result<PathBuf, DataDirError> {
         let beside = self.path.join(STAGE);
-        beside.remove_tree().map_err(DataDirError::Io)?;
-        let log = beside.join(LOG_DIR);
+        replaced_data::remove_set(&self.path, STAGE).map_err(DataDirError::Io)?;
+        let log = self.path.join(place(&self.path, LOG_DIR, Some(STAGE)));
         for dir in [&beside, &log] {
             files::create_dir(dir).map_err(DataDirError::Io)?;
         }
@@ -187,22 +189,56 @@ impl Offline {
         let aside = self.free_name(stage.aside)?;
         let mut moves = Renames::default();
         for part in [LOG_DIR, NODE_FILE, SUPERBLOCK_FILE].into_iter().chain(stage.also) {
-            // After a crash the renames are repeated, and must not take a new file away.
-            if self.path.join(part).exists() {
-                moves.add(part, &format!("{aside}/{part}"));
-            }
+            moves.add_part(&self.path, part, None, Some(&aside))?;
         }
         moves.add(&format!("{STAGE}/README.txt"), &format!("{aside}/README.txt"));
         for part in [LOG_DIR, NODE_FILE] {
-            moves.add(&format!("{STAGE}/{part}"), part);
+            moves.add_part(&self.path, part, Some(STAGE), None)?;
         }
         for (from, to) in &stage.more {
             moves.add(from, to);
         }
         moves.perform(&self.path)?;
         // The directory is empty by now. If it stays, the next tool removes it.
-        let _ = beside.remove_tree();
+        let _ = replaced_data::remove_set(&self.path, STAGE);
         Ok(self.path.as_path().join(aside))
+    }
+
+    /// Returns the name of the data that this server has set aside last, if no leader has admitted
+    /// it since. That is then its only copy.
+    #[doc(hidden)]
+    pub fn only_copy(&self) -> Result<Option<String>, DataDirError> {
+        let Some(newest) =
+            replaced_data::sets(&self.path).map_err(DataDirError::Io)?.into_iter().next()
+        else {
+            return Ok(None);
+        };
+        let log = self.node().ok().map(|node| self.recover(node)).transpose()?;
+        let is_empty =
+            matches!(log, Some(Ok(it)) if it.entries.is_empty() && it.snapshot.is_none());
+        Ok(is_empty.then_some(newest))
+    }
+
+    /// Puts the data back that was set aside as `set`. Returns the directory with the files that it
+    /// replaces.
+    #[doc(hidden)]
+    pub fn restore(&mut self, set: &str) -> Result<PathBuf, ToolError> {
+        let (dir, known) = (&self.path, replaced_data::sets(&self.path).map_err(DataDirError::Io)?);
+        if !known.iter().any(|it| it == set) {
+            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+            return Err(ToolError::Refused(format!(
+                "{} has no old data {set:?}; it has {known}",
+                dir.display()
+            )));
+        }
+        let (aside, mut moves) = (self.free_name("before-restore")?, Renames::default());
+        PARTS.iter().try_for_each(|part| moves.add_part(dir, part, None, Some(&aside)))?;
+        PARTS.iter().try_for_each(|part| moves.add_part(dir, part, Some(set), None))?;
+        // Without its content, the directory must not pass for old data.
+        moves.add(set, &format!("{aside}/{set}"));
+        moves.perform(dir)?;
+        self.node = identity(dir)?;
+        Ok(dir.as_path().join(aside))
     }
 
     /// Writes a complete log into the empty directory `dir`, and syncs it.
@@ -227,6 +263,17 @@ impl Offline {
         log.seal()?;
         dir.sync_dir()
     }
+}
+
+/// Reads `node.json`. The inner error says that it is missing or damaged.
+fn identity(path: &DiskPath) -> Result<Result<NodeFacts, DataDirError>, DataDirError> {
+    let node = refuse_newer(node_file::read_node(path))?.and_then(|node| {
+        node.ok_or_else(|| DataDirError::Damaged {
+            path: path.as_path().join(NODE_FILE),
+            reason: "it is missing".to_owned(),
+        })
+    });
+    Ok(node)
 }
 
 /// Passes on errors about a newer version, which stop every tool. Damage becomes an inner error,

@@ -1,14 +1,22 @@
 //! Old data of a node whose disk was set back or has lost files, kept for the operator.
+//!
+//! It may be the last copy, so it is deleted only after a leader has admitted a later id.
 
 use std::io;
 use std::path::PathBuf;
 
+use cronclave_core::codec::log::SEGMENT_LEN;
 use cronclave_core::id::{ClusterId, NodeName};
+use cronclave_core::state::level::Level;
 
-use super::atomic_renames::Renames;
+use super::atomic_renames::{Renames, place};
 use super::error::DataDirError;
+use super::files;
 use super::fs::DiskPath;
-use super::names::{HISTORY_DIR, LOG_DIR, NEXT_FILE, NODE_FILE, SNAPSHOT_DIR, SUPERBLOCK_FILE};
+use super::names::{
+    DAMAGED_HISTORY, DAMAGED_SNAPSHOT, HISTORY_DIR, LOG_DIR, NEXT_FILE, NODE_FILE, PARTS,
+    SNAPSHOT_DIR,
+};
 use super::node_file::{NodeFacts, new_facts, write_facts};
 
 /// Number of directories that are kept, so that a disk that is set back repeatedly does not fill
@@ -33,34 +41,64 @@ pub(super) fn put_aside(
         old.map(name_of).filter(|it| !dir.join(it).exists()).unwrap_or_else(|| name_of(&new));
     write_facts(&dir.join(NEXT_FILE), &new).map_err(DataDirError::Io)?;
     let mut moves = Renames::default();
-    for part in [NODE_FILE, SUPERBLOCK_FILE, LOG_DIR, SNAPSHOT_DIR, HISTORY_DIR] {
-        // After a crash the renames are repeated, and must not take the new node.json away.
-        if dir.join(part).exists() {
-            moves.add(part, &format!("{aside}/{part}"));
-        }
-    }
+    PARTS.iter().try_for_each(|part| moves.add_part(dir, part, None, Some(&aside)))?;
     moves.add(NEXT_FILE, NODE_FILE);
     moves.perform(dir)?;
-    forget_oldest(dir, &aside).map_err(DataDirError::Io)?;
+    // A server has the level of its cluster only from a leader. An agent has no data of others.
+    let is_agent = !dir.join(place(dir, HISTORY_DIR, Some(&aside))).exists();
+    if old.is_some_and(|old| old.level > Level::FIRST || is_agent) {
+        let older = sets(dir).map_err(DataDirError::Io)?.into_iter().filter(|it| *it != aside);
+        older.skip(KEPT_MAX - 1).try_for_each(|it| remove(dir, &it)).map_err(DataDirError::Io)?;
+    }
     Ok(dir.as_path().join(aside))
 }
 
-/// Removes the oldest directories, so that [`KEPT_MAX`] remain. `newest` always stays.
-///
-/// # Errors
-/// If the data directory cannot be read, or a directory cannot be removed.
-fn forget_oldest(dir: &DiskPath, newest: &str) -> io::Result<()> {
+/// Returns the names of the old data in `dir`, the newest first.
+pub(super) fn sets(dir: &DiskPath) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
-    for path in dir.list()? {
-        if path.name().starts_with(PREFIX) && path.name() != newest {
-            found.push((path.stat()?.modified, path));
+    for path in dir.list()?.iter().filter(|it| it.name().starts_with(PREFIX)) {
+        found.push((path.stat()?.modified, path.name().to_owned()));
+    }
+    found.sort_unstable();
+    Ok(found.into_iter().rev().map(|(_, name)| name).collect())
+}
+
+/// Removes the files that are kept under the name `set`, also those on other volumes.
+pub(super) fn remove_set(dir: &DiskPath, set: &str) -> io::Result<()> {
+    for part in [LOG_DIR, SNAPSHOT_DIR, HISTORY_DIR] {
+        dir.join(place(dir, part, Some(set))).remove_tree()?;
+    }
+    dir.join(set).remove_tree()
+}
+
+fn remove(dir: &DiskPath, set: &str) -> io::Result<()> {
+    remove_set(dir, set)?;
+    tracing::warn!(path = %dir.join(set).display(), "removed the old data of this node");
+    Ok(())
+}
+
+/// Removes old data of which the disk has no room for a second copy.
+pub(super) fn make_room(dir: &DiskPath) -> io::Result<()> {
+    for set in sets(dir)?.iter().rev() {
+        let parts =
+            [LOG_DIR, SNAPSHOT_DIR, HISTORY_DIR].map(|it| dir.join(place(dir, it, Some(set))));
+        let files = parts.iter().flat_map(|part| part.list().unwrap_or_default());
+        let len: u64 = files.filter_map(|file| Some(file.stat().ok()?.allocated)).sum();
+        if parts.iter().any(|it| it.free_space().is_ok_and(|free| free < len + SEGMENT_LEN)) {
+            remove(dir, set)?;
         }
     }
-    found.sort_by_key(|(modified, _)| *modified);
-    let surplus = (found.len() + 1).saturating_sub(KEPT_MAX);
-    for (_, path) in found.into_iter().take(surplus) {
-        path.remove_tree()?;
-        tracing::warn!(path = %path.display(), "removed the old data of this node");
-    }
     Ok(())
+}
+
+/// Returns the path under which a damaged history is kept.
+pub(super) fn damaged_history(dir: &DiskPath) -> DiskPath {
+    let own = dir.join(HISTORY_DIR);
+    if own.is_volume() { &own } else { dir }.join(DAMAGED_HISTORY)
+}
+
+/// Removes the damaged history and the damaged snapshot that were kept.
+pub(super) fn remove_damaged(dir: &DiskPath) -> io::Result<()> {
+    files::remove_if_there(&damaged_history(dir))?;
+    files::remove_if_there(&dir.join(SNAPSHOT_DIR).join(DAMAGED_SNAPSHOT))
 }

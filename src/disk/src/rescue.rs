@@ -60,6 +60,7 @@ impl RepairPlan {
         let mut survey = None;
         let mut recovered = None;
         if let Some(node) = &node
+            && seen.raft.is_some()
             && let Ok(found) = dir.recover(node)?
             && let Ok(said) = rescue::survey(&found)
         {
@@ -237,8 +238,8 @@ impl RecoverPlan {
              Snapshots were not moved.\n",
             self.name, self.cluster
         );
-        if let HistoryPlan::Continues { after, is_damaged } = self.history {
-            continue_history(&dir.path, after, is_damaged).map_err(DataDirError::Io)?;
+        if let HistoryPlan::Continues { after } = self.history {
+            continue_history(&dir.path, after).map_err(DataDirError::Io)?;
         }
         let mut more = Vec::new();
         if self.peers_file.is_some() {
@@ -273,7 +274,7 @@ enum HistoryPlan {
     /// It is created anew from snapshot and log at the next start.
     IsMadeAnew,
     /// The snapshot has no copy of it, so what is left of it continues after this entry.
-    Continues { after: LogIndex, is_damaged: bool },
+    Continues { after: LogIndex },
 }
 
 /// Decides what happens to the history. If it is ahead of the log, because the end of the log was
@@ -282,23 +283,18 @@ fn history_plan(dir: &Offline, survey: &NodeSurvey) -> Result<HistoryPlan, DataD
     let seen = inspect_history(&dir.path, Depth::Summary)?;
     let last = survey.raft.last.map(|at| at.index);
     if let Some(covered) = snapshot_files::newest_without_history(&dir.path.join(SNAPSHOT_DIR)) {
-        let (upto, is_damaged) = seen.map_or((None, false), |it| (it.upto, it.damage.is_some()));
-        let after = upto.min(last).map_or(covered, |upto| upto.max(covered));
-        return Ok(if upto == Some(after) {
-            HistoryPlan::Stays
-        } else {
-            HistoryPlan::Continues { after, is_damaged }
-        });
+        let after = last.map_or(covered, |last| last.max(covered));
+        // A start repairs a history that is older or damaged. To cut one that is ahead does no harm
+        // if the recovery then fails, since the entries after the log are applied again.
+        let is_ahead = seen.is_some_and(|it| it.upto > Some(after));
+        return Ok(if is_ahead { HistoryPlan::Continues { after } } else { HistoryPlan::Stays });
     }
     let is_good = seen.is_none_or(|seen| seen.damage.is_none() && seen.upto <= last);
     Ok(if is_good { HistoryPlan::Stays } else { HistoryPlan::IsMadeAnew })
 }
 
 /// Carries out [`HistoryPlan::Continues`].
-fn continue_history(dir: &DiskPath, after: LogIndex, is_damaged: bool) -> io::Result<()> {
-    if is_damaged {
-        history::put_aside_at(dir)?;
-    }
+fn continue_history(dir: &DiskPath, after: LogIndex) -> io::Result<()> {
     let (mut store, _) = history::open_at(dir, Limits::default()).map_err(io::Error::other)?;
     store.continue_after(after).map_err(io::Error::other)
 }
@@ -412,9 +408,12 @@ fn recover_by_peers_file_at(
     }
     let refused = |reason: String| ToolError::Refused(format!("{}: {reason}", path.display()));
     let file = PeersFile::parse(&text, name).map_err(refused)?;
-    let dir = Offline::open_at(dir)?;
+    let mut dir = Offline::open_at(dir)?;
     if let Some(stored) = dir.name().filter(|stored| *stored != name) {
         return Err(refused(format!("the data directory belongs to node {stored}, not to {name}")));
+    }
+    if let Some(set) = dir.only_copy()? {
+        dir.restore(&set)?;
     }
     let plan = RecoverPlan::with(&dir, Some(file))?;
     let (survey, cluster) = (plan.survey.clone(), plan.cluster);

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, ErrorKind, Read, Take, Write};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use cronclave_core::codec::record::Snapshot;
@@ -19,7 +20,8 @@ use cronclave_core::codec::snapshot::{
 use cronclave_core::consensus::SnapshotSource;
 use cronclave_core::id::{ClusterId, LogIndex};
 
-use super::files::{TEMPORARY, create_file, file_path, list, remove_if_there};
+use super::files::{TEMPORARY, create_file, file_path, is_damage, list, remove_if_there};
+use super::findings::{Findings, locked};
 use super::fs::{DiskPath, File, Lock, Mode, Stream};
 
 /// Extension of snapshots.
@@ -51,8 +53,9 @@ pub struct SnapshotFiles {
 /// Directory of the snapshots, and the origin that is written into them.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
-    dir: DiskPath,
+    pub(super) dir: DiskPath,
     pub(super) origin: Origin,
+    pub(super) findings: Arc<Findings>,
     /// Held as long as something may be written.
     _lock: Lock,
 }
@@ -97,8 +100,11 @@ pub(super) enum Keep {
 impl SnapshotFiles {
     /// Returns the snapshot files in `dir`, with the `origin` that is written into new ones. `lock`
     /// is held as long as something may be written.
-    pub(super) fn new(dir: DiskPath, origin: Origin, lock: Lock) -> Self {
-        let place = Place { dir, origin, _lock: lock };
+    pub(super) fn new(dir: DiskPath, origin: Origin, findings: Arc<Findings>, lock: Lock) -> Self {
+        Self::at(Place { dir, origin, findings, _lock: lock })
+    }
+
+    pub(super) fn at(place: Place) -> Self {
         Self { place, open: BTreeMap::new(), incoming: None }
     }
 
@@ -174,9 +180,7 @@ impl SnapshotFiles {
         let path = self.place.incoming();
         let incoming = self.incoming.as_ref().filter(|known| known.file == file);
         incoming.ok_or_else(|| "it was not received".to_owned())?;
-        let handle = path.open(Mode::Read).map_err(|error| error.to_string())?;
-        let read = read_whole(handle, Keep::NoState);
-        match read.map_err(|error| error.to_string())? {
+        match read(&path, Keep::NoState).map_err(|error| error.to_string())? {
             Ok(snapshot) if snapshot.file == file => {
                 Ok((snapshot.meta, state(&path).map_err(|error| error.to_string())?))
             }
@@ -258,12 +262,20 @@ impl Place {
 
     /// Gives the synced file `path` the name of `file`, and removes older snapshots.
     fn name(&self, path: &DiskPath, file: SnapshotFile) -> io::Result<()> {
+        let _naming = locked(&self.findings.naming);
         let named = self.path(file);
         path.rename(&named)?;
         self.dir.sync_dir()?;
         let files = list(&self.dir, SNAPSHOT)?;
         // Another snapshot may have been installed while this one was built.
-        let newest = files.keys().next_back().copied();
+        let newest = {
+            let mut known = self.findings.get();
+            if known.snapshot.is_none_or(|it| it.index <= file.index) {
+                (known.snapshot, known.is_snapshot_damaged) = (Some(file), false);
+                known.snapshots_named += 1;
+            }
+            known.snapshot.map(|it| it.index.0)
+        };
         for (index, path) in files {
             if Some(index) != newest {
                 remove_if_there(&path)?;
@@ -277,7 +289,7 @@ impl Place {
         history(&self.dir, file)
     }
 
-    fn path(&self, file: SnapshotFile) -> DiskPath {
+    pub(super) fn path(&self, file: SnapshotFile) -> DiskPath {
         file_path(&self.dir, file.index.0, SNAPSHOT)
     }
 
@@ -312,7 +324,7 @@ pub(super) fn state(path: &DiskPath) -> io::Result<Take<Stream>> {
     Ok(handle.stream(HEADER_LEN as u64 + header.meta_len).take(header.state_len))
 }
 
-fn open(path: &DiskPath) -> io::Result<(File, Header)> {
+pub(super) fn open(path: &DiskPath) -> io::Result<(File, Header)> {
     let handle = path.open(Mode::Read)?;
     let mut bytes = [0; HEADER_LEN];
     handle.read_exact_at(&mut bytes, 0)?;
@@ -375,59 +387,49 @@ impl Iterator for Blocks {
     }
 }
 
-/// A damaged snapshot file.
-#[derive(Debug)]
-pub(super) struct Damaged {
-    pub(super) path: DiskPath,
-    pub(super) damage: SnapshotDamage,
-}
-
-/// Returns the newest undamaged snapshot in `dir`, and all newer ones, which are damaged or have a
-/// newer format.
-pub(super) fn newest(dir: &DiskPath, keep: Keep) -> io::Result<(Option<Snapshot>, Vec<Damaged>)> {
-    let mut damaged = Vec::new();
-    for path in list(dir, SNAPSHOT)?.into_values().rev() {
-        match read(&path, keep)? {
-            Ok(snapshot) => return Ok((Some(snapshot), damaged)),
-            Err(damage) => damaged.push(Damaged { path, damage }),
-        }
-    }
-    Ok((None, damaged))
-}
-
 /// Reads the file `path` to its end. The inner error says why it is not a valid snapshot.
 pub(super) fn read(path: &DiskPath, keep: Keep) -> io::Result<Result<Snapshot, SnapshotDamage>> {
-    let file = path.open(Mode::Read)?;
-    read_whole(file, keep)
+    let mut check = SnapshotCheck::open(path, keep)?;
+    loop {
+        if let Some(verdict) = check.advance(false)? {
+            return Ok(verdict);
+        }
+    }
 }
 
-/// Reads a file to its end, and returns what it covers.
-fn read_whole(file: File, keep: Keep) -> io::Result<Result<Snapshot, SnapshotDamage>> {
-    let mut piece = vec![0; file.stat()?.len.min(PIECE_LEN as u64) as usize];
-    let mut file = file.stream(0);
-    let mut head = [0; HEADER_LEN];
-    match file.read_exact(&mut head) {
-        Ok(()) => {}
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-            return Ok(Err(SnapshotDamage::Checksum));
-        }
-        Err(error) => return Err(error),
+/// Reads and checks a snapshot file, a piece at a time.
+pub(super) struct SnapshotCheck {
+    file: File,
+    keep: Keep,
+    /// The number of bytes that are checked.
+    pub(super) at: u64,
+    decoder: Option<Decoder>,
+}
+
+impl SnapshotCheck {
+    pub(super) fn open(path: &DiskPath, keep: Keep) -> io::Result<Self> {
+        Ok(Self { file: path.open(Mode::Read)?, keep, at: 0, decoder: None })
     }
-    let header = match Header::decode(&head) {
-        Ok(header) => header,
-        Err(damage) => return Ok(Err(damage)),
-    };
-    let mut decoder = match keep {
-        Keep::State => Decoder::new(header),
-        Keep::NoState => Decoder::without_state(header),
-    };
-    loop {
-        let len = file.read(&mut piece)?;
-        if len == 0 {
-            return Ok(decoder.finish());
-        }
-        if let Err(damage) = decoder.push(&piece[..len]) {
-            return Ok(Err(damage));
-        }
+
+    /// Reads the next piece. Returns the verdict, once it is known.
+    pub(super) fn advance(
+        &mut self,
+        skips_cache: bool,
+    ) -> io::Result<Option<Result<Snapshot, SnapshotDamage>>> {
+        let rest = self.file.stat()?.len.saturating_sub(self.at);
+        let len = if self.at == 0 { HEADER_LEN as u64 } else { rest.min(PIECE_LEN as u64) };
+        let read = if skips_cache { File::read_uncached } else { File::read_part };
+        let piece = match read(&self.file, self.at, len) {
+            Err(error) if is_damage(&error) => return Ok(Some(Err(SnapshotDamage::Checksum))),
+            piece => piece?,
+        };
+        self.at += len;
+        let decoder = match (self.decoder.take(), self.keep) {
+            (None, Keep::State) => Header::decode(&piece).map(Decoder::new),
+            (None, Keep::NoState) => Header::decode(&piece).map(Decoder::without_state),
+            (Some(decoder), _) if len == 0 => return Ok(Some(decoder.finish())),
+            (Some(mut decoder), _) => decoder.push(&piece).map(|()| decoder),
+        };
+        Ok(decoder.map(|it| self.decoder = Some(it)).err().map(Err))
     }
 }

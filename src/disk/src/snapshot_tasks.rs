@@ -51,7 +51,10 @@ impl SnapshotFiles {
     #[doc(hidden)]
     pub fn perform(&mut self, task: SnapshotTask) -> io::Result<Performed> {
         let done = match task {
-            SnapshotTask::Build(source) => return Ok(Performed::ToBuild(source)),
+            SnapshotTask::Build(source) => {
+                self.place().note_progress();
+                return Ok(Performed::ToBuild(source));
+            }
             SnapshotTask::Read { file, offset, len } => {
                 let read = self.read(file, offset, len);
                 if let Err(error) = &read {
@@ -110,6 +113,10 @@ impl SnapshotFiles {
 }
 
 impl Place {
+    fn note_progress(&self) {
+        self.findings.get().building_at = Some(self.dir.fs().now());
+    }
+
     /// Builds a snapshot, with a copy of the history if it needs one. An error of `go_on` ends it.
     pub(super) fn build_with(
         &self,
@@ -125,7 +132,13 @@ impl Place {
                 .export_if_small(source.index, put)
                 .inspect(|upto| is_omitted = upto.is_none()),
         };
-        let file = self.build(id.0, source, &mut export, go_on)?;
+        let built = self.build(id.0, source, &mut export, &|| {
+            self.note_progress();
+            go_on()
+        });
+        self.findings.get().lacks_room = built.as_ref().is_err_and(is_full);
+        let file = built?;
+        self.findings.get().building_at = None;
         Ok(if is_omitted {
             SnapshotDone::BuiltWithoutHistory(file)
         } else {

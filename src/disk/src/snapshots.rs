@@ -209,6 +209,8 @@ impl Worker {
                     tracing::warn!(%error, "no space for the execution history in a snapshot");
                     pause(&self.stop);
                 }
+                // The history repairs itself first.
+                Err(error) if error.kind() == ErrorKind::ResourceBusy => pause(&self.stop),
                 Err(error) => return Err(error),
             }
         }
@@ -259,6 +261,8 @@ impl Build {
                     );
                     pause(&self.stop);
                 }
+                // The history repairs itself first.
+                Err(error) if error.kind() == ErrorKind::ResourceBusy => pause(&self.stop),
                 Err(error) => {
                     break Some(Some(SnapshotEvent::Failed { reason: error.to_string() }));
                 }

@@ -1,18 +1,25 @@
 //! Opens the storage of a node at its start: [`Started`].
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_consensus::codec::log::LogReader;
+use cronclave_consensus::consensus::BootOptions;
 use cronclave_core::codec::log::LogLimits;
 use cronclave_core::codec::record::Recovered;
+use cronclave_core::codec::startup::Contents;
 use cronclave_core::history::retention::Limits;
-use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_core::id::NodeName;
 
 use super::data_dir::DataDir;
 use super::error::DataDirError;
+use super::examination::Examination;
+use super::findings::Reporter;
 use super::fs::DiskPath;
-use super::history::{self, ArchiveError, Space};
+use super::history::{ArchiveError, ArchiveEvent, ArchiveSnapshots, HistoryFiles, Worker};
 use super::log_files::LogFiles;
-use super::names::SNAPSHOT_DIR;
-use super::snapshot_files;
+use super::scrubber::Scrubber;
+use super::snapshot_files::Keep;
 
 /// A locked data directory whose log is recovered.
 #[derive(Debug)]
@@ -29,8 +36,9 @@ pub struct Started {
 }
 
 impl Started {
-    /// Locks the data directory `dir`, and reads its log. A node that has lost files starts as a
-    /// new one, if it has peers. After an error for lack of space, the call can be repeated.
+    /// Locks the data directory `dir`, and reads its log. A node that has lost what it promised
+    /// starts as a new one, if it has peers.
+    /// After an error for lack of space, the call can be repeated.
     pub fn open(
         dir: &DiskPath,
         name: &NodeName,
@@ -39,52 +47,53 @@ impl Started {
     ) -> Result<Self, DataDirError> {
         let read = |rejoins| {
             let data = DataDir::open_at(dir, name)?.with_log_limits(limits);
-            let (recovered, log) = data.recover_in_place()?;
+            let (recovered, log) = data.recover_promised(expects_peers)?;
             Ok(Self { data, recovered, log, rejoins })
         };
         let error = match read(None) {
             Err(error @ (DataDirError::Damaged { .. } | DataDirError::Log { .. })) => error,
             opened => return opened,
         };
-        let (loss, aside) = DataDir::rejoin_at(dir, name, expects_peers)?.ok_or(error)?;
+        let loss = |found: Contents| {
+            Ok(Examination::new(dir, found, limits, Keep::NoState)?.promised(true)?.err())
+        };
+        let (loss, aside) = DataDir::rejoin(dir, name, expects_peers, loss)?.ok_or(error)?;
         let reason = loss.to_string();
         tracing::warn!(
             reason,
             kept = %aside.display(),
             "this node rejoins as a new one, and fetches its data from the other servers"
         );
-        read(Some(reason))
+        read(Some(reason)).inspect(|it| it.data.findings.get().found += 1)
     }
 
-    /// Opens the history of a server. One that is damaged or behind the snapshot is replaced by the
-    /// copy in the snapshot.
-    pub fn open_history(&self, limits: Limits) -> Result<(Store, Space), ArchiveError> {
-        let dir = self.data.dir();
-        let (mut store, space) = match history::open_at(dir, limits) {
-            Err(ArchiveError::Damaged { reason, .. }) => {
-                let aside = history::put_aside_at(dir).map_err(ArchiveError::Io)?;
-                tracing::warn!(
-                    reason,
-                    kept = %aside.display(),
-                    "the execution history is damaged, and is restored from the snapshot and the log"
-                );
-                history::open_at(dir, limits)?
-            }
-            opened => opened?,
-        };
-        if let Some(snapshot) = &self.recovered.snapshot
-            && store.upto() < Some(snapshot.index())
-        {
-            let dir = dir.join(SNAPSHOT_DIR);
-            let blocks = snapshot_files::history(&dir, snapshot.file).map_err(ArchiveError::Io)?;
-            let failed = |reason| ArchiveError::Damaged { path: dir.to_path_buf(), reason };
-            let upto = blocks.upto().ok_or_else(|| failed("it contains no history".to_owned()))?;
-            match store.replace(upto, blocks) {
-                Err(HistoryError::Io(error)) => return Err(ArchiveError::Io(error)),
-                result => result.map_err(|error| failed(error.to_string()))?,
-            }
-            tracing::warn!(%upto, "restored the execution history from the snapshot, because it was older");
-        }
-        Ok((store, space))
+    /// Opens the history of a server, and repairs it as far as its other files allow.
+    pub fn open_history(
+        &self,
+        limits: Limits,
+        report: Box<dyn Fn(ArchiveEvent) + Send>,
+        repairs: Reporter,
+    ) -> Result<Worker, ArchiveError> {
+        let snapshots = self.data.snapshots().place().clone();
+        let files = HistoryFiles::new(self.data.dir(), limits, self.log.reader(), snapshots);
+        Worker::repairing(files, &self.recovered, report, repairs)
+    }
+
+    /// Returns a scrubber that pauses for `interval` between its passes.
+    pub fn scrubber(
+        &self,
+        history: Option<ArchiveSnapshots>,
+        interval: Duration,
+        report: Reporter,
+    ) -> Scrubber {
+        let (dir, findings) = (self.data.dir().clone(), Arc::clone(&self.data.findings));
+        Scrubber::new(dir, self.log.reader(), history, findings, interval, report)
+    }
+
+    /// Returns the options with which a node boots from such files.
+    pub fn boot_options<'a>(log: LogReader) -> BootOptions<'a> {
+        let mut options = BootOptions::default().with_log(Some(log));
+        options.fetches_snapshot = true;
+        options
     }
 }

@@ -17,6 +17,9 @@ pub(super) struct SuperblockFile {
     held: HeldFile,
     boot: Boot,
     writer: SuperblockWriter,
+    /// The bytes that the file has to have.
+    bytes: Vec<u8>,
+    is_damaged: bool,
 }
 
 impl SuperblockFile {
@@ -30,7 +33,7 @@ impl SuperblockFile {
         let (writer, bytes) = SuperblockWriter::new(log, boot, file_len);
         files::write_beside(&path, &bytes)?;
         let file = path.open(Mode::Write)?;
-        Ok(Self { file, held: HeldFile::open(path)?, boot, writer })
+        Ok(Self { file, held: HeldFile::open(path)?, boot, writer, bytes, is_damaged: false })
     }
 
     /// Records how far the log is synced.
@@ -47,9 +50,16 @@ impl SuperblockFile {
         self.write(writer, &write)
     }
 
-    /// Syncs the file, and creates it again if another program has deleted or truncated it.
+    /// Compares the disk with what was written. Returns whether the file is damaged.
+    pub(super) fn check(&mut self) -> bool {
+        self.is_damaged =
+            !self.file.read_uncached(0, self.bytes.len() as u64).is_ok_and(|it| it == self.bytes);
+        self.is_damaged
+    }
+
+    /// Syncs the file, and creates it again if it is damaged, deleted or truncated.
     pub(super) fn maintain(&mut self, log: &LogWriter, file_len: u64) -> io::Result<()> {
-        if self.held.condition()? != Condition::Intact {
+        if self.is_damaged || self.held.condition()? != Condition::Intact {
             *self = Self::create(self.held.path.clone(), self.boot, log, file_len)?;
         }
         if !self.writer.is_synced() {
@@ -61,6 +71,7 @@ impl SuperblockFile {
 
     fn write(&mut self, mut writer: SuperblockWriter, write: &SuperblockWrite) -> io::Result<()> {
         self.file.write_all_at(&write.bytes, write.at as u64)?;
+        self.bytes[write.at..][..write.bytes.len()].copy_from_slice(&write.bytes);
         if write.needs_sync {
             self.file.sync_data()?;
             writer.on_synced();

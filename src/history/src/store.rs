@@ -1,8 +1,8 @@
 //! The store of the execution history: [`Store`]. The audit log is kept in the same database, in
 //! [tables of its own](audit_log).
 //!
-//! The store is an embedded database (redb) over any [`StorageBackend`]: a file in production, a
-//! [`MemoryBackend`](crate::memory_backend::MemoryBackend) in the simulator. It gets
+//! The store is an embedded database (redb) over any [`StorageBackend`]: a file of the data
+//! directory, or a [`MemoryBackend`](crate::memory_backend::MemoryBackend) in tests. It gets
 //! the changes of the history in the order of the log, and saves the index of the last applied
 //! entry in the same transaction. [`Store::apply`] does not sync. What a crash loses is applied
 //! again from the log, which is kept until [`Store::commit`] has made the changes durable. Changes
@@ -33,10 +33,13 @@
 mod audit_log;
 mod by_time;
 mod error;
+mod gap;
 mod maintenance;
 mod page;
 mod records;
+mod repair;
 mod rerun_index;
+mod salvage;
 mod scheduled;
 mod step_index;
 mod tables;
@@ -52,6 +55,12 @@ pub use self::page::{PAGE_OUTPUT_LEN_MAX, PAGE_ROWS_MAX};
 pub use self::tables::ROW_OVERHEAD;
 pub use self::transfer::{BLOCK_LEN_MAX, Digest, View};
 pub use self::writer::DROPS_MAX;
+#[doc(hidden)]
+pub use self::{
+    gap::Gap,
+    repair::{Summary, verify},
+    transfer::{Export, Import},
+};
 pub use crate::history::retention::{DEEDS_LEN_MAX, DEEDS_MAX, DEEDS_PAGE_MAX};
 
 use self::records::Layout;
@@ -186,6 +195,21 @@ impl Store {
         }
         self.sync(self.db.begin_write()?, self.meta.clone())?;
         Ok(self.durable)
+    }
+
+    /// Lets `work` change the tables in one transaction, which is not synced.
+    fn edit(
+        &mut self,
+        work: &mut dyn FnMut(&mut Writer<'_>) -> Result<(), HistoryError>,
+    ) -> Result<(), HistoryError> {
+        let mut txn = self.db.begin_write()?;
+        txn.set_durability(Durability::None)?;
+        let mut writer = Writer::open(&txn, self.limits, self.layout, self.meta.clone())?;
+        work(&mut writer)?;
+        let meta = writer.finish()?;
+        txn.commit()?;
+        self.meta = meta;
+        Ok(())
     }
 
     /// Commits `txn` with the counters `meta`, and makes it and all earlier ones durable.

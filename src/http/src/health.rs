@@ -107,12 +107,9 @@ pub(super) async fn show(asked: ApiCall, url: PublicUrl) -> Result<Response, Api
         }
         if asks_ready && status.server {
             // A server with a full disk still answers reads, and says so itself when it cannot.
-            if let Some((name, ailment)) = status
-                .observed
-                .ailments
-                .iter()
-                .find(|it| it.0 == status.name && it.1 != Ailment::DiskFull)
-            {
+            if let Some((name, ailment)) = status.observed.ailments.iter().find(|it| {
+                it.0 == status.name && !matches!(it.1, Ailment::DiskFull | Ailment::NoRoom)
+            }) {
                 return Err(ApiError::Unhealthy(format!("{name} {ailment}")));
             }
             try_reads(&asked, until, &status).await.map_err(ApiError::NotReady)?;

@@ -50,9 +50,11 @@ const OUTAGES: [(&str, &str); 7] = [
 ];
 
 /// The headlines of other problems, for the time in which they are critical.
-const THREATS: [(&str, &str); 6] = [
+const THREATS: [(&str, &str); 8] = [
     ("disk_full", "A disk is full"),
     ("disk_stalled", "A disk does not respond"),
+    ("servers_differ", "Servers have different data"),
+    ("storage_damaged", "A node is repairing damaged data"),
     ("peer_port_blocked", "Servers cannot connect to each other"),
     ("server_missing", "The cluster cannot lose another server"),
     ("agents_of_other_cluster", "Agents belong to another cluster"),

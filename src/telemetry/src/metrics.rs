@@ -196,6 +196,23 @@ impl Metrics {
         self.0.push(Metric { name, help, kind, scope, values });
     }
 
+    fn repairs(&mut self, status: &NodeStatus) {
+        let (counts, files) = (status.observed.repairs, status.observed.repairs.files);
+        self.counter("cronclave.scrub.passes", "Checks of all files of this node", files.passes);
+        self.counter("cronclave.scrub.bytes", "Bytes that these checks have read", files.bytes);
+        self.counter("cronclave.damage_found", "Damage that this node has found", files.found);
+        self.counter(
+            "cronclave.digests.compared",
+            "Digests of other servers that were compared",
+            counts.comparisons,
+        );
+        self.counter(
+            "cronclave.digests.differed",
+            "Digests of other servers that differed",
+            counts.differences,
+        );
+    }
+
     fn own(&mut self, name: &'static str, help: &'static str, value: impl Into<Value>) {
         self.add((Kind::Gauge, Scope::Node), name, help, vec![(Vec::new(), value.into())]);
     }
@@ -223,6 +240,7 @@ impl Metrics {
             "Whether the disk of this node is full",
             status.disk_full.is_some(),
         );
+        self.repairs(status);
         if !status.server {
             return;
         }

@@ -586,7 +586,8 @@ impl Checkers {
     }
 
     /// The disk of a server has damaged a snapshot that it sends.
-    pub(crate) fn on_damaged_snapshot(&mut self, sender: NodeId) {
+    pub(crate) fn on_damaged_snapshot(&mut self, sender: NodeId, file: Option<LogIndex>) {
+        self.committed_entries.damaged_snapshots.extend(file.map(|index| (sender, index)));
         self.halts.damaged_senders.insert(sender);
     }
 

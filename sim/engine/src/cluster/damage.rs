@@ -2,9 +2,11 @@
 //! `log verify` finds nothing on a damaged machine.
 
 use std::io;
+use std::time::Duration;
 
 use cronclave_core::codec::log::Step;
 use cronclave_core::codec::record::Recovered;
+use cronclave_core::id::LogIndex;
 use cronclave_disk::Inspection;
 use cronclave_disk::fs::{DiskPath, Harm, Mode};
 use cronclave_disk::history::Depth;
@@ -13,14 +15,15 @@ use super::Sim;
 use super::log_events::last_entry;
 use super::machine::{DATA_DIR, Machine, host_name};
 use crate::check::observations::Loss;
-use crate::plan::{Files, Flaw, Keep, Part, Place};
+use crate::plan::{Action, Files, Flaw, Keep, Part, Place, Plan};
 use crate::story::What;
 
 /// What has happened to the files of a machine.
 #[derive(Debug, Default)]
 pub(super) struct HarmDone {
-    /// Whether any file was damaged.
+    /// Whether a file may still be damaged, and whether one ever was.
     is_any: bool,
+    pub(super) was_any: bool,
     /// Whether the damage may have hit what the node has promised, so that it may need a new id.
     pub(super) is_promised: bool,
     /// The synced content of the log before files were lost, until the next start.
@@ -29,6 +32,15 @@ pub(super) struct HarmDone {
     pub(super) is_truncated: bool,
     /// Whether the power has failed before the superblock was synced beyond the machine's image.
     pub(super) may_lack_last_second: bool,
+}
+
+/// Returns how often the nodes of `plan` check their files: often if it has damage, and otherwise a
+/// few times, to show that they find none.
+pub(super) fn scrub_interval(plan: &Plan) -> Duration {
+    match plan.steps.iter().any(|step| matches!(step.action, Action::Damage(..))) {
+        true => Duration::from_secs(2),
+        false => plan.end / 2,
+    }
 }
 
 fn written(path: &DiskPath) -> bytes::Bytes {
@@ -142,10 +154,11 @@ impl Sim {
             Flaw::Cut => drop(path.open(Mode::Write).and_then(|file| file.set_len(at))),
             Flaw::Missing => drop(path.remove_file()),
         }
-        machine.harm.is_any = true;
+        (machine.harm.is_any, machine.harm.was_any) = (true, true);
         machine.harm.is_promised |= !part.is_derived();
         if part == Part::Snapshot {
-            self.checkers.on_damaged_snapshot(machine.config.id());
+            let index = path.name().trim_end_matches(".snap").parse().ok().map(LogIndex);
+            self.checkers.on_damaged_snapshot(machine.config.id(), index);
         }
         if machine.host.is_none() && !part.is_derived() {
             let recovered = machine.read_disk();
@@ -154,9 +167,33 @@ impl Sim {
         self.tell(host, || What::Event(format!("{} is damaged at byte {at}", path.name())));
     }
 
+    /// Checks that a node has found no damage, and no difference from another server, unless the
+    /// plan has given it a reason.
+    pub(super) fn check_false_alarms(&mut self, host: usize) {
+        let Some(node) = self.machines[host].host.as_ref().and_then(|it| it.node.as_deref()) else {
+            return;
+        };
+        let (counts, name) = (node.repair_counts(), host_name(host));
+        let is_touched =
+            |it: &Machine| it.lost_disks > 0 || it.disk_faults.is_corrupt || it.harm.was_any;
+        if counts.files.found > 0 && !is_touched(&self.machines[host]) {
+            self.violated(
+                "repairs",
+                &format!("{name} finds damage in files that nobody has touched"),
+            );
+        } else if counts.differences > 0
+            && !self.machines.iter().any(|it| it.lost_disks > 0 || it.disk_faults.is_corrupt)
+        {
+            self.violated("repairs", &format!("{name} has other digests than another server"));
+        }
+    }
+
     /// Returns the damage that `log verify` still finds on a machine that was damaged.
     pub(super) fn unrepaired(&mut self, host: usize) -> Option<String> {
         let machine = &mut self.machines[host];
+        if machine.store().is_some_and(|it| !it.gap().is_empty()) {
+            return Some(format!("the history of {} has a gap", host_name(host)));
+        }
         if !machine.harm.is_any {
             return None;
         }

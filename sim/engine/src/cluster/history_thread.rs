@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 use std::error::Error;
+use std::io::ErrorKind;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
@@ -12,12 +14,15 @@ use cronclave_core::history::query::Query;
 use cronclave_core::history::retention::Limits;
 use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_core::id::{LogIndex, RequestId};
+use cronclave_core::node::io::Input;
+use cronclave_core::node::repair_io::{RepairEvent, RepairTask};
 use cronclave_core::time::Mono;
 use cronclave_disk::history::{ArchiveEvent, PendingView, Progress, Worker};
-use cronclave_disk::{DataDir, Started, is_full};
+use cronclave_disk::{DataDir, Reporter, Scrubber, Started, is_full};
 
 use super::machine::Machine;
 use super::{Event, Sim};
+use crate::check::coverage::Situation;
 use crate::check::observations::Observation;
 use crate::plan::{Part, Range};
 
@@ -47,6 +52,7 @@ pub(crate) enum Task {
         id: RequestId,
         query: Query,
     },
+    Repair(RepairTask),
     /// Gets a view of the history for the snapshot of the task `id`.
     Export {
         id: TaskId,
@@ -69,7 +75,9 @@ enum Awaited {
 #[derive(Default)]
 pub(crate) struct Archive {
     pub(super) worker: Option<Worker>,
-    events: Option<Receiver<ArchiveEvent>>,
+    events: Option<Receiver<Input>>,
+    /// The scrubber, and the time of its next step.
+    scrubber: Option<(Scrubber, Mono)>,
     queue: VecDeque<Task>,
     awaited: Vec<Awaited>,
     /// When it has finished the waiting tasks.
@@ -80,11 +88,25 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    pub(super) fn open(started: &Started, limits: Limits) -> Result<Self, String> {
-        let (store, space) = started.open_history(limits).map_err(|error| error.to_string())?;
-        let (report, events) = channel();
-        let worker = Worker::new(store, space, Box::new(move |event| drop(report.send(event))));
-        Ok(Self { worker: Some(worker), events: Some(events), ..Self::default() })
+    pub(super) fn open(
+        started: &Started,
+        limits: Option<Limits>,
+        scrub_interval: Duration,
+    ) -> Result<Self, String> {
+        let (sender, events) = channel();
+        let other = sender.clone();
+        let report = Box::new(move |event: ArchiveEvent| drop(sender.send(event.into())));
+        let repairs: Reporter = Arc::new(move |event| drop(other.send(Input::Repair(event))));
+        let worker = limits.map(|it| started.open_history(it, report, Arc::clone(&repairs)));
+        let worker = worker.transpose().map_err(|error| error.to_string())?;
+        let scrubber =
+            started.scrubber(worker.as_ref().map(Worker::handle), scrub_interval, repairs);
+        Ok(Self {
+            worker,
+            events: Some(events),
+            scrubber: Some((scrubber, Mono::ZERO)),
+            ..Self::default()
+        })
     }
 
     /// Returns whether all tasks are done.
@@ -100,6 +122,7 @@ impl Archive {
             match task {
                 Task::Apply { upto, changes } => handle.apply(upto, changes)?,
                 Task::Read { id, query } => handle.read(id, query)?,
+                Task::Repair(task) => handle.repair(task)?,
                 Task::Export { id, source } => {
                     let view = handle.view(source.index)?;
                     self.awaited.push(Awaited::View(id, source, view));
@@ -184,6 +207,23 @@ impl Sim {
         }
     }
 
+    /// Lets the scrubber do the steps that are due before `until`.
+    pub(super) fn scrub(&mut self, index: usize, until: Mono) {
+        let machine = &mut self.machines[index];
+        let Some(host) = &mut machine.host else { return };
+        let Some((scrubber, at)) = host.archive.scrubber.as_mut().filter(|it| it.1 < until) else {
+            return;
+        };
+        while *at < until {
+            *at = self.now.max(*at) + scrubber.step();
+        }
+        let done = match machine.disk_faults.hangs_in(Part::History) {
+            true => Ok(()),
+            false => host.archive.work(&host.data, 0),
+        };
+        self.pass_on_history(index, done);
+    }
+
     /// Passes on what the worker has reported and answered.
     fn pass_on_history(&mut self, index: usize, done: Result<(), Box<dyn Error>>) {
         if let Err(error) = done {
@@ -191,14 +231,20 @@ impl Sim {
         }
         if let Some(store) = self.machines[index].store()
             && let Some(upto) = store.upto()
+            && store.gap().is_empty()
         {
             let (rows, bytes) = (store.rows(), store.bytes());
             self.see(&Observation::History { host: index, upto, rows, bytes });
         }
         let Some(host) = &mut self.machines[index].host else { return };
         let awaited = std::mem::take(&mut host.archive.awaited);
-        let inputs =
-            host.archive.events.iter().flat_map(Receiver::try_iter).map(Into::into).collect();
+        let inputs: Vec<_> = host.archive.events.iter().flat_map(Receiver::try_iter).collect();
+        if inputs.iter().any(|it| matches!(it, Input::Repair(RepairEvent::HistoryGap(false)))) {
+            self.checkers.note(Situation::HistoryFetched);
+        }
+        if inputs.iter().any(|it| matches!(it, Input::Repair(RepairEvent::SnapshotFetched))) {
+            self.checkers.note(Situation::SnapshotFetched);
+        }
         self.give_all(index, inputs);
         let awaited = awaited.into_iter().filter_map(|it| self.continue_with(index, it)).collect();
         if let Some(host) = &mut self.machines[index].host {
@@ -217,7 +263,9 @@ impl Sim {
             Awaited::Replaced(id, file, ref done) => match done.try_recv() {
                 Err(_) => return Some(awaited),
                 Ok(Ok(())) => self.installed(index, id, file.index),
-                Ok(Err(HistoryError::Io(error))) if is_full(&error) => {
+                Ok(Err(HistoryError::Io(error)))
+                    if is_full(&error) || error.kind() == ErrorKind::ResourceBusy =>
+                {
                     self.retry(index, Task::Replace { id, file })
                 }
                 Ok(Err(error)) => self.disk_failed(index, &error),

@@ -375,6 +375,8 @@ pub(crate) struct Sim {
     health: health::Health,
     failover: failover::Failover,
     slow_commits: slow_commits::SlowCommits,
+    /// The time between two checks of all files, and between two comparisons of digests.
+    scrub_interval: Duration,
     wasted_traffic: wasted_traffic::WastedTraffic,
     aims: aims::Aims,
     protocol: protocol::Protocol,
@@ -451,6 +453,7 @@ impl Sim {
             health: health::Health::default(),
             failover: failover::Failover::default(),
             slow_commits: slow_commits::SlowCommits::default(),
+            scrub_interval: damage::scrub_interval(plan),
             wasted_traffic: wasted_traffic::WastedTraffic::default(),
             aims: aims::Aims::default(),
             protocol: protocol::Protocol::default(),

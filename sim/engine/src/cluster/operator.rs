@@ -35,7 +35,7 @@ const WATCH: Duration = Duration::from_secs(90);
 const CLOCK_OFF: Duration = Duration::from_secs(10);
 
 /// The problems that a cluster has only if something is wrong with its machines or links.
-const OF_FAULTS: [&str; 16] = [
+const OF_FAULTS: [&str; 17] = [
     "clock_off",
     "disk_full",
     "disk_stalled",
@@ -51,6 +51,7 @@ const OF_FAULTS: [&str; 16] = [
     "separate_clusters",
     "server_missing",
     "server_without_vote",
+    "servers_differ",
     "stopping",
 ];
 

@@ -287,6 +287,7 @@ impl Sim {
             | Output::TakeOver(_)
             | Output::Release(_)
             | Output::Keys(_)
+            | Output::Repair(_)
             | Output::EndLeftover(_) => {}
             Output::Halt { reason } => {
                 diverted.push((host, Output::Halt { reason: reason.clone() }));
@@ -302,6 +303,7 @@ impl Sim {
             | Output::ReadLog(_)
             | Output::Reply { .. }
             | Output::Stopped
+            | Output::Restart
             | Output::Rehome { .. }
             | Output::Reincarnate { .. } => return Some(output),
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cronclave_core::codec::snapshot::SnapshotFile;
 use cronclave_core::consensus::{Role, SnapshotTask, Status, TaskId};
 use cronclave_core::driver::{Turn, World, turn};
-use cronclave_core::id::{LogIndex, NodeId, RequestId, Term};
+use cronclave_core::id::{ClusterId, LogIndex, NodeId, RequestId, Term};
 use cronclave_core::node::Node;
 use cronclave_core::node::io::{Event as Told, Identity, Input, Output};
 use cronclave_core::node::level::TOO_OLD;
@@ -302,6 +302,7 @@ impl Sim {
         self.tell_voters(index);
         self.show_status(index);
         self.show_applied(index);
+        self.check_false_alarms(index);
         self.check_voters(index);
         self.check_member_replies(index);
         self.spring_ambush(index);
@@ -582,19 +583,29 @@ impl Sim {
                 self.end(index);
             }
             Output::Reincarnate { reason, cluster, join } => {
-                self.check_data_kept(index, &reason);
-                self.check_end(index, true);
+                self.reincarnate(index, &reason, cluster, join);
+            }
+            Output::Repair(task) => self.push_archive(index, Task::Repair(task)),
+            Output::Restart => {
                 self.end(index);
-                self.tell(index, || {
-                    What::Event(format!("it starts again with an empty disk: {reason}"))
-                });
-                let incarnation = self.draws.boot.any();
-                let life = Box::new(NewIdentity { incarnation, cluster, join });
-                self.after(NEW_IDENTITY_AFTER, Event::NewIdentity { host: index, life });
+                self.machines[index]
+                    .host
+                    .iter_mut()
+                    .for_each(|it| _ = it.stops.get_or_insert(AfterStop::Restart));
             }
             Output::Rehome { .. } => self.halt(index, "it left a cluster that nobody recovered"),
             Output::Halt { reason } => self.halt(index, &reason),
         }
+    }
+
+    fn reincarnate(&mut self, index: usize, reason: &str, cluster: ClusterId, join: Vec<String>) {
+        self.check_data_kept(index, reason);
+        self.check_end(index, true);
+        self.end(index);
+        self.tell(index, || What::Event(format!("it starts again with an empty disk: {reason}")));
+        let incarnation = self.draws.boot.any();
+        let life = Box::new(NewIdentity { incarnation, cluster, join });
+        self.after(NEW_IDENTITY_AFTER, Event::NewIdentity { host: index, life });
     }
 
     fn halt(&mut self, index: usize, reason: &str) {

@@ -73,13 +73,14 @@ impl Sim {
 
     /// Damages a snapshot that is read during the fault `fail-read`.
     fn spoil_read(&mut self, index: usize, task: &SnapshotTask) {
-        let machine = &self.machines[index];
+        let machine = &mut self.machines[index];
         if let SnapshotTask::Read { file, len: 1.., .. } = task
             && machine.disk_faults.fails_read
             && let Some(path) = machine.files_of(Part::Snapshot).last()
         {
+            machine.harm.was_any = true;
             machine.fs.harm(path.as_path(), file.len - 1, Harm::ZeroedSector);
-            self.checkers.on_damaged_snapshot(machine.config.id());
+            self.checkers.on_damaged_snapshot(machine.config.id(), None);
         }
     }
 
@@ -140,9 +141,14 @@ impl Sim {
         if Some(source.index) < host.newest_snapshot {
             self.checkers.note(Situation::SnapshotBuiltLate);
         }
-        let done = match host.snapshots.build(id, &source, &view) {
+        let Some(history) = host.archive.worker.as_ref().map(|it| it.handle().source(view)) else {
+            return;
+        };
+        let done = match host.snapshots.build(id, &source, &history) {
             Ok(done) => done,
-            Err(error) if is_full(&error) => return self.retry(index, Task::Export { id, source }),
+            Err(error) if is_full(&error) || error.kind() == std::io::ErrorKind::ResourceBusy => {
+                return self.retry(index, Task::Export { id, source });
+            }
             Err(error) => return self.disk_failed(index, &error),
         };
         self.show_snapshot(index, source.index);

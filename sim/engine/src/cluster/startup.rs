@@ -1,7 +1,6 @@
 //! Starts the node of a machine from its data directory, with the code that ships, and the checker
 //! `lost files`: a node that starts under its old id has all that it had before a loss.
 
-use cronclave_consensus::consensus::BootOptions;
 use cronclave_core::codec::log::LogLimits;
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::consensus::survey;
@@ -9,6 +8,7 @@ use cronclave_core::id::{Boot, ClusterId};
 use cronclave_core::node::Node;
 use cronclave_core::node::config::NodeConfig;
 use cronclave_core::state::level::Level;
+use cronclave_core::time::Mono;
 use cronclave_disk::{DataDir, DataDirError, Reserve, Started};
 
 use super::history_thread::Archive;
@@ -41,6 +41,7 @@ impl RunningNode {
     /// Stores the peers, the cluster and the level of the node.
     fn save_facts(&mut self) -> Result<(), DataDirError> {
         let Some(node) = &self.node else { return Ok(()) };
+        self.data.repair_node_file()?;
         node.other_voters().map_or(Ok(()), |peers| self.data.set_peers(peers))?;
         if let (None, Some(cluster)) = (self.data.cluster(), node.cluster()) {
             self.data.set_cluster(cluster)?;
@@ -130,11 +131,13 @@ impl Sim {
         };
         let mut state = started.data.state_of(recovered)?;
         let history = archive.worker.as_ref().and_then(|it| it.store().upto());
-        let options = BootOptions::default().replaying_through(history).with_log(log);
+        let options =
+            Started::boot_options(started.log.reader()).replaying_through(history).with_log(log);
         let (options, now) = (options.with_snapshot_state(&mut state), machine.clock.now(self.now));
         let mut node = Node::boot_with(config, self.draws.boot.any(), recovered, options, now)?;
         let mut policy = machine.policy(&self.options, host);
         policy.last_peers = started.data.peers().to_vec();
+        policy.repairs = Some(self.scrub_interval);
         node.set_policy(policy);
         Ok(node)
     }
@@ -167,8 +170,9 @@ impl Sim {
         let expects_peers = NodeConfig::expects_peers(config.role, &config.join);
         // A start that has failed may have drawn the first id already. Later ids are new even on an
         // older copy of the disk.
-        let salt =
-            if machine.boots == 0 && config.joins.is_none() { 0 } else { machine.life << 32 };
+        let is_first = machine.boots == 0 || self.layer.keeps_identity();
+        let salt = if is_first && config.joins.is_none() { 0 } else { machine.life << 32 };
+        machine.fs.set_now(self.now.saturating_since(Mono::ZERO));
         machine.fs.seed(config.incarnation.0.wrapping_add(salt));
         let opened = machine.while_starting(|| {
             loop {
@@ -184,10 +188,9 @@ impl Sim {
         let started = opened.map_err(|error| error.to_string())?;
         self.take_identity(host, &started);
         let machine = &self.machines[host];
-        let archive = match machine.config.is_server() {
-            true => machine.while_starting(|| Archive::open(&started, self.options.history))?,
-            false => Archive::default(),
-        };
+        let limits = machine.config.is_server().then_some(self.options.history);
+        let archive =
+            machine.while_starting(|| Archive::open(&started, limits, self.scrub_interval))?;
         // Without space, the next start fills it.
         drop(Reserve::at(&dir).refill());
         let recovered = machine.read_disk().ok_or("the log that it has accepted cannot be read")?;
@@ -209,6 +212,7 @@ impl Sim {
             self.show_disk(host, None, Loss::Disk);
         }
         let Some(reason) = rejoins else { return };
+        self.checkers.note(Situation::CorruptRecordFound);
         self.tell(host, || What::Event(format!("it starts again with an empty disk: {reason}")));
         if !is_excused {
             let name = host_name(host);
@@ -238,6 +242,7 @@ impl Sim {
     pub(super) fn maintain_files(&mut self, index: usize) {
         let machine = &mut self.machines[index];
         let Some(host) = &mut machine.host else { return };
+        machine.fs.set_now(self.now.saturating_since(Mono::ZERO));
         if machine.disk_faults.hangs || machine.disk_faults.is_full || host.writer.has_failed {
             return;
         }
@@ -245,6 +250,7 @@ impl Sim {
             Err(error) if !error.is_full() => return self.disk_failed(index, &error),
             Ok(()) | Err(_) => self.maintain_log(index),
         }
+        self.scrub(index, self.now + LINKS_EVERY);
         if self.machines[index].disk_faults.capacity.is_some() {
             self.resume_disk_work(index);
         }

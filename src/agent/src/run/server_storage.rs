@@ -1,10 +1,15 @@
-//! Opens the execution history and the snapshots of a server at its start: [`start`].
+//! Starts the threads of the storage beside that of the log: history, snapshots and scrubber.
 
+use std::io;
 use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::time::Duration;
 
+use cronclave_config::AgentConfig;
 use cronclave_core::history::retention::Limits;
+use cronclave_core::node::io::Input;
 use cronclave_disk::history::{Archive, ArchiveEvent};
-use cronclave_disk::{SnapshotEvent, Snapshots, Started};
+use cronclave_disk::{Reporter, SnapshotEvent, Snapshots, Started};
 use cronclave_process::exit::ExitError;
 use tokio::sync::mpsc;
 
@@ -17,36 +22,50 @@ pub(super) fn start(
     limits: Limits,
     archive_events: &mpsc::Sender<ArchiveEvent>,
     snapshot_events: &mpsc::Sender<SnapshotEvent>,
+    inputs: &mpsc::Sender<Input>,
 ) -> Result<ServerStorage, StepError> {
-    let archive = start_archive(started, limits, archive_events.clone())?;
-    let snapshot_events = snapshot_events.clone();
-    let report = Arc::new(move |event| {
-        // It fails only if the node is gone, and then nobody waits for the result.
-        let _ = snapshot_events.blocking_send(event);
-    });
-    let history = Arc::new(archive.snapshots());
-    let snapshots =
-        Snapshots::start(started.data.snapshots(), history, report).map_err(|error| {
-            ExitError::Environment(format!("cannot start the thread for snapshots: {error}"))
-        })?;
-    Ok(ServerStorage { archive, snapshots })
+    let worker =
+        started.open_history(limits, Box::new(sender(archive_events)), reporter(inputs))?;
+    let (rows, upto) = (worker.store().rows(), worker.store().upto());
+    tracing::info!(rows, ?upto, "opened the execution history");
+    let archive = Archive::run(worker).map_err(no_thread("the execution history"))?;
+    let (history, report) = (Arc::new(archive.snapshots()), Arc::new(sender(snapshot_events)));
+    let snapshots = Snapshots::start(started.data.snapshots(), history, report);
+    Ok(ServerStorage { archive, snapshots: snapshots.map_err(no_thread("snapshots"))? })
 }
 
-fn start_archive(
+/// Returns the pause between two checks of all files; zero for none.
+pub(super) fn scrub_interval(config: &AgentConfig) -> Duration {
+    config.settings().scrub_interval.get().unwrap_or_default()
+}
+
+/// Starts the thread that looks for damage. It ends when the result is dropped.
+pub(super) fn scrub(
+    config: &AgentConfig,
     started: &Started,
-    limits: Limits,
-    events: mpsc::Sender<ArchiveEvent>,
-) -> Result<Archive, StepError> {
-    let (store, space) = started.open_history(limits)?;
-    tracing::info!(rows = store.rows(), upto = ?store.upto(), "opened the execution history");
-    let report = Box::new(move |event| {
-        // It fails only if the node is gone, and then nobody waits for the result.
-        let _ = events.blocking_send(event);
-    });
-    Archive::start(store, space, report).map_err(|error| {
-        ExitError::Environment(format!(
-            "cannot start the thread for the execution history: {error}"
-        ))
-        .into()
-    })
+    storage: Option<&ServerStorage>,
+    inputs: &mpsc::Sender<Input>,
+) -> Result<Sender<()>, ExitError> {
+    let history = storage.map(|it| it.archive.snapshots());
+    let mut scrubber = started.scrubber(history, scrub_interval(config), reporter(inputs));
+    let (running, ended) = channel();
+    let run =
+        move || while ended.recv_timeout(scrubber.step()) == Err(RecvTimeoutError::Timeout) {};
+    let thread = std::thread::Builder::new().name("cronclave-scrub".into()).spawn(run);
+    thread.map(|_| running).map_err(no_thread("the scrubber"))
+}
+
+/// Returns a function that sends to `events`. That fails only if the node is gone.
+fn sender<T>(events: &mpsc::Sender<T>) -> impl Fn(T) + use<T> {
+    let events = events.clone();
+    move |event| drop(events.blocking_send(event))
+}
+
+fn reporter(inputs: &mpsc::Sender<Input>) -> Reporter {
+    let send = sender(inputs);
+    Arc::new(move |event| send(Input::Repair(event)))
+}
+
+fn no_thread(purpose: &'static str) -> impl Fn(io::Error) -> ExitError {
+    move |error| ExitError::Environment(format!("cannot start the thread for {purpose}: {error}"))
 }

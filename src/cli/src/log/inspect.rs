@@ -102,9 +102,10 @@ fn fail_if_damaged(inspection: &Inspection) -> Result<(), ExitError> {
 
 fn advice(repair: &str, dir: &str) -> String {
     format!(
-        "To repair it: {repair}\nThat fetches all data from the other servers. A single server \
-         needs a backup instead, or continues with what is left after `cronclave raft recover \
-         {dir} --unsafe`"
+        "Start the node: it repairs itself as far as its other files and the other servers allow. \
+         To give up all its data instead: {repair}\nA single server that then refuses to start \
+         needs a backup, or continues with what is left after `cronclave raft recover {dir} \
+         --unsafe`"
     )
 }
 

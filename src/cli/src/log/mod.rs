@@ -2,6 +2,7 @@
 
 mod inspect;
 mod repair;
+mod restore;
 
 use clap::Subcommand;
 use cronclave_process::exit::ExitError;
@@ -15,6 +16,8 @@ pub(crate) enum LogCommand {
     Verify(inspect::VerifyArgs),
     /// Set damaged data aside, so that the server joins as a new one and fetches everything again
     Repair(repair::RepairArgs),
+    /// Put the data back that a node has set aside in replaced-*
+    Restore(restore::RestoreArgs),
 }
 
 /// Runs a subcommand of `cronclave log`.
@@ -23,5 +26,6 @@ pub(crate) fn run(command: &LogCommand) -> Result<(), ExitError> {
         LogCommand::Inspect(args) => inspect::inspect(args),
         LogCommand::Verify(args) => inspect::verify(args),
         LogCommand::Repair(args) => repair::run(args),
+        LogCommand::Restore(args) => restore::run(args),
     }
 }

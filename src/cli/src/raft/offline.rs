@@ -117,7 +117,14 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
         ));
     }
     let _owner = AsOwner::of(&args.dir)?;
-    let dir = Offline::open(&args.dir).map_err(ToolError::from)?;
+    let mut dir = Offline::open(&args.dir).map_err(ToolError::from)?;
+    if let Some(set) = dir.only_copy()? {
+        say(&format!(
+            "This server has only the data that it has set aside in {set}. It is put back first.\n"
+        ));
+        confirm::name_of_node(dir.name(), args.yes.as_deref())?;
+        dir.restore(&set)?;
+    }
     let plan = RecoverPlan::new(&dir)?;
     let (name, id) = (plan.name.clone(), plan.id);
     say(&text_of(&name, id, plan.old_cluster, &plan.survey));
@@ -144,6 +151,9 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
 /// be lost.
 /// Says so if the log has less than its server had acknowledged.
 fn warn_of_loss(dir: &Offline) -> Result<(), ExitError> {
+    if let Some(set) = dir.only_copy()? {
+        say(&format!("\nIts data is in {set}: `cronclave log restore DIR` puts it back.\n"));
+    }
     if let Some(loss) = dir.start_error()? {
         say(&format!("\nThis server may have LOST acknowledged writes: {loss}.\n"));
     }

@@ -35,6 +35,7 @@
 //! - Extending files ahead of time and reusing removed ones: the owner of the files may do so.
 //! - The rules for votes after a cut.
 
+mod check;
 mod format;
 mod index;
 mod ledger;
@@ -46,6 +47,8 @@ use std::fmt;
 
 use bytes::Bytes;
 
+#[doc(hidden)]
+pub use self::check::SegmentCheck;
 pub use self::reader::{LogReader, SegmentFiles};
 pub use self::recover::{
     Cut, DamageReason, LogDamage, RecoverError, Recovery, recover, recover_loaded,
@@ -312,12 +315,33 @@ impl LogWriter {
         if batch.iter().any(is_sealed) {
             self.put_seal(&mut plan);
         }
+        self.remove_unneeded(&mut plan, number);
+        Ok(plan.steps)
+    }
+
+    /// Returns the steps after which the log needs the segments up to `damaged` only for their
+    /// entries. The head of a new segment repeats everything else from memory.
+    #[doc(hidden)]
+    pub fn leave(&mut self, damaged: SegmentNumber) -> Vec<Step> {
+        let mut plan = Plan::default();
+        if self.current.is_some_and(|current| current.number <= damaged) {
+            self.roll(&mut plan);
+            self.put_mark(&mut plan);
+            self.sync(&mut plan);
+            self.sync_names(&mut plan);
+            self.put_seal(&mut plan);
+            self.remove_unneeded(&mut plan, damaged.next());
+        }
+        plan.steps
+    }
+
+    /// Removes the segments before the current one, `number`, that have no needed entries.
+    fn remove_unneeded(&mut self, plan: &mut Plan, number: SegmentNumber) {
         let needed = self.ledger.index.oldest_segment().unwrap_or(number);
         while self.oldest < needed {
             plan.steps.push(Step::Remove { segment: self.oldest });
             self.oldest = self.oldest.next();
         }
-        Ok(plan.steps)
     }
 
     /// Returns the steps that mark everything written so far as synced, so that damage to it is

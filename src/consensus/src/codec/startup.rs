@@ -59,6 +59,8 @@ pub struct Contents {
     pub history_lost_at: Option<LogIndex>,
     /// Whether the entries are left on the disk, for a [`LogReader`](super::log::LogReader).
     pub leaves_entries: bool,
+    /// The last entry of the snapshot with its log id, if the log may do without those up to it.
+    pub covered: Option<(LogIndex, Bytes)>,
 }
 
 /// Data that a node had and no longer has.
@@ -95,8 +97,7 @@ pub enum StartError {
     /// Files are missing, truncated or older. See [`Contents::may_rejoin`].
     #[error(transparent)]
     Incomplete(#[from] DataLoss),
-    /// The log has wrong bytes, or belongs to another node or a newer version. Fetching the data
-    /// again would hide the cause, so an operator has to look at it.
+    /// The log has wrong bytes, or belongs to another node or a newer version.
     #[error(transparent)]
     Damaged(LogDamage),
 }
@@ -121,7 +122,7 @@ impl Contents {
         self.node.and_then(|node| node.owner.cluster).or_else(|| self.superblock()?.cluster)
     }
 
-    /// Returns whether a node with incomplete data gives it up, and fetches it from its peers as a
+    /// Returns whether a node with lost or wrong data sets it aside, and fetches it again as a
     /// new node. A server that is alone has to refuse to start instead. `expects_peers` is what the
     /// configuration says, and counts only if the files say nothing.
     pub fn may_rejoin(&self, expects_peers: bool) -> bool {
@@ -148,6 +149,7 @@ impl Contents {
             &mut load,
             snapshot,
             !self.leaves_entries,
+            self.covered.as_ref(),
         ) {
             Ok((recovery, end)) => match self.loss(node, &recovery, end) {
                 Some(loss) => Ok(Err(loss.into())),

@@ -18,6 +18,9 @@ pub struct BootOptions<'a> {
     /// The source of the entries, instead of the recovered records. Old entries then do not stay in
     /// memory, and the driver has to carry out each [`LogRead`](super::LogRead).
     pub log: Option<LogReader>,
+    /// Whether a node starts without Raft if it lacks the snapshot that its log needs.
+    #[doc(hidden)]
+    pub fetches_snapshot: bool,
     /// Whether the engine itself reads old entries, and waits for the disk.
     pub(super) reads_in_turn: bool,
 }
@@ -30,7 +33,13 @@ impl<'a> BootOptions<'a> {
         state: &'a mut dyn Read,
         log: Option<LogReader>,
     ) -> Self {
-        Self { replay_through, snapshot_state: Some(state), log, reads_in_turn: true }
+        Self {
+            replay_through,
+            snapshot_state: Some(state),
+            log,
+            fetches_snapshot: false,
+            reads_in_turn: true,
+        }
     }
 
     /// Sets [`replay_through`](Self::replay_through).

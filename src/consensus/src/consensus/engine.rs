@@ -130,6 +130,10 @@ pub(crate) struct Upkeep {
     pub(super) next_handover: Mono,
     /// Earliest time of the next snapshot because the current one may be damaged.
     pub(super) next_rewrite: Mono,
+    /// Whether the owner has asked for a new snapshot.
+    pub(super) wants_rewrite: bool,
+    /// The last entry in files that the owner has found damaged.
+    pub(super) damaged_upto: Option<LogIndex>,
     /// Until this time snapshots contain the history, because a follower has needed one.
     pub(super) history_until: Mono,
     /// Whether the disk is full. The owner of the engine deals with that.
@@ -173,7 +177,7 @@ impl<M: Machine> Engine<M> {
         options: BootOptions<'_>,
         now: Mono,
     ) -> Result<Self, BootError> {
-        let BootOptions { replay_through, snapshot_state, log, reads_in_turn } = options;
+        let BootOptions { replay_through, snapshot_state, log, reads_in_turn, .. } = options;
         let raft_config = config.raft()?;
         let host = Host::with_seed(seed);
         host.set_now(now);
@@ -194,6 +198,7 @@ impl<M: Machine> Engine<M> {
         let tasks = TaskIds::default();
         let machine = StateMachine::new(tasks.clone(), effects.clone(), snapshot, replay_through);
         if let Some((meta, state)) = decoded {
+            meta.last_log_id.into_iter().for_each(|last| store.reach_term_of(last, config.id));
             meta.last_log_id.into_iter().for_each(|last| store.follow_snapshot(last));
             machine.keep_decoded(meta, state);
         }
@@ -403,6 +408,7 @@ impl<M: Machine> Engine<M> {
         for (peer, reason) in self.net.take_rejected() {
             self.effects.push(Effect::Rejected { peer, reason });
         }
+        self.store.share_committed();
         let before = Arc::clone(&self.status);
         self.read_status();
         if !Arc::ptr_eq(&self.status, &before) && !self.status.is_same_shape(&before) {

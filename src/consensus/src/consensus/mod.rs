@@ -53,8 +53,9 @@ mod peer_log_state;
 mod peers;
 mod reading;
 mod receiving;
+pub(crate) mod repair;
 mod rescue;
-pub(crate) mod runtime;
+mod runtime;
 mod sending;
 mod serve;
 mod slow_clock;
@@ -62,6 +63,8 @@ mod snapshots;
 mod state_machine;
 mod status;
 mod store;
+#[doc(hidden)]
+pub mod stored_log;
 #[doc(hidden)]
 pub mod types;
 mod uncertain_tail;

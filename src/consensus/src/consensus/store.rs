@@ -35,7 +35,7 @@ use super::types::{Entry, EntryPayload, LogId, TypeConfig, Vote, index_of, term_
 use crate::codec::log::LogReader;
 use crate::codec::record::{Doubt, Record, Recovered};
 use crate::codec::{DecodeError, decode, encode};
-use crate::id::{LogIndex, Term, WriteId};
+use crate::id::{LogIndex, NodeId, Term, WriteId};
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 
@@ -50,6 +50,8 @@ struct Inner {
     vote: Option<Vote>,
     committed: Option<LogId>,
     committed_is_new: bool,
+    /// The last committed entry that could not be read from the disk.
+    unreadable: Option<u64>,
     purged: Option<LogId>,
     entries: VecDeque<Stored>,
     /// The payloads of the last ones of `entries`.
@@ -157,6 +159,7 @@ impl LogStore {
             vote: vote.map(|bytes| decode("vote", bytes)).transpose()?,
             committed: committed.map(|bytes| decode("committed id", bytes)).transpose()?,
             committed_is_new: false,
+            unreadable: None,
             purged,
             entries: VecDeque::with_capacity(recovered.entries.len()),
             cached: VecDeque::new(),
@@ -201,6 +204,44 @@ impl LogStore {
             // The snapshot is durable, and its entries may have been confirmed.
             inner.footing = inner.stands();
         }
+    }
+
+    /// Raises the vote to the term of `last`, which a snapshot that was fetched outside of Raft can
+    /// exceed. That term has had its leader, and a vote for `me` helps nobody.
+    pub(crate) fn reach_term_of(&self, last: LogId, me: NodeId) {
+        let (mut inner, Term(term)) = (lock(&self.inner), term_of(&last));
+        if inner.vote.is_some_and(|vote| vote.leader_id.term < term) {
+            let vote = *inner.vote.insert(Vote::new(term, me));
+            inner.record(Record::Vote(encode(&vote)));
+        }
+    }
+
+    /// Lets other readers know how far the entries on the disk are committed. They can still be
+    /// those of an earlier leader while a write is under way.
+    pub(crate) fn share_committed(&self) {
+        let inner = lock(&self.inner);
+        if let (Some(reader), Some(committed), Some((term, index))) =
+            (&inner.reader, inner.committed, inner.footing.last)
+            && inner.get(index.0).is_some_and(|stored| term_of(&stored.log_id) == term)
+        {
+            reader.set_committed(index.min(index_of(&committed)));
+        }
+    }
+
+    /// Notes that an entry cannot be read. Returns whether a snapshot can replace it.
+    fn note_unreadable(&self, index: u64) -> bool {
+        let mut inner = lock(&self.inner);
+        let is_committed = inner.committed.is_some_and(|it| index <= it.index);
+        if is_committed {
+            inner.unreadable = inner.unreadable.max(Some(index));
+        }
+        is_committed
+    }
+
+    /// Returns the last such entry, until it is purged.
+    pub(crate) fn unreadable(&self) -> Option<LogIndex> {
+        let inner = lock(&self.inner);
+        inner.unreadable.filter(|index| !inner.is_purged(*index)).map(LogIndex)
     }
 
     /// Returns the term of the entry at `index`, if it is in the log.

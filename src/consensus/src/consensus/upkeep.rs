@@ -214,7 +214,10 @@ impl<M: Machine> Engine<M> {
         let needs_history =
             self.status.voters.len() < REPAIRING_VOTERS_MIN || self.now < self.upkeep.history_until;
         let lacks_history = needs_history && current.is_some_and(|file| self.net.is_withheld(file));
-        if !is_grown && !is_rewritten && !lacks_history {
+        let damaged = self.damaged_upto();
+        let is_repair = std::mem::take(&mut self.upkeep.wants_rewrite)
+            || (covered < damaged && damaged <= Some(index_of(&applied)));
+        if !is_grown && !is_rewritten && !lacks_history && !is_repair {
             return;
         }
         self.machine.set_needs_history(needs_history);
@@ -232,11 +235,12 @@ impl<M: Machine> Engine<M> {
         // Purging in small steps would add a record to each group.
         let is_much = self.store.bytes() > keep_bytes + keep_bytes / PURGE_PART
             || self.store.len() > keep_entries + keep_entries / PURGE_PART;
-        if !is_much {
-            return;
-        }
-        let Some(upto) = self.store.purgeable(covered, keep_bytes, keep_entries) else { return };
-        let is_overdue = self.store.bytes() > keep_bytes.saturating_add(bytes_max);
+        let damaged = self.damaged_upto().filter(|it| *it <= covered).map(|it| it.0);
+        let surplus =
+            if is_much { self.store.purgeable(covered, keep_bytes, keep_entries) } else { None };
+        let Some(upto) = surplus.max(damaged) else { return };
+        let is_overdue =
+            damaged.is_some() || self.store.bytes() > keep_bytes.saturating_add(bytes_max);
         self.net.want_purge(upto, if is_overdue { Purge::Overdue } else { Purge::Wanted });
         if self.upkeep.purged_upto.is_some_and(|asked| asked >= upto) {
             return;

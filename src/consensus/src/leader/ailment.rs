@@ -22,6 +22,12 @@ pub enum Ailment {
     Behind,
     /// It has no session with another healthy voter, so the two could not elect a leader.
     CutOff,
+    /// It has no room for its execution history or its snapshot.
+    NoRoom,
+    /// Its execution history or its snapshot makes no progress.
+    StorageStalled,
+    /// It has damaged data that is not repaired yet.
+    Damaged,
 }
 
 impl Ailment {
@@ -31,12 +37,21 @@ impl Ailment {
         matches!(self, Self::DiskFull | Self::DiskStalled)
     }
 
+    /// Returns whether the node can still write its log, but another part of its storage fails.
+    #[doc(hidden)]
+    pub fn is_beside_log(self) -> bool {
+        matches!(self, Self::NoRoom | Self::StorageStalled | Self::Damaged)
+    }
+
     /// Returns what an operator can do about it.
     #[doc(hidden)]
     pub fn remedy(self) -> &'static str {
         match self {
-            Self::DiskFull => "free some space on its disk",
-            Self::DiskStalled => "check its disk with dmesg and iostat, or replace the machine",
+            Self::Damaged => "wait until it has repaired itself, and check its disk with smartctl",
+            Self::DiskFull | Self::NoRoom => "free some space on its disk",
+            Self::DiskStalled | Self::StorageStalled => {
+                "check its disk with dmesg and iostat, or replace the machine"
+            }
             Self::InDoubt => "wait until a leader has confirmed its log",
             Self::Behind => "wait until it has caught up; if it does not, check its disk and log",
             Self::CutOff => "open rpc-port (TCP) between all servers, in both directions",
@@ -47,7 +62,9 @@ impl Ailment {
 impl fmt::Display for Ailment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::DiskFull => "has a full disk",
+            Self::Damaged => "has damaged data",
+            Self::StorageStalled => "cannot write its execution history or its snapshot",
+            Self::DiskFull | Self::NoRoom => "has a full disk",
             Self::DiskStalled => "has a disk that does not respond",
             Self::InDoubt => "cannot vote yet",
             Self::Behind => "is behind the leader's log",

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cronclave_consensus::consensus::{LogEntries, LogRead};
 
+use super::repair_io::{RepairEvent, RepairTask};
 use crate::codec::frame::Lane;
 use crate::codec::record::{Doubt, Record};
 use crate::consensus::{Settled, SnapshotDone, SnapshotTask, TaskId};
@@ -226,6 +227,9 @@ pub enum Input {
     Credentials(Credentials),
     /// The result of an [`Output::ReadLog`].
     LogRead(LogEntries),
+    /// A report of a storage that repairs itself.
+    #[doc(hidden)]
+    Repair(RepairEvent),
 }
 
 /// An effect. The driver carries them out in order.
@@ -373,6 +377,12 @@ pub enum Output {
     /// Read old log entries on another thread, and answer with [`Input::LogRead`]. Only a node that
     /// was booted with a reader of its log asks for this.
     ReadLog(LogRead),
+    /// Work for a storage that repairs itself. Only a driver that has asked for it gets this.
+    #[doc(hidden)]
+    Repair(RepairTask),
+    /// The node has ended, and has to start again with its repaired files.
+    #[doc(hidden)]
+    Restart,
 }
 
 /// Something that matters to an operator or to a checker of the simulator.

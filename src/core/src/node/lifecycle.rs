@@ -298,6 +298,18 @@ impl Lifecycle {
         self.effects.push_back(LifecycleEffect::Output(output));
     }
 
+    /// Ends the node for a repair with `output`, unless it is stopping anyway.
+    pub(super) fn end_for_repair(&mut self, output: Output, agent: &Agent) {
+        if matches!(self.stage, Stage::Stopping(_) | Stage::Over) {
+            return;
+        }
+        if matches!(output, Output::Reincarnate { .. }) {
+            self.kill_all(agent, "the data of its node was damaged");
+        }
+        self.stage = Stage::Over;
+        self.effects.push_back(LifecycleEffect::Output(output));
+    }
+
     /// Starts this agent again in the cluster that has replaced its own. If that would end an
     /// execution or lose a record, it waits for the next invitation.
     pub(super) fn on_invited(&mut self, invitation: Invitation, agent: &Agent, storage: &Storage) {

@@ -11,6 +11,7 @@
 //! | `peers` | sessions, gossip, the founding of a cluster, the current leader |
 //! | `lead` | the work of a leader: clock, proposals, runs, voters |
 //! | `clients` | open requests and their answers |
+//! | `repair` | damaged data: what replaces it, and from where |
 //! | `lifecycle` | stop and departure of the node |
 //!
 //! A part never changes another. It may look at those above it in this table, which it gets as
@@ -36,6 +37,9 @@ pub mod level;
 mod lifecycle;
 mod peers;
 pub mod policy;
+mod repair;
+#[doc(hidden)]
+pub mod repair_io;
 mod replica;
 pub mod request;
 mod status;
@@ -64,6 +68,7 @@ use self::lifecycle::Lifecycle;
 use self::peers::Peers;
 pub use self::peers::{message, problems};
 use self::policy::Policy;
+use self::repair::Repair;
 use self::replica::Replica;
 use self::storage::Storage;
 pub use self::storage::{end_in, order_in, rescue};
@@ -131,6 +136,7 @@ pub struct Node {
     agent: Agent,
     lead: Lead,
     clients: Clients,
+    repair: Repair,
 }
 
 impl Node {
@@ -229,6 +235,7 @@ impl Node {
             outputs: doubt.into_iter().collect(),
             loopback: VecDeque::new(),
             lifecycle: Lifecycle::new(),
+            repair: Repair::new(replica.lacks_snapshot()),
             storage,
             replica,
             peers,
@@ -244,7 +251,9 @@ impl Node {
 
     /// Sets the settings that are not in [`NodeConfig`]. To be called right after [`Node::boot`].
     pub fn set_policy(&mut self, policy: Policy) {
+        self.repair.set_interval(policy.repairs);
         self.peers.update_me(|me| {
+            me.storage = self.repair.health(false);
             me.level = policy.level;
             me.holds_level = policy.holds_level;
             me.refuses_jobs = !policy.runs_jobs;
@@ -294,7 +303,7 @@ impl Node {
             return None;
         }
         let repeat = self.agent.poll_timeout().into_iter().chain(self.peers.notice_timeout());
-        let repeat = repeat.chain(self.storage.poll_timeout());
+        let repeat = repeat.chain(self.storage.poll_timeout()).chain(self.repair.poll_timeout());
         [
             (self.replica.poll_timeout(), Timer::Consensus),
             (self.peers.gossip_timeout(), Timer::Gossip),
@@ -346,6 +355,12 @@ impl Node {
     /// Returns the cluster's present level, as far as this server has applied its log.
     pub fn level(&self) -> Option<Level> {
         self.replica.level()
+    }
+
+    /// Returns what the node has checked and found.
+    #[doc(hidden)]
+    pub fn repair_counts(&self) -> repair_io::RepairCounts {
+        self.repair.counts()
     }
 
     /// Returns when this node, if it is the leader, has to decide about a run next.

@@ -47,6 +47,10 @@ pub struct Policy {
     /// What the driver refuses to run, so that the leader chooses other nodes for that.
     #[doc(hidden)]
     pub restrictions: Option<Arc<Restrictions>>,
+    /// Set if the driver carries out repairs: the time between two comparisons with the other
+    /// servers, or zero for none.
+    #[doc(hidden)]
+    pub repairs: Option<Duration>,
 }
 
 /// The origin of the time zone that a cluster gets when a node founds it.
@@ -77,6 +81,7 @@ impl Default for Policy {
             dials_out: false,
             last_peers: Vec::new(),
             restrictions: None,
+            repairs: None,
         }
     }
 }

@@ -13,6 +13,7 @@ use cronclave_scheduler::state::permissions::Action;
 use cronclave_scheduler::state::trust::TrustChange;
 use serde::{Deserialize, Serialize};
 
+use super::repair_io::{RepairCounts, StorageHealth};
 use crate::collections::string_map::StringMap;
 use crate::dispatch::output::{Answer, Question};
 use crate::history::audit_entry::Author;
@@ -694,6 +695,12 @@ pub struct Observed {
     pub key_waits: BTreeMap<NodeName, KeyWait>,
     /// How long the cluster needs for its late runs, if their number falls.
     pub catch_up_left: Option<Duration>,
+    /// The nodes that report a problem with their storage.
+    #[doc(hidden)]
+    pub storage: BTreeMap<NodeName, StorageHealth>,
+    /// What this node has checked and found.
+    #[doc(hidden)]
+    pub repairs: RepairCounts,
 }
 
 impl Observed {

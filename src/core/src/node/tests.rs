@@ -234,7 +234,10 @@ impl Bench {
             | Output::Keys(_)
             | Output::ReadLog(_)
             | Output::Release(_) => {}
-            Output::Rehome { .. } | Output::Reincarnate { .. } => self.moved = Some(output),
+            Output::Repair(task) => panic!("this driver has not asked for repairs: {task:?}"),
+            Output::Rehome { .. } | Output::Reincarnate { .. } | Output::Restart => {
+                self.moved = Some(output)
+            }
             Output::EndLeftover(execution) | Output::TakeOver(execution) => {
                 let result = lost(LEFT_ALONE);
                 self.node.push(self.now, Input::RunFinished { execution, result });

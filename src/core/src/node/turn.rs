@@ -4,6 +4,8 @@
 //! the functions after it follow in the same order: `run_...` asks a part to act, and `on_...`
 //! carries out its effects.
 
+mod repairs;
+
 use std::sync::Arc;
 
 use super::clients::{ClientsEffect, LocalQuery, Ready};
@@ -40,6 +42,7 @@ impl Node {
         }
         self.peers.run_keys(self.now, &self.replica);
         self.settle();
+        self.run_repair();
         self.run_storage();
         let written = self.storage.take_written();
         self.replica.with(|engine| engine.count_others(written));
@@ -98,10 +101,8 @@ impl Node {
             Input::DiskFailed { reason } => self.halt(format!("the disk has failed: {reason}")),
             Input::DiskFull { reason } => self.on_disk_full(reason),
             Input::DiskFree => self.on_disk_free(),
-            Input::HistoryRoom(short) => {
-                self.peers.update_me(|me| me.short_of_room = short.is_some());
-                self.storage.on_history_room(short);
-            }
+            Input::HistoryRoom(short) => self.storage.on_history_room(short),
+            Input::Repair(event) => self.repair.on_event(now, event, &self.peers, &self.replica),
             Input::Request { id, request } => self.on_request(id, request),
             Input::Told { rule, upto, refusal } => {
                 self.lead.on_delivery(DeliveryResult::whole(rule, upto, refusal));
@@ -139,6 +140,8 @@ impl Node {
                 self.on_lead(effect);
             } else if let Some(effect) = self.lifecycle.poll_effect() {
                 self.on_lifecycle(effect);
+            } else if let Some(effect) = self.repair.poll_effect() {
+                self.on_repair(effect);
             } else if let Some(effect) = self.peers.poll_effect() {
                 self.on_peers(effect);
             } else {
@@ -183,6 +186,7 @@ impl Node {
                 if self.peers.leader() == Some(peer) {
                     self.clients.on_leader(None);
                 }
+                self.repair.on_peer_lost(now, peer);
                 self.clients.on_peer_lost(&self.peers, peer);
                 self.lead.look_again();
             }
@@ -280,6 +284,9 @@ impl Node {
                 self.ask_lead(|lead, context| lead.on_hand_over(context, from, id, to.as_deref()));
             }
             Message::HandsOver { id, result } => self.clients.on_hands_over(now, id, result),
+            Message::Repair(message) => {
+                self.repair.on_message(now, from, message, &self.peers, &self.replica)
+            }
             Message::Servers(servers) => self.peers.on_servers(from, servers),
             Message::Standing(standing) => {
                 self.peers.on_standing(from, standing.clone());
@@ -420,6 +427,9 @@ impl Node {
             self.outputs.extend(outcome.events(index).into_iter().map(Output::Event));
         }
         self.storage.history_mut().push(index, outcome.changes);
+        if let Some((before, state)) = outcome.tick {
+            self.begin_comparison(index, before, state);
+        }
         let Some(id) = outcome.id else {
             if let Err(Unread { error, is_newer }) = outcome.applied {
                 let error = error.to_string();
@@ -446,10 +456,12 @@ impl Node {
             self.storage.probe_if_idle(now);
         }
         self.outputs.extend(self.storage.flush(self.replica.applied(), &self.agent));
-        let is_stalled = self.storage.watch_disk(now);
+        // A server without its snapshot is about to start again, so it has to get no runs either.
+        let is_stalled = self.storage.watch_disk(now) || self.replica.lacks_snapshot();
         if is_stalled != self.peers.me().disk_stalled {
             self.peers.update_me(|me| me.disk_stalled = is_stalled);
             match is_stalled {
+                true if self.replica.lacks_snapshot() => {}
                 true => tracing::warn!("the disk does not respond: no runs start on this node"),
                 false => tracing::info!("the disk responds again"),
             }
@@ -597,6 +609,10 @@ impl Node {
 
     fn on_request(&mut self, id: RequestId, request: Request) {
         let now = self.now.mono;
+        if self.replica.lacks_snapshot() && !matches!(request, Request::Status | Request::Members) {
+            let why = "this server waits for the snapshot of another one".to_owned();
+            return self.reply(id, Reply::Failed(RequestError::NoLeader(why)));
+        }
         if let Some(error) = self.lifecycle.refusal(&request, self.replica.is_server()) {
             return self.reply(id, Reply::Failed(error));
         }
@@ -650,8 +666,9 @@ impl Node {
         match what {
             LocalQuery::Status => {
                 let is_stopping = self.lifecycle.is_ending();
-                let status =
+                let mut status =
                     status::status(replica, peers, &self.storage, &self.agent, is_stopping);
+                status.observed.repairs = self.repair.counts();
                 Reply::Status(Box::new(status))
             }
             LocalQuery::Members => {

@@ -40,6 +40,22 @@ impl File {
         Ok(())
     }
 
+    /// Reads `len` bytes from the disk and not from the page cache, if the file is read in order.
+    pub(crate) fn read_uncached(&self, at: u64, len: u64) -> io::Result<Vec<u8>> {
+        // The system drops only whole pages, which it keeps in groups of up to this size.
+        const GROUP_LEN: u64 = 2 << 20;
+        let first = at.next_multiple_of(GROUP_LEN);
+        if first < at + len {
+            self.forget_cached(first, (at + len - first).next_multiple_of(GROUP_LEN))?;
+        }
+        self.read_part(at, len)
+    }
+
+    pub(crate) fn read_part(&self, at: u64, len: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+        self.read_exact_at(&mut bytes, at).map(|()| bytes)
+    }
+
     /// Reads the file, possibly without the zeros at its end that were never written.
     pub fn read_written(&self) -> io::Result<Bytes> {
         self.named(self.open.read_written())

@@ -5,6 +5,7 @@ use std::{fmt, io};
 use cronclave_core::history::store::CACHE_LEN;
 
 use super::super::held_files::HeldFile;
+use super::checked_file::CheckedFile;
 use super::waiting_file::Patience;
 use crate::fs::DiskPath;
 
@@ -24,21 +25,27 @@ pub enum Room {
 pub struct Space {
     room: Box<dyn FnMut(u64) -> io::Result<Room> + Send>,
     patience: Patience,
+    /// The file that takes the space.
+    pub(super) file: Option<CheckedFile>,
 }
 
 impl Space {
     /// Returns a check that calls `room` with a number of bytes, to find out whether they fit.
     pub fn new(room: impl FnMut(u64) -> io::Result<Room> + Send + 'static) -> Self {
-        Self { room: Box::new(room), patience: Patience::default() }
+        Self { room: Box::new(room), patience: Patience::default(), file: None }
     }
 
     /// Returns a check for the disk that holds the file `path`. That file waits for space as
     /// `patience` says. The check fails if the file was deleted, but puts it back for the next
     /// start: it may be the server's only copy.
-    pub(super) fn of_file(path: DiskPath, patience: Patience) -> io::Result<Self> {
+    pub(super) fn of_file(
+        path: DiskPath,
+        checked: CheckedFile,
+        patience: Patience,
+    ) -> io::Result<Self> {
         let mut file = HeldFile::open(path)?;
         let check = move |len| file.fail_if_deleted().and_then(|()| room(&file.path, len));
-        Ok(Self { patience, ..Self::new(check) })
+        Ok(Self { patience, file: Some(checked), ..Self::new(check) })
     }
 
     /// Returns the setting of whether the file waits for space.

@@ -10,8 +10,11 @@ use cronclave_core::history::change::Change;
 use cronclave_core::history::query::Query;
 use cronclave_core::history::store::{HistoryError, View};
 use cronclave_core::id::{LogIndex, RequestId};
+use cronclave_core::node::repair_io::RepairTask;
 
+use super::checked_file::{CheckedFile, PageCheck};
 use super::queue::{self, ArchiveStopped, Command, Queue};
+use crate::findings::locked;
 use crate::snapshot_files::{Blocks, PutBlock};
 use crate::snapshot_tasks::History;
 
@@ -30,6 +33,29 @@ impl ArchiveSnapshots {
         changes: Vec<(LogIndex, Change)>,
     ) -> Result<(), ArchiveStopped> {
         self.queue.push(Command::Apply { upto, changes })
+    }
+
+    /// Queues a task of a repair.
+    #[doc(hidden)]
+    pub fn repair(&self, task: RepairTask) -> Result<(), ArchiveStopped> {
+        self.queue.push(Command::Repair(task))
+    }
+
+    pub(crate) fn begin_check(&self) -> Option<PageCheck> {
+        locked(&self.queue.file).clone().map(PageCheck::new)
+    }
+
+    pub(crate) fn end_check(&self, check: PageCheck) {
+        // It fails only if the node is ending.
+        if check.has_suspects() {
+            let _ = self.queue.push(Command::Conclude(check));
+        }
+    }
+
+    /// Returns `view` as the history for a snapshot.
+    #[doc(hidden)]
+    pub fn source(&self, view: View) -> impl History + use<> {
+        Viewed(view, locked(&self.queue.file).clone())
     }
 
     /// Queues a read.
@@ -59,8 +85,8 @@ impl ArchiveSnapshots {
     /// waits until that is synced. The blocks have `len` bytes. See `Store::replace`.
     ///
     /// # Errors
-    /// As `Store::replace`, with [`io::ErrorKind::StorageFull`] if they do not fit on the disk, or if
-    /// the thread has ended. The thread continues only after the errors that the blocks do not fit
+    /// As `Store::replace`, with [`io::ErrorKind::StorageFull`] if they do not fit on the disk, or
+    /// if the thread has ended. The thread continues only after the errors that the blocks do not fit
     /// or are not a history.
     pub fn replace(
         &self,
@@ -86,13 +112,25 @@ impl ArchiveSnapshots {
     }
 }
 
-impl History for View {
+/// A view, and its file if that is repaired after damage.
+struct Viewed(View, Option<CheckedFile>);
+
+impl History for Viewed {
     fn export(&self, _index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>> {
-        Self::export(self, put).map(|()| self.upto()).map_err(io_error)
+        match (self.0.export(put), &self.1) {
+            // The database stops after damage that any thread has met.
+            (Err(error @ (HistoryError::Damaged(_) | HistoryError::Stopped(_))), Some(file)) => {
+                if let HistoryError::Damaged(reason) = &error {
+                    file.note_damage(reason.clone());
+                }
+                Err(io::Error::new(io::ErrorKind::ResourceBusy, error))
+            }
+            (exported, _) => exported.map(|()| self.0.upto()).map_err(io_error),
+        }
     }
 
     fn export_if_small(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>> {
-        if self.is_large() { Ok(None) } else { History::export(self, index, put) }
+        if self.0.is_large() { Ok(None) } else { self.export(index, put) }
     }
 
     fn replace(&self, _blocks: Blocks) -> io::Result<()> {
@@ -103,12 +141,12 @@ impl History for View {
 impl History for ArchiveSnapshots {
     fn export(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>> {
         let view = self.view(index).map_err(io::Error::other)?.wait().map_err(io_error)?;
-        History::export(&view, index, put)
+        self.source(view).export(index, put)
     }
 
     fn export_if_small(&self, index: LogIndex, put: PutBlock<'_>) -> io::Result<Option<LogIndex>> {
         let view = self.view(index).map_err(io::Error::other)?.wait().map_err(io_error)?;
-        view.export_if_small(index, put)
+        self.source(view).export_if_small(index, put)
     }
 
     fn replace(&self, blocks: Blocks) -> io::Result<()> {

@@ -65,7 +65,7 @@ pub(super) fn held_reads(
             }
             Command::Refuse { id } => reads.push(HeldRead { id: *id, asks: None }),
             Command::Apply { changes, .. } => ahead.add(changes),
-            Command::View { .. } => {}
+            Command::View { .. } | Command::Repair(_) | Command::Conclude(_) => {}
             Command::Replace { .. } => ahead.rows.clear(),
         }
     }

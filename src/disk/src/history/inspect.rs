@@ -3,23 +3,19 @@
 //! A database repairs itself when it is opened. Here it works on an [`Overlay`]: its writes stay in
 //! memory, and the file is only read.
 
-use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cronclave_core::history::retention::Limits;
-use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_core::id::LogIndex;
-use redb::StorageBackend;
+use cronclave_history::store::{HistoryError, Store, verify};
 
 use super::super::names::HISTORY_DIR;
+use super::checked_file::CheckedFile;
+use super::overlay::Overlay;
 use super::{ArchiveError, HISTORY_FILE};
 use crate::fs::{DiskPath, File, Mode};
-
-/// Size of the pages that are kept in memory after a write, in bytes.
-const PAGE_LEN: u64 = 4_096;
 
 /// Summary of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,16 +63,18 @@ pub fn inspect_at(
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(io(error)),
     };
-    let (len, path) = (file.stat().map_err(io)?.len, path.to_path_buf());
+    let len = file.stat().map_err(io)?.len;
     // The database panics on some damage.
-    let read = catch_unwind(move || {
-        let store = Store::open(Overlay::new(file, len), Limits::default())?;
+    let read = catch_unwind(|| {
+        let store = Store::open(overlay(&file, &path)?, Limits::default())?;
         if depth == Depth::Whole {
+            verify(overlay(&file, &path)?)?;
             store.view()?.digest()?;
         }
         Ok((store.upto(), store.rows()))
     });
 
+    let path = path.to_path_buf();
     let damaged = |reason| (None, 0, Some(reason));
     let (upto, rows, damage) = match read {
         Ok(Ok((upto, rows))) => (upto, rows, None),
@@ -93,114 +91,9 @@ pub fn inspect_at(
     Ok(Some(HistorySummary { path, len, upto, rows, damage }))
 }
 
-/// A file that is only read. Writes to it stay in memory.
-#[derive(Debug)]
-struct Overlay {
-    file: File,
-    written: Mutex<Written>,
-}
-
-/// Differences from the file.
-#[derive(Debug)]
-struct Written {
-    len: u64,
-    /// Bytes of the file after this length are ignored, because the file was truncated to it.
-    file_len: u64,
-    pages: BTreeMap<u64, Vec<u8>>,
-}
-
-impl Overlay {
-    fn new(file: File, len: u64) -> Self {
-        let written = Written { len, file_len: len, pages: BTreeMap::new() };
-        Self { file, written: Mutex::new(written) }
-    }
-
-    fn written(&self) -> MutexGuard<'_, Written> {
-        // Each call leaves the state consistent, even if it panics.
-        self.written.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the current content of a page.
-    fn page(&self, written: &Written, number: u64) -> io::Result<Vec<u8>> {
-        if let Some(page) = written.pages.get(&number) {
-            return Ok(page.clone());
-        }
-        let start = number.saturating_mul(PAGE_LEN);
-        let mut page = vec![0; usize::try_from(PAGE_LEN).unwrap_or(0)];
-        let there = written.file_len.saturating_sub(start).min(PAGE_LEN);
-        let there = usize::try_from(there).unwrap_or(0);
-        self.file.read_exact_at(&mut page[..there], start)?;
-        Ok(page)
-    }
-}
-
-/// Returns the pages that `len` bytes at `offset` touch: the number of the page, the start of the
-/// bytes in it, and their count.
-fn touched(offset: u64, len: u64) -> impl Iterator<Item = (u64, usize, usize)> {
-    let end = offset.saturating_add(len);
-    let mut at = offset;
-    std::iter::from_fn(move || {
-        if at >= end {
-            return None;
-        }
-        let (number, start) = (at / PAGE_LEN, at % PAGE_LEN);
-        let count = (PAGE_LEN - start).min(end - at);
-        at += count;
-        let small = |number: u64| usize::try_from(number).unwrap_or(0);
-        Some((number, small(start), small(count)))
-    })
-}
-
-impl StorageBackend for Overlay {
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.written().len)
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let written = self.written();
-        let len = out.len() as u64;
-        if offset.checked_add(len).is_none_or(|end| end > written.len) {
-            return Err(ErrorKind::UnexpectedEof.into());
-        }
-        let mut done = 0;
-        for (number, start, count) in touched(offset, len) {
-            let page = self.page(&written, number)?;
-            out[done..done + count].copy_from_slice(&page[start..start + count]);
-            done += count;
-        }
-        Ok(())
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut written = self.written();
-        if len < written.len {
-            let (number, rest) = (len / PAGE_LEN, usize::try_from(len % PAGE_LEN).unwrap_or(0));
-            written.pages.retain(|page, _| *page <= number);
-            if let Some(page) = written.pages.get_mut(&number) {
-                page[rest..].fill(0);
-            }
-            written.file_len = written.file_len.min(len);
-        }
-        written.len = len;
-        Ok(())
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut written = self.written();
-        let mut done = 0;
-        for (number, start, count) in touched(offset, data.len() as u64) {
-            let mut page = self.page(&written, number)?;
-            page[start..start + count].copy_from_slice(&data[done..done + count]);
-            written.pages.insert(number, page);
-            done += count;
-        }
-        written.len = written.len.max(offset.saturating_add(data.len() as u64));
-        Ok(())
-    }
+/// Returns a backend that leaves `file` as it is, and checks its pages if they have checksums.
+pub(super) fn overlay(file: &File, path: &DiskPath) -> std::io::Result<Overlay> {
+    CheckedFile::read_only(file, path)?.map_or_else(|| Overlay::new(file.clone()), Overlay::new)
 }
 
 #[cfg(test)]
@@ -208,42 +101,6 @@ mod tests {
     use std::fs;
 
     use super::*;
-
-    fn overlay(content: &[u8]) -> (tempfile::TempDir, Overlay) {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("file");
-        fs::write(&path, content).unwrap();
-        let file = DiskPath::real(&path).open(Mode::Read).unwrap();
-        (dir, Overlay::new(file, content.len() as u64))
-    }
-
-    fn all(overlay: &Overlay) -> Vec<u8> {
-        let mut bytes = vec![0; usize::try_from(overlay.len().unwrap()).unwrap()];
-        overlay.read(0, &mut bytes).unwrap();
-        bytes
-    }
-
-    #[test]
-    fn an_overlay_is_as_a_file_that_was_written() {
-        let content: Vec<u8> = (0..20_000_u32).map(|n| n.to_le_bytes()[1]).collect();
-        let (dir, overlay) = overlay(&content);
-        let mut wanted = content.clone();
-        assert_eq!(all(&overlay), wanted);
-        for (offset, len) in [(0, 1), (4_090, 12), (100, 9_000), (19_990, 10), (20_000, 5_000)] {
-            let data = vec![0xee; len];
-            overlay.write(offset as u64, &data).unwrap();
-            wanted.resize(wanted.len().max(offset + len), 0);
-            wanted[offset..offset + len].copy_from_slice(&data);
-            assert_eq!(all(&overlay), wanted, "{offset}");
-        }
-        for len in [24_000, 5_000, 5_000, 30_000, 4_096, 8_192, 0, 10] {
-            overlay.set_len(len as u64).unwrap();
-            wanted.resize(len, 0);
-            assert_eq!(all(&overlay), wanted, "{len}");
-        }
-        assert!(overlay.read(9, &mut [0; 2]).is_err());
-        assert_eq!(fs::read(dir.path().join("file")).unwrap(), content);
-    }
 
     #[test]
     fn looking_at_a_history_changes_nothing_and_finds_damage() {

@@ -3,6 +3,9 @@
 //! | file | what |
 //! |---|---|
 //! | `history/history.redb` | the ended executions, see [`Store`] |
+//! | `history/history.sums` | the checksums of its pages |
+//! | `history/new.*` | a history that is being rebuilt or fetched |
+//! | `history/damaged` | exists from when damage is found until it is repaired |
 //!
 //! [`open`] opens the file in the data directory, which is already locked. [`Archive::start`]
 //! passes it to a thread, which processes its commands in order: it applies changes, reads pages,
@@ -19,15 +22,22 @@
 //!
 //! **Invariants**
 //! - A page contains every change that was passed on before the page was requested.
-//! - Every disk error except a lack of space is final: it is reported once, and the thread ends.
+//! - Every disk error except a lack of space and damage is final: it is reported once, and the
+//!   thread ends. Only a history that was opened with the other files of its node repairs damage.
 
+mod checked_file;
+mod checksums;
+mod files;
 mod free_space;
 mod handle;
 mod held_reads;
 mod inspect;
+mod overlay;
 mod queue;
+mod replay;
 #[cfg(target_os = "linux")]
 mod thread;
+mod transfers;
 mod waiting_file;
 mod worker;
 
@@ -35,7 +45,6 @@ mod worker;
 mod tests;
 
 use std::io;
-use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
 
 use cronclave_core::history::query::Page;
@@ -48,14 +57,13 @@ pub use self::free_space::{RESERVE_LEN, Room, Space};
 pub use self::handle::{ArchiveSnapshots, PendingView};
 pub use self::inspect::{Depth, HistorySummary, inspect_at};
 pub use self::queue::{ArchiveStopped, READS_MAX};
-use self::waiting_file::{Patience, WaitingFile};
+use self::waiting_file::Patience;
 #[doc(hidden)]
 pub use self::worker::{Progress, Worker};
+pub(crate) use self::{checked_file::PageCheck, files::HistoryFiles};
 #[cfg(target_os = "linux")]
 pub use self::{inspect::inspect, thread::Archive};
-use super::files::{create_dir, forget_cached};
-use super::names::HISTORY_DIR;
-use crate::fs::{DiskPath, File, Mode, at};
+use crate::fs::{DiskPath, at};
 
 /// File name of the history, in its directory.
 pub const HISTORY_FILE: &str = "history.redb";
@@ -144,28 +152,23 @@ pub fn open(data_dir: &Path, limits: Limits) -> Result<(Store, Space), ArchiveEr
 /// Like `open`, in any file system.
 #[doc(hidden)]
 pub fn open_at(data_dir: &DiskPath, limits: Limits) -> Result<(Store, Space), ArchiveError> {
-    let dir = data_dir.join(HISTORY_DIR);
-    let path = dir.join(HISTORY_FILE);
-    let file = create(&dir, &path).map_err(ArchiveError::Io)?;
-    let patience = Patience::default();
-    let space = Space::of_file(path.clone(), patience.clone()).map_err(ArchiveError::Io)?;
-    // The database panics on some damage.
-    let opened = catch_unwind(|| Store::open(WaitingFile::new(file, patience), limits));
-    let path = path.to_path_buf();
-    let damaged = |reason| ArchiveError::Damaged { path: path.clone(), reason };
-    let store = match opened {
-        Ok(Ok(store)) => store,
-        Ok(Err(HistoryError::Io(error))) => return Err(ArchiveError::Io(error)),
-        Ok(Err(HistoryError::NewerFormat { found, known })) => {
-            return Err(ArchiveError::NewerFormat { path, found, known });
+    let path = files::path_in(data_dir);
+    files::open(&path, limits, &Patience::default())
+        .map_err(|error| ArchiveError::new(&path, error))
+}
+
+impl ArchiveError {
+    fn new(path: &DiskPath, error: HistoryError) -> Self {
+        let path = path.to_path_buf();
+        match error {
+            HistoryError::Io(error) => Self::Io(error),
+            HistoryError::NewerFormat { found, known } => Self::NewerFormat { path, found, known },
+            HistoryError::Damaged(reason) => Self::Damaged { path, reason },
+            HistoryError::Block(_) | HistoryError::Stopped(_) => {
+                Self::Io(at(&path, io::Error::other(error)))
+            }
         }
-        Ok(Err(HistoryError::Damaged(reason))) => return Err(damaged(reason)),
-        Ok(Err(error @ (HistoryError::Block(_) | HistoryError::Stopped(_)))) => {
-            return Err(ArchiveError::Io(at(&path, io::Error::other(error))));
-        }
-        Err(_panic) => return Err(damaged("the database failed while it was read".into())),
-    };
-    Ok((store, space))
+    }
 }
 
 /// Moves a damaged history out of the way, and returns its new path.
@@ -175,23 +178,5 @@ pub fn open_at(data_dir: &DiskPath, limits: Limits) -> Result<(Store, Space), Ar
 #[doc(hidden)]
 #[cfg(target_os = "linux")]
 pub fn put_aside(data_dir: &Path) -> io::Result<PathBuf> {
-    put_aside_at(&DiskPath::real(data_dir))
-}
-
-/// Like `put_aside`, in any file system.
-#[doc(hidden)]
-pub fn put_aside_at(data_dir: &DiskPath) -> io::Result<PathBuf> {
-    let (path, aside) =
-        (data_dir.join(HISTORY_DIR).join(HISTORY_FILE), data_dir.join("damaged-history.redb"));
-    path.rename(&aside)?;
-    Ok(aside.to_path_buf())
-}
-
-/// Opens the file of the history, and creates it and its directory if necessary.
-fn create(dir: &DiskPath, path: &DiskPath) -> io::Result<File> {
-    create_dir(dir)?;
-    let file = path.open(Mode::Create)?;
-    dir.sync_dir()?;
-    forget_cached(&file)?;
-    Ok(file)
+    files::put_aside(&DiskPath::real(data_dir))
 }

@@ -12,8 +12,11 @@ use cronclave_core::history::change::Change;
 use cronclave_core::history::query::Query;
 use cronclave_core::history::store::{HistoryError, View};
 use cronclave_core::id::{LogIndex, RequestId};
+use cronclave_core::node::repair_io::RepairTask;
 
+use super::checked_file::{CheckedFile, PageCheck};
 use super::held_reads::{HeldRead, held_reads};
+use crate::findings::locked;
 
 /// Number of reads that can wait. Further ones get an error.
 pub const READS_MAX: usize = 1_024;
@@ -40,6 +43,10 @@ pub(super) enum Command {
     View { upto: LogIndex, reply: Reply<View> },
     /// Replaces all executions by these blocks.
     Replace { upto: LogIndex, blocks: Blocks, len: u64, reply: Reply<()> },
+    /// Does a task of a repair.
+    Repair(RepairTask),
+    /// Finds out whether a check has found damage.
+    Conclude(PageCheck),
 }
 
 /// Channel for an answer to a waiting caller.
@@ -73,6 +80,8 @@ pub(super) struct Queue {
     changed: Condvar,
     /// Whether the store may change to its newest format.
     pub(super) may_migrate: AtomicBool,
+    /// The file of the store, if its worker repairs it.
+    pub(super) file: Mutex<Option<CheckedFile>>,
 }
 
 #[derive(Debug, Default)]
@@ -93,6 +102,15 @@ enum Door {
 }
 
 impl Queue {
+    /// Notes an error of the store. Returns whether it is damage that the worker repairs.
+    pub(super) fn note(&self, error: &HistoryError) -> bool {
+        let Some(file) = &*locked(&self.file) else { return false };
+        if let HistoryError::Damaged(reason) = error {
+            file.note_damage(reason.clone());
+        }
+        file.damage().is_some()
+    }
+
     pub(super) fn push(&self, command: Command) -> Result<(), ArchiveStopped> {
         let mut guard = self.lock();
         let inner = &mut *guard;
@@ -181,7 +199,9 @@ impl Queue {
             Command::Read { .. }
             | Command::Refuse { .. }
             | Command::View { .. }
-            | Command::Replace { .. } => 0,
+            | Command::Replace { .. }
+            | Command::Repair(_)
+            | Command::Conclude(_) => 0,
         };
         self.lock().commands.iter().map(len).sum::<usize>() >= GROUP_LEN
     }
@@ -192,7 +212,11 @@ impl Queue {
         let inner = &mut *guard;
         inner.commands.retain(|command| match command {
             Command::Read { id, .. } | Command::Refuse { id } => !answered.contains(id),
-            Command::Apply { .. } | Command::View { .. } | Command::Replace { .. } => true,
+            Command::Apply { .. }
+            | Command::View { .. }
+            | Command::Replace { .. }
+            | Command::Repair(_)
+            | Command::Conclude(_) => true,
         });
         inner.reads = inner.commands.iter().filter(|it| matches!(it, Command::Read { .. })).count();
     }

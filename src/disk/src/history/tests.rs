@@ -19,6 +19,7 @@ use tempfile::TempDir;
 
 use super::queue::{Command, Queue};
 use super::*;
+use crate::names::HISTORY_DIR;
 
 /// More time than any step takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);

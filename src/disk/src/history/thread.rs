@@ -48,12 +48,18 @@ impl Archive {
         space: Space,
         report: Box<dyn Fn(ArchiveEvent) + Send>,
     ) -> io::Result<Self> {
-        let patience = space.patience();
+        Self::run(Worker::new(store, space, report))
+    }
+
+    /// Starts the thread for `worker`.
+    #[doc(hidden)]
+    pub fn run(mut worker: Worker) -> io::Result<Self> {
+        let (store, patience) = (worker.store(), worker.space.patience());
         patience.begin();
         let found = store.upto();
         let bytes = Arc::new(Gauge::default());
         bytes.set(usize::try_from(store.bytes()).unwrap_or(usize::MAX));
-        let mut worker = Worker::new(store, space, report);
+
         let (handle, gauge) = (worker.handle(), Arc::clone(&bytes));
         let thread = Builder::new().name("cronclave-archive".into()).spawn(move || {
             if let Err(error) = run(&mut worker, &gauge) {

@@ -1,5 +1,7 @@
 //! Carries out the commands to the history, one at a time and without waiting: [`Worker`].
 
+mod repairs;
+
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -8,13 +10,16 @@ use std::time::Duration;
 
 use cronclave_core::history::change::Change;
 use cronclave_core::history::query::Query;
-use cronclave_core::history::store::{HistoryError, ROW_OVERHEAD, Store, View};
+use cronclave_core::history::store::{HistoryError, Store, View};
 use cronclave_core::id::{LogIndex, RequestId};
+use cronclave_core::node::repair_io::RepairTask;
 
+use self::repairs::Repairs;
 use super::ArchiveEvent;
 use super::free_space::{Room, Space};
 use super::handle::ArchiveSnapshots;
 use super::queue::{Blocks, Command, Queue, READS_MAX};
+use super::transfers::{Journal, len_of};
 
 /// Idle time after which applied changes are synced.
 const COMMIT_AFTER: Duration = Duration::from_secs(1);
@@ -54,13 +59,15 @@ pub enum Progress {
 /// The owner of the store.
 pub struct Worker {
     store: Store,
-    space: Space,
+    pub(super) space: Space,
     queue: Arc<Queue>,
     /// The command that waits for disk space. It comes before the whole queue.
     held: Option<Command>,
     report: Box<dyn Fn(ArchiveEvent) + Send>,
-    /// Approximate size of the changes that are not synced.
-    uncommitted: u64,
+    /// The changes that are not synced. The database loses them when it meets damage.
+    uncommitted: Journal,
+    /// `None` if damage is final.
+    repairs: Option<Repairs>,
     /// Time of the last sync while it was idle.
     committed: Option<Duration>,
     /// Whether the disk had enough space at the last check.
@@ -71,7 +78,17 @@ impl Worker {
     /// Returns a worker that passes its results to `report`.
     pub fn new(store: Store, space: Space, report: Box<dyn Fn(ArchiveEvent) + Send>) -> Self {
         let (queue, held, uncommitted, committed) = Default::default();
-        Self { store, space, queue, held, report, uncommitted, committed, has_room: true }
+        Self {
+            store,
+            space,
+            queue,
+            held,
+            report,
+            uncommitted,
+            committed,
+            has_room: true,
+            repairs: None,
+        }
     }
 
     /// Returns a sender of commands.
@@ -92,36 +109,56 @@ impl Worker {
         }
     }
 
-    /// Carries out the next command. An error is final.
+    /// Carries out the next command, or repairs the store. An error is final.
     pub fn step(&mut self) -> Result<Progress, HistoryError> {
-        let Some(command) = self.held.take().or_else(|| self.queue.pop()) else {
+        if !self.repair_if_damaged()? {
+            return Ok(Progress::Full);
+        }
+        self.announce_gap();
+        let Some(mut command) = self.held.take().or_else(|| self.queue.pop()) else {
             return Ok(Progress::Idle);
         };
-        if !self.fits(&command)? {
+        let done = self.carry_out(&mut command);
+        if matches!(done, Ok(Progress::Full) | Err(_)) {
+            // Each command can be repeated: changes that the store has are skipped.
             self.held = Some(command);
+        } else if let Some(repairs) = &mut self.repairs {
+            repairs.in_a_row = 0;
+        }
+        done.or_else(|error| self.survive(error).map(|()| Progress::Done))
+    }
+
+    fn carry_out(&mut self, command: &mut Command) -> Result<Progress, HistoryError> {
+        if !self.fits(command)? {
             return Ok(Progress::Full);
         }
         match command {
             Command::Apply { upto, changes } => {
-                self.apply(upto, &changes)?;
+                self.apply(*upto, changes)?;
                 if self.queue.is_far_behind() {
                     self.read_ahead(&[], None)?;
                 }
                 self.maintain()?;
                 return Ok(Progress::Applied);
             }
-            Command::Read { id, query } => self.read(id, &query)?,
+            Command::Read { id, query } => self.read(*id, query)?,
             Command::Refuse { id } => {
-                self.refuse(id, format!("more than {READS_MAX} reads are waiting"));
+                self.refuse(*id, format!("more than {READS_MAX} reads are waiting"));
             }
             // An answer fails only if the caller no longer waits.
-            Command::View { upto, reply } => drop(reply.send(Ok(self.view(upto)?))),
+            Command::View { upto, reply } => drop(reply.send(Ok(self.view(*upto)?))),
             Command::Replace { upto, blocks, len, reply } => {
-                let done = self.replace(upto, blocks, len);
+                let mut done = self.replace(*upto, blocks, *len);
+                if done.is_err() && self.damage().is_some() {
+                    // Some blocks are used up, so the caller has to come again.
+                    done = Err(HistoryError::Io(ErrorKind::ResourceBusy.into()));
+                }
                 let failed = done.as_ref().err().filter(|it| ends(it)).map(ToString::to_string);
                 drop(reply.send(done));
                 failed.map_or(Ok(()), |reason| Err(HistoryError::Stopped(reason)))?;
             }
+            Command::Repair(task) => self.perform(task)?,
+            Command::Conclude(check) => self.conclude(check)?,
         }
         Ok(Progress::Done)
     }
@@ -132,13 +169,19 @@ impl Worker {
         changes: &[(LogIndex, Change)],
     ) -> Result<(), HistoryError> {
         self.store.apply(upto, changes)?;
-        (self.report)(ArchiveEvent::Kept { upto });
-        self.uncommitted += len_of(changes);
-        if self.uncommitted >= COMMIT_LEN { self.commit() } else { Ok(()) }
+        if self.repairs.as_mut().is_none_or(|it| it.keeps(changes)) {
+            (self.report)(ArchiveEvent::Kept { upto });
+        }
+        self.uncommitted.add(changes);
+        if self.uncommitted.len >= COMMIT_LEN { self.commit() } else { Ok(()) }
     }
 
     /// Does the work that no command asks for. `now` is the time on a monotonic clock.
     pub fn on_idle(&mut self, now: Duration) -> Result<(), HistoryError> {
+        self.catch_up(now).or_else(|error| self.survive(error))
+    }
+
+    fn catch_up(&mut self, now: Duration) -> Result<(), HistoryError> {
         let is_due = self.committed.is_none_or(|at| now >= at + COMMIT_EVERY);
         if self.look_for_room(0)? == Room::Enough && is_due {
             self.committed = Some(now);
@@ -162,7 +205,7 @@ impl Worker {
 
     fn commit(&mut self) -> Result<(), HistoryError> {
         self.store.commit()?;
-        self.uncommitted = 0;
+        self.uncommitted = Journal::default();
         Ok(())
     }
 
@@ -195,15 +238,21 @@ impl Worker {
         Ok(room)
     }
 
-    /// Reads executions. An error here is final, so it goes to the caller as well.
+    /// Reads executions. A final error goes to the caller as well.
     fn read(&self, id: RequestId, query: &Query) -> Result<(), HistoryError> {
+        if !self.store.gap().is_empty() && self.repairs.as_ref().is_some_and(|it| !it.accepts_gap) {
+            self.refuse(id, "this server is repairing its copy: ask another one".to_owned());
+            return Ok(());
+        }
         match self.store.page(query) {
             Ok(page) => {
                 (self.report)(ArchiveEvent::Read { id, page: Ok(page) });
                 Ok(())
             }
             Err(error) => {
-                self.refuse(id, error.to_string());
+                if self.repairs.is_none() {
+                    self.refuse(id, error.to_string());
+                }
                 Err(error)
             }
         }
@@ -239,13 +288,22 @@ impl Worker {
         self.store.view()
     }
 
-    fn replace(&mut self, upto: LogIndex, blocks: Blocks, len: u64) -> Result<(), HistoryError> {
+    fn replace(
+        &mut self,
+        upto: LogIndex,
+        blocks: &mut Blocks,
+        len: u64,
+    ) -> Result<(), HistoryError> {
         let needed = len.saturating_mul(WRITTEN_PER_BYTE).saturating_add(WRITTEN_PER_GROUP);
         if let Room::Short(reason) = self.space.room(needed).map_err(HistoryError::Io)? {
+            if self.skip_copy(upto, len)? {
+                return Ok(());
+            }
             return Err(HistoryError::Io(io::Error::new(ErrorKind::StorageFull, reason)));
         }
-        self.store.replace(upto, blocks.0)?;
-        self.uncommitted = 0;
+        self.abort_fetch()?;
+        self.store.replace(upto, &mut blocks.0)?;
+        self.uncommitted = Journal::default();
         Ok(())
     }
 
@@ -258,8 +316,13 @@ impl Worker {
     fn fits(&mut self, command: &Command) -> Result<bool, HistoryError> {
         let changes = match command {
             Command::Apply { changes, .. } => &changes[..],
-            Command::View { .. } => &[],
-            Command::Read { .. } | Command::Refuse { .. } | Command::Replace { .. } => {
+            Command::View { .. }
+            | Command::Conclude(_)
+            | Command::Repair(RepairTask::DistrustHistory) => &[],
+            Command::Read { .. }
+            | Command::Refuse { .. }
+            | Command::Replace { .. }
+            | Command::Repair(_) => {
                 return Ok(true);
             }
         };
@@ -289,17 +352,9 @@ impl Drop for Worker {
 fn ends(error: &HistoryError) -> bool {
     match error {
         HistoryError::Block(_) | HistoryError::NewerFormat { .. } => false,
-        HistoryError::Io(error) => error.kind() != ErrorKind::StorageFull,
+        HistoryError::Io(error) => {
+            !matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::ResourceBusy)
+        }
         HistoryError::Damaged(_) | HistoryError::Stopped(_) => true,
     }
-}
-
-/// Returns the approximate size of the changes in bytes.
-fn len_of(changes: &[(LogIndex, Change)]) -> u64 {
-    let len = |change: &Change| match change {
-        Change::Put(row) => ROW_OVERHEAD + (row.output.len() + row.reason.len()) as u64,
-        Change::Forget(_) | Change::Rename { .. } => ROW_OVERHEAD,
-        Change::Did(_) => 4 * ROW_OVERHEAD,
-    };
-    changes.iter().map(|(_, change)| len(change)).sum()
 }

@@ -9,6 +9,7 @@
 //! oldest change counts as one entry, so one of any size stays whole, and can be undone, until the
 //! later ones alone fill the log. Entries are kept when their jobs are deleted.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use redb::{
@@ -30,7 +31,7 @@ const CRC_LEN: usize = 4;
 
 type AuditKey = (u64, u32);
 
-const DEEDS: TableDefinition<'_, AuditKey, &[u8]> = TableDefinition::new("deeds");
+pub(super) const DEEDS: TableDefinition<'_, AuditKey, &[u8]> = TableDefinition::new("deeds");
 const BY_JOB: TableDefinition<'_, (&str, u64, u32), ()> = TableDefinition::new("deeds_by_job");
 
 /// The tables of the audit log in a write transaction.
@@ -40,6 +41,10 @@ pub(super) struct AuditTables<'t> {
 }
 
 impl<'t> AuditTables<'t> {
+    pub(super) fn has(&self, id: ExecutionId) -> Result<bool, HistoryError> {
+        Ok(self.deeds.get(key_of(id))?.is_some())
+    }
+
     /// Opens the tables, and creates them if they do not exist.
     pub(super) fn open(txn: &'t WriteTransaction) -> Result<Self, HistoryError> {
         Ok(Self { deeds: txn.open_table(DEEDS)?, by_job: txn.open_table(BY_JOB)? })
@@ -160,24 +165,30 @@ pub(super) fn recent(
     }
 }
 
-/// Passes all entries to `take`, oldest first.
+/// Passes the encoded entries after `after` to `take`, in order, until it returns false.
+pub(super) fn each_encoded(
+    txn: &ReadTransaction,
+    after: Option<ExecutionId>,
+    take: &mut impl FnMut(ExecutionId, &[u8]) -> Result<bool, HistoryError>,
+) -> Result<(), HistoryError> {
+    let Some(deeds) = there(txn.open_table(DEEDS))? else { return Ok(()) };
+    let start = after.map_or(Bound::Unbounded, |id| Bound::Excluded(key_of(id)));
+    for item in deeds.range((start, Bound::Unbounded))? {
+        let (key, value) = item?;
+        let (claim, slot) = key.value();
+        if !take(ExecutionId { claim: LogIndex(claim), slot }, checked(value.value())?)? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Passes all entries to `take`, in order.
 pub(super) fn each(
     txn: &ReadTransaction,
     take: &mut dyn FnMut(&AuditEntry) -> Result<(), HistoryError>,
 ) -> Result<(), HistoryError> {
-    each_encoded(txn, &mut |bytes| take(&decode_checked(bytes)?))
-}
-
-/// Passes all entries to `take` as they are encoded, oldest first. Their checksums are right.
-pub(super) fn each_encoded(
-    txn: &ReadTransaction,
-    take: &mut dyn FnMut(&[u8]) -> Result<(), HistoryError>,
-) -> Result<(), HistoryError> {
-    let Some(deeds) = there(txn.open_table(DEEDS))? else { return Ok(()) };
-    for item in deeds.iter()? {
-        take(checked(item?.1.value())?)?;
-    }
-    Ok(())
+    each_encoded(txn, None, &mut |_, bytes| take(&decode_checked(bytes)?).map(|()| true))
 }
 
 fn read(
@@ -188,7 +199,7 @@ fn read(
     decode(value.ok_or_else(|| damaged("an entry is missing"))?.value())
 }
 
-fn decode(bytes: &[u8]) -> Result<AuditEntry, HistoryError> {
+pub(super) fn decode(bytes: &[u8]) -> Result<AuditEntry, HistoryError> {
     decode_checked(checked(bytes)?)
 }
 

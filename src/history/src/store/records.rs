@@ -169,6 +169,15 @@ impl<T: ReadableTable<RowKey, &'static [u8]>, P: ReadableTable<(u64, u64), u64>>
 }
 
 impl Records {
+    /// Returns the keys of all records, without the help of another table.
+    pub(super) fn keys(
+        &self,
+    ) -> Result<impl DoubleEndedIterator<Item = Result<RowKey, HistoryError>>, HistoryError> {
+        let layout = self.periods.as_ref().map(|it| it.0);
+        let key = move |place| layout.map_or(place, |layout| layout.key(place));
+        Ok(self.rows.iter()?.map(move |item| Ok(key(item?.0.value()))))
+    }
+
     pub(super) fn read(txn: &ReadTransaction) -> Result<Self, HistoryError> {
         let layout = Layout::read(&txn.open_table(META)?)?;
         let periods = layout.zip(layout.map(|_| txn.open_table(PERIODS)).transpose()?);

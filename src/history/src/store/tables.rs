@@ -21,9 +21,10 @@ use redb::{TableDefinition, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
 use super::error::HistoryError;
+use super::gap::Gap;
 use crate::codec;
 use crate::history::query::Sort;
-use crate::id::{ExecutionId, LogIndex};
+use crate::id::{ExecutionId, LogIndex, NodeId};
 use crate::jobs::execution::Execution;
 use crate::time::Wall;
 
@@ -67,6 +68,18 @@ pub(super) struct Meta {
     /// The oldest change in the audit log, as it was when it was last measured.
     #[serde(default, rename = "oldest_change@2")]
     pub(super) oldest_change: OldestChange,
+    /// What may be missing after damage.
+    #[serde(default, rename = "gap@2")]
+    pub(super) gap: Gap,
+    /// The latest end of an execution when no copy of the gap was found.
+    #[serde(default, rename = "gap_at@2")]
+    pub(super) gap_at: Option<Wall>,
+    /// The server whose history this is.
+    #[serde(default, rename = "owner@2")]
+    pub(super) owner: Option<NodeId>,
+    /// A hash of the limits, and the entry after which only they have deleted records.
+    #[serde(default, rename = "limited@2")]
+    pub(super) limited: Option<(u32, LogIndex)>,
 }
 
 /// The entries of the audit log that one log entry has made.
@@ -84,7 +97,21 @@ impl Default for Meta {
     fn default() -> Self {
         let newest = Wall::from_micros(i64::MIN);
         let (deeds, deeds_len, oldest_change) = (0, 0, OldestChange::default());
-        Self { upto: None, job_next: 0, rows: 0, bytes: 0, newest, deeds, deeds_len, oldest_change }
+        let (gap, gap_at, owner, limited) = Default::default();
+        Self {
+            gap,
+            gap_at,
+            owner,
+            limited,
+            upto: None,
+            job_next: 0,
+            rows: 0,
+            bytes: 0,
+            newest,
+            deeds,
+            deeds_len,
+            oldest_change,
+        }
     }
 }
 

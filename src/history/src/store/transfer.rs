@@ -7,7 +7,7 @@
 //!
 //! | kind | content, as [`codec::value`] writes it |
 //! |---|---|
-//! | 0, head | the last applied entry, the latest end of any execution ever stored |
+//! | 0, head | the last applied entry, the latest end of any execution ever stored, a gap if any |
 //! | 1, records | records with their output, one after the other |
 //! | 3, audit log | its entries, one after the other; left out if there are none |
 //! | 2, end | number and size of the records, a CRC-32C, number of audit log entries |
@@ -17,11 +17,12 @@
 use std::io;
 
 use bytes::{Bytes, BytesMut};
-use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
+use redb::{ReadTransaction, ReadableDatabase};
 use serde::{Deserialize, Serialize};
 
 use super::audit_log::AuditTables;
 use super::error::HistoryError;
+use super::gap::Gap;
 use super::page::read_output;
 use super::records::{Layout, PERIODS, Records};
 use super::rerun_index::{RERUN_COUNTS, RERUNS};
@@ -68,8 +69,17 @@ const CRC_LEN: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Digest(pub u64);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Head {
+    upto: Option<LogIndex>,
+    newest: Wall,
+    #[serde(default, rename = "gap@2")]
+    gap: Gap,
+}
+
+/// A [`Head`] without a gap, which has the same bytes as in earlier versions.
+#[derive(Serialize)]
+struct WholeHead {
     upto: Option<LogIndex>,
     newest: Wall,
 }
@@ -90,7 +100,7 @@ struct End {
 #[derive(Debug)]
 pub struct View {
     pub(super) txn: ReadTransaction,
-    meta: Meta,
+    pub(super) meta: Meta,
 }
 
 impl Store {
@@ -131,25 +141,42 @@ impl Store {
         txn.delete_table(RERUNS)?;
         txn.delete_table(RERUN_COUNTS)?;
         AuditTables::clear(&txn)?;
-        let meta = Meta { job_next: self.meta.job_next, ..Meta::default() };
-        let writer = Writer::open(&txn, self.limits, layout, meta)?;
-        let read = End::default();
-        let mut reader = Reader { writer, head: None, last: None, last_deed: None, read };
+        let Meta { job_next, owner, limited, .. } = self.meta;
+        let meta = Meta { job_next, owner, limited, ..Meta::default() };
+        let (mut writer, mut reader) =
+            (Writer::open(&txn, self.limits, layout, meta)?, Import::default());
         let mut blocks = blocks.into_iter();
         let end = loop {
             let block = blocks.next().ok_or_else(|| bad("the last blocks are missing"))??;
-            if let Some(end) = reader.take(&block)? {
+            if let Some(end) = reader.take(&mut writer, &block)? {
                 break end;
             }
         };
         if blocks.next().is_some() {
             return Err(bad("there are blocks after the last one"));
         }
-        let meta = reader.finish(upto, end)?;
+        let meta = reader.finish(writer.finish()?, upto, end)?;
         self.sync(txn, meta)?;
         self.layout = layout;
         self.check_size(0);
         Ok(())
+    }
+
+    /// Adds the next block of a history up to `upto` to a new store. Returns whether it was the
+    /// last one. The errors are those of [`Store::replace`].
+    #[doc(hidden)]
+    pub fn import(
+        &mut self,
+        import: &mut Import,
+        upto: LogIndex,
+        block: &[u8],
+    ) -> Result<bool, HistoryError> {
+        let mut end = None;
+        self.edit(&mut |writer| import.take(writer, block).map(|found| end = found))?;
+        if let Some(end) = end {
+            self.meta = import.finish(self.meta.clone(), upto, end)?;
+        }
+        Ok(end.is_some())
     }
 }
 
@@ -175,22 +202,56 @@ impl View {
     /// # Errors
     /// The first error of `put`; or if the backend fails or the store is damaged.
     pub fn export(&self, put: &mut dyn FnMut(Bytes) -> io::Result<()>) -> Result<(), HistoryError> {
-        let head = Head { upto: self.meta.upto, newest: self.meta.newest };
-        put(block(HEAD, &codec::encode(&head)))?;
-        let mut end = End::default();
-        let mut rows = Blocks::new(ROWS_BLOCK);
-        self.each_row(&mut |row| {
-            end.add_row(row);
-            rows.push(&codec::encode(row), &mut end).map_or(Ok(()), &mut *put)
-        })?;
-        rows.finish(&mut end).map_or(Ok(()), &mut *put)?;
-        let mut deeds = Blocks::new(DEEDS_BLOCK);
-        audit_log::each_encoded(&self.txn, &mut |encoded| {
-            end.deeds += 1;
-            Ok(deeds.push(encoded, &mut end).map_or(Ok(()), &mut *put)?)
-        })?;
-        deeds.finish(&mut end).map_or(Ok(()), &mut *put)?;
-        Ok(put(block(END, &codec::encode(&end)))?)
+        let mut export = Export::default();
+        while !export.is_done() {
+            put(self.next_block(&mut export)?)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the next block of an export that is not done.
+    #[doc(hidden)]
+    pub fn next_block(&self, export: &mut Export) -> Result<Bytes, HistoryError> {
+        let Export { kind, last, last_deed, end, .. } = export;
+        if *kind == HEAD {
+            let Meta { upto, newest, gap, .. } = self.meta.clone();
+            *kind = ROWS_BLOCK;
+            let head = match gap.is_empty() {
+                true => codec::encode(&WholeHead { upto, newest }),
+                false => codec::encode(&Head { upto, newest, gap }),
+            };
+            return Ok(block(HEAD, &head));
+        }
+        let mut open = OpenBlock(vec![BLOCK_FORMAT, *kind]);
+        if *kind == ROWS_BLOCK {
+            self.rows_after(last.clone().as_ref(), &mut |row| {
+                let fits = open.push(&codec::encode(row));
+                if fits {
+                    end.add_row(row);
+                    *last = Some((row.job.clone(), row.id));
+                }
+                Ok(fits)
+            })?;
+        } else {
+            audit_log::each_encoded(&self.txn, *last_deed, &mut |id, encoded| {
+                let fits = open.push(encoded);
+                if fits {
+                    (end.deeds, *last_deed) = (end.deeds + 1, Some(id));
+                }
+                Ok(fits)
+            })?;
+        }
+        match open.finish(end) {
+            Some(block) => Ok(block),
+            None if *kind == ROWS_BLOCK => {
+                *kind = DEEDS_BLOCK;
+                self.next_block(export)
+            }
+            None => {
+                *kind = END;
+                Ok(block(END, &codec::encode(end)))
+            }
+        }
     }
 
     /// Returns a hash of all records with their output, of the audit log, and of the latest end of
@@ -217,13 +278,25 @@ impl View {
         &self,
         take: &mut dyn FnMut(&Execution) -> io::Result<()>,
     ) -> Result<(), HistoryError> {
+        self.rows_after(None, &mut |row| Ok(take(row).map(|()| true)?))
+    }
+
+    /// Does the same from the record after `after` on, until `take` returns false.
+    pub(super) fn rows_after(
+        &self,
+        after: Option<&(JobName, ExecutionId)>,
+        take: &mut dyn FnMut(&Execution) -> Result<bool, HistoryError>,
+    ) -> Result<(), HistoryError> {
         let (jobs, rows) = (self.txn.open_table(JOBS)?, Records::read(&self.txn)?);
-        for job in jobs.iter()? {
-            let job = JobRecord::from(job?.1.value());
-            for item in rows.of_job(job.number, None) {
+        for job in jobs.range(after.map_or("", |it| it.0.as_str())..)? {
+            let (name, job) = job?;
+            let after = after.filter(|it| it.0.as_str() == name.value()).map(|it| it.1);
+            for item in rows.of_job(JobRecord::from(job.value()).number, after) {
                 let (key, value) = item?;
                 let bare = BareRow::decode(key, value.value())?;
-                take(&read_output(&rows, key, bare, usize::MAX)?)?;
+                if !take(&read_output(&rows, key, bare, usize::MAX)?)? {
+                    return Ok(());
+                }
             }
         }
         Ok(())
@@ -241,34 +314,40 @@ impl End {
     }
 }
 
-/// Writes records into blocks of one kind. Each byte is copied once.
-struct Blocks {
+/// How far a history has been exported.
+#[derive(Debug, Default)]
+pub struct Export {
+    /// The kind of the next block; that of the end when there is none.
     kind: u8,
-    /// The current block without its checksum; empty before its first record.
-    open: Vec<u8>,
+    last: Option<(JobName, ExecutionId)>,
+    last_deed: Option<ExecutionId>,
+    end: End,
 }
 
-impl Blocks {
-    fn new(kind: u8) -> Self {
-        Self { kind, open: Vec::new() }
+impl Export {
+    /// Returns whether the last block has been given out.
+    pub fn is_done(&self) -> bool {
+        self.kind == END
     }
+}
 
-    /// Adds a record. Returns the previous block if the record does not fit into it.
-    fn push(&mut self, record: &[u8], end: &mut End) -> Option<Bytes> {
-        let fits =
-            self.open.len() + record.len() <= PREFIX_LEN + limit(Limit::BlockBytes, BLOCK_LEN);
-        let full = if fits { None } else { self.finish(end) };
-        if self.open.is_empty() {
-            self.open.reserve_exact(PREFIX_LEN + BLOCK_LEN.max(record.len()) + CRC_LEN);
-            self.open.extend_from_slice(&[BLOCK_FORMAT, self.kind]);
+/// A block of records, without its checksum.
+struct OpenBlock(Vec<u8>);
+
+impl OpenBlock {
+    /// Adds a record, unless the block is full.
+    fn push(&mut self, record: &[u8]) -> bool {
+        let len = self.0.len() - PREFIX_LEN;
+        let fits = len == 0 || len + record.len() <= limit(Limit::BlockBytes, BLOCK_LEN);
+        if fits {
+            self.0.extend_from_slice(record);
         }
-        self.open.extend_from_slice(record);
-        full
+        fits
     }
 
-    /// Returns the current block if it has a record, and adds its checksum to `end`.
-    fn finish(&mut self, end: &mut End) -> Option<Bytes> {
-        let mut block = Some(std::mem::take(&mut self.open)).filter(|open| !open.is_empty())?;
+    /// Returns the block if it has a record, and adds its checksum to `end`.
+    fn finish(self, end: &mut End) -> Option<Bytes> {
+        let mut block = Some(self.0).filter(|open| open.len() > PREFIX_LEN)?;
         let crc = crc32c::crc32c(&block);
         block.extend_from_slice(&crc.to_le_bytes());
         end.add_crc(&block);
@@ -277,8 +356,8 @@ impl Blocks {
 }
 
 /// Reads the blocks of a history, one after the other.
-struct Reader<'t> {
-    writer: Writer<'t>,
+#[derive(Debug, Default)]
+pub struct Import {
     head: Option<Head>,
     /// The previous record. The next one must follow it in the sort order.
     last: Option<(JobName, ExecutionId)>,
@@ -287,23 +366,28 @@ struct Reader<'t> {
     read: End,
 }
 
-impl Reader<'_> {
+impl Import {
+    /// Returns whether the first block has said that the history has no gap.
+    pub fn is_whole(&self) -> bool {
+        self.head.as_ref().is_some_and(|head| head.gap.is_empty())
+    }
+
     /// Reads the next block. Returns the content of the end block when it is reached.
-    fn take(&mut self, block: &[u8]) -> Result<Option<End>, HistoryError> {
+    fn take(&mut self, writer: &mut Writer<'_>, block: &[u8]) -> Result<Option<End>, HistoryError> {
         let (kind, content) = open_block(block)?;
-        match (kind, self.head) {
+        match (kind, &self.head) {
             (HEAD, None) => {
                 self.head = Some(decode("start of the execution history", content)?);
                 Ok(None)
             }
             (ROWS_BLOCK, Some(_)) => {
                 self.read.add_crc(block);
-                self.take_rows(content)?;
+                self.take_rows(writer, content)?;
                 Ok(None)
             }
             (DEEDS_BLOCK, Some(_)) => {
                 self.read.add_crc(block);
-                self.take_deeds(content)?;
+                self.take_deeds(writer, content)?;
                 Ok(None)
             }
             (END, Some(_)) => decode("end of the execution history", content).map(Some),
@@ -311,7 +395,11 @@ impl Reader<'_> {
         }
     }
 
-    fn take_rows(&mut self, mut content: &[u8]) -> Result<(), HistoryError> {
+    fn take_rows(
+        &mut self,
+        writer: &mut Writer<'_>,
+        mut content: &[u8],
+    ) -> Result<(), HistoryError> {
         while !content.is_empty() {
             let (row, rest): (Execution, &[u8]) =
                 codec::value::read(content).map_err(|error| bad(&error.to_string()))?;
@@ -325,12 +413,16 @@ impl Reader<'_> {
             }
             self.last = place;
             self.read.add_row(&row);
-            self.writer.put(&row)?;
+            writer.put(&row)?;
         }
         Ok(())
     }
 
-    fn take_deeds(&mut self, mut content: &[u8]) -> Result<(), HistoryError> {
+    fn take_deeds(
+        &mut self,
+        writer: &mut Writer<'_>,
+        mut content: &[u8],
+    ) -> Result<(), HistoryError> {
         while !content.is_empty() {
             let (entry, rest): (AuditEntry, &[u8]) =
                 codec::value::read(content).map_err(|error| bad(&error.to_string()))?;
@@ -340,24 +432,26 @@ impl Reader<'_> {
             }
             self.last_deed = Some(entry.id);
             self.read.deeds += 1;
-            self.writer.put_deed(&entry)?;
+            writer.put_deed(&entry)?;
         }
         Ok(())
     }
 
-    fn finish(self, upto: LogIndex, end: End) -> Result<Meta, HistoryError> {
-        let head = self.head.ok_or_else(|| bad("the first block is missing"))?;
+    fn finish(&mut self, meta: Meta, upto: LogIndex, end: End) -> Result<Meta, HistoryError> {
+        let head = self.head.take().ok_or_else(|| bad("the first block is missing"))?;
         if head.upto != Some(upto) {
             return Err(bad("it belongs to another log entry"));
         }
         if self.read != end {
             return Err(bad("records are missing"));
         }
-        let meta = self.writer.finish()?;
+
         if head.newest < meta.newest {
             return Err(bad("a record is newer than its summary says"));
         }
-        Ok(Meta { upto: Some(upto), newest: head.newest, ..meta })
+        // The sender may have other limits.
+        let limited = meta.limited.map(|(limits, _)| (limits, upto));
+        Ok(Meta { upto: Some(upto), newest: head.newest, gap: head.gap, limited, ..meta })
     }
 }
 

@@ -85,6 +85,22 @@ impl<'t> Writer<'t> {
         self.deeds.put(entry, &mut self.meta)
     }
 
+    /// Adds an entry of the audit log, unless it is there.
+    pub(super) fn restore_deed(&mut self, entry: &AuditEntry) -> Result<(), HistoryError> {
+        if self.deeds.has(entry.id)? { Ok(()) } else { self.put_deed(entry) }
+    }
+
+    /// Adds a record, unless it is there or over the limits.
+    pub(super) fn restore(&mut self, row: &Execution) -> Result<(), HistoryError> {
+        if let Some(job) = self.job(&row.job)?
+            && self.rows.get(key_of(job, row.id))?.is_some()
+        {
+            return Ok(());
+        }
+        let job = self.put_for(row)?;
+        self.drop_excess(row, job)
+    }
+
     /// Adds a record, or replaces the one with its id. It deletes nothing else.
     pub(super) fn put(&mut self, row: &Execution) -> Result<(), HistoryError> {
         self.put_for(row).map(drop)

@@ -263,9 +263,11 @@ situations! {
     /// A node read records at its start that a failed sync had not written. Reported by the start.
     DroppedPagesRead = "start read what a failed sync had dropped",
     ;
-    // The preconditions of past bugs. Only their plans in `sim/corpus` have to reach them.
+    // Rare ones, such as the preconditions of past bugs. Only their own plans have to reach them.
     AgentMetDoubt = "agent met a server whose log is in doubt",
     CancelledRunFound = "cancelled and lost execution still runs",
+    HistoryFetched = "history fetched",
+    SnapshotFetched = "snapshot fetched",
     LostRunStartsLate = "lost execution starts late",
     AwaitedNodeIsBack = "run starts late on a node that was away",
 

@@ -12,11 +12,13 @@ use crate::check::violations::{Count, Judge, Verdict, say};
 #[derive(Debug)]
 pub(crate) struct CommittedEntries {
     count: Count,
+    /// The snapshot files that the plan has damaged. A node may start without them.
+    pub(crate) damaged_snapshots: Vec<(NodeId, LogIndex)>,
 }
 
 impl CommittedEntries {
     pub(crate) fn new() -> Self {
-        Self { count: Count::new("committed entries immutable") }
+        Self { count: Count::new("committed entries immutable"), damaged_snapshots: Vec::new() }
     }
 
     /// The status of a server has changed. All entries that it reports as committed are known by
@@ -144,7 +146,8 @@ impl CommittedEntries {
             format!("{id} had synced {}, which is missing on its disk now", say_entry(missing))
         });
         let (had, has) = (machine.durable.covered, image.covered);
-        self.count.check(judge, has >= had || is_excused, || {
+        let is_damaged = had.is_some_and(|index| self.damaged_snapshots.contains(&(id, index)));
+        self.count.check(judge, has >= had || is_excused || is_damaged, || {
             format!(
                 "{id} had a durable snapshot up to {}, but now only up to {}",
                 say(had),

@@ -87,6 +87,12 @@ impl EntryIndex {
         self.extents.back().map(|last| last.entries.end)
     }
 
+    /// Returns the last entry in the segments up to `segment`.
+    pub(super) fn last_in(&self, segment: SegmentNumber) -> Option<u64> {
+        let count = self.extents.partition_point(|it| it.frames.segment <= segment);
+        Some(self.extents.get(count.checked_sub(1)?)?.entries.end - 1)
+    }
+
     /// Returns the lowest segment with an entry that is still needed.
     pub(super) fn oldest_segment(&self) -> Option<SegmentNumber> {
         self.extents.front().map(|first| first.frames.segment)

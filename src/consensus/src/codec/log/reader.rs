@@ -29,39 +29,92 @@ pub trait SegmentFiles: Debug + Send + Sync {
 #[derive(Clone, Debug)]
 pub struct LogReader {
     files: Arc<dyn SegmentFiles>,
-    index: Arc<Mutex<EntryIndex>>,
+    shared: Arc<Mutex<Shared>>,
+}
+
+/// What the writer, the engine and the readers know of one log.
+#[derive(Debug, Default)]
+struct Shared {
+    index: EntryIndex,
+    /// The first segment, and the end of the written records.
+    span: Option<(SegmentNumber, (SegmentNumber, u64))>,
+    /// The last segment in which damage was found.
+    damaged: Option<SegmentNumber>,
+    committed: Option<LogIndex>,
 }
 
 impl LogReader {
     /// Returns a reader that knows no entries until [`LogReader::follow`] is called.
     pub fn new(files: Arc<dyn SegmentFiles>) -> Self {
-        Self { files, index: Arc::default() }
+        Self { files, shared: Arc::default() }
     }
 
     /// Learns the positions of new entries. To be called when all steps of `writer` are done, and
     /// before the write is reported as durable.
     pub fn follow(&self, writer: &LogWriter) {
-        self.index().follow(&writer.ledger.index);
+        let mut shared = self.shared();
+        shared.index.follow(&writer.ledger.index);
+        shared.span = writer.end().map(|end| (writer.oldest, end));
+        shared.damaged.take_if(|damaged| *damaged < writer.oldest);
+    }
+
+    /// Returns the first segment, and the segment and the offset at which the written records end.
+    #[doc(hidden)]
+    pub fn span(&self) -> Option<(SegmentNumber, (SegmentNumber, u64))> {
+        self.shared().span
+    }
+
+    /// Notes damage in `segment`. Returns false if the log no longer has it: its file is reused.
+    #[doc(hidden)]
+    pub fn note_damage(&self, segment: SegmentNumber) -> bool {
+        let mut shared = self.shared();
+        let is_used = shared.span.is_some_and(|(first, _)| first <= segment);
+        if is_used {
+            shared.damaged = shared.damaged.max(Some(segment));
+        }
+        is_used
+    }
+
+    /// Returns the last damaged segment, and the entry whose purge frees it.
+    #[doc(hidden)]
+    pub fn damage(&self) -> Option<(SegmentNumber, Option<LogIndex>)> {
+        let shared = self.shared();
+        shared.damaged.map(|it| (it, shared.index.last_in(it).map(LogIndex)))
+    }
+
+    /// Returns the entry up to which those on the disk are known to be the committed ones.
+    #[doc(hidden)]
+    pub fn committed(&self) -> Option<LogIndex> {
+        self.shared().committed
+    }
+
+    pub(crate) fn set_committed(&self, index: LogIndex) {
+        let mut shared = self.shared();
+        shared.committed = shared.committed.max(Some(index));
     }
 
     /// Returns the index after the last entry; `None` if there are no entries.
     pub(crate) fn end(&self) -> Option<u64> {
-        self.index().end()
+        self.shared().index.end()
     }
 
     /// Returns index, term and body of the entry `from`, and of those that are stored with it and
     /// follow it. Their checksums are right.
-    pub(crate) fn read(&self, from: u64) -> io::Result<Vec<(LogIndex, Term, Bytes)>> {
-        let extent = self.index().find(from).cloned();
+    #[doc(hidden)]
+    pub fn read(&self, from: u64) -> io::Result<Vec<(LogIndex, Term, Bytes)>> {
+        let extent = self.shared().index.find(from).cloned();
         let Extent { entries, frames } =
             extent.ok_or_else(|| io::Error::other(format!("log entry {from} is in no segment")))?;
         let Frames { segment, start, end, mut chain } = frames;
         let mut bytes = vec![0; usize::try_from(end - start).map_err(io::Error::other)?];
-        self.files.read(segment, start, &mut bytes)?;
+        self.files
+            .read(segment, start, &mut bytes)
+            .inspect_err(|_| _ = self.note_damage(segment))?;
         let (bytes, mut at, mut found) = (Bytes::from(bytes), 0, Vec::new());
         while (found.len() as u64) < entries.end - from {
             let Next::Frame { body, chain: new, next } = format::next_frame(&bytes, at, chain)
             else {
+                self.note_damage(segment);
                 let (offset, reason) = (start + at as u64, DamageReason::Checksum);
                 let damage = LogDamage { segment, offset, reason };
                 return Err(io::Error::new(ErrorKind::InvalidData, damage));
@@ -77,7 +130,7 @@ impl LogReader {
         Ok(found)
     }
 
-    fn index(&self) -> MutexGuard<'_, EntryIndex> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -129,11 +129,13 @@ pub fn recover<E>(
     load: impl FnMut(SegmentNumber) -> Result<Bytes, E>,
     snapshot: Option<Snapshot>,
 ) -> Result<Recovery, RecoverError<E>> {
-    recover_with_end(owner, limits, segments, load, snapshot, true).map(|(recovery, _)| recovery)
+    recover_with_end(owner, limits, segments, load, snapshot, true, None)
+        .map(|(recovery, _)| recovery)
 }
 
 /// Like [`recover()`], and also returns the segment and the offset at which the records end.
 /// Without `keeps_entries`, only one segment is in memory at a time, and no entries are returned.
+/// If entries up to `covered` are missing, all of those are purged with this record body.
 pub(in crate::codec) fn recover_with_end<E>(
     owner: Owner,
     limits: LogLimits,
@@ -141,6 +143,7 @@ pub(in crate::codec) fn recover_with_end<E>(
     mut load: impl FnMut(SegmentNumber) -> Result<Bytes, E>,
     snapshot: Option<Snapshot>,
     keeps_entries: bool,
+    covered: Option<&(LogIndex, Bytes)>,
 ) -> Result<(Recovery, (SegmentNumber, u64)), RecoverError<E>> {
     let mut segments = segments.to_vec();
     segments.sort_unstable();
@@ -160,12 +163,25 @@ pub(in crate::codec) fn recover_with_end<E>(
         }
     }
     let doubt = cut.map(|cut| reader.doubt_after(cut));
+    let covered =
+        covered.filter(|(upto, _)| reader.missing().is_some_and(|(_, last)| last <= upto.0));
+    if let (Some((from, upto)), None) = (reader.missing(), covered) {
+        let (segment, reason) =
+            (first.unwrap_or(SegmentNumber(1)), DamageReason::EntriesMissing { from, upto });
+        return Err(LogDamage { segment, offset: 0, reason }.into());
+    }
     let (mut recovered, mut writer) = reader.finish(limits, first, snapshot)?;
     let end = writer.end().unwrap_or((SegmentNumber(0), 0));
     let mut repairs = match first {
         Some(_) => writer.begin_life(doubt, anew, unsynced),
         None => Vec::new(),
     };
+    if let Some((upto, body)) = covered.cloned() {
+        recovered.entries.retain(|entry| entry.0 > upto);
+        recovered.purged = Some(body.clone());
+        let damage = LogDamage { segment: end.0, offset: end.1, reason: DamageReason::Unreadable };
+        repairs.extend(writer.encode(&[Record::Purge { upto, body }]).map_err(|_| damage)?);
+    }
     repairs.extend(segments.into_iter().map(|segment| Step::Remove { segment }));
     recovered.doubt = writer.ledger.doubt;
     Ok((Recovery { recovered, writer, repairs, cut }, end))
@@ -523,6 +539,13 @@ impl Reader {
         Doubt { next, segment: segment.0, offset, len }
     }
 
+    /// Returns the first and the last entry that are missing at the start of the log.
+    fn missing(&self) -> Option<(u64, u64)> {
+        let span = self.ledger.span?;
+        let found = self.ledger.index.start().unwrap_or(span.next);
+        (found > span.start).then(|| (span.start, found - 1))
+    }
+
     fn finish(
         self,
         limits: LogLimits,
@@ -532,11 +555,6 @@ impl Reader {
         let span = self.ledger.span.unwrap_or(Span { start: 0, next: 0, covered: 0 });
         let first = first.unwrap_or(SegmentNumber(1));
         let damage = |reason| LogDamage { segment: first, offset: 0, reason };
-        let found = self.ledger.index.start().unwrap_or(span.next);
-        if found > span.start {
-            let (from, upto) = (span.start, found - 1);
-            return Err(damage(DamageReason::EntriesMissing { from, upto }));
-        }
         let covered = snapshot.as_ref().map_or(0, |snapshot| snapshot.index().0.saturating_add(1));
         if span.covered > covered {
             return Err(damage(DamageReason::SnapshotMissing(span.start)));

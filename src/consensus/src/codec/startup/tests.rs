@@ -23,6 +23,7 @@ struct Directory {
 impl Directory {
     fn contents(&self) -> Contents {
         Contents {
+            covered: None,
             history_lost_at: None,
             leaves_entries: true,
             node: self.node,

@@ -7,13 +7,19 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Range, RangeBounds};
+use std::time::Duration;
 
 use openraft::OptionalSend;
+use openraft::rt::AsyncRuntime as _;
 use openraft::storage::RaftLogReader;
 
 use super::{LogError, LogStore, decode_entry};
 use crate::consensus::log_reads::Missing;
+use crate::consensus::runtime::Host;
 use crate::consensus::types::{Entry, TypeConfig, Vote};
+
+/// Pause before an unreadable entry is tried again.
+const UNREADABLE_PAUSE: Duration = Duration::from_millis(500);
 
 /// Reads the log for one task of openraft.
 pub(crate) struct EntryReader {
@@ -21,11 +27,13 @@ pub(crate) struct EntryReader {
     /// Entries from the disk that have not been asked for yet. A read brings more than a message
     /// takes.
     ahead: VecDeque<Entry>,
+    /// The first entry of the last read from the disk.
+    reading: u64,
 }
 
 impl EntryReader {
     pub(super) fn new(store: LogStore) -> Self {
-        Self { store, ahead: VecDeque::new() }
+        Self { store, ahead: VecDeque::new(), reading: 0 }
     }
 
     /// Returns the entries of `wanted`, as far as the log has them without a gap. A read from the
@@ -40,6 +48,7 @@ impl EntryReader {
                 return Ok(entries);
             };
             let (index, asked) = (range.start, self.store.only_on_disk(range.start));
+            self.reading = index;
             let found = self.store.reads.read(reader, range, bytes).await;
             if self.store.only_on_disk(index) != asked {
                 // The entry was truncated or purged meanwhile, so a failure means nothing.
@@ -74,6 +83,13 @@ impl RaftLogReader<TypeConfig> for EntryReader {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read(start..self.store.batch_end(start..end), end).await
+        match self.read(start..self.store.batch_end(start..end), end).await {
+            // An error would stop Raft. The follower gets empty messages until the entry is purged.
+            Err(_) if self.store.note_unreadable(self.reading) => {
+                Host::sleep(UNREADABLE_PAUSE).await;
+                Ok(Vec::new())
+            }
+            read => read,
+        }
     }
 }

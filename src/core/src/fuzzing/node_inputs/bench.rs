@@ -166,6 +166,7 @@ pub(super) fn hello(place: usize) -> Hello {
         max_runs: None,
         dials_out: false,
         disk_stalled: false,
+        storage: None,
         unreached: Vec::new(),
         restrictions: None,
         credentials: None,
@@ -251,6 +252,7 @@ impl Bench {
             | Output::Tell(_)
             | Output::Release(_)
             | Output::ReadLog(_)
+            | Output::Repair(_)
             | Output::Keys(_) => {}
             Output::History { upto, changes } => self.on_history(upto, &changes),
             Output::ReadHistory { id, .. } => {
@@ -285,7 +287,9 @@ impl Bench {
             // No message of a peer, request of a client or clock may halt a node. It rejects
             // everything that contradicts its log, and this disk never fails.
             Output::Halt { reason } => panic!("the node halts: {reason}"),
-            Output::Reincarnate { .. } | Output::Rehome { .. } => self.over = true,
+            Output::Reincarnate { .. } | Output::Rehome { .. } | Output::Restart => {
+                self.over = true
+            }
         }
     }
 

@@ -8,6 +8,7 @@ use cronclave_consensus::leader::transfer::{named_voter, successor, successor_fo
 use super::clock::OFF_MAX;
 use super::{Context, Lead, LeadEffect};
 use crate::id::{NodeId, NodeName};
+use crate::node::ailment::Ailment;
 use crate::node::io::Event;
 use crate::node::peers::message::{Message, Refusal};
 use crate::node::request::RequestError;
@@ -114,6 +115,14 @@ impl Lead {
     /// Returns whether this node is the leader with a full disk, and another voter can take over.
     pub(in crate::node) fn is_to_be_replaced(&self, context: &Context<'_>) -> bool {
         context.storage.full().is_some() && successor_for_full_disk(context).is_some()
+    }
+
+    /// Hands over leadership to a healthy voter if the history or the snapshots of this one fail.
+    /// Without such a voter it continues, since its log works.
+    pub(super) fn hand_over_bad_storage(&mut self, context: &Context<'_>) {
+        if context.peers.reported_ailment(self.me).is_some_and(Ailment::is_beside_log) {
+            self.hand_over(context);
+        }
     }
 
     /// Hands over leadership to a voter with room, if the voters with room can elect it.

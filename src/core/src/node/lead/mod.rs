@@ -402,6 +402,7 @@ impl Lead {
             return true;
         }
         if looks_around {
+            self.hand_over_bad_storage(context);
             self.introduce(context, wall);
             self.review_nodes(context, wall);
             let again = self.change_voters(context);

@@ -7,6 +7,7 @@ use cronclave_consensus::leader::{LeaderView, PeerStatus};
 use super::{Context, Lead, LeadEffect, Leading};
 use crate::consensus::{self, ChangeError, Status};
 use crate::id::{NodeId, NodeName};
+use crate::node::ailment::Ailment;
 use crate::node::peers::message::{Message, Refusal, Watch};
 use crate::node::request::{REQUEST_TIMEOUT, RequestError};
 use crate::time::Mono;
@@ -63,11 +64,13 @@ impl Lead {
     /// to check again, if that is soon.
     pub(super) fn change_voters(&mut self, context: &Context<'_>) -> Option<Mono> {
         let (me, engine) = (self.me, context.replica.engine()?);
-        let Review { silent, ailments, removed, refused, left, step, again, .. } =
+        let Review { silent, mut ailments, removed, refused, left, step, again, .. } =
             self.leading.as_mut()?.voter_changes.review(context, engine.lease());
         let voters: Vec<NodeId> = context.raft().voters.iter().copied().collect();
         let clocks = self.clock.off(context.now, me, &voters);
         let servers = context.connected_servers();
+        // Nodes of 0.6.0 cannot read the newer reasons. The others have them from the Hello.
+        ailments.values_mut().filter(|it| it.is_beside_log()).for_each(|it| *it = Ailment::Behind);
         self.effects.push_back(LeadEffect::Watched(Watch { silent, clocks, ailments, servers }));
         for ((from, id), server) in removed {
             self.send(from, Message::Dismissed { id, result: Ok(()) });

@@ -1,7 +1,8 @@
 //! The one definition of a healthy node: [`Peers::ailment_of`].
 //!
-//! A voter counts for the failure tolerance only while it answers, syncs its disk, keeps up with
-//! the log, and could elect a leader together with the other healthy voters. The status, the
+//! A voter counts for the failure tolerance only while it answers, can write all its files, has no
+//! unrepaired damage, keeps up with the log,
+//! and could elect a leader together with the other healthy voters. The status, the
 //! metrics, readiness, changes of the voters, the choice of a new leader and the placement of runs
 //! all ask here.
 //!
@@ -53,12 +54,19 @@ impl Peers {
             true => self.raft.doubt.is_some(),
             false => hello.standing.trust == Trust::InDoubt,
         };
+        let storage = hello.storage.unwrap_or_default();
         if hello.disk_full {
             Some(Ailment::DiskFull)
         } else if hello.disk_stalled {
             Some(Ailment::DiskStalled)
+        } else if is_in_doubt {
+            Some(Ailment::InDoubt)
+        } else if hello.short_of_room {
+            Some(Ailment::NoRoom)
+        } else if storage.is_damaged {
+            Some(Ailment::Damaged)
         } else {
-            is_in_doubt.then_some(Ailment::InDoubt)
+            storage.is_stalled.then_some(Ailment::StorageStalled)
         }
     }
 

@@ -15,6 +15,7 @@ use crate::id::{Boot, ClusterId, CommandId, Incarnation, LogIndex, NodeId, NodeN
 use crate::jobs::teams::{Audience, Teams};
 use crate::node::ailment::Ailment;
 use crate::node::credentials::Credentials;
+use crate::node::repair_io::{RepairMessage, StorageHealth};
 use crate::node::request::{RequestError, Write};
 use crate::state::command_result::Applied;
 use crate::state::level::Level;
@@ -196,6 +197,9 @@ pub enum Message {
     Servers(Vec<(NodeId, String)>),
     /// The sender's cluster has replaced that of the receiver, an agent. It follows a refusal.
     Invite(Box<Invitation>),
+    /// A request for data that the sender has lost, its answer, or digests.
+    #[doc(hidden)]
+    Repair(RepairMessage),
 }
 
 impl Message {
@@ -211,7 +215,7 @@ impl Message {
             Self::Forward { .. } | Self::Dispatch(dispatch::message::Message::Report(_)) => {
                 Lane::Append
             }
-            Self::OutputIs { .. } => Lane::Bulk,
+            Self::OutputIs { .. } | Self::Repair(_) => Lane::Bulk,
             Self::Hello(_)
             | Self::Refused(_)
             | Self::Formation(_)
@@ -373,6 +377,10 @@ pub struct Hello {
     #[doc(hidden)]
     #[serde(default)]
     pub credentials: Option<Credentials>,
+    /// The condition of its storage; `None` if it takes no part in repairs.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub storage: Option<StorageHealth>,
 }
 
 impl Hello {

@@ -161,8 +161,7 @@ impl Peers {
         now: Mono,
     ) -> Self {
         let mut me = hello(&config, storage.cluster(), is_virgin, rng.random());
-        me.standing = replica.engine().map(|engine| engine.standing()).unwrap_or_default();
-        me.footing = replica.engine().map(|engine| engine.footing()).unwrap_or_default();
+        (me.standing, me.footing) = replica.log_state();
         let founding = Founding::new(&config, &me, storage.pledge(), rng.random(), now);
         let mut roster = Roster::new(roster_config(&config, &me), rng.random(), now);
         roster.remember_servers(storage.servers().iter().filter_map(|addr| addr.parse().ok()));
@@ -690,6 +689,7 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_virgin: bool, nonce
         max_runs: None,
         dials_out: false,
         disk_stalled: false,
+        storage: None,
         unreached: Vec::new(),
         restrictions: None,
         credentials: None,

@@ -38,14 +38,25 @@ impl Peers {
         let mut ailments: Vec<_> =
             answering.filter_map(|id| Some((self.name_of(*id), self.ailment_of(*id)?))).collect();
         ailments.sort_by(|a, b| a.0.cmp(&b.0));
-        let hellos = self.linked().map(|(_, peer)| &peer.hello).chain([self.me()]);
-        let stalled: Vec<NodeId> = hellos.filter(|it| it.disk_stalled).map(|it| it.id).collect();
+        let hellos = || self.linked().map(|(_, peer)| &peer.hello).chain([self.me()]);
+        let stalled: Vec<NodeId> = hellos()
+            .filter(|it| it.disk_stalled && !it.storage.is_some_and(|it| it.lacks_snapshot))
+            .map(|it| it.id)
+            .collect();
         let expelled = self.links.peers().filter(|(_, peer)| self.links.is_revoked(peer));
         Observed {
             expelled: expelled.map(|(_, peer)| peer.hello.id).collect(),
             replaced: names(&replaced),
             unable: ailments.iter().map(|(name, _)| name.clone()).collect(),
             ailments,
+            storage: hellos()
+                .filter_map(|it| {
+                    it.storage
+                        .filter(|it| *it != Default::default())
+                        .map(|health| (it.name.clone(), health))
+                })
+                .collect(),
+            repairs: Default::default(),
             stalled: names(&stalled),
             blocked: self.blocked_servers(),
             key_waits: replica.read(|state| self.awaited_by_rotation(state)).unwrap_or_default(),

@@ -13,6 +13,7 @@
 mod credentials;
 mod limits;
 mod overload;
+mod storage;
 mod teams;
 
 use std::fmt::{self, Write as _};
@@ -28,7 +29,7 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 35] = [
+pub const NAMES: [&str; 38] = [
     "agents_of_other_cluster",
     "catching_up",
     "certificate_ends",
@@ -38,6 +39,7 @@ pub const NAMES: [&str; 35] = [
     "encryption_unfinished",
     "history_behind",
     "history_full",
+    "history_lost",
     "jobs_unconfined",
     "key_mismatch",
     "limit_reached",
@@ -60,7 +62,9 @@ pub const NAMES: [&str; 35] = [
     "separate_clusters",
     "server_missing",
     "server_without_vote",
+    "servers_differ",
     "stopping",
+    "storage_damaged",
     "teams_share_key",
     "timezone_rules_old",
     "upgrade_unfinished",
@@ -340,7 +344,9 @@ impl Found {
             let text = format!("this server has no data of its cluster yet: {waiting}");
             let remedy = "start the servers that have the data of the cluster. If most of them are \
                           lost for good, continue with one of those that are left, never with an \
-                          empty one: `cronclave status` shows how on that server";
+                          empty one: `cronclave status` shows how on that server. If this one has \
+                          set its data aside, in replaced-* in its data directory, `cronclave raft \
+                          recover DIR --unsafe` continues with that";
             return self.add(("no_leader", Severity::Critical), text, remedy);
         }
         if voters.alive >= voters.quorum {
@@ -419,6 +425,7 @@ impl Found {
     }
 
     fn in_disks(&mut self, Known { status, members, .. }: &Known<'_>) {
+        self.in_storage(status);
         let makes_room =
             "free some space there, but never in its data directory; no restart is needed";
         if let Some(why) = &status.disk_full {

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -17,6 +18,10 @@ use crate::state::State;
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::Applied;
 use crate::state::level::Level;
+use crate::time::Wall;
+
+/// The finest interval at which servers can compare their states.
+pub(in crate::node) const TICK: Duration = Duration::from_secs(10);
 
 /// The replicated state, as the engine holds it.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +40,8 @@ pub(in crate::node) struct Outcome {
     pub(in crate::node) started: Option<Arc<Execution>>,
     /// The jobs that a transaction has saved.
     saved: Vec<Arc<Job>>,
+    /// For the first entry of a [`TICK`]: the time of the entry before it, and the state after it.
+    pub(in crate::node) tick: Option<(Wall, Arc<State>)>,
 }
 
 impl Outcome {
@@ -101,16 +108,27 @@ impl Machine for Replicated {
         match decode::<Stamped>("log entry", payload) {
             Ok(entry) => {
                 let (starts, saves) = (self.starts(&entry.command), self.saves(&entry.command));
+                let before = self.0.last_stamp();
                 let (applied, changes) = Arc::make_mut(&mut self.0).apply(index, &entry);
                 let started = starts.and_then(|id| self.0.open_execution(id)).cloned();
                 let saved = saves.iter().filter(|_| applied == Applied::Saved(index));
                 let saved = saved.filter_map(|job| self.0.job(job)).cloned().collect();
-                Outcome { id: entry.id, applied: Ok(applied), changes, started, saved }
+                let ticks = |at: Wall| at.saturating_since(Wall::EPOCH).as_secs() / TICK.as_secs();
+                let tick = (ticks(before) < ticks(self.0.last_stamp()))
+                    .then(|| (before, Arc::clone(&self.0)));
+                Outcome { id: entry.id, applied: Ok(applied), changes, started, saved, tick }
             }
             Err(error) => {
                 let is_newer = value::read::<Stamped>(payload).is_err_and(|why| why.is_newer());
                 let applied = Err(Unread { error, is_newer });
-                Outcome { id: None, applied, changes: Vec::new(), started: None, saved: Vec::new() }
+                Outcome {
+                    id: None,
+                    applied,
+                    changes: Vec::new(),
+                    started: None,
+                    saved: Vec::new(),
+                    tick: None,
+                }
             }
         }
     }
@@ -145,7 +163,6 @@ impl Machine for Replicated {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::time::Wall;
 
     #[test]
     fn deletion_is_reported_whatever_the_entry_answers() {
@@ -159,7 +176,7 @@ mod tests {
         {
             let changes = vec![Change::Forget(JobName::new(name).unwrap())];
             let (id, started, saved) = Default::default();
-            let outcome = Outcome { id, applied: Ok(applied), changes, started, saved };
+            let outcome = Outcome { id, applied: Ok(applied), changes, started, saved, tick: None };
             let events = outcome.events(LogIndex(1));
             let deleted = events.iter().filter(|it| matches!(it, Event::JobDeleted(_)));
             assert_eq!(deleted.count(), deletions, "{events:?}");

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_consensus::consensus::BootOptions;
+use cronclave_consensus::consensus::{DurablePosition, PeerLogState, Reach, stored_log};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
 use self::machine::Replicated;
-pub(super) use self::machine::{Outcome, Unread};
+pub(super) use self::machine::{Outcome, TICK, Unread};
 use super::catch_up::{COUNTED_MAX, CatchUp};
 use super::config::NodeConfig;
 use crate::codec::record::Recovered;
@@ -37,6 +38,8 @@ pub(super) struct Replica {
     /// The access rules that were reported last.
     access: Option<Arc<Access>>,
     catch_up: CatchUp,
+    /// The end of the log of a server that has no engine, because it lacks its snapshot.
+    without_snapshot: Option<DurablePosition>,
 }
 
 /// An effect of the Raft engine.
@@ -98,6 +101,11 @@ impl Replica {
         if !config.is_server() {
             return Ok(Self::default());
         }
+        if options.fetches_snapshot && recovered.snapshot.is_none() && recovered.purged.is_some() {
+            let position = stored_log::durable_position(recovered, options.log)
+                .map_err(consensus::BootError::Log)?;
+            return Ok(Self { without_snapshot: Some(position), ..Self::default() });
+        }
         let (config, seed) = (engine_config(config), rng.random());
         let engine = Engine::boot_with(config, seed, recovered, options, now)?;
         let raft = Arc::clone(engine.status());
@@ -113,6 +121,23 @@ impl Replica {
     /// Returns whether this node has a copy of the state.
     pub(super) fn is_server(&self) -> bool {
         self.engine.is_some()
+    }
+
+    /// Returns whether this server has to fetch a snapshot before its Raft can run.
+    pub(super) fn lacks_snapshot(&self) -> bool {
+        self.without_snapshot.is_some()
+    }
+
+    /// Returns what the first Hello says about the log.
+    pub(super) fn log_state(&self) -> (PeerLogState, DurablePosition) {
+        match (&self.engine, self.without_snapshot) {
+            (Some(engine), _) => (engine.standing(), engine.footing()),
+            // Servers in doubt have to wait for this log, and must not take it for an empty one.
+            (None, Some(end)) => {
+                (PeerLogState { reach: Reach::Growing, ..PeerLogState::default() }, end)
+            }
+            (None, None) => Default::default(),
+        }
     }
 
     /// Returns the Raft status after the last run. An agent has that of an empty server.
@@ -182,7 +207,7 @@ impl Replica {
     /// entries that were in its log at the start, because it would seem to have no jobs before.
     pub(super) fn holdings(&self) -> Option<Holdings> {
         let Some((jobs, last)) = self.read(|state| (state.job_count(), state.last_stamp())) else {
-            return Some(Holdings::default());
+            return (!self.lacks_snapshot()).then(Holdings::default);
         };
         let entries = self.raft.last.max(self.raft.applied).map_or(0, |index| index.0 + 1);
         (self.raft.applied >= self.replayed).then_some(Holdings {

@@ -51,6 +51,8 @@ pub(super) struct Storage {
     full: Option<String>,
     /// Why the execution history needs more room, while the disk is nearly full.
     history_short: Option<String>,
+    /// Whether a snapshot waits for room.
+    is_snapshot_short: bool,
     watchdog: Watchdog,
 }
 
@@ -70,6 +72,7 @@ impl Storage {
                 history,
                 full: None,
                 history_short: None,
+                is_snapshot_short: false,
                 watchdog: Watchdog::default(),
             },
             agent,
@@ -222,9 +225,8 @@ impl Storage {
         self.full.take().is_some()
     }
 
-    /// Records whether the execution history has room; `short` is the reason if it has none. It is
-    /// shown like a full disk, but has no other effect, because the log has room reserved for a
-    /// while.
+    /// Records whether the execution history has room; `short` is the reason if it has none. The
+    /// server is then not healthy, but still runs jobs: the log has room reserved for a while.
     pub(super) fn on_history_room(&mut self, short: Option<String>) {
         self.history_short = short;
     }
@@ -236,7 +238,23 @@ impl Storage {
 
     /// Returns the reason why more room is needed for the log or for the execution history.
     pub(super) fn shortage(&self) -> Option<&str> {
-        self.full.as_deref().or(self.history_short.as_deref())
+        self.full.as_deref().or(self.shortage_beside_log())
+    }
+
+    /// Returns the reason why the history or a snapshot needs more room.
+    pub(super) fn shortage_beside_log(&self) -> Option<&str> {
+        self.history_short
+            .as_deref()
+            .or(self.is_snapshot_short.then_some("a snapshot does not fit"))
+    }
+
+    pub(super) fn on_snapshot_room(&mut self, is_short: bool) {
+        self.is_snapshot_short = is_short;
+    }
+
+    /// Returns whether the history makes no progress, although it has room.
+    pub(super) fn watch_history(&mut self, now: Mono) -> bool {
+        self.history.is_stalled(now) && self.history_short.is_none()
     }
 
     /// Returns how long a leader has to wait after each claim, so that the execution history keeps

@@ -11,6 +11,7 @@ fn hello(name: &str, boot: u64, nonce: u64) -> Hello {
     Hello {
         id: NodeId::derive(&name, Incarnation(1)),
         peer_addr: format!("{name}:6868"),
+        storage: Default::default(),
         gossip_addr: format!("{name}:8946"),
         name,
         incarnation: Incarnation(1),
