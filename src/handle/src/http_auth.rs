@@ -14,7 +14,7 @@ mod fuzzing;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -224,18 +224,13 @@ impl HttpAuth {
     /// # Errors
     /// If the data directory cannot be read or written.
     pub fn guarded(data_dir: &Path) -> io::Result<Self> {
-        let file = data_dir.join(KNOWN_FILE);
-        let known = match fs::read(&file) {
-            // A damaged file is written anew from the log.
-            Ok(bytes) => serde_json::from_slice::<Access>(&bytes).ok(),
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => return Err(error),
-        };
+        let file = AccessFile::new(data_dir.join(KNOWN_FILE));
+        let known = file.read();
         let secret = draw_token();
         write(&data_dir.join(LOCAL_FILE), secret.as_bytes())?;
         let guard = Guard {
             local: hash_of(&secret),
-            file: AccessFile::new(file),
+            file,
             known: RwLock::new(known.as_ref().map(Known::new)),
             changed: watch::Sender::new(()),
             used: Mutex::default(),

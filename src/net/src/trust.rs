@@ -342,6 +342,7 @@ impl Trust {
             token: config.join_token.clone(),
             dialer,
         };
+        local.dir.repair();
         let mut keys = local.load(config.files.as_ref(), key)?;
         if let (None, Some(token)) = (&keys.tls, &local.token) {
             local.join(token, hosts).await?;

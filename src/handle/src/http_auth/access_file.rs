@@ -8,14 +8,18 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use std::{io, thread};
+use std::{fs, io, thread};
 
+use crc32c::crc32c;
 use cronclave_jobs::jobs::access::Access;
 
 use super::write;
 
 /// Number of tokens and roles up to which a file is small.
 const SMALL_LEN: usize = 200;
+
+/// The start of the file: a field with the checksum of all later fields.
+const CHECKSUM: &str = "{\"checksum\":";
 
 /// Time between two writes of a large file.
 const WRITE_EVERY: Duration = Duration::from_secs(1);
@@ -41,6 +45,16 @@ impl AccessFile {
     /// Returns the file at `path`, which need not exist yet.
     pub(super) fn new(path: PathBuf) -> Self {
         Self(Arc::new(Shared { path, next: Mutex::default() }))
+    }
+
+    /// Returns the content; `None` if the file is missing or damaged. The log has it too.
+    pub(super) fn read(&self) -> Option<Access> {
+        let text = fs::read_to_string(&self.0.path).ok()?;
+        // Older versions write no checksum.
+        let checked = text.strip_prefix(CHECKSUM).and_then(|it| it.split_once(','));
+        let is_intact =
+            checked.is_none_or(|(sum, rest)| sum.parse() == Ok(crc32c(rest.as_bytes())));
+        serde_json::from_str(&text).ok().filter(|_| is_intact)
     }
 
     /// Saves `access` in the file.
@@ -83,8 +97,11 @@ impl Shared {
     }
 
     fn write(&self, access: &Access) {
-        let written = serde_json::to_vec(access).map_err(io::Error::other);
-        if let Err(error) = written.and_then(|bytes| write(&self.path, &bytes)) {
+        let written = serde_json::to_string(access).map_err(io::Error::other).and_then(|text| {
+            let rest = text.trim_start_matches('{');
+            write(&self.path, format!("{CHECKSUM}{},{rest}", crc32c(rest.as_bytes())).as_bytes())
+        });
+        if let Err(error) = written {
             tracing::warn!(
                 %error,
                 "cannot save tokens and roles locally: after a restart, this server needs the \
@@ -102,6 +119,28 @@ mod tests {
     use cronclave_jobs::jobs::access::Token;
 
     use super::*;
+
+    #[test]
+    fn no_flipped_bit_changes_a_token() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = AccessFile::new(dir.path().join("access.json"));
+        let (hash, role, created) = ([7; 32], "team-2".to_owned(), Wall::EPOCH);
+        let mut access = Access::default();
+        access
+            .tokens
+            .insert("ada".to_owned(), Token { hash, role, created, expires: None, used: None });
+        fs::write(&file.0.path, serde_json::to_vec(&access).unwrap()).unwrap();
+        assert_eq!(file.read().as_ref(), Some(&access), "as older versions write it");
+        file.keep(&access);
+        assert_eq!(file.read().as_ref(), Some(&access));
+        let intact = fs::read(&file.0.path).unwrap();
+        for bit in 0..intact.len() * 8 {
+            let mut bytes = intact.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            fs::write(&file.0.path, bytes).unwrap();
+            assert!(file.read().is_none_or(|it| it == access), "bit {bit}");
+        }
+    }
 
     #[test]
     fn a_large_file_has_the_last_of_many_changes_soon() {

@@ -7,6 +7,10 @@
 //! | `node.key` | nodes that have joined | the private key, which stays at a renewal |
 //! | `node.pem`, `ca.pem`, `gossip`, `given.json` | agents | what a server has last given |
 //! | `join`, `server`, `servers` | nodes that have joined | addresses of servers |
+//! | `checksums/NAME` | all | the CRC-32C of each key or certificate, which corrects one wrong bit |
+//!
+//! No peer can replace a damaged key, because it would not know whom it gives the key to. A file
+//! that differs in more than a bit is taken as it is: operators and older versions replace files.
 //!
 //! Each file is replaced at once. A server changes its keys with `ring.json` alone. An agent that
 //! crashes between two files can still ask for all of them again, which it does at each start.
@@ -18,6 +22,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use crc32c::crc32c;
 use cronclave_process::system;
 use cronclave_scheduler::state::key_ring::{KEYS_MAX, KeyId, KeySet};
 use rcgen::{KeyPair, PKCS_ED25519};
@@ -41,6 +46,9 @@ const SERVERS_FILE: &str = "servers";
 
 /// The most addresses of servers that are kept.
 const SERVERS_MAX: usize = 16;
+
+/// The longest file in which a wrong bit is searched.
+const CORRECTED_LEN_MAX: usize = 16 << 10;
 
 /// The keys of the cluster, on a node that has them.
 #[derive(Clone, Debug)]
@@ -85,6 +93,18 @@ pub(super) struct KeyFiles(pub(super) PathBuf);
 impl KeyFiles {
     pub(super) fn of(data_dir: &Path) -> Self {
         Self(data_dir.join(TRUST_DIR))
+    }
+
+    /// Corrects wrong bits on the disk, and adds missing checksums, as far as it can write.
+    pub(super) fn repair(&self) {
+        for dir in ["", "keys/"] {
+            for entry in fs::read_dir(self.0.join(dir)).into_iter().flatten().flatten() {
+                let name = format!("{dir}{}", entry.file_name().display());
+                if let Ok(Some(text)) = self.read(&name) {
+                    drop(self.write(&name, &text));
+                }
+            }
+        }
     }
 
     pub(super) fn secret(&self) -> Result<Option<Authority>, TrustError> {
@@ -150,6 +170,8 @@ impl KeyFiles {
         given: &Given,
         replaces: Option<KeyId>,
     ) -> Result<(), TrustError> {
+        // The caller reads `node.key` next.
+        self.repair();
         let authorities =
             [&given.authority].into_iter().chain(given.also.iter().map(|it| &it.authority));
         self.write(GOSSIP_FILE, &STANDARD.encode(given.gossip))?;
@@ -183,11 +205,15 @@ impl KeyFiles {
 
     fn read(&self, name: &str) -> Result<Option<String>, TrustError> {
         let path = self.0.join(name);
-        match fs::read_to_string(&path) {
-            Ok(text) => Ok(Some(text)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(at(&path)(error)),
+        let mut bytes = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(at(&path))?,
+        };
+        let sum = fs::read_to_string(self.0.join(checksum_file(name)));
+        if sum.ok().and_then(|it| it.parse().ok()).is_some_and(|sum| correct(&mut bytes, sum)) {
+            tracing::warn!(path = %path.display(), "corrected a wrong bit: check the disk");
         }
+        std::io::read_to_string(&*bytes).map(Some).map_err(at(&path))
     }
 
     fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, TrustError> {
@@ -199,9 +225,23 @@ impl KeyFiles {
         self.write(name, &serde_json::to_string(value).map_err(|error| unusable(name)(&error))?)
     }
 
-    /// Replaces a file that only its owner may read, if it differs, and syncs it.
     fn write(&self, name: &str, text: &str) -> Result<(), TrustError> {
-        if self.read(name).is_ok_and(|old| old.as_deref() == Some(text)) {
+        self.replace(name, text)?;
+        // Two addresses often differ in one bit, and a node learns them again.
+        if [JOIN_FILE, SERVER_FILE, SERVERS_FILE].contains(&name) {
+            return Ok(());
+        }
+        // A full disk must not stop a node that has all its keys.
+        let sum = checksum_file(name);
+        if self.replace(&sum, &crc32c(text.as_bytes()).to_string()).is_err() {
+            drop(fs::remove_file(self.0.join(sum)));
+        }
+        Ok(())
+    }
+
+    /// Replaces a file that only its owner may read, if it differs, and syncs it.
+    fn replace(&self, name: &str, text: &str) -> Result<(), TrustError> {
+        if fs::read(self.0.join(name)).is_ok_and(|old| old == text.as_bytes()) {
             return Ok(());
         }
         let (path, new) = (self.0.join(name), self.0.join(format!("{name}.new")));
@@ -216,6 +256,26 @@ impl KeyFiles {
             File::open(dir.join(".")).and_then(|it| it.sync_all()).map_err(at(dir))
         })
     }
+}
+
+fn checksum_file(name: &str) -> String {
+    format!("checksums/{}", name.replace('/', "-"))
+}
+
+/// Flips the bit that gives `bytes` the checksum `sum`. Returns whether there is one.
+fn correct(bytes: &mut [u8], sum: u32) -> bool {
+    if crc32c(bytes) == sum || bytes.len() > CORRECTED_LEN_MAX {
+        return false;
+    }
+    (0..bytes.len() * 8).any(|bit| {
+        let old = bytes[bit / 8];
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        let is_right = crc32c(bytes) == sum;
+        if !is_right {
+            bytes[bit / 8] = old;
+        }
+        is_right
+    })
 }
 
 fn pem(der: &[u8]) -> String {

@@ -160,6 +160,16 @@ async fn a_token_lets_an_agent_in_as_an_agent_and_a_server_as_one() {
         at_any_time(meet(&agent, &server).await),
         (Ok(Some(is("beta", true))), Ok(Some(is("worker", false))))
     );
+    for (dir, name) in
+        [(&worker, KEY_FILE), (&worker, CERT_FILE), (&worker, CA_FILE), (&beta, SECRET_FILE)]
+    {
+        let path = dir.path().join(TRUST_DIR).join(name);
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[30] ^= 0x20;
+        fs::write(path, bytes).unwrap();
+    }
+    let again = open(&none, &beta, "beta", Role::Server).await;
+    assert_eq!(meet(&again, &alpha).await.1, Ok(Some(is("beta", true))), "a bit is corrected");
     let again = open(&none, &worker, "worker", Role::Agent).await;
     assert_eq!(
         at_any_time(meet(&again, &alpha).await).1,
