@@ -132,6 +132,9 @@ test-plans: ## Replay all stored simulation plans
 test-stress: ## Kill real servers hundreds of times
 	$(TEST) --test processes -- --ignored long::
 
+test-damage: ## Flip a random bit in a file of a real server, 200 times
+	$(TEST) --test processes -- --ignored soak::
+
 test-both-worlds: ## Replay all stored plans in both simulated worlds
 	CRONCLAVE_SIM_WORLDS=both $(TEST) --test simulations -- --include-ignored
 
