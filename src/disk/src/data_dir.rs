@@ -226,6 +226,13 @@ impl DataDir {
         }
         // An earlier process may have died between the rename of the snapshot and its sync.
         snapshot_dir.sync_dir().map_err(DataDirError::Io)?;
+        if let (Some(newest), Reading::Promised { .. }) = (&recovered.snapshot, reading) {
+            // A crash can leave older ones, which nobody would check for damage.
+            let all =
+                files::list(&snapshot_dir, snapshot_files::SNAPSHOT).map_err(DataDirError::Io)?;
+            let mut older = all.range(..newest.index().0);
+            older.try_for_each(|(_, path)| path.remove_file()).map_err(DataDirError::Io)?;
+        }
         self.findings.get().snapshot = recovered.snapshot.as_ref().map(|it| it.file);
         if let Some(cut) = cut {
             let (segment, offset, len) = (cut.segment.0, cut.offset, cut.len);

@@ -221,7 +221,7 @@ fn a_single_server_continues_with_the_entries_before_the_damage() {
 
 #[test]
 fn random_faults_lose_nothing_in_silence() {
-    let seeds = std::env::var("CRONCLAVE_STORAGE_SEEDS").map_or(40, |it| it.parse().unwrap());
+    let seeds = std::env::var("CRONCLAVE_STORAGE_SEEDS").map_or(60, |it| it.parse().unwrap());
     let fails = |seed: &u64| {
         let rng = &mut StdRng::seed_from_u64(*seed);
         let data: Vec<u8> = (0..rng.random_range(16..96)).map(|_| rng.random()).collect();
