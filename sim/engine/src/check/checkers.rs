@@ -122,7 +122,7 @@ pub struct Checkers {
     retention: Retention,
     clock_changes: ClockChanges,
     access: AccessRules,
-    execution_lists: ExecutionLists,
+    pub(crate) execution_lists: ExecutionLists,
     membership: Membership,
     resource_limits: ResourceLimits,
     halts: Halts,

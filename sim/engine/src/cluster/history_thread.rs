@@ -237,6 +237,9 @@ impl Sim {
             self.see(&Observation::History { host: index, upto, rows, bytes });
         }
         let Some(host) = &mut self.machines[index].host else { return };
+        if let Some(worker) = host.archive.worker.as_ref().filter(|_| host.archive.is_full) {
+            self.checkers.execution_lists.full_at.insert(worker.store().upto().unwrap_or_default());
+        }
         let awaited = std::mem::take(&mut host.archive.awaited);
         let inputs: Vec<_> = host.archive.events.iter().flat_map(Receiver::try_iter).collect();
         if inputs.iter().any(|it| matches!(it, Input::Repair(RepairEvent::HistoryGap(false)))) {

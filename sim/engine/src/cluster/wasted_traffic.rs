@@ -79,7 +79,7 @@ struct Queued {
 }
 
 impl Queued {
-    /// Returns the items of a message. `term` is the latest one that its sender knows.
+    /// Returns the items of a message. `term` stands for the terms that its sender knows.
     #[expect(clippy::wildcard_enum_match_arm, reason = "most messages are none of these")]
     fn items_of(&mut self, term: u64, message: &Message) -> Vec<Sent> {
         match message {
@@ -173,7 +173,8 @@ impl Sim {
             return;
         }
         let own = self.status_of(host).map(|status| status.term.0);
-        let term = own.max(self.wasted_traffic.terms.get(&host).copied()).unwrap_or(0);
+        // A server that lags hears of a term before it enters it. The sum changes with either.
+        let term = own.iter().chain(self.wasted_traffic.terms.get(&host)).sum();
         let queued = self.wasted_traffic.sessions.entry(id).or_default();
         let items: Vec<Sent> =
             messages(payload).iter().flat_map(|it| queued.items_of(term, it)).collect();

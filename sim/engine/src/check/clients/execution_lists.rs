@@ -33,6 +33,9 @@ pub(crate) struct ExecutionLists {
     lives: BTreeMap<JobName, Vec<(LogIndex, Option<LogIndex>)>>,
     /// The last entry that has renamed a job of each name.
     renamed: BTreeMap<JobName, LogIndex>,
+    /// The entries after which a history has had no room. It deletes old records only when it
+    /// stores new ones, so its lists still have those that it had then.
+    pub(crate) full_at: BTreeSet<LogIndex>,
 }
 
 #[derive(Clone, Debug)]
@@ -57,6 +60,7 @@ impl ExecutionLists {
             answered: Vec::new(),
             lives: BTreeMap::new(),
             renamed: BTreeMap::new(),
+            full_at: BTreeSet::new(),
         }
     }
 
@@ -156,13 +160,17 @@ impl ExecutionLists {
             Shown::NoSuchJob => return Some(at.into_iter().any(|at| created(at).is_none())),
         };
 
-        for index in at.into_iter().rev() {
+        let stored = |index| self.full_at.range(..index).copied().chain([index]).rev();
+        for (index, stored) in
+            at.into_iter().rev().flat_map(|at| stored(at).map(move |it| (at, it)))
+        {
             let Some(created) = created(index) else { continue };
             let there = |row: &&ExpectedExecution| {
                 // One that ended after the deletion of its job never had a record.
                 let gone_by = row.forgotten_by.or(row.closed_by.filter(|_| !row.has_row));
-                let is_kept =
-                    gone_by.is_none_or(|by| index < by) && !model.history.is_deleted(row.id, index);
+                let is_deleted =
+                    [stored, index].iter().all(|at| model.history.is_deleted(row.id, *at));
+                let is_kept = gone_by.is_none_or(|by| index < by) && !is_deleted;
                 row.job_created == created && row.outcome_at(index).is_some() && is_kept
             };
             let rows: Vec<&ExpectedExecution> = model.executions.named(job).filter(there).collect();
