@@ -147,7 +147,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("access.json");
         let file = AccessFile::new(path.clone());
-        let kept = || serde_json::from_slice::<Access>(&std::fs::read(&path).unwrap()).unwrap();
+        let kept = || serde_json::from_slice::<Access>(&fs::read(&path).unwrap()).unwrap();
         let mut access = Access { is_closed: true, ..Access::default() };
         for number in 0..=SMALL_LEN * 2 {
             let (hash, role, created) = ([0; 32], "viewer".to_owned(), Wall::EPOCH);

@@ -131,6 +131,15 @@ async fn doorman(trust: Trust) -> String {
     addr
 }
 
+fn flip_a_bit(data_dir: impl AsRef<Path>, names: &[&str]) {
+    for name in names {
+        let path = data_dir.as_ref().join(TRUST_DIR).join(name);
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[30] ^= 0x20;
+        fs::write(path, bytes).unwrap();
+    }
+}
+
 #[tokio::test]
 async fn a_token_lets_an_agent_in_as_an_agent_and_a_server_as_one() {
     let first = tempfile::tempdir().unwrap();
@@ -160,14 +169,8 @@ async fn a_token_lets_an_agent_in_as_an_agent_and_a_server_as_one() {
         at_any_time(meet(&agent, &server).await),
         (Ok(Some(is("beta", true))), Ok(Some(is("worker", false))))
     );
-    for (dir, name) in
-        [(&worker, KEY_FILE), (&worker, CERT_FILE), (&worker, CA_FILE), (&beta, SECRET_FILE)]
-    {
-        let path = dir.path().join(TRUST_DIR).join(name);
-        let mut bytes = fs::read(&path).unwrap();
-        bytes[30] ^= 0x20;
-        fs::write(path, bytes).unwrap();
-    }
+    flip_a_bit(&worker, &[KEY_FILE, CERT_FILE, CA_FILE]);
+    flip_a_bit(&beta, &[SECRET_FILE]);
     let again = open(&none, &beta, "beta", Role::Server).await;
     assert_eq!(meet(&again, &alpha).await.1, Ok(Some(is("beta", true))), "a bit is corrected");
     let again = open(&none, &worker, "worker", Role::Agent).await;
