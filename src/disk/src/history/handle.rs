@@ -86,8 +86,8 @@ impl ArchiveSnapshots {
     ///
     /// # Errors
     /// As `Store::replace`, with [`io::ErrorKind::StorageFull`] if they do not fit on the disk, or
-    /// if the thread has ended. The thread continues only after the errors that the blocks do not fit
-    /// or are not a history.
+    /// if the thread has ended. The thread continues only after the errors that the blocks do not
+    /// fit or are not a history.
     pub fn replace(
         &self,
         upto: LogIndex,

@@ -7,7 +7,7 @@
 //! | `node.key` | nodes that have joined | the private key, which stays at a renewal |
 //! | `node.pem`, `ca.pem`, `gossip`, `given.json` | agents | what a server has last given |
 //! | `join`, `server`, `servers` | nodes that have joined | addresses of servers |
-//! | `checksums/NAME` | all | the CRC-32C of each key or certificate, which corrects one wrong bit |
+//! | `checksums/NAME` | all | the CRC-32C of each key or certificate, to correct a wrong bit |
 //!
 //! No peer can replace a damaged key, because it would not know whom it gives the key to. A file
 //! that differs in more than a bit is taken as it is: operators and older versions replace files.
