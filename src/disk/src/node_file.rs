@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
+use cronclave_base::codec::flipped_bit;
 use cronclave_core::codec::log::Owner;
 use cronclave_core::codec::startup::StoredNode;
 use cronclave_core::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
@@ -179,16 +180,7 @@ fn has_checksum(text: &[u8]) -> bool {
 /// Corrects one flipped bit, which could pass for a newer format or another cluster. Any other text
 /// is left to the parser: older versions write no checksum.
 fn corrected(mut text: Vec<u8>) -> Vec<u8> {
-    if has_checksum(&text) {
-        return text;
-    }
-    for bit in 0..text.len() * 8 {
-        text[bit / 8] ^= 1 << (bit % 8);
-        if has_checksum(&text) {
-            break;
-        }
-        text[bit / 8] ^= 1 << (bit % 8);
-    }
+    flipped_bit::correct(&mut text, has_checksum);
     text
 }
 

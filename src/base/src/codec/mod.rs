@@ -8,6 +8,7 @@
 //!   memory used is at most a small multiple of the input.
 //! - Decoding consumes all of its input; trailing bytes are an error.
 
+pub mod flipped_bit;
 pub mod text_encoding;
 pub mod value;
 

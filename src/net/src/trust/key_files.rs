@@ -23,6 +23,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc32c::crc32c;
+use cronclave_base::codec::flipped_bit;
 use cronclave_process::system;
 use cronclave_scheduler::state::key_ring::{KEYS_MAX, KeyId, KeySet};
 use rcgen::{KeyPair, PKCS_ED25519};
@@ -264,18 +265,7 @@ fn checksum_file(name: &str) -> String {
 
 /// Flips the bit that gives `bytes` the checksum `sum`. Returns whether there is one.
 fn correct(bytes: &mut [u8], sum: u32) -> bool {
-    if crc32c(bytes) == sum || bytes.len() > CORRECTED_LEN_MAX {
-        return false;
-    }
-    (0..bytes.len() * 8).any(|bit| {
-        let old = bytes[bit / 8];
-        bytes[bit / 8] ^= 1 << (bit % 8);
-        let is_right = crc32c(bytes) == sum;
-        if !is_right {
-            bytes[bit / 8] = old;
-        }
-        is_right
-    })
+    bytes.len() <= CORRECTED_LEN_MAX && flipped_bit::correct(bytes, |it| crc32c(it) == sum)
 }
 
 fn pem(der: &[u8]) -> String {
