@@ -55,7 +55,7 @@ pub enum End {
     },
     /// The node could not continue, for this reason.
     Halted(String),
-    /// It has repaired its files, and has to start again.
+    /// The node has repaired its files, and has to start again.
     #[doc(hidden)]
     Repaired,
 }

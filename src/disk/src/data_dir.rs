@@ -37,7 +37,7 @@ const PROBE_LEN: usize = 64 << 10;
 /// at a start. A failed sync concerns no older ones.
 const RECENT_SEGMENTS: usize = 2;
 
-/// What a recovery returns, and what it demands.
+/// The data that a recovery requires and returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reading {
     /// The whole log, with its entries.

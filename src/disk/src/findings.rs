@@ -1,4 +1,4 @@
-//! What the threads of one data directory know about the condition of its files: [`Findings`].
+//! The condition of the files in a data directory, shared by its threads: [`Findings`].
 
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -35,7 +35,7 @@ pub(crate) struct Known {
     /// The number of snapshots that have replaced it. A new one can have the same content.
     pub(crate) snapshots_named: u64,
     pub(crate) is_snapshot_damaged: bool,
-    /// When the snapshot that is being built has last made progress.
+    /// The time of the last progress of the snapshot that is being built.
     pub(crate) building_at: Option<Duration>,
     /// Whether the last attempt to build one has found no room.
     pub(crate) lacks_room: bool,

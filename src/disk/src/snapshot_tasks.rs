@@ -35,7 +35,7 @@ pub trait History: Send + Sync {
     fn replace(&self, blocks: Blocks) -> io::Result<()>;
 }
 
-/// What is left of a task after [`SnapshotFiles::perform`].
+/// The remainder of a task after [`SnapshotFiles::perform`].
 #[derive(Debug)]
 pub enum Performed {
     /// The task is done. Some tasks have no answer.

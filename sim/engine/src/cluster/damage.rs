@@ -18,7 +18,7 @@ use crate::check::observations::Loss;
 use crate::plan::{Action, Files, Flaw, Keep, Part, Place, Plan};
 use crate::story::What;
 
-/// What has happened to the files of a machine.
+/// The faults that the files of a machine have had.
 #[derive(Debug, Default)]
 pub(super) struct HarmDone {
     /// Whether a file may still be damaged, and whether one ever was.

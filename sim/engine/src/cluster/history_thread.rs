@@ -80,7 +80,7 @@ pub(crate) struct Archive {
     scrubber: Option<(Scrubber, Mono)>,
     queue: VecDeque<Task>,
     awaited: Vec<Awaited>,
-    /// When it has finished the waiting tasks.
+    /// The time at which the thread has finished the waiting tasks.
     due: Option<Mono>,
     has_commit: bool,
     /// Whether the worker waits for space.

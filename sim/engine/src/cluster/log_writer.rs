@@ -40,7 +40,7 @@ struct Write {
 pub(super) struct Writer {
     queue: VecDeque<Write>,
     pub(super) files: LogFiles,
-    /// When the superblock was last synced, and the number of the last write then.
+    /// The time of the superblock's last sync, and the number of the last write then.
     pub(super) maintained: (Mono, u64),
     /// The current write and its number on the machine. A seal has no id.
     current: Option<(Option<WriteId>, u64)>,

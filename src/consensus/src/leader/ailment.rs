@@ -22,11 +22,11 @@ pub enum Ailment {
     Behind,
     /// It has no session with another healthy voter, so the two could not elect a leader.
     CutOff,
-    /// It has no room for its execution history or its snapshot.
+    /// The server has no room for its execution history or its snapshot.
     NoRoom,
     /// Its execution history or its snapshot makes no progress.
     StorageStalled,
-    /// It has damaged data that is not repaired yet.
+    /// The server has damaged data that is not repaired yet.
     Damaged,
 }
 

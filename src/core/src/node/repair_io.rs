@@ -1,4 +1,4 @@
-//! What a node, its storage and its peers exchange to find and repair damage.
+//! Messages with which a node, its storage and its peers find and repair damage.
 //!
 //! The storage finds damage, and repairs what it can from its other files. The node adds the two
 //! other sources: its state in memory, and the other servers.
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{LogIndex, NodeId};
 use crate::state::State;
 
-/// What a server asks of another one.
+/// A request of a server to another one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Wanted {
     /// A history that reaches this entry, and has a part of this gap.
@@ -131,7 +131,7 @@ pub struct FileReport {
     pub found: u64,
 }
 
-/// What a node says of its storage in its Hello.
+/// The condition of a node's storage, as its Hello reports it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StorageHealth {

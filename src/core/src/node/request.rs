@@ -698,7 +698,7 @@ pub struct Observed {
     /// The nodes that report a problem with their storage.
     #[doc(hidden)]
     pub storage: BTreeMap<NodeName, StorageHealth>,
-    /// What this node has checked and found.
+    /// The results of this node's checks of its data.
     #[doc(hidden)]
     pub repairs: RepairCounts,
 }

@@ -14,7 +14,7 @@ use crate::snapshot_files::SnapshotFiles;
 /// Bytes of a snapshot in one chunk.
 const CHUNK_LEN: usize = 128 << 10;
 
-/// What another server is fetching.
+/// The data that another server is fetching.
 pub(super) enum Source {
     History(Box<View>, Export),
     /// A snapshot, and the offset of the next chunk.
@@ -41,7 +41,7 @@ impl Source {
     }
 }
 
-/// What this server is fetching.
+/// The data that this server is fetching.
 pub(super) enum Target {
     History(Box<NewHistory>),
     Snapshot(Box<NewSnapshot>),

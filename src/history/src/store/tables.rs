@@ -68,7 +68,7 @@ pub(super) struct Meta {
     /// The oldest change in the audit log, as it was when it was last measured.
     #[serde(default, rename = "oldest_change@2")]
     pub(super) oldest_change: OldestChange,
-    /// What may be missing after damage.
+    /// The records that may be missing after damage.
     #[serde(default, rename = "gap@2")]
     pub(super) gap: Gap,
     /// The latest end of an execution when no copy of the gap was found.

@@ -32,7 +32,7 @@ pub struct LogReader {
     shared: Arc<Mutex<Shared>>,
 }
 
-/// What the writer, the engine and the readers know of one log.
+/// The state of one log that its writer, its readers and the engine share.
 #[derive(Debug, Default)]
 struct Shared {
     index: EntryIndex,

@@ -6,7 +6,7 @@ use crate::id::{LogIndex, NodeId};
 use crate::node::repair_io::Digests;
 use crate::quorum;
 
-/// What the voters say about one kind of data of this server.
+/// The verdict of the voters on one kind of data of this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// No voter has other data, or a majority has the same.

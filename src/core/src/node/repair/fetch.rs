@@ -30,7 +30,7 @@ pub(super) struct Fetch {
     useless: BTreeSet<NodeId>,
     /// Since when no server with whole data is connected.
     alone_since: Option<Mono>,
-    /// When the search has to continue; `None` while nothing is missing.
+    /// The time at which the search continues; `None` while nothing is missing.
     pub(super) due: Option<Mono>,
 }
 

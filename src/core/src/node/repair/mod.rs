@@ -26,7 +26,7 @@ use crate::id::{LogIndex, NodeId};
 use crate::state::State;
 use crate::time::{Mono, Wall};
 
-/// What the node has to do for a repair.
+/// An action of the node for a repair.
 #[derive(Debug)]
 pub(super) enum RepairEffect {
     Task(RepairTask),
