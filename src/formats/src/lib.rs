@@ -6,6 +6,7 @@
 //! | [`job_definition`] | converts a job of the API to the form in which users write it |
 //! | [`job_parts`] | finds the steps and parameters of a job |
 //! | [`job_remarks`] | finds the line that an error of a job is about |
+//! | [`job_warnings`] | finds the parts of a job that have no effect, or another than it seems |
 //! | [`job_schema`], [`value_schemas`] | JSON Schemas for editors |
 //! | [`yaml_outline`] | the positions of values and comments in YAML |
 //! | [`yaml`] | reads YAML, and keeps values as they are written |
@@ -20,6 +21,7 @@ pub mod job_definition;
 pub mod job_parts;
 pub mod job_remarks;
 pub mod job_schema;
+pub mod job_warnings;
 pub mod json;
 pub mod report_csv;
 pub mod setting_values;

@@ -10,6 +10,7 @@ use axum::extract::rejection::PathRejection;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cronclave_core::node::request::{Consistency, MemberStatus, RequestError, RunOptions, Write};
+use cronclave_formats::job_warnings;
 use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::executors::{Executor, Named};
@@ -32,7 +33,7 @@ use super::audit::written;
 use super::cluster::{check_zones, fetch_members, fetch_plugins};
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
-use super::{ApiCall, X_WARNING, failure_pauses, job_warnings, older_nodes, runs, teams};
+use super::{ApiCall, X_WARNING, failure_pauses, older_nodes, runs, teams};
 
 /// `POST` and `PATCH /v1/jobs`: creates or replaces the job in the body.
 pub(super) async fn create(

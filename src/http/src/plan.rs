@@ -27,6 +27,7 @@ use cronclave_base::codec::text_encoding;
 use cronclave_core::node::request::{
     Consistency, Member, MemberStatus, Reply, Request, RequestError, Transaction,
 };
+use cronclave_formats::job_warnings;
 use cronclave_formats::{wording, yaml};
 use cronclave_jobs::history::query::Select;
 use cronclave_jobs::jobs::access::{Rank, Role};
@@ -55,7 +56,7 @@ use self::request::{Context, Nodes};
 use super::cluster::fetch_plugins;
 use super::error::ApiError;
 use super::query::invalid;
-use super::{ApiCall, failure_pauses, job_warnings, read_body, secrets, teams};
+use super::{ApiCall, failure_pauses, read_body, secrets, teams};
 
 /// Maximum length of a body, in bytes: enough for 100,000 jobs as `GET /v1/jobs` returns them.
 const BODY_LEN_MAX: usize = 128 << 20;

@@ -12,6 +12,7 @@ use cronclave_base::collections::string_map::StringMap;
 use cronclave_base::time::Wall;
 use cronclave_core::node::job_problems;
 use cronclave_formats::job_definition::{bare, yaml};
+use cronclave_formats::job_warnings;
 use cronclave_jobs::jobs::execution::Execution;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::explain::{explain, next_after};
@@ -27,11 +28,11 @@ use super::job_problem::Trouble;
 use super::run_form::RunForm;
 use super::step_grid::Grid;
 use super::{Frame, Look, page, trend};
+use crate::ApiCall;
 use crate::error::ApiError;
 use crate::job_in_path::{find, named};
 use crate::problem_groups::Member;
 use crate::schedules::time;
-use crate::{ApiCall, job_warnings};
 
 /// Maximum number of executions in the bar chart.
 const STRIP_LEN: usize = 60;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use cronclave_formats::cluster_file::{
     CalendarEntry, HIDDEN, LimitEntry, NotificationEntry, PauseEntry, RoleEntry,
 };
+use cronclave_formats::job_warnings;
 use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::executors::secret_refs;
 use cronclave_jobs::jobs::definitions::{Definition, DefinitionKind, Item, PauseOptions};
@@ -28,7 +29,7 @@ use crate::error::ApiError;
 use crate::jobs::keep_confined;
 use crate::query::invalid;
 use crate::selection::typed;
-use crate::{job_warnings, notifications, rules, secrets, teams, tokens};
+use crate::{notifications, rules, secrets, teams, tokens};
 
 /// The settings of notification channels that give access to them.
 const CREDENTIALS: [&str; 3] = ["url", "key", "headers"];

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cronclave_base::id::NodeName;
 use cronclave_base::time::Wall;
+use cronclave_formats::job_warnings;
 use cronclave_formats::wording::counted;
 use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::executors::secret_refs::is_name;
@@ -28,7 +29,7 @@ use serde_json::Value;
 
 use crate::error::ApiError;
 use crate::notifications::{self, NotifyBody};
-use crate::{job_warnings, secrets, teams};
+use crate::{secrets, teams};
 
 /// What a file contains.
 #[derive(Default)]

@@ -1,6 +1,5 @@
 //! Warnings about parts of a job that have no effect, or another than it seems: [`of`].
 
-use cronclave_formats::{json, yaml};
 use cronclave_jobs::executors::{Executor, Named, Quoted};
 use cronclave_jobs::jobs::job::JobSpec;
 use cronclave_jobs::jobs::json::{FIELDS, normalize};
@@ -8,7 +7,9 @@ use cronclave_jobs::jobs::options::JobOption;
 use cronclave_schedule::schedule::Schedule;
 use serde_json::Value;
 
-use super::value_warnings;
+use crate::{json, yaml};
+
+mod values;
 
 /// Minimum similarity of an unknown name to a known one, from 0 to 1, for the known one to be
 /// suggested.
@@ -22,7 +23,7 @@ const NAME_LEN_MAX: usize = 64;
 
 /// Returns the warnings for the schedule and the command of a job, for its `unknown` fields, and
 /// for settings with a value that its executor or a processor does not know. Steps get the same.
-pub(super) fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
+pub fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     let executor = Executor::of(&spec.executor);
     let fields = unknown.iter().map(|field| {
         let hint = match executor.fields().iter().any(|setting| setting.name == field) {
@@ -40,12 +41,11 @@ pub(super) fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     // A job with parents does not run by its schedule.
     let schedule = (!spec.is_child()).then(|| Schedule::warnings(&spec.schedule, &spec.name));
     let misread = executor.warnings(&spec.executor_config).into_iter();
-    let misread =
-        misread.chain(value_warnings::of(spec, spec)).chain(value_warnings::of_items(spec));
+    let misread = misread.chain(values::of(spec, spec)).chain(values::of_items(spec));
     let misread = misread.chain(schedule.into_iter().flatten());
     let steps = steps_of(spec).flat_map(|(prefix, step)| {
         let mut all = Executor::of(&step.executor).warnings(&step.executor_config);
-        all.extend(value_warnings::of(spec, &step));
+        all.extend(values::of(spec, &step));
         all.extend(of_settings(&step));
         // Those that it inherits have their warnings once, with the job.
         let has_own = step.rules().processors != spec.rules().processors;
@@ -62,7 +62,7 @@ pub(super) fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
 }
 
 /// Returns each step that runs on a node as a job of its own, with the start of its warnings.
-pub(super) fn steps_of(spec: &JobSpec) -> impl Iterator<Item = (String, JobSpec)> {
+pub fn steps_of(spec: &JobSpec) -> impl Iterator<Item = (String, JobSpec)> {
     let steps = spec.rules().steps.all().iter().filter(|step| step.needs_node());
     steps.map(|step| (format!("step {}: ", step.name), spec.of_step(step)))
 }
@@ -88,18 +88,18 @@ fn of_processors(spec: &JobSpec) -> impl Iterator<Item = String> {
 }
 
 /// Returns the warning for the first key that comes twice in a text.
-pub(super) fn repeated_key(json: &[u8]) -> Option<String> {
+pub fn repeated_key(json: &[u8]) -> Option<String> {
     json::repeated_key(json).map(|fault| fault.text)
 }
 
 /// Returns the warnings for values that YAML cuts off or joins.
-pub(super) fn of_yaml(text: &[u8]) -> Vec<String> {
+pub fn of_yaml(text: &[u8]) -> Vec<String> {
     let warnings = yaml::warnings(str::from_utf8(text).unwrap_or_default());
     warnings.iter().map(|fault| format!("line {fault}")).collect()
 }
 
 /// Returns the warning for a `PATCH` whose `body` lacks parts of the job as it was `written`.
-pub(super) fn of_patch(written: &Value, body: &Value) -> Option<String> {
+pub fn of_patch(written: &Value, body: &Value) -> Option<String> {
     let mut body = body.clone();
     normalize(&mut body);
     let given = |key: &str| {
@@ -131,7 +131,7 @@ fn setting(key: &str, kind: &str, name: &str, known: &[&str]) -> String {
 }
 
 /// Returns the end of a warning, which suggests a similar name if there is one.
-pub(super) fn hint(name: &str, known: &[&str]) -> String {
+pub fn hint(name: &str, known: &[&str]) -> String {
     let name = name.to_lowercase();
     let rated =
         known.iter().map(|known| (strsim::jaro_winkler(&name, &known.to_lowercase()), known));
