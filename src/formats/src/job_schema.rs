@@ -61,6 +61,14 @@ fn job() -> Value {
     let defaults = step_defaults(&steps["items"]["properties"]);
     fields["step_defaults"] = described(defaults, about_of(&fields["step_defaults"]));
     add_short_forms(&mut fields);
+    for (name, schema, about) in [
+        ("enabled", boolean(), "false disables the job."),
+        ("paused", boolean(), "true disables the job."),
+        ("suspend", boolean(), "true disables the job."),
+        ("tz", text(), "Another name for timezone."),
+    ] {
+        fields[name] = described(schema, about);
+    }
     fields["steps"] = described(steps, about_of(&fields["steps"]));
     let mut job = object(&fields);
     job["required"] = json!(["name"]);
@@ -83,6 +91,11 @@ fn job() -> Value {
 
 /// Adds the synonyms of these fields, and the settings that need no `executor_config`.
 fn add_short_forms(fields: &mut Value) {
+    let count = json!({ "type": ["integer", "string", "null"], "examples": [1, "all"] });
+    fields["nodes"] =
+        described(count, "On how many of the matching nodes each run starts, or all.");
+    fields["user"] = described(text(), "The account that runs the command.");
+    fields["retry"] = described(number(), "Another name for retries.");
     for (other, own) in JobOption::SYNONYMS {
         if let Some(schema) = fields.get(own).cloned() {
             fields[other] = described(schema, &format!("Another name for {own}."));
@@ -97,7 +110,9 @@ fn add_short_forms(fields: &mut Value) {
 
 /// Returns the schema of `step_defaults`. `step` has those of the fields of a step.
 fn step_defaults(step: &Value) -> Value {
-    let names = ["executor", "executor_config"].into_iter().chain(JobOption::SHORT_SETTINGS);
+    let names = ["executor", "executor_config", "nodes", "user"]
+        .into_iter()
+        .chain(JobOption::SHORT_SETTINGS);
     let mut all =
         object(&names.chain(JobOption::INHERITED).map(|it| (it, step[it].clone())).collect());
     all["type"] = json!(["object", "null"]);
@@ -235,7 +250,9 @@ fn job_field(name: &str, shown: &Value) -> Value {
             json!({ "type": "string", "examples": names })
         }
         "executor_config" => json!({ "type": ["object", "null"] }),
-        "schedule" => json!({ "type": "string", "examples": ["30 2 * * *", "@every 5min"] }),
+        "schedule" => {
+            json!({ "type": ["string", "array"], "examples": ["30 2 * * *", "@every 5min"] })
+        }
         "timezone" => zone(),
         "concurrency" => choice([Allow, Forbid, Queue, Replace].map(Concurrency::as_str)),
         "processors" => map_of(&map_of(&text())),
@@ -271,8 +288,11 @@ fn job_option(option: &JobOption) -> Value {
 fn executor_setting(field: &Field) -> Value {
     let mut schema = match field.kind {
         _ if matches!(field.name, "timeout" | "kill_grace") => duration(),
-        _ if field.name == "env" => {
-            json!({ "type": ["object", "string", "null"], "additionalProperties": text() })
+        _ if matches!(field.name, "env" | "headers") => {
+            json!({ "type": ["object", "array", "string", "null"], "additionalProperties": text() })
+        }
+        _ if matches!(field.name, "allowed_exitcodes" | "expectCode" | "volumes") => {
+            json!({ "type": ["array", "integer", "string", "null"] })
         }
         FieldKind::Line | FieldKind::Text(_) | FieldKind::Ignored => text(),
         FieldKind::Flag => boolean(),

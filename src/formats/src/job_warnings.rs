@@ -1,6 +1,7 @@
 //! Warnings about parts of a job that have no effect, or another than it seems: [`of`].
 
 use cronclave_jobs::executors::{Executor, Named, Quoted};
+use cronclave_jobs::jobs::field_advice;
 use cronclave_jobs::jobs::job::JobSpec;
 use cronclave_jobs::jobs::json::{FIELDS, normalize};
 use cronclave_jobs::jobs::options::JobOption;
@@ -26,15 +27,16 @@ const NAME_LEN_MAX: usize = 64;
 pub fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     let executor = Executor::of(&spec.executor);
     let fields = unknown.iter().map(|field| {
-        let hint = match executor.fields().iter().any(|setting| setting.name == field) {
-            true => "; it belongs in executor_config".to_owned(),
-            false if ["allow_failure", "may_fail"].contains(&&**field) => {
-                "; it belongs in a step".to_owned()
-            }
-            false => {
-                let synonyms = JobOption::SYNONYMS.map(|(other, _)| other);
-                hint(field, &[&FIELDS[..], &JobOption::SHORT_SETTINGS, &synonyms].concat())
-            }
+        let hint = if executor.fields().iter().any(|it| it.name.eq_ignore_ascii_case(field)) {
+            "; it belongs in executor_config".to_owned()
+        } else if let Some(advice) = field_advice::for_name(field) {
+            format!("; {advice}")
+        } else {
+            let synonyms = JobOption::SYNONYMS.map(|(other, _)| other);
+            hint(
+                field,
+                &[&FIELDS[..], &JobOption::SHORT_SETTINGS, &synonyms, &["nodes", "user"]].concat(),
+            )
         };
         format!("unknown field {} is ignored{hint}", Quoted::new(field))
     });

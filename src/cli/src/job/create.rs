@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use cronclave_jobs::jobs::json::normalize;
 use cronclave_process::exit::ExitError;
 use serde_json::{Value, json};
 
@@ -12,8 +13,8 @@ use crate::{apply, complain};
 
 const EXAMPLES: &str = "\
 Examples:
-  cronclave job create hello --schedule '@every 1m' -- echo hello
-  cronclave job create dump --schedule '30 2 * * *' --tag db=shop --shell -- 'pg_dump > /srv/dump'
+  cronclave job create hello --schedule '@every 1m' --nodes 1 -- echo hello
+  cronclave job create dump --schedule '30 2 * * *' --nodes 1 --tag db=shop --shell -- 'dump > a'
 
 For all other options, use cronclave job edit or cronclave apply.";
 
@@ -54,7 +55,10 @@ struct JobFlags {
     /// Run after this job has succeeded, instead of by a schedule; repeatable
     #[arg(long, value_name = "JOB", conflicts_with = "schedule")]
     parent: Vec<String>,
-    /// Run on the nodes with this tag, or on COUNT of them; repeatable (default: on every node)
+    /// Start each run on this many nodes, such as 1, or on all (default: all)
+    #[arg(long, value_name = "COUNT")]
+    nodes: Option<String>,
+    /// Run only on nodes with this tag; repeatable
     #[arg(long, value_name = "KEY=VALUE[:COUNT]")]
     tag: Vec<String>,
     /// A label for filters, limits and pauses; repeatable
@@ -118,7 +122,7 @@ fn definition(args: &CreateArgs) -> Result<Value, String> {
         "su": flags.user,
         "timeout": flags.timeout,
     });
-    Ok(without_nulls(json!({
+    let mut job = without_nulls(json!({
         "name": args.name,
         "schedule": flags.schedule,
         "timezone": flags.timezone,
@@ -130,7 +134,20 @@ fn definition(args: &CreateArgs) -> Result<Value, String> {
         "disabled": flags.disabled,
         "executor": "shell",
         "executor_config": without_nulls(settings),
-    })))
+    }));
+    if let Some(nodes) = &flags.nodes {
+        // Older servers ignore the field, so the tags get the number here.
+        let mut placed = json!({ "tags": job["tags"], "nodes": nodes });
+        normalize(&mut placed);
+        if placed.get("nodes").is_some() {
+            return Err(format!(
+                "--nodes {nodes:?} is not valid: expected a number from 1 or all, and no other \
+                 number in --tag"
+            ));
+        }
+        (job["tags"], job["nodes"]) = (placed["tags"].take(), json!(nodes));
+    }
+    Ok(job)
 }
 
 /// Returns the setting `env`: a list, which all versions read, or a map if a value has a comma.

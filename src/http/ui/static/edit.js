@@ -9,12 +9,12 @@ import { differences, isConflict, managedWarning, review } from "./plan.js";
 import "./schedule.js";
 import { testRun } from "./test-run.js";
 
-const EMPTY = { tags: { role: "cronclave:1" }, executor: "shell", executor_config: { shell: "true" } };
+const EMPTY = { nodes: 1, executor: "shell", executor_config: { shell: "true" } };
 const shell = (command, timeout) => ({ executor_config: { shell: "true", command, timeout } });
 const EXAMPLES = {
   "Nightly backup": { name: "nightly-backup", schedule: "30 3 * * *", retries: 2, concurrency: "forbid", ...shell("pg_dump -Fc -f /var/backups/shop-$(date +%F).dump shop", "1h") },
   "Call a URL": { name: "health-check", schedule: "*/5 * * * *", executor: "http", executor_config: { url: "https://example.com/health" } },
-  "Check disks on all nodes": { name: "disk-check", schedule: "0 * * * *", tags: {}, ...shell("df -P / | awk '{ print } $5 + 0 > 90 { exit 1 }'", "1m") },
+  "Check disks on all nodes": { name: "disk-check", schedule: "0 * * * *", nodes: "all", ...shell("df -P / | awk '{ print } $5 + 0 > 90 { exit 1 }'", "1m") },
   "Weekly container": { name: "weekly-report", schedule: "0 7 * * MON", executor: "docker", executor_config: { image: "alpine:3", command: "date" } },
   "Workflow with steps": {
     name: "nightly-export", schedule: "30 2 * * *", executor: "steps", executor_config: undefined, params: { regions: ["eu", "us"] },

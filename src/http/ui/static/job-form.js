@@ -20,7 +20,7 @@ const MAP = [
   (text, before) => ({ ...only(before, hasLines), ...pairs(lines(text)) }),
 ];
 const FIELDS = {
-  name: TEXT, owner: TEXT, description: TEXT, schedule: TEXT, timezone: TEXT, concurrency: TEXT, tags: MAP, metadata: MAP,
+  name: TEXT, owner: TEXT, description: TEXT, schedule: TEXT, timezone: TEXT, concurrency: TEXT, metadata: MAP,
   parents: [textOf, (text) => entries(text)],
   retries: [(count) => textOf(count ?? 0), Number],
   slots: NUMBER, priority: NUMBER, pause_after_failures: NUMBER, prefer: MAP, sticky: [(is) => textOf(is || ""), Boolean],
@@ -31,6 +31,17 @@ const FIELDS = {
       ...Object.fromEntries(lines(text).map((line) => line.split(/\s+/)).map(([name, ...config]) => [name, pairs(config)])),
     }),
   ],
+};
+
+/** Separates the number of nodes from the tags, which store it as in `web:1`. Every node has the role `cronclave`. */
+const placementOf = ({ tags, nodes, steps }) => {
+  const all = Object.entries(tags ?? {}).map(([key, value]) => [key, .../^(.*?)(?::(\d+))?$/s.exec(textOf(value)).slice(1)]);
+  const counts = all.map((it) => it[2]).filter(Boolean);
+  const usual = steps && !all.length ? 1 : "all";
+  return {
+    nodes: textOf(nodes ?? (counts.length ? Math.min(...counts) : usual)),
+    tags: Object.fromEntries(all.filter(([key, value]) => key !== "role" || value !== "cronclave")),
+  };
 };
 
 const shownPart = () => form.querySelector("[data-executor]");
@@ -73,6 +84,8 @@ export const fill = (written) => {
   if (!parts.has(job.executor)) throw new Error(`executor "${job.executor ?? ""}" is not valid: expected one of ${[...parts.keys()].join(", ")}`);
   base = job;
   for (const [name, [write]] of Object.entries(FIELDS)) put(form.elements[name], write(job[name]));
+  put(form.elements.nodes, placementOf(job).nodes);
+  put(form.elements.tags, MAP[0](placementOf(job).tags));
   form.elements.executor.value = job.executor;
   shownPart().replaceWith(parts.get(job.executor));
   for (const [name, field] of settings()) put(field, textOf(job.executor_config?.[name]));
@@ -92,6 +105,12 @@ export const read = () => {
     if (!isEdited(form.elements[name])) continue;
     job[name] = parse(form.elements[name], convert, base[name]);
     if (["", "{}"].includes(textOf(job[name] || ""))) delete job[name];
+  }
+  const { nodes, tags } = form.elements;
+  if (isEdited(nodes) || isEdited(tags)) {
+    job.tags = parse(tags, MAP[1], placementOf(base).tags);
+    job.nodes = Number(nodes.value) || nodes.value.trim();
+    if (!/^([1-9]\d*|all)$/i.test(job.nodes)) throw Object.assign(new Error("Enter a number of nodes, such as 1, or all."), { field: nodes });
   }
   const isSame = job.executor === base.executor;
   let config = isSame ? { ...base.executor_config } : {};

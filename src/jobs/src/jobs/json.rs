@@ -8,7 +8,7 @@
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::executors::Quoted;
 use crate::executors::plugins::Plugins;
@@ -18,10 +18,11 @@ pub use crate::jobs::json_fields::SpecError;
 use crate::jobs::json_fields::{Fields, expected};
 use crate::jobs::options::steps::STEPS;
 use crate::jobs::options::{Misfire, Rules};
-use crate::jobs::valid;
+use crate::jobs::{field_advice, valid};
 use crate::time::Wall;
 use crate::values;
 
+mod lists;
 mod short_forms;
 mod spelling;
 
@@ -115,17 +116,34 @@ pub fn parse_job_with_plugins(
         Some(Ok(Body::Other(other))) => return Err(expected("the body", "an object", &other)),
     };
     let spec = read(&mut fields)?;
-    let is_known = |name: &String| FIELDS.contains(&name.as_str());
-    let rest = fields.0.into_iter().map(|(name, _)| name).filter(|name| !is_known(name));
-    let rest: Vec<String> = rest.collect();
+    let rest = ignored(fields);
     // A missing field may be there under a misspelt name, so the error lists unknown fields.
-    let invalid = |text: String| match rest.as_slice() {
-        [] => SpecError::Invalid(text),
-        rest => SpecError::Invalid(format!("{text}; unknown fields: {}", rest.join(", "))),
+    let invalid = |text: String| {
+        let advised = rest.iter().map(|name| match field_advice::for_name(name) {
+            Some(advice) => format!("{name} ({advice})"),
+            None => name.clone(),
+        });
+        SpecError::Invalid(match Vec::from_iter(advised).as_slice() {
+            [] => text,
+            all => format!("{text}; unknown fields: {}", all.join(", ")),
+        })
     };
     valid::check_with_plugins(&spec, plugins).map_err(invalid)?;
     check(&spec).map_err(invalid)?;
     Ok((spec, rest))
+}
+
+/// Returns the names of the unknown fields, and of those that only the cluster sets if somebody
+/// has written them by hand.
+fn ignored(Fields(fields): Fields) -> Vec<String> {
+    let is_answer = fields.iter().any(|(name, _)| name == short_forms::OF_ANSWERS || name == "id");
+    let is_ignored = |(name, value): &(String, Value)| match name.as_str() {
+        "paused" | "dependent_jobs" | "next" | "status" => {
+            !is_answer && ![json!(null), json!(false), json!(""), json!([])].contains(value)
+        }
+        name => !FIELDS.contains(&name),
+    };
+    fields.into_iter().filter(is_ignored).map(|(name, _)| name).collect()
 }
 
 /// Reads the cluster's default for late scheduled times: the fields `misfire`, `misfire_grace` and

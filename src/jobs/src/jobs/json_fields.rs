@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::collections::string_map::StringMap;
 use crate::executors::{Named, Quoted, object_settings};
+use crate::jobs::field_advice;
 use crate::values::ValueError;
 
 /// The error for a text that is not a valid job. Nothing was changed; the client must correct the
@@ -96,6 +97,16 @@ impl Fields {
         is_given.then(|| read(self, field)).transpose()
     }
 
+    /// Refuses the first field that was not taken, if other schedulers have it.
+    pub(super) fn check_foreign(&self) -> Result<(), SpecError> {
+        let mut rest = self.0.iter().filter(|(_, value)| !value.is_null());
+        let found =
+            rest.find_map(|(key, _)| Some((Quoted::new(key), field_advice::for_name(key)?)));
+        found.map_or(Ok(()), |(key, advice)| {
+            Err(SpecError::Invalid(format!("the field {key} is unknown; {advice}")))
+        })
+    }
+
     /// Checks that all fields were taken. `known` lists their names.
     pub(super) fn check_rest(&self, known: &str) -> Result<(), SpecError> {
         match self.0.iter().find(|(_, value)| !value.is_null()) {
@@ -176,5 +187,6 @@ pub(super) fn expected(field: &str, what: &str, found: &Value) -> SpecError {
         Value::Array(_) => "an array".to_owned(),
         Value::Object(_) => "an object".to_owned(),
     };
-    SpecError::Payload(format!("{field} must be {what}, not {found}"))
+    let advice = field_advice::for_value(field).map(|it| format!("; {it}")).unwrap_or_default();
+    SpecError::Payload(format!("{field} must be {what}, not {found}{advice}"))
 }

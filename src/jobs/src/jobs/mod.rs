@@ -22,6 +22,7 @@
 //! | [`teams`] | the names, nodes and quotas of a team |
 //! | [`definitions`] | a job or a setting in one type, with its owner |
 //! | [`json`], [`valid`] | reads jobs from JSON, and checks them |
+//! | [`field_advice`] | the right form for fields that people know from other schedulers |
 //! | `json_fields` | typed values from a JSON object, for [`json`] and [`options`] |
 //!
 //! Nothing here changes by itself: the replicated state holds these values, and
@@ -36,6 +37,7 @@ pub mod exact_numbers;
 pub mod execution;
 pub mod execution_totals;
 pub mod exit_status;
+pub mod field_advice;
 mod former_schedules;
 pub mod job;
 pub mod json;

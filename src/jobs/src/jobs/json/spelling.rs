@@ -6,7 +6,7 @@ use chrono::{DateTime, NaiveDateTime};
 use chrono_tz::Tz;
 use serde_json::Value;
 
-use super::short_forms;
+use super::{lists, short_forms};
 use crate::executors::{Executor, Named, stored_flag};
 use crate::jobs::options::{JobOption, OptionKind};
 use crate::schedule::{format_go_duration, parse_go_duration};
@@ -92,9 +92,13 @@ impl Context {
             "name" | "displayname" | "owner" | "tags" | "metadata" | "undoes" | "same_node_as" => {
                 as_texts(value)
             }
+            "schedule" => *value = lists::schedule(value).unwrap_or_else(|| value.take()),
             "timezone" | "concurrency" => replace(value, |text| Some(text.trim().to_owned())),
             "executor_config" => {
                 for (key, value) in value.as_object_mut().into_iter().flatten() {
+                    if let Some(read) = lists::setting(self.executor, key, value) {
+                        *value = read;
+                    }
                     if key == "env" && self.executor.has_env() {
                         env_as_text(value);
                     }

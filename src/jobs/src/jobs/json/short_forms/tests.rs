@@ -82,6 +82,13 @@ fn conflicts_and_mistakes_are_refused() {
     for (more, error) in [
         (json!({ "labels": { "a": 1 }, "Metadata": { "b": 1 } }), "labels and metadata mean"),
         (json!({ "executor_config": { "command": "b" } }), "executor_config.command and command"),
+        (json!({ "nodes": 0 }), "nodes must be a number from 1"),
+        (json!({ "nodes": 1, "tags": { "a": "b:2" } }), "differs from the number in the tag a"),
+        (json!({ "args": ["--dry-run"] }), "write them in command"),
+        (json!({ "paused": "maybe" }), "paused must be true or false"),
+        (json!({ "tags": ["daily"] }), "labels: { team: ops } groups jobs"),
+        (json!({ "env": [{ "name": "A", "valueFrom": {} }] }), "write env: { NAME: value }"),
+        (json!({ "executor": "kubernetes", "image": "a", "user": "a" }), "user is no setting"),
         (json!({ "image": "a" }), "use the executor docker, kubernetes"),
         (json!({ "env": { "A": 1, "V": 1.1 } }), "env.V must be a string, not 1.1"),
         (json!({ "env": { "A=B": 1 } }), "\"A=B\" in env is not valid"),
@@ -96,6 +103,7 @@ fn conflicts_and_mistakes_are_refused() {
     let both = json!([{ "name": "S", "allow_failure": true, "may_fail": false }]);
     for (more, error) in [
         (json!({ "steps": both }), "step s: allow_failure and may_fail"),
+        (json!({ "steps": [{ "name": "a", "run": "a" }] }), "is unknown; write command"),
         (json!({ "command": "a" }), "make it a step"),
         (json!({ "retries": 1, "step_defaults": { "retries": 2 } }), "mean the same"),
         (json!({ "step_defaults": { "parents": ["a"] } }), "step_defaults: the field \"parents\""),
@@ -106,4 +114,53 @@ fn conflicts_and_mistakes_are_refused() {
         let steps = json!([{ "name": "s", "executor": "docker", "image": "a" }]);
         refused(json!({ "steps": steps }), more, error);
     }
+}
+
+#[test]
+fn fields_of_other_schedulers_mean_what_they_say() {
+    let with = |mut job: Value| {
+        job["command"] = json!("a");
+        read(job).unwrap()
+    };
+    let variables = json!(["A=1,2", { "B": 2 }, null, { "name": "C", "value": "3" }]);
+    for (written, meant) in [
+        (json!({ "nodes": 1 }), json!({ "tags": { "role": "cronclave:1" } })),
+        (json!({ "Nodes": "All", "tags": { "a": 1 } }), json!({ "tags": { "a": "1" } })),
+        (json!({ "nodes": "2", "tags": { "a": "b" } }), json!({ "tags": { "a": "b:2" } })),
+        (json!({ "user": "ada" }), json!({ "executor_config": { "su": "ada" } })),
+        (json!({ "paused": true, "enabled": true }), json!({ "disabled": true })),
+        (json!({ "enabled": "no" }), json!({ "disabled": true })),
+        (json!({ "enabled": true, "suspend": false }), json!({})),
+        (json!({ "paused": true, "success_count": 3 }), json!({})),
+        (json!({ "TZ": "UTC", "retry": 2 }), json!({ "timezone": "UTC", "retries": 2 })),
+        (json!({ "env": variables }), json!({ "env": { "A": "1,2", "B": 2, "C": 3 } })),
+    ] {
+        assert_eq!(with(written), with(meant));
+    }
+    let job = json!({ "name": "a", "schedule": ["@daily", { "cron": "0 9 * * *" }],
+        "executor": "http", "executor_config": { "url": "http://a", "headers": { "A": 1, "B": 2 } },
+        "nodes": 1, "user": "ada", "paused": true });
+    let (spec, rest) = parse_job_and_rest(job.to_string().as_bytes(), &valid::check_new).unwrap();
+    assert_eq!(spec.schedule, "@daily\n0 9 * * *");
+    assert_eq!(
+        [&spec.executor_config["headers"], &spec.tags["role"]],
+        ["A: 1\nB: 2", "cronclave:1"]
+    );
+    assert!(!spec.disabled && rest == ["paused", "user"], "Dkron's format keeps its meaning");
+}
+
+#[test]
+fn account_and_nodes_of_a_workflow_reach_each_step() {
+    let spec = read(json!({ "user": "ada", "nodes": 1, "tags": { "db": "shop" }, "steps": [
+        { "name": "a", "command": "a" },
+        { "name": "b", "command": "b", "user": "bob", "nodes": "all" },
+        { "name": "c", "executor": "docker", "image": "i", "nodes": 2 },
+        { "name": "d", "executor": "approval" },
+    ] }))
+    .unwrap();
+    let found = spec.tasks().map(|(_, it)| {
+        let user = it.executor_config.get("su").or(it.executor_config.get("user"));
+        format!("{} {}", user.unwrap(), &it.tags["db"])
+    });
+    assert_eq!(Vec::from_iter(found), ["ada shop:1", "bob shop", "ada shop:2"]);
 }

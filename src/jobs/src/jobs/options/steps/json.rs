@@ -24,7 +24,7 @@ const FIELDS: &str = "name, parents, run_on, if, may_fail, for_each, at_once, sa
                       undoes, results, executor, executor_config, tags, metadata, retries, \
                       retry_backoff, retry_max_interval, retry_jitter, retry_on, retry_lost, \
                       node_wait, max_runtime, output, processors, command, env, cwd, image, \
-                      timeout";
+                      timeout, user, nodes";
 
 impl OptionValue for Steps {
     type Shown<'a> = Option<Value>;
@@ -138,6 +138,7 @@ fn step(
         max_runtime: duration(&mut fields, "max_runtime")?,
         own: own(&mut fields)?,
     };
+    fields.check_foreign()?;
     fields.check_rest(FIELDS).map(|()| step)
 }
 
