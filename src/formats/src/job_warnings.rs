@@ -2,14 +2,16 @@
 
 use cronclave_jobs::executors::{Executor, Named, Quoted};
 use cronclave_jobs::jobs::field_advice;
-use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::jobs::job::{Concurrency, JobSpec};
 use cronclave_jobs::jobs::json::{FIELDS, normalize};
+use cronclave_jobs::jobs::node_tags::node_count;
 use cronclave_jobs::jobs::options::JobOption;
 use cronclave_schedule::schedule::Schedule;
 use serde_json::Value;
 
 use crate::{json, yaml};
 
+mod unused;
 mod values;
 
 /// Minimum similarity of an unknown name to a known one, from 0 to 1, for the known one to be
@@ -56,11 +58,66 @@ pub fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     });
     let all =
         misread.chain(fields).chain(of_settings(spec)).chain(of_processors(spec)).chain(steps);
-    let mut warnings: Vec<String> = all.take(WARNINGS_MAX + 1).collect();
+    let mut warnings: Vec<String> = all.chain(unused::of(spec)).take(WARNINGS_MAX + 1).collect();
     if let Some(last) = warnings.get_mut(WARNINGS_MAX) {
         *last = "there are further warnings".to_owned();
     }
     warnings
+}
+
+/// Returns the warnings that depend on how a job is `written`. `count` returns the number of nodes
+/// that match a job or a step, if that is known.
+pub fn of_written(
+    spec: &JobSpec,
+    written: &Value,
+    count: impl Fn(&JobSpec) -> Option<usize>,
+) -> Vec<String> {
+    let mut all = Vec::new();
+    let has_count = node_count(&spec.tags).is_some();
+    if !field(written, "max_parallel").is_null()
+        && spec.concurrency == Concurrency::Allow
+        && !has_count
+    {
+        let text = "max_parallel limits the nodes of one run, and runs can still overlap: add \
+                    concurrency: forbid or queue, or write at_once";
+        all.push(text.to_owned());
+    }
+    let unasked = |task: &JobSpec, part: &Value| {
+        let parts = [written, field(written, "step_defaults"), part];
+        // An export has `nodes: all` as the role that every node has.
+        let is_asked = parts.iter().any(|it| !field(it, "nodes").is_null())
+            || task.tags.get("role") == Some("cronclave")
+            || node_count(&task.tags).is_some()
+            || task.rules().at_once.is_some();
+        if is_asked {
+            return None;
+        }
+        let nodes = match count(task) {
+            Some(0 | 1) => return None,
+            Some(count) => format!("all {count}"),
+            None => "all".to_owned(),
+        };
+        Some(format!(
+            "each run starts on {nodes} matching nodes: for one of them, write nodes: 1 (--nodes \
+             1); if all are meant, nodes: all"
+        ))
+    };
+    if !spec.is_workflow() {
+        all.extend(unasked(spec, written));
+    }
+    let parts = field(written, "steps").as_array().into_iter().flatten().filter(|it| !it.is_null());
+    let steps = spec.rules().steps.all().iter().zip(parts);
+    let mut steps = steps.filter(|(step, _)| step.needs_node() && step.same_node_as.is_none());
+    all.extend(steps.find_map(|(step, part)| {
+        Some(format!("step {}: {}", step.name, unasked(&spec.of_step(step), part)?))
+    }));
+    all
+}
+
+/// Returns a field whose name is in any case, or `null`.
+fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
+    let mut fields = object.as_object().into_iter().flatten();
+    fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map_or(&Value::Null, |it| it.1)
 }
 
 /// Returns each step that runs on a node as a job of its own, with the start of its warnings.

@@ -67,6 +67,7 @@ async fn save(
     let until = ApiCall::deadline();
     let (spec, mut warnings) = parse(&body, named)?;
     warnings.extend(of_text);
+    warnings.extend(about_short_form(&asked, &spec, &body).await.unwrap_or_default());
     if method == Method::PATCH
         && let Some(stored) = asked.view(until).await?.state.job(&spec.name)
     {
@@ -291,6 +292,17 @@ pub(super) async fn put(
     }
     let location = format!("/v1/jobs/{}", escape(name.as_str()));
     Ok(([(header::LOCATION, location)], answer).into_response())
+}
+
+/// Returns the warnings about the nodes of a job in the short form. Clients with Dkron's format
+/// know that a job runs on all nodes, and are spared the read.
+async fn about_short_form(asked: &ApiCall, spec: &JobSpec, body: &[u8]) -> Option<Vec<String>> {
+    if !spec.is_workflow() && str::from_utf8(body).ok()?.contains("\"executor_config\"") {
+        return None;
+    }
+    let state = asked.whole_state(Consistency::Stale).await.ok()?;
+    let count = |task: &JobSpec| Some(state.nodes_for(task).count());
+    Some(job_warnings::of_written(spec, &serde_json::from_slice(body).ok()?, count))
 }
 
 /// Returns the warnings about the teams and the nodes of a saved job. A cluster without teams is

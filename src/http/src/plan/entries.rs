@@ -11,6 +11,7 @@ use cronclave_formats::cluster_file::{
 use cronclave_formats::job_warnings;
 use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::executors::secret_refs;
+use cronclave_jobs::jobs::access::Role;
 use cronclave_jobs::jobs::definitions::{Definition, DefinitionKind, Item, PauseOptions};
 use cronclave_jobs::jobs::job::JobSpec;
 use cronclave_jobs::jobs::json::{SpecError, parse_job_with_plugins, parse_misfire, time_warnings};
@@ -38,6 +39,8 @@ const CREDENTIALS: [&str; 3] = ["url", "key", "headers"];
 pub(super) struct Reader<'a> {
     pub(super) state: &'a State,
     pub(super) plugins: &'a Plugins,
+    /// The role of the caller, who learns nothing about the nodes of other jobs.
+    pub(super) role: &'a Role,
     /// The zone of times that name none.
     pub(super) zone: Zone,
     /// Maximum length of an entry as JSON, in bytes.
@@ -51,6 +54,16 @@ impl Reader<'_> {
         let Some(text) = valid::ambiguity(spec) else { return Ok(None) };
         let stored = self.state.job(&spec.name).and_then(|job| valid::ambiguity(&job.spec));
         if stored.as_ref() == Some(&text) { Ok(stored) } else { Err(wrong(text)) }
+    }
+
+    /// Returns the warnings about the nodes of a job that is new, or has other tags.
+    fn about_nodes(&self, spec: &JobSpec, entry: &Value) -> Vec<String> {
+        let tags = |it: &JobSpec| Vec::from_iter(it.tasks().map(|it| it.1.tags.clone()));
+        let stored = self.state.job(&spec.name).filter(|it| self.role.covers(&it.spec));
+        if !self.role.covers(spec) || stored.is_some_and(|it| tags(&it.spec) == tags(spec)) {
+            return Vec::new();
+        }
+        job_warnings::of_written(spec, entry, |task| Some(self.state.nodes_for(task).count()))
     }
 
     /// Returns the job or setting of an entry, with warnings.
@@ -79,6 +92,7 @@ impl Reader<'_> {
                 keep_confined(self.state, &mut spec, entry);
                 let mut warnings = job_warnings::of(&spec, &unknown);
                 warnings.extend(self.old_ambiguity(&spec)?);
+                warnings.extend(self.about_nodes(&spec, entry));
                 warnings.extend(time_warnings(entry).into_iter().chain(repeated));
                 // An earlier version may have stored the same job with other spellings.
                 let stored = self.state.job(&spec.name).map(|job| Arc::clone(&job.spec));

@@ -330,7 +330,7 @@ impl Draft<'_> {
         let state = &self.plan.after.clone();
         let zone = file.timezone.as_ref().and_then(Value::as_str).unwrap_or(state.timezone());
         let zone = state.zones().get_or_utc(zone);
-        let reader = Reader { state, plugins, zone, len_max: *entry_len_max };
+        let reader = Reader { state, plugins, role, zone, len_max: *entry_len_max };
         for (kind, entries) in [
             (DefinitionKind::Timezone, Some(file.timezone.as_slice())),
             (DefinitionKind::Misfire, Some(file.misfire.as_slice())),

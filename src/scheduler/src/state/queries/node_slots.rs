@@ -29,10 +29,8 @@ impl State {
     }
 
     /// Returns the known nodes that match a job and are not gone, also drained ones.
-    pub(crate) fn nodes_for<'a>(
-        &'a self,
-        spec: &JobSpec,
-    ) -> impl Iterator<Item = &'a Arc<KnownNode>> {
+    #[doc(hidden)]
+    pub fn nodes_for<'a>(&'a self, spec: &JobSpec) -> impl Iterator<Item = &'a Arc<KnownNode>> {
         let nodes = Demand::of(spec).eligible(self.known_nodes().map(|it| (it, self.teams())));
         nodes.into_iter().map(|(node, _)| node).filter(|node| is_member(node))
     }
