@@ -22,9 +22,16 @@ pub(super) fn plan(plan: &Value) -> String {
         let kept = number_of(count, kind);
         all += &format!("{kept} {is} in none of the files, but {has} another owner: kept\n");
     }
+    let collisions = lines(&plan["collisions"], |it| format!("  ! {}", text(it, "text")));
+    if let [only] = list(&plan["changes"])
+        && only["kind"] == "job"
+        && only["action"] == "create"
+        && plan["hidden"] == 0
+    {
+        return all + &new_job(plan, only) + &collisions;
+    }
     all += &placements(plan);
     let runs = lines(&plan["runs"]["jobs"], of_job);
-    let collisions = lines(&plan["collisions"], |it| format!("  ! {}", text(it, "text")));
     for (title, lines) in [("Runs", runs), ("Collisions", collisions)] {
         if !lines.is_empty() {
             all += &format!("\n{title}:\n{lines}");
@@ -34,6 +41,19 @@ pub(super) fn plan(plan: &Value) -> String {
         all += &format!("\nPlan: {}\n", plain(summary));
     }
     all
+}
+
+/// Returns where, as whom and when the only job of a plan runs.
+fn new_job(plan: &Value, change: &Value) -> String {
+    let indented = |it: &Value| format!("    {}", text(it, "text"));
+    let times = Vec::from_iter(list(&change["next"]).iter().filter_map(Value::as_str)).join(", ");
+    let times = match times.as_str() {
+        "" if change["after"]["disabled"] == true => "    disabled: it runs only manually\n".into(),
+        // Servers before version 0.7 send no times.
+        "" => lines(&plan["runs"]["jobs"], indented),
+        times => format!("    next: {}\n", plain(times)),
+    };
+    lines(&plan["placements"]["jobs"], indented) + &times
 }
 
 /// Returns where and as whom the new and the moved jobs of an answer run.

@@ -30,6 +30,9 @@ const LISTED_MAX: usize = 1_000;
 /// Number of runs that are listed for one job.
 const FIRST_MAX: usize = 10;
 
+/// Number of scheduled times that are shown for a single new job.
+const NEXT_MAX: usize = 3;
+
 /// What a change does.
 #[derive(Default, JsonSchema, Serialize)]
 #[schemars(rename = "Plan")]
@@ -115,6 +118,9 @@ pub(super) struct ChangeView {
     /// For each step of a workflow, the steps that its failure blocks, if there are any.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     blocks: BTreeMap<String, Vec<String>>,
+    /// The first scheduled times of a new job in its time zone, if it is the only change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    next: Vec<String>,
 }
 
 impl ChangeView {
@@ -130,7 +136,18 @@ impl ChangeView {
         let (revision, last) = (job.map(|job| job.revision.0), last.map(AuditEntry::describe));
         let renamed_from = edit.renames().map(|(from, _)| from.to_string());
         let (kind, blocks) = (kind.as_str(), blocks(edit));
-        Self { kind, name, action, renamed_from, before, after, revision, last, blocks }
+        Self {
+            kind,
+            name,
+            action,
+            renamed_from,
+            before,
+            after,
+            revision,
+            last,
+            blocks,
+            next: Vec::new(),
+        }
     }
 }
 
@@ -256,6 +273,24 @@ impl Report {
         }
     }
 
+    fn add_next_times(&mut self, plan: &Plan, runs: &[JobRuns]) {
+        let [only @ ChangeView { kind: "job", action: "create", .. }] = &mut self.changes[..]
+        else {
+            return;
+        };
+        let Some(job) = JobName::new(&only.name).ok().and_then(|it| plan.after.job(&it)) else {
+            return;
+        };
+        let own = runs.iter().filter(|it| it.job == job.spec.name).flat_map(|it| &it.appear);
+        let mut times = Vec::from_iter(own.copied().take(NEXT_MAX));
+        // The first run of a yearly job is after the compared period.
+        if times.is_empty() && !job.spec.disabled && plan.after.pauses().of(&job.spec).is_none() {
+            times.extend(job.next);
+        }
+        let zone = zone(plan, Some(&job.spec.name));
+        only.next = times.into_iter().map(|at| local(at, &zone)).collect();
+    }
+
     /// Adds the runs up to `until` and their collisions, also to the summary.
     pub(super) fn add_runs(
         &mut self,
@@ -265,7 +300,10 @@ impl Report {
         found: &[Collision],
     ) {
         let shortest = runs.iter().map(|runs| runs.until).min().filter(|end| *end < until);
-        self.warnings.extend(shortest.map(|end| {
+        // A new job has no earlier runs, so a shorter period hides no difference.
+        let compared = runs.iter().filter(|it| it.until < until && !it.before.is_empty());
+        self.add_next_times(plan, runs);
+        self.warnings.extend(compared.map(|it| it.until).min().map(|end| {
             let end = local(end, &zone(plan, None));
             let text = format!("jobs with very many runs were compared only up to {end} or later");
             Remark::general("warning", text)
