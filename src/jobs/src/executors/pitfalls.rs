@@ -4,6 +4,7 @@
 use super::command_words::{Within, split_and_watch};
 use super::executor::Executor;
 use super::references::{self, Kinds};
+use super::script::failures::ignores_failure;
 use super::secret_refs;
 use super::values::{Quoted, flag};
 use super::variables::{self, environment};
@@ -11,6 +12,9 @@ use crate::collections::string_map::StringMap;
 
 /// Programs that pass their arguments to a shell.
 const SHELL_STARTERS: [&str; 2] = ["ssh", "watch"];
+
+const LAST_LINE: &str = "the command goes on after a line has failed, and only its last line \
+                         decides the outcome: begin it with set -e, or set +e if that is meant";
 
 impl Executor {
     /// Returns how the command and the variables in `config` may differ from what their author
@@ -23,7 +27,10 @@ impl Executor {
         };
         let in_command = match self {
             Self::Http | Self::Message(_) | Self::Plugin => return Vec::new(),
-            Self::Shell if flag(text("shell").trim()) == Some(true) => script(&text("command")),
+            Self::Shell if flag(text("shell").trim()) == Some(true) => {
+                let command = text("command");
+                script(&command).or_else(|| ignores_failure(&command).then(|| LAST_LINE.to_owned()))
+            }
             Self::Shell | Self::Exec | Self::Kubernetes => self.without_shell(&text("command")),
             Self::Docker | Self::Ecs => {
                 let command = text(if self == Self::Ecs { "overrides" } else { "command" });
@@ -209,6 +216,10 @@ mod tests {
             ("script", "command", "mkdir a\r\ntouch b\r\n", "line ends of Windows"),
             ("script", "command", "#!/bin/bash\necho a", "has no effect"),
             ("script", "command", "#!/bin/sh -e\nfalse\ntrue", "has no effect"),
+            ("script", "command", "cd /a\necho done", "begin it with set -e"),
+            ("script", "command", "a || exit; b; # c\nd", "set -e"),
+            ("script", "command", "for a in b; do\n c\ndone\necho", "set -e"),
+            ("script", "command", "a=$(b)\nc $a", "set -e"),
             ("script", "command", "backup &> log", "> FILE 2>&1"),
             ("script", "command", "if [[ -f a ]]; then b; fi", "[[ is syntax of bash"),
             ("shell", "env", "A=1 B=2", "\"A\" in env includes the next variable"),
@@ -235,10 +246,17 @@ mod tests {
             ("shell", "command", "login ${secret:db} \"${secret:b}\" 5$ #ops a~"),
             ("docker", "command", "sh, -c, echo $A > b"),
             ("kubernetes", "command", "echo $(POD_NAME)"),
-            ("script", "command", "#!/bin/sh\nrm ~/*.log > $A 2>&1\necho '&>' \"[[ \" it's"),
+            (
+                "script",
+                "command",
+                "#!/bin/sh\nset -eu\nrm ~/*.log > $A 2>&1\necho '&>' \"[[ \" it's",
+            ),
             ("script", "command", "bash <<END\n[[ -f a ]]\nEND"),
             ("shell", "env", "OPTS=-Xmx1g -Da=b,P=${secret:db},Q=a$b,E="),
             ("docker", "env", "A=1\n"),
+            ("script", "command", "set +e\na\nb"),
+            ("script", "command", "d=$(date)\necho $d\ncd a || exit\nb &&\nc |\nd \\\n e\n"),
+            ("script", "command", "f() { a; }\nif b\nthen c\nelse d\nfi"),
             ("own", "command", "a\nb"),
         ] {
             assert_eq!(warnings(executor, key, text), [""; 0], "{text}");

@@ -130,7 +130,8 @@ impl<'a> Parser<'a> {
 impl Parser<'_> {
     /// Reads commands up to one of the tokens `ends`.
     fn list(&mut self, ends: &[&str]) -> Vec<Pipeline> {
-        let mut list = Vec::new();
+        let mut list: Vec<Pipeline> = Vec::new();
+        let (mut is_tested, mut is_open, mut end) = (false, false, self.at);
         loop {
             self.skip_lines();
             if self.rest().is_empty() || ends.iter().any(|end| self.sees(end)) {
@@ -138,13 +139,21 @@ impl Parser<'_> {
             }
             if self.eat_any(&[")", "}", "fi", "done", "esac"]) {
                 self.script.is_unclear = true;
-            } else if !self.eat_any(&[";", "&", "||", "!", "then", "elif", "else", "do"]) {
+            } else if self.eat_any(&["||", "!"]) {
+                (is_tested, is_open) = (true, false);
+            } else if self.eat_any(&["&", "then", "elif", "else", "do"]) {
+                is_open = false;
+            } else if !self.eat(";") {
+                if let Some(last) = list.last_mut().and_then(|it| it.last_mut()) {
+                    last.is_followed = is_open && self.text[end..self.at].contains('\n');
+                }
                 let mut pipeline = vec![self.command()];
                 while !self.sees("||") && self.eat_any(&["|&", "|"]) {
                     self.skip_lines();
                     pipeline.push(self.command());
                 }
                 list.push(pipeline);
+                (is_open, end) = (!mem::take(&mut is_tested), self.at);
             }
         }
     }

@@ -38,6 +38,8 @@ pub(crate) struct Command {
     pub(crate) redirections: Vec<Redirection>,
     /// Whether a here-document replaces its standard input.
     pub(crate) has_own_input: bool,
+    /// Whether it ends a line that another command follows, and no `||` or `if` tests its result.
+    pub(crate) is_followed: bool,
 }
 
 /// A source or destination of a command's data.
