@@ -59,6 +59,12 @@ impl<'a> DateFilters<'a> {
         if is_twice { Err(format!("has the filter {} twice", name.trim())) } else { Ok(()) }
     }
 
+    /// Returns whether the format shows a time of day.
+    pub(super) fn shows_time(&self) -> bool {
+        let mut fields = self.format.unwrap_or_default().split('%').skip(1);
+        fields.any(|it| it.trim_start_matches('-').starts_with(|c| "HIMSpTs".contains(c)))
+    }
+
     /// Applies the filters to a date, or to a time in RFC 3339. Without a format the result has the
     /// form of `text`, or is a date if `wants_date` is set. Without a zone, a time keeps its
     /// offset.
@@ -78,8 +84,12 @@ impl<'a> DateFilters<'a> {
         let wrong = || {
             format!("{} is not a date such as 2026-12-24, or a time in RFC 3339", Quoted::new(text))
         };
+        // A day without a midnight begins later, and that must not carry over to other days.
+        let start = date.map(|date| date.and_time(NaiveTime::MIN));
         let time = time
-            .and_then(|it| self.offset.unwrap_or_default().moved(it, zone))
+            .and_then(|it| {
+                self.offset.unwrap_or_default().moved(it, start.unwrap_or(it.naive_local()), zone)
+            })
             .ok_or_else(wrong)?;
         let time = if self.is_utc { time.to_utc().fixed_offset() } else { time };
         let Some(format) = self.format.or((wants_date || date.is_some()).then_some("%F")) else {
@@ -154,16 +164,18 @@ impl Offset {
         }
     }
 
+    /// Moves `time`. Months and days count from `local`.
     fn moved(
         self,
         mut time: DateTime<FixedOffset>,
+        local: NaiveDateTime,
         zone: Option<&Zone>,
     ) -> Option<DateTime<FixedOffset>> {
         if (self.months, self.days) != (0, 0) {
             let months = Months::new(u32::try_from(self.months.abs()).ok()?);
             let local = match self.months < 0 {
-                true => time.naive_local().checked_sub_months(months)?,
-                false => time.naive_local().checked_add_months(months)?,
+                true => local.checked_sub_months(months)?,
+                false => local.checked_add_months(months)?,
             };
             let local = local.checked_add_signed(TimeDelta::days(self.days))?;
             time = match zone {
@@ -205,6 +217,8 @@ mod tests {
         ] {
             assert_eq!(value("Europe/Vienna", text, reference).unwrap(), right, "{reference}");
         }
+        let start = value("America/Santiago", "2026-09-06", "param:a|offset=-1d|format=%FT%T");
+        assert_eq!(start.unwrap(), "2026-09-05T00:00:00");
         let skipped = value("America/Nuuk", "2026-03-29T23:30:00-01:00", "run:date|offset=-1d");
         assert_eq!(skipped.unwrap(), "2026-03-28");
     }

@@ -3,7 +3,7 @@
 
 use super::command_words::{Within, split_and_watch};
 use super::executor::Executor;
-use super::references::{self, Kinds};
+use super::references::{self, Kinds, RunFact, Subject};
 use super::script::failures::ignores_failure;
 use super::secret_refs;
 use super::values::{Quoted, flag};
@@ -20,6 +20,12 @@ impl Executor {
     /// Returns how the command and the variables in `config` may differ from what their author
     /// meant. Such settings keep the meaning that they have in Dkron.
     pub fn warnings(self, config: &StringMap) -> Vec<String> {
+        let mut all = self.command_warnings(config);
+        all.extend(config.iter().find_map(|(_, text)| date_with_time(text)));
+        all
+    }
+
+    fn command_warnings(self, config: &StringMap) -> Vec<String> {
         // The value of a reference is a plain part of its word.
         let text = |key| {
             let text = config.get(key).unwrap_or_default();
@@ -80,6 +86,20 @@ impl Executor {
              quotes"
         ))
     }
+}
+
+/// Warns of a date of the run whose format has a time of day. Stored jobs name their files that
+/// way, so it stays the time of the run: with midnight, runs would overwrite earlier files.
+fn date_with_time(text: &str) -> Option<String> {
+    let found = references::valid(text, Kinds::ALL).find(|it| {
+        matches!(it.subject, Subject::Run(RunFact::Date | RunFact::PreviousDate))
+            && it.dates.shows_time()
+    })?;
+    Some(format!(
+        "{} has the time of day of the run: for midnight write format=%FT00:00:00, and otherwise \
+         time instead of date",
+        found.text
+    ))
 }
 
 fn is_pod_variable(rest: &str) -> bool {
@@ -227,6 +247,7 @@ mod tests {
             ("shell", "env", "A=1\n", "ends with a line break"),
             ("shell", "env", "A=1,B=\"b c\"", "\"B\" in env includes its quotes"),
             ("shell", "env", "PATH=/opt/bin:$PATH", "not replaced"),
+            ("http", "url", "${run:date|offset=-1d|format=%FT%T}", "time of day of the run"),
             ("shell", "env", "A: 1", "is ignored"),
         ] {
             let found = warnings(executor, key, text);
@@ -257,6 +278,7 @@ mod tests {
             ("script", "command", "set +e\na\nb"),
             ("script", "command", "d=$(date)\necho $d\ncd a || exit\nb &&\nc |\nd \\\n e\n"),
             ("script", "command", "f() { a; }\nif b\nthen c\nelse d\nfi"),
+            ("http", "url", "${run:date|format=%FT00:00:00} ${run:time|format=%T}"),
             ("own", "command", "a\nb"),
         ] {
             assert_eq!(warnings(executor, key, text), [""; 0], "{text}");
