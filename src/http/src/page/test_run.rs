@@ -18,10 +18,11 @@ const STEM_LEN: usize = 240;
 pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let mut fields: Map<String, Value> = selection::parse(&asked.payload(body).await?)?;
     // A form can be tried before it has a name and a schedule.
-    if fields.get("name").is_none_or(|name| name.is_null() || name == "") {
-        fields.insert("name".to_owned(), "job".into());
+    for (name, usual) in [("name", "job"), ("schedule", "@manually")] {
+        if fields.get(name).is_none_or(|value| value.is_null() || value == "") {
+            fields.insert(name.to_owned(), usual.into());
+        }
     }
-    fields.insert("schedule".to_owned(), "@manually".into());
     let definition = Value::Object(fields);
     let (mut spec, _) = jobs::parse(definition.to_string().as_bytes(), None)?;
     if spec.is_workflow() {
@@ -31,6 +32,11 @@ pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiEr
     let until = ApiCall::deadline();
     let view = asked.view(until).await?;
     jobs::keep_confined(&view.state, &mut spec, &definition);
+    // The previous time of a child job comes from the schedule of its root job.
+    let roots = spec.rules().parents.first().map(|parent| view.state.firsts_of(parent));
+    if let Some(root) = roots.and_then(|all| view.state.job(all.first()?)) {
+        spec.schedule.clone_from(&root.spec.schedule);
+    }
     let name = temporary_name(&view.state, spec.name.as_str())?;
     jobs::put(asked, until, temporary(name, spec), Vec::new()).await
 }
@@ -51,7 +57,7 @@ fn temporary(name: JobName, mut spec: JobSpec) -> JobSpec {
     spec.set_rules(Rules {
         parents: Vec::new(),
         run_on: RunOn::default(),
-        calendars: Vec::new(),
+        depends_on_past: false,
         hook: None,
         expect: Expect::default(),
         managed_by: String::new(),
@@ -67,7 +73,8 @@ fn temporary(name: JobName, mut spec: JobSpec) -> JobSpec {
         name,
         displayname: "Temporary job of a test run".to_owned().into(),
         owner_email: String::new().into(),
-        disabled: false,
+        // Its schedule only gives the run a previous time.
+        disabled: true,
         ephemeral: false,
         retries: 0,
         starts_at: None,

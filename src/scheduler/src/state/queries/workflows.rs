@@ -175,7 +175,8 @@ impl State {
     }
 
     /// Returns the first jobs of a job. A job without parents is its own.
-    pub(crate) fn firsts_of(&self, job: &JobName) -> Arc<[JobName]> {
+    #[doc(hidden)]
+    pub fn firsts_of(&self, job: &JobName) -> Arc<[JobName]> {
         self.flows.firsts_of(job)
     }
 
