@@ -42,7 +42,7 @@ request_kinds! {
 /// The fields that jobs have in Dkron, and forms of their schedules and commands.
 const JOB_FIELDS: &str = "tags retries concurrency metadata ephemeral disabled starts_at \
                           expires_at processors cron local-hours after uses-secret job-step \
-                          wait-step date-filters image-tag";
+                          wait-step date-filters image-tag boolean-condition";
 
 /// Habits of clients: their jobs belong to teams, they call with any token, create a job that they
 /// miss, give a pause an end, send requests that are planned on the same state, and name a wrong

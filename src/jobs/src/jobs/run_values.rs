@@ -17,13 +17,15 @@ pub const RESULTS_LEN_MAX: usize = 64 << 10;
 /// Values by their names.
 pub type Values = BTreeMap<String, Datum>;
 
-/// How `for_each` and `if` read numbers. It depends on the level of the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Precision {
-    /// With about 16 digits.
+/// How `for_each` and `if` read values. It depends on the level of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ValueRules {
+    /// Numbers have about 16 digits.
     Rounded,
-    /// With all their digits.
+    /// Numbers have all their digits.
     Exact,
+    /// In addition, all spellings of a boolean are equal.
+    Booleans,
 }
 
 /// The value of a parameter or result. It is stored as JSON text.
@@ -63,10 +65,10 @@ impl Datum {
     }
 
     /// Returns the elements, if the value is a list or a text that has a JSON list.
-    pub(crate) fn elements(&self, precision: Precision) -> Option<Vec<Self>> {
-        let (json, numbers) = match precision {
-            Precision::Exact => ExactNumbers::take(&self.text()),
-            Precision::Rounded => (self.text(), ExactNumbers::default()),
+    pub(crate) fn elements(&self, rules: ValueRules) -> Option<Vec<Self>> {
+        let (json, numbers) = match rules {
+            ValueRules::Exact | ValueRules::Booleans => ExactNumbers::take(&self.text()),
+            ValueRules::Rounded => (self.text(), ExactNumbers::default()),
         };
         let elements: Vec<Value> = serde_json::from_str(&json).ok()?;
         Some(elements.iter().map(|element| Self::exact(element, &numbers)).collect())

@@ -7,7 +7,7 @@ use crate::id::{ExecutionId, NodeName, Revision};
 use crate::jobs::job::JobSpec;
 use crate::jobs::options::steps::{Elements, Source, Step, StepRunOn};
 use crate::jobs::run_details::RunTimes;
-use crate::jobs::run_values::{Datum, Precision, Values};
+use crate::jobs::run_values::{Datum, ValueRules, Values};
 use crate::jobs::workflow_run::{Attempt, Edition, Event, FailureKind, WorkflowRun};
 use crate::time::Wall;
 
@@ -55,7 +55,7 @@ pub fn walk(spec: &JobSpec, script: &Script) -> Result<WorkflowRun, String> {
     let mut now = Wall::EPOCH;
     while !run.has_ended() {
         let begun =
-            run.advance(now, Precision::Exact).into_iter().filter_map(|event| match event {
+            run.advance(now, ValueRules::Booleans).into_iter().filter_map(|event| match event {
                 Event::Begins(at, part) => Some((at, part)),
                 Event::Passed(_) => None,
             });

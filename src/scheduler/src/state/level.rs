@@ -12,6 +12,7 @@
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
 //! | 9 | 0.5.0 | all from `ZoneRules` on; steps, joins by run, teams, slots and drains |
 //! | 10 | 0.6.0 | none; larger patterns, header filters of hooks, exact numbers, one deadline |
+//! | 11 | 0.7.0 | none; booleans in `if`, trusted values, nodes that cannot confine |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -19,8 +20,7 @@
 //!
 //! **To add a command**, see [`command`](super::command). The first command, job option or
 //! executor that is added after a release begins a new level: raise [`Level::KNOWN`] and add a line
-//! to the table. Later ones share that level until the next release. Level 10 is released, so the
-//! next one begins level 11.
+//! to the table. Later ones share that level until the next release. Level 11 is not released.
 //!
 //! [job options]: crate::jobs::options
 //! [tokens and roles]: crate::jobs::access
@@ -229,8 +229,11 @@ impl Level {
     #[doc(hidden)]
     pub const LINKS: Self = Self(10);
 
+    /// The first level at which `if` knows all spellings of a boolean.
+    pub(super) const BOOLEANS: Self = Self(11);
+
     /// The newest level that this version supports.
-    pub const KNOWN: Self = Self(10);
+    pub const KNOWN: Self = Self(11);
 }
 
 impl Level {

@@ -14,6 +14,7 @@
 //! | `timeouts` | the time limit of a run |
 //! | `requests` | runs by hand, and backfills |
 
+mod conditions;
 mod links;
 mod order;
 mod processes;

@@ -19,6 +19,7 @@ use cronclave_core::state::command::Command;
 use cronclave_core::state::run_command::RunCommand;
 
 use super::StepRuns;
+use super::conditions::wrong_branch;
 use super::processes::is_result;
 use super::rounds::{PartRecords, Round, StepRecords, texts};
 use crate::check::violations::Judge;
@@ -68,6 +69,7 @@ impl StepRuns {
                 // One entry can give a step its further nodes, and then cancel it.
                 wrong_decision(round, step, records)
                     .or_else(|| wrong_element(round, (step, records), place, &run.params))
+                    .or_else(|| (place.round == 1).then(|| wrong_branch(round, step, records))?)
             } else {
                 None
             };

@@ -153,6 +153,12 @@ impl Client<'_> {
                 None => json!({ "param": "mode", "is": "full" }),
             };
         }
+        if let Some(at) = single
+            && self.uses("boolean-condition", Level(11))
+        {
+            step["if"] =
+                json!({ "result": format!("s{at}.count"), "is": self.happens(50), "or": "True" });
+        }
         match (self.draws.number(0..=9), giver) {
             (0..=2, _) => {
                 own.has_elements = true;

@@ -8,7 +8,7 @@ use crate::id::NodeName;
 use crate::jobs::options::steps::{
     ELEMENTS_AT_ONCE, ELEMENTS_MAX, Elements, Source, Step, StepRunOn,
 };
-use crate::jobs::run_values::Precision;
+use crate::jobs::run_values::ValueRules;
 use crate::jobs::text_ends::head;
 use crate::time::Wall;
 
@@ -33,7 +33,7 @@ impl WorkflowRun {
     /// Decides all steps whose parents have ended, begins the parts that have their turn, and ends
     /// the steps whose parts have ended.
     #[doc(hidden)]
-    pub fn advance(&mut self, now: Wall, precision: Precision) -> Vec<Event> {
+    pub fn advance(&mut self, now: Wall, rules: ValueRules) -> Vec<Event> {
         let (definition, mut events) = (self.definition.clone(), Vec::new());
         loop {
             let mut has_ended = false;
@@ -45,7 +45,7 @@ impl WorkflowRun {
                     events.push(Event::Passed(at));
                 }
                 if before == StepStatus::Pending && self.is_ready(step, at) {
-                    self.decide(step, at, now, precision, &mut events);
+                    self.decide(step, at, now, rules, &mut events);
                 }
                 if self.steps[at].status == StepStatus::Active {
                     self.advance_parts(step, at, now, &mut events);
@@ -93,10 +93,10 @@ impl WorkflowRun {
         step: &Step,
         at: usize,
         now: Wall,
-        precision: Precision,
+        rules: ValueRules,
         events: &mut Vec<Event>,
     ) {
-        let (status, reason, blocked_by) = match self.verdict(step, at, precision) {
+        let (status, reason, blocked_by) = match self.verdict(step, at, rules) {
             Ok(Verdict::Runs(parts)) => {
                 let len = |parts: &[Part]| parts.iter().map(Part::len).sum::<usize>();
                 let others = self.results_len.saturating_sub(len(&self.steps[at].parts));
@@ -123,7 +123,7 @@ impl WorkflowRun {
     }
 
     /// Returns the decision about a step whose parents have ended, or why it fails at once.
-    fn verdict(&self, step: &Step, at: usize, precision: Precision) -> Result<Verdict, String> {
+    fn verdict(&self, step: &Step, at: usize, rules: ValueRules) -> Result<Verdict, String> {
         if self.is_cancelled(step) {
             return Ok(Verdict::Blocked(None));
         }
@@ -152,7 +152,7 @@ impl WorkflowRun {
         for condition in &step.conditions {
             let value =
                 self.value(&condition.source).or_else(|why| condition.or.clone().ok_or(why))?;
-            if let Some(why) = condition.objection(&value, precision)? {
+            if let Some(why) = condition.objection(&value, rules)? {
                 return Ok(Verdict::LeftOut(why));
             }
         }
@@ -162,7 +162,7 @@ impl WorkflowRun {
         {
             return Err(format!("it has no node: {} has not succeeded on any", other.name));
         }
-        self.parts(step, at, precision).map(Verdict::Runs)
+        self.parts(step, at, rules).map(Verdict::Runs)
     }
 
     /// Returns the nodes on which a step with `same_node_as` runs.
@@ -178,18 +178,14 @@ impl WorkflowRun {
     }
 
     /// Returns the parts of a step that runs. Those that a repeat has kept stay.
-    fn parts(&self, step: &Step, at: usize, precision: Precision) -> Result<Vec<Part>, String> {
+    fn parts(&self, step: &Step, at: usize, rules: ValueRules) -> Result<Vec<Part>, String> {
         let items = match &step.for_each {
             _ if !self.steps[at].parts.is_empty() => return Ok(self.steps[at].parts.clone()),
             None => return Ok(vec![Part::default()]),
             Some(Elements::Written(items)) => items.clone(),
-            Some(Elements::Of(source)) => {
-                self.value(source)?.elements(precision).ok_or_else(|| {
-                    format!(
-                        "for_each needs a JSON list such as [\"a\", \"b\"], but {source} is none"
-                    )
-                })?
-            }
+            Some(Elements::Of(source)) => self.value(source)?.elements(rules).ok_or_else(|| {
+                format!("for_each needs a JSON list such as [\"a\", \"b\"], but {source} is none")
+            })?,
         };
         let (count, others) =
             (items.len(), self.steps.iter().map(|it| it.parts.len()).sum::<usize>());

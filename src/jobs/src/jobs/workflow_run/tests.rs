@@ -152,7 +152,7 @@ fn explore(mut run: WorkflowRun, started: [bool; 4], ends: &mut BTreeMap<[bool; 
     let status = |run: &WorkflowRun, at: usize| run.steps[at].status;
     let is_bad =
         |run: &WorkflowRun, at| matches!(status(run, at), StepStatus::Failed | StepStatus::Blocked);
-    for event in run.advance(Wall::EPOCH, run_values::Precision::Exact) {
+    for event in run.advance(Wall::EPOCH, run_values::ValueRules::Exact) {
         let (Event::Begins(at, _) | Event::Passed(at)) = event;
         assert!(!std::mem::replace(&mut started[at], true), "a step is decided once");
         let (step, runs) = (&run.definition.all()[at], matches!(event, Event::Begins(..)));

@@ -18,7 +18,7 @@ use crate::jobs::job::Job;
 use crate::jobs::notifications::Occasion;
 use crate::jobs::options::Expect;
 use crate::jobs::run_details::{Caller, Mark, RunRequest, RunTimes, StepExecution};
-use crate::jobs::run_values::Precision;
+use crate::jobs::run_values::ValueRules;
 use crate::jobs::workflow_run::{DoneMark, Edition, Event, FailureKind, Start, WorkflowRun};
 use crate::state::State;
 use crate::state::admission::Admission;
@@ -85,9 +85,12 @@ impl State {
         while let Some(id) = turn.runs.first().copied() {
             self.time_out(turn, id);
             let now = turn.stamp;
-            let is_exact = self.level() >= Level::EXACT_NUMBERS;
-            let precision = if is_exact { Precision::Exact } else { Precision::Rounded };
-            let events = self.edit_run(turn, id, |run| run.advance(now, precision));
+            let rules = match self.level() {
+                level if level >= Level::BOOLEANS => ValueRules::Booleans,
+                level if level >= Level::EXACT_NUMBERS => ValueRules::Exact,
+                _ => ValueRules::Rounded,
+            };
+            let events = self.edit_run(turn, id, |run| run.advance(now, rules));
             for event in events.unwrap_or_default() {
                 self.carry_out_event(turn, id, event);
             }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::executors::Quoted;
 use crate::jobs::json_fields::{Fields, SpecError, expected};
 use crate::jobs::options::value;
-use crate::jobs::run_values::{Datum, Precision};
+use crate::jobs::run_values::{Datum, ValueRules};
 
 /// A parameter or result that a step depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +75,7 @@ impl Condition {
         let (is, not, or) = (datum("is"), datum("not"), datum("or"));
         let (above, below, list) = (datum("above"), datum("below"), datum("in"));
         let elements = |list: Datum| {
-            list.elements(Precision::Exact).ok_or_else(|| expected("in", "a list", &list.value()))
+            list.elements(ValueRules::Exact).ok_or_else(|| expected("in", "a list", &list.value()))
         };
         let any_of = list.map(elements).transpose()?;
         fields.check_rest("param, result, is, not, in, above, below, or")?;
@@ -115,11 +115,11 @@ impl Condition {
     pub(crate) fn objection(
         &self,
         value: &Datum,
-        precision: Precision,
+        rules: ValueRules,
     ) -> Result<Option<String>, String> {
         let said = format!("{} is {}", self.source, shown(value));
         let number = || value.number().ok_or_else(|| format!("{said}, which is not a number"));
-        let is_exact = precision == Precision::Exact;
+        let is_exact = rules >= ValueRules::Exact;
         let order = |bound: &Datum| {
             let rounded = number()?.partial_cmp(&bound.number().unwrap_or_default());
             let exact = if is_exact { exact_order(value, bound) } else { None };
@@ -129,6 +129,7 @@ impl Condition {
         let is_fraction = is_exact && value.number().is_some() && value.value().is_f64();
         let is_equal = |written: &Datum, value: &Datum| {
             is_equal(written, value)
+                || (rules >= ValueRules::Booleans && is_same_boolean(written, value))
                 || (is_fraction
                     && written.number().is_some()
                     && order(written) == Ok(Ordering::Equal))
@@ -162,6 +163,13 @@ fn is_equal(written: &Datum, value: &Datum) -> bool {
     written.text() == value.text() || (number.is_some() && number == value.number())
 }
 
+/// `true` in the file also equals `True`, `yes` and `1`, as programs print it. Other words in the
+/// file stay texts, so that the country `NO` is not `0`.
+fn is_same_boolean(written: &Datum, value: &Datum) -> bool {
+    let written = written.text().to_ascii_lowercase().parse::<bool>().ok();
+    written.is_some() && written == crate::values::boolean(&value.text()).ok()
+}
+
 /// Compares two numbers without an exponent, if 38 digits are enough for that.
 fn exact_order(left: &Datum, right: &Datum) -> Option<Ordering> {
     let texts = [left.text(), right.text()];
@@ -177,5 +185,32 @@ fn shown(datum: &Datum) -> String {
     match datum.number() {
         Some(_) if datum.json().len() < 32 => datum.text().trim().to_owned(),
         Some(_) | None => Quoted::new(&datum.text()).to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn boolean_matches_each_spelling_once_the_cluster_has_the_level() {
+        for (comparison, written, value, before, after) in [
+            ("is", json!(true), "True", false, true),
+            ("is", json!("False"), "0\r", false, true),
+            ("not", json!(false), "FALSE", true, false),
+            ("in", json!([true]), "yes", false, true),
+            ("is", json!(true), "False", false, false),
+            ("is", json!(false), "", false, false),
+            ("is", json!("NO"), "0", false, false),
+        ] {
+            let condition =
+                Condition::read(json!({ "result": "a.b", comparison: written })).unwrap();
+            let holds = |rules| condition.objection(&value.into(), rules).unwrap().is_none();
+            assert_eq!(
+                [ValueRules::Exact, ValueRules::Booleans].map(holds),
+                [before, after],
+                "{value}"
+            );
+        }
     }
 }

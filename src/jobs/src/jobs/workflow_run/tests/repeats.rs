@@ -120,7 +120,7 @@ impl World<'_> {
     /// Plays a round to its end. Returns `None` if one of the `failing` steps does not run in it.
     fn play(mut self, from: &RepeatFrom, mut failing: u8) -> Option<Self> {
         self.story.push((from.clone(), failing));
-        let mut events = self.run.advance(Wall::EPOCH, run_values::Precision::Exact);
+        let mut events = self.run.advance(Wall::EPOCH, run_values::ValueRules::Exact);
         while !events.is_empty() {
             for event in events {
                 let (Event::Begins(at, _) | Event::Passed(at)) = event;
@@ -131,7 +131,7 @@ impl World<'_> {
                     failing &= !(1 << at);
                 }
             }
-            events = self.run.advance(Wall::EPOCH, run_values::Precision::Exact);
+            events = self.run.advance(Wall::EPOCH, run_values::ValueRules::Exact);
         }
         self.require(self.run.has_ended(), CLEANUP, "is never reached");
         for (at, work) in self.work.iter().enumerate() {
