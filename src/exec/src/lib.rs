@@ -552,7 +552,7 @@ impl Shared {
         } else {
             self.allowed.check_executor(executor)?;
         }
-        run_values::check_exposed(executor, &spec)?;
+        run_values::check_exposed(executor, &spec, &self.allowed)?;
         let confined = self.confiner.of(&spec)?;
         let stores = self.secret_stores.get_or_init(Arc::default);
         let secrets = match known {

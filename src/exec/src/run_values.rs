@@ -12,7 +12,7 @@ use cronclave_jobs::executors::{Executor, Exposure, script_references, secret_re
 use cronclave_net::url::escape;
 use cronclave_scheduler::dispatch::launch::LaunchSpec;
 
-use super::Task;
+use super::{Allowed, Task};
 
 /// Prefix of the variables with the values that a script refers to.
 const VARIABLE: &str = "CRONCLAVE_VALUE_";
@@ -116,13 +116,21 @@ fn value_of<'a>(task: &'a Task, reference: &Reference<'_>) -> Option<&'a str> {
     task.spec.run.values.get(reference.text).map(String::as_str)
 }
 
-/// Checks the values that the command of an execution may run as code.
+/// Checks the values that the command of an execution may run as code. Trusted ones pass,
+/// except on a node with `allow-commands`, which the author of a job must not get around.
 ///
 /// # Errors
 /// If one of them is not plain.
-pub(super) fn check_exposed(executor: Executor, spec: &LaunchSpec) -> Result<(), String> {
+pub(super) fn check_exposed(
+    executor: Executor,
+    spec: &LaunchSpec,
+    allowed: &Allowed,
+) -> Result<(), String> {
     executor.exposures(&spec.config, Kinds::ALL).iter().try_for_each(|exposure| {
         let (run, source) = (&spec.run, &exposure.source);
+        if allowed.commands.is_empty() && run.trusted.contains(source) {
+            return Ok(());
+        }
         let value = run.values.get(source).or_else(|| run.variables.get(source));
         value.map_or(Ok(()), |value| exposure.check(value))
     })

@@ -149,12 +149,18 @@ fn param() -> Value {
         "default": described(json!({}), "The value if a run has none. Without it one is required."),
         "description": described(text(), "An explanation for people."),
         "of": described(list(), "The allowed texts of a choice or a list."),
+        "choices": described(list(), "Another name for of."),
+        "trusted": trusted(),
         "pattern": described(text(), "A regular expression that a whole text has to match."),
         "min": bound("The least value of an integer, or length of a text or list."),
         "max": bound("The greatest value of an integer, or length of a text or list."),
     }));
     param["type"] = json!(["object", "array", "string", "number", "boolean", "null"]);
     param
+}
+
+fn trusted() -> Value {
+    described(boolean(), "Whether any value may reach a place where a command could run it.")
 }
 
 fn hook() -> Value {
@@ -188,7 +194,9 @@ fn step(job: &Value) -> Value {
     let conditions = json!({ "anyOf": [condition, { "type": "array", "items": condition }] });
     let elements = json!({ "anyOf": [{ "type": "array" }, object(&source)] });
     let run_on = choice(["success", "failure", "completion", "always"]);
-    let results = json!({ "anyOf": [list(), map_of(&text())] });
+    let result = object(&json!({ "pointer": text(), "trusted": trusted() }));
+    let result = json!({ "anyOf": [text(), result] });
+    let results = json!({ "anyOf": [list(), map_of(&result)] });
     let executors = [Executor::names(), vec![APPROVAL, "job", "wait"]].concat();
     let mut fields = json!({
         "name": described(text(), "The name of the step, unique in its job."),

@@ -45,11 +45,15 @@ pub fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     // A job with parents does not run by its schedule.
     let schedule = (!spec.is_child()).then(|| Schedule::warnings(&spec.schedule, &spec.name));
     let misread = executor.warnings(&spec.executor_config).into_iter();
-    let misread = misread.chain(values::of(spec, spec)).chain(values::of_items(spec));
+    let misread = misread
+        .chain(values::of(spec, spec, None))
+        .chain(values::of_hook(spec))
+        .chain(values::of_items(spec));
     let misread = misread.chain(schedule.into_iter().flatten());
-    let steps = steps_of(spec).flat_map(|(prefix, step)| {
+    let defined = spec.rules().steps.all().iter().filter(|step| step.needs_node());
+    let steps = steps_of(spec).zip(defined).flat_map(|((prefix, step), defined)| {
         let mut all = Executor::of(&step.executor).warnings(&step.executor_config);
-        all.extend(values::of(spec, &step));
+        all.extend(values::of(spec, &step, Some(defined)));
         all.extend(of_settings(&step));
         // Those that it inherits have their warnings once, with the job.
         let has_own = step.rules().processors != spec.rules().processors;

@@ -219,6 +219,16 @@ async fn stored_job_with_an_inner_shell_runs_only_with_plain_values() {
     }
 }
 
+#[tokio::test]
+async fn trusted_value_passes_unless_the_node_restricts_commands() {
+    let mut spec = order("shell", &[("command", "eval echo ${param:p}"), ("shell", "true")], "a b");
+    spec.run.trusted.insert("${param:p}".to_owned());
+    assert_eq!(run_on(Terms::default(), spec.clone()).await.output, "a b\n");
+    let mut terms = Terms::default();
+    terms.allowed.commands = ["*".to_owned()].into();
+    assert!(run_on(terms, spec).await.reason.contains("character ' '"));
+}
+
 #[test]
 fn no_text_stops_the_parser() {
     let tokens = "${param:p},${secret:s},$(,$((,${,${a[,(,),{ ,},`,',\",\\,\n, ,;,;;,|,&,<,>,<<E\n,\

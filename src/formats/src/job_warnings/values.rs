@@ -4,7 +4,8 @@ use cronclave_jobs::executors::references::{self, Kinds};
 use cronclave_jobs::executors::{Executor, Exposure, Quoted, secret_refs};
 use cronclave_jobs::jobs::job::JobSpec;
 use cronclave_jobs::jobs::options::parameters::{Param, ParamType};
-use cronclave_jobs::jobs::options::steps::Elements;
+use cronclave_jobs::jobs::options::steps::{Elements, Step};
+use cronclave_jobs::jobs::trusted_values::TrustedValues;
 
 /// The kinds of references, each with its spelling.
 const KINDS: [(&str, &str); 4] = [
@@ -17,12 +18,16 @@ const KINDS: [(&str, &str); 4] = [
 /// Number of bytes in which the end of a misspelt reference is searched.
 const SEARCHED_LEN: usize = 200;
 
-/// Returns the warnings for the settings of `part`, which is `job` or one of its steps.
-pub(super) fn of(job: &JobSpec, part: &JobSpec) -> Vec<String> {
+/// Returns the warnings for the settings of `part`, which is `job` or its `step`.
+pub(super) fn of(job: &JobSpec, part: &JobSpec, step: Option<&Step>) -> Vec<String> {
     let (params, kinds) = (&job.rules().params, job.reference_kinds());
     let exposures = Executor::of(&part.executor).exposures(&(&part.executor_config).into(), kinds);
+    let trusted = TrustedValues::of(job, step);
     let may_fail = |exposure: &&Exposure| {
-        exposure.param().is_none_or(|name| params.get(&name).is_ok_and(|it| !is_always_plain(it)))
+        !trusted.contains(&exposure.source)
+            && exposure
+                .param()
+                .is_none_or(|name| params.get(&name).is_ok_and(|it| !is_always_plain(it)))
     };
     let mut all = Vec::from_iter(exposures.iter().filter(may_fail).filter_map(Exposure::warning));
     for (_, text) in part.executor_config.iter() {
@@ -38,6 +43,20 @@ pub(super) fn of(job: &JobSpec, part: &JobSpec) -> Vec<String> {
         }));
     }
     all
+}
+
+/// Returns a warning for each parameter that a hook can set to any text.
+pub(super) fn of_hook(job: &JobSpec) -> impl Iterator<Item = String> {
+    let rules = job.rules();
+    let is_open = |(name, param): &(&String, &Param)| {
+        rules.hook.as_ref().is_some_and(|hook| hook.sets(name))
+            && matches!(param.kind, ParamType::Text | ParamType::List)
+            && param.of.is_empty()
+            && param.pattern.is_empty()
+    };
+    rules.params.iter().filter(is_open).map(|(name, _)| {
+        format!("parameter {name}: the hook can set it to any text: give it a pattern or choices")
+    })
 }
 
 /// Returns a warning for each step with a JSON fraction in its `for_each`.

@@ -29,6 +29,10 @@ const MARK: char = '\0';
 /// What to do about a value in a text that another shell runs.
 const REMEDY: &str = "pass it as an argument, as in sh -c 'load \"$1\"' sh VALUE, or as input";
 
+/// How to settle a finding that is wrong.
+const IF_SAFE: &str =
+    "; if every value is safe there, set trusted: true on the parameter or result";
+
 /// A value of a run that a command may run as code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -57,7 +61,7 @@ impl Exposure {
         (self.danger != Danger::Arithmetic).then(|| {
             format!(
                 "{} {}, so a run fails if its value has other characters than letters, digits and \
-                 {PLAIN}: {}",
+                 {PLAIN}: {}{IF_SAFE}",
                 self.source,
                 self.place(),
                 self.remedy()
@@ -69,7 +73,7 @@ impl Exposure {
     pub(crate) fn refusal(&self) -> Option<String> {
         matches!(self.danger, Danger::InScript(_)).then(|| {
             let place = "a script for another shell, which would run its value";
-            format!("{} cannot be in {place}: {REMEDY}", self.source)
+            format!("{} cannot be in {place}: {REMEDY}{IF_SAFE}", self.source)
         })
     }
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::collections::string_map::StringMap;
 use crate::executors::{Named, Quoted, object_settings};
 use crate::jobs::field_advice;
-use crate::values::ValueError;
+use crate::values::{ValueError, boolean, text_of};
 
 /// The error for a text that is not a valid job. Nothing was changed; the client must correct the
 /// job.
@@ -71,6 +71,11 @@ impl Fields {
             Some(Value::Bool(flag)) => Ok(flag),
             Some(other) => Err(expected(field, ValueError::BOOLEAN.expected(), &other)),
         }
+    }
+
+    /// As `flag`, for a field that still has any spelling, such as `yes`.
+    pub(super) fn written_flag(&mut self, field: &str) -> Result<bool, SpecError> {
+        self.take(field).map_or(Ok(false), |value| written_flag(field, &value))
     }
 
     pub(super) fn count(&mut self, field: &str) -> Result<u32, SpecError> {
@@ -168,6 +173,12 @@ fn texts(field: &str, value: Value) -> Result<StringMap, SpecError> {
         }
     };
     object.into_iter().map(text).collect()
+}
+
+/// Reads a boolean in any spelling.
+pub(super) fn written_flag(field: &str, value: &Value) -> Result<bool, SpecError> {
+    let read = text_of(value).and_then(|text| boolean(&text).ok());
+    read.ok_or_else(|| expected(field, ValueError::BOOLEAN.expected(), value))
 }
 
 fn is_lower(key: &str) -> bool {

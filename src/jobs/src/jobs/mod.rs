@@ -5,6 +5,7 @@
 //! | [`job`], [`options`] | jobs as clients define them, and as the cluster stores them |
 //! | [`execution`], [`run_status`] | one attempt on one node; the result of a run |
 //! | [`run_details`], [`run_values`] | the time, parameters and results of a run |
+//! | [`trusted_values`] | the parameters and results that a command may run as code |
 //! | [`exact_numbers`] | keeps all digits of the numbers in results |
 //! | [`workflow_run`], [`backfill`] | the progress of a run with steps; runs for a past period |
 //! | [`rerun`] | the planned runs of a rerun |
@@ -63,6 +64,7 @@ pub mod secrets;
 pub mod served_times;
 pub mod teams;
 pub mod text_ends;
+pub mod trusted_values;
 pub mod valid;
 pub mod wildcard;
 pub mod workflow_run;

@@ -10,7 +10,8 @@ use crate::executors::plugins::{PluginKind, Plugins};
 use crate::executors::references::{self, Kinds, RunFact, Subject};
 use crate::executors::{Executor, Exposure, Quoted, SettingsError};
 use crate::jobs::job::JobSpec;
-use crate::jobs::options::steps::STEPS;
+use crate::jobs::options::steps::{STEPS, Step};
+use crate::jobs::trusted_values::TrustedValues;
 use crate::schedule::{Schedule, ScheduleError, Zones};
 
 /// Checks a job before it is saved. The error is a message for users, without a full stop.
@@ -177,7 +178,7 @@ pub fn check_run(job: &JobSpec, run: &JobSpec) -> Result<(), String> {
         return Err("a job with steps has no settings to replace: use parameters".to_owned());
     }
     check_references(run)?;
-    let refusal = |it: &JobSpec| in_inner_script(&it.executor, &it.executor_config, job);
+    let refusal = |it: &JobSpec| in_inner_script(&it.executor, &it.executor_config, job, None);
     if let Some(why) = refusal(run).filter(|why| refusal(job).as_ref() != Some(why)) {
         return Err(why);
     }
@@ -263,13 +264,13 @@ pub fn ambiguity(spec: &JobSpec) -> Option<String> {
         let env = references::shortened(config.get("env")?, spec.reference_kinds());
         Executor::of(executor).env_ambiguity(&env)
     };
-    let of_settings = |executor: &str, config: &StringMap| {
-        of_env(executor, config).or_else(|| in_inner_script(executor, config, spec))
+    let of_settings = |executor: &str, config: &StringMap, step| {
+        of_env(executor, config).or_else(|| in_inner_script(executor, config, spec, step))
     };
-    let in_job = || of_settings(&spec.executor, &spec.executor_config);
+    let in_job = || of_settings(&spec.executor, &spec.executor_config, None);
     let in_steps = || {
         spec.rules().steps.all().iter().find_map(|step| {
-            let why = of_settings(&step.executor, &step.executor_config)?;
+            let why = of_settings(&step.executor, &step.executor_config, Some(step))?;
             Some(format!("step {}: {why}", step.name))
         })
     };
@@ -277,9 +278,15 @@ pub fn ambiguity(spec: &JobSpec) -> Option<String> {
 }
 
 /// Returns the error for a reference that is written in the script of an inner shell.
-fn in_inner_script(executor: &str, config: &StringMap, job: &JobSpec) -> Option<String> {
+fn in_inner_script(
+    executor: &str,
+    config: &StringMap,
+    job: &JobSpec,
+    step: Option<&Step>,
+) -> Option<String> {
     let (executor, kinds) = (Executor::of(executor), job.reference_kinds());
     references::valid(config.get(executor.command_key())?, kinds).next()?;
-    let why = executor.exposures(&config.into(), kinds).iter().find_map(Exposure::refusal)?;
+    let (all, trusted) = (executor.exposures(&config.into(), kinds), TrustedValues::of(job, step));
+    let why = all.iter().filter(|it| !trusted.contains(&it.source)).find_map(Exposure::refusal)?;
     Some(format!("{}: {why}", executor.command_key()))
 }

@@ -1,6 +1,6 @@
 //! The instructions for one execution: [`LaunchSpec`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -97,4 +97,8 @@ pub struct RunContext {
     pub results: Option<BTreeMap<String, String>>,
     /// Whether the execution belongs to a step or is called by one: only declared results are kept.
     pub is_step: bool,
+    /// The references and variables whose values the command may run as code.
+    #[serde(default, rename = "trusted@2")]
+    #[doc(hidden)]
+    pub trusted: BTreeSet<String>,
 }

@@ -11,6 +11,7 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::options::steps::{Source, StepRunOn};
 use crate::jobs::run_details::RunTimes;
 use crate::jobs::run_values::{Datum, Values};
+use crate::jobs::trusted_values::TrustedValues;
 use crate::jobs::workflow_run::WorkflowRun;
 use crate::state::State;
 
@@ -87,8 +88,11 @@ pub(super) fn of(
         }
         None => state.children_of(&record.job).next().map(|_| BTreeMap::new()),
     };
+    let variables = known.variables(state, config)?;
+    let trusted = known.trusted(state, spec).among(values.keys().chain(variables.keys()));
     Ok(RunContext {
-        variables: known.variables(state, config)?,
+        trusted,
+        variables,
         values,
         results,
         is_step: workflow.is_some() || record.caller().is_some(),
@@ -115,6 +119,17 @@ impl Known<'_> {
     /// Returns the run of a workflow, and the position of the step in it.
     fn step(&self) -> Option<(&WorkflowRun, usize)> {
         Some((self.workflow?, self.record.course.step.as_ref()?.position))
+    }
+
+    /// Returns the values that the author trusts. An active run keeps its steps, and one that the
+    /// job has changed since gets no trust, which may have been given for another command.
+    fn trusted<'t>(&self, state: &'t State, task: &'t JobSpec) -> TrustedValues<'t> {
+        let unchanged = self.step().and_then(|(run, at)| {
+            let (job, (own, _)) = (&state.job(&self.record.job)?.spec, run.step(at)?);
+            let step = job.rules().steps.all().iter().find(|step| *step == own)?;
+            Some(TrustedValues::of(job, Some(step)))
+        });
+        unchanged.unwrap_or_else(|| TrustedValues::of(task, None))
     }
 
     fn value(&self, subject: Subject) -> Result<Datum, String> {

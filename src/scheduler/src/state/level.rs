@@ -34,6 +34,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::executors::{Executor, Named, Service};
 use crate::jobs::job::{Concurrency, JobSpec};
+use crate::jobs::trusted_values::TrustedValues;
 use crate::schedule::Schedule;
 
 /// Version of everything that servers write into the log and into snapshots.
@@ -232,6 +233,9 @@ impl Level {
     /// The first level at which `if` knows all spellings of a boolean.
     pub(super) const BOOLEANS: Self = Self(11);
 
+    /// The first level with trusted parameters and results.
+    const TRUSTED_VALUES: Self = Self(11);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(11);
 }
@@ -254,6 +258,8 @@ impl Level {
         };
         let is_large = spec.rules().params.iter().any(|(_, param)| param.has_large_pattern);
         let level = if is_large { level.max(Self::LARGE_PATTERNS) } else { level };
+        let trusts = !TrustedValues::of(spec, None).is_empty();
+        let level = if trusts { level.max(Self::TRUSTED_VALUES) } else { level };
         let tests_headers = spec.rules().hook.as_ref().is_some_and(|hook| hook.tests_headers());
         let level = if tests_headers { level.max(Self::HOOK_EVENTS) } else { level };
         let has_links = spec.rules().steps.links().next().is_some();
@@ -349,6 +355,7 @@ mod tests {
             (r#""params":{"a":{"default":"a","pattern":"\\w{1,32}"}}"#, Level::LARGE_PATTERNS),
             (r#""hook":{"token":{"secret":"a"},"only":{"/a":1}}"#, Level::STEPS),
             (r#""hook":{"token":{"secret":"a"},"only":{"X-Event":1}}"#, Level::HOOK_EVENTS),
+            (r#""params":{"a":{"default":"a","trusted":true}}"#, Level::TRUSTED_VALUES),
             (r#""executor":"own""#, Level::LOST),
             (r#""executor_config":{"command":"a","env":{"A":1}}"#, Level::FIRST),
             (r#""executor_config":{"command":"a","env":{"A":"1,2"}}"#, Level::FILTERS),

@@ -63,6 +63,12 @@ pub struct Hook {
 }
 
 impl Hook {
+    /// Returns whether deliveries set this parameter.
+    #[doc(hidden)]
+    pub fn sets(&self, param: &str) -> bool {
+        self.params.contains_key(param)
+    }
+
     /// As [`Hook::params_of_delivery`], for a delivery without headers.
     pub fn params_of(&self, body: &Value) -> Option<Values> {
         self.params_of_delivery(|_| None, body)

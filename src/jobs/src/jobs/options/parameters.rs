@@ -64,6 +64,9 @@ pub struct Param {
     #[serde(default, rename = "has_large_pattern@2")]
     #[doc(hidden)]
     pub has_large_pattern: bool,
+    /// Whether the author accepts that a command may run its value as code.
+    #[serde(default, rename = "is_trusted@2")]
+    pub(crate) is_trusted: bool,
 }
 
 /// The parameters of a job, by name.
@@ -245,8 +248,8 @@ impl Param {
         };
         let mut fields = Fields::in_lower_case(object.into_iter().collect());
         let (kind, default) = (fields.text("type")?, fields.take("default"));
-        let of =
-            fields.take("of").map(|of| elements(&of).ok_or_else(|| expected("of", "a list", &of)));
+        let of = fields.take("of").or_else(|| fields.take("choices"));
+        let of = of.map(|of| elements(&of).ok_or_else(|| expected("of", "a list", &of)));
         let of = of.transpose()?.unwrap_or_default();
         let kind = match &default {
             _ if !kind.trim().is_empty() => ParamType::parse(&kind, "type")?,
@@ -265,8 +268,10 @@ impl Param {
         };
         let (min, max) = (bound("min")?, bound("max")?);
         let (description, pattern) = (fields.text("description")?, fields.text("pattern")?);
-        fields.check_rest("type, default, description, of, pattern, min, max")?;
-        let param = Self { kind, description, of, pattern, min, max, ..Self::default() };
+        let is_trusted = fields.written_flag("trusted")?;
+        fields.check_rest("type, default, description, of, pattern, min, max, trusted")?;
+        let param =
+            Self { kind, description, of, pattern, min, max, is_trusted, ..Self::default() };
         param.check().map_err(SpecError::Invalid)?;
         let default = default.map(|value| param.read(&value)).transpose();
         let default = default.map_err(|why| SpecError::Invalid(format!("the default {why}")))?;
@@ -306,6 +311,7 @@ impl Param {
             ("pattern", (!self.pattern.is_empty()).then(|| json!(self.pattern))),
             ("min", self.min.map(Value::from)),
             ("max", self.max.map(Value::from)),
+            ("trusted", self.is_trusted.then_some(json!(true))),
         ];
         value::object(fields)
     }

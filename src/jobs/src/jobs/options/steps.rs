@@ -103,6 +103,9 @@ pub struct Step {
     pub(crate) own: Own,
     #[serde(default, rename = "written@2")]
     written: defaults::Written,
+    /// The results whose values a command may run as code.
+    #[serde(default, rename = "trusted_results@2")]
+    pub(crate) trusted_results: BTreeSet<String>,
 }
 
 /// The list of a `for_each`.

@@ -7,23 +7,19 @@ use serde_json::Value;
 
 use super::{Object, executor_of, given, put, put_setting};
 use crate::executors::Executor;
-use crate::jobs::json_fields::{SpecError, expected};
+use crate::jobs::json_fields::{SpecError, written_flag};
 use crate::jobs::options::steps::{APPROVAL, JOB, WAIT};
-use crate::values::{ValueError, boolean, text_of};
+use crate::values::text_of;
 
 /// Fields that disable a job, each with the value that does so.
 const SWITCHES: [(&str, bool); 3] = [("enabled", false), ("paused", true), ("suspend", true)];
 
 /// Expands the fields that only a job has.
 pub(super) fn of_job(job: &mut Object) -> Result<(), SpecError> {
-    let flag = |name: &str, value: &Value| {
-        let read = text_of(value).and_then(|text| boolean(&text).ok());
-        read.ok_or_else(|| expected(name, ValueError::BOOLEAN.expected(), value))
-    };
     for (name, disables) in SWITCHES {
         let Some(value) = job.remove(name).filter(|it| !it.is_null()) else { continue };
         // One field that stops the job is enough, whatever the others say.
-        if flag(name, &value)? == disables {
+        if written_flag(name, &value)? == disables {
             job.insert("disabled".to_owned(), true.into());
         }
     }

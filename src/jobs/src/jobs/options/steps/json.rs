@@ -1,6 +1,6 @@
 //! Reads the steps of a job from JSON, and shows them as JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,7 +93,7 @@ fn step(
         let position = |name: &String| find(names.iter().map(String::as_str), name);
         let found: Result<Vec<usize>, _> = list(&mut fields, field)?.iter().map(position).collect();
         let mut found = found.map_err(|why| SpecError::Invalid(why).of(field))?;
-        let mut seen = std::collections::BTreeSet::new();
+        let mut seen = BTreeSet::new();
         found.retain(|at| seen.insert(*at));
         Ok::<_, SpecError>(found)
     };
@@ -130,6 +130,7 @@ fn step(
         at_once: Some(fields.count("at_once")?).filter(|count| *count > 0),
         same_node_as: same_node.first().copied(),
         undoes,
+        trusted_results: take_trusted(&mut fields).map_err(|error| error.of("results"))?,
         results: results(&mut fields).map_err(|error| error.of("results"))?,
         written: defaults.written(&executor),
         executor: if executor.is_empty() { defaults.executor().to_owned() } else { executor },
@@ -173,6 +174,35 @@ fn elements(value: Value) -> Result<Elements, SpecError> {
     Ok(Elements::Written(all.iter().filter(|it| !it.is_null()).map(Datum::from).collect()))
 }
 
+/// Replaces each result of the form `{ pointer, trusted }` by its pointer. Returns the names of the
+/// trusted ones.
+fn take_trusted(fields: &mut Fields) -> Result<BTreeSet<String>, SpecError> {
+    let results = fields.0.iter_mut().rfind(|(key, _)| key == "results");
+    let results = results.and_then(|(_, all)| all.as_object_mut()).into_iter().flatten();
+    let mut trusted = BTreeSet::new();
+    for (name, value) in results.filter(|(_, value)| value.is_object()) {
+        let mut result = Fields::of(name, value.take())?;
+        *value = result.text("pointer")?.into();
+        if result.written_flag("trusted")? {
+            trusted.insert(run_values::name(name).map_err(SpecError::Invalid)?);
+        }
+        result.check_rest("pointer, trusted")?;
+    }
+    Ok(trusted)
+}
+
+fn shown_results(step: &Step) -> Value {
+    if step.trusted_results.is_empty() && step.results.values().all(String::is_empty) {
+        return step.results.keys().cloned().collect();
+    }
+    let mut all = json!(step.results);
+    for name in &step.trusted_results {
+        let pointer = Some(all[name].take()).filter(|it| it != "");
+        all[name] = value::object([("pointer", pointer), ("trusted", Some(json!(true)))]);
+    }
+    all
+}
+
 /// Reads a list of names, or an object with a JSON pointer for each name.
 fn results(fields: &mut Fields) -> Result<BTreeMap<String, String>, SpecError> {
     let is_object = fields.0.iter().any(|(key, value)| key == "results" && value.is_object());
@@ -210,10 +240,6 @@ impl Steps {
             Elements::Written(all) => all.iter().map(Datum::value).collect(),
             Elements::Of(source) => value::object([source.shown()]),
         });
-        let results = match step.results.values().all(String::is_empty) {
-            true => json!(step.results.keys().collect::<Vec<_>>()),
-            false => json!(step.results),
-        };
         let mut config = step.written_settings();
         if let Some(params) = step.link().and_then(|it| it.params()).map(Value::Object)
             && config["params"].as_str() == Some(&params.to_string())
@@ -231,7 +257,7 @@ impl Steps {
             ("at_once", step.at_once.map(Value::from)),
             ("same_node_as", step.same_node_as.as_ref().and_then(name)),
             ("undoes", names(&step.undoes)),
-            ("results", (!step.results.is_empty()).then_some(results)),
+            ("results", (!step.results.is_empty()).then(|| shown_results(step))),
             ("executor", step.written_executor()),
             ("executor_config", (config != json!({})).then_some(config)),
             ("metadata", (!step.metadata.is_empty()).then(|| texts(&step.metadata))),
