@@ -27,6 +27,7 @@ use cronclave_jobs::jobs::execution::{Outcome, RunResult};
 use cronclave_jobs::jobs::restrictions::{check_closed_api, check_confined, uses_rights};
 use cronclave_scheduler::dispatch::launch::{Confinement, LaunchSpec};
 use nix::unistd::{Gid, Uid, User};
+use rustix::thread::{CapabilitySet, capabilities};
 
 pub(super) use self::files::SHARED;
 pub use self::sandbox::start_confined_if_asked;
@@ -118,6 +119,38 @@ impl Confiner {
         }
         check_confined(&self.allowed, &spec.executor, &spec.processors)?;
         Ok(Some(Confined { node: Arc::clone(self), job }))
+    }
+
+    /// Checks what confining a process needs of this machine, whatever the job is.
+    ///
+    /// # Errors
+    /// If no process can be confined, with the reason.
+    #[doc(hidden)]
+    pub fn check_machine(&self) -> Result<(), String> {
+        command_line::check()?;
+        if !Uid::effective().is_root() {
+            return files::check_own_account(&self.paths(Vec::new()), files::landlock_version());
+        }
+        let needed = CapabilitySet::SETUID | CapabilitySet::SETGID;
+        match capabilities(None).is_ok_and(|own| !own.effective.contains(needed)) {
+            true => Err("the agent needs CAP_SETUID and CAP_SETGID to confine a job".to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the paths for the rules of a process with the directories `own`.
+    fn paths(&self, own: Vec<PathBuf>) -> files::Paths {
+        let of_account = User::from_uid(Uid::effective()).ok().flatten().map(|user| user.dir);
+        let homes = env::var_os("HOME").map(PathBuf::from).into_iter().chain(of_account);
+        let homes: Vec<PathBuf> = homes.filter(|home| home.parent().is_some()).collect();
+        let private = self.private.iter().cloned().chain(credentials(&homes)).collect();
+        let allowed = self.allowed.iter().map(PathBuf::from);
+        let allowed = allowed.filter(|path| path.is_absolute()).collect();
+        let named = env::var("DOCKER_HOST").ok();
+        let named = named.as_deref().and_then(|host| host.strip_prefix("unix://"));
+        let engines = ENGINES.into_iter().chain(named).map(PathBuf::from).collect();
+        let temporary = env::temp_dir();
+        files::Paths { private, homes, temporary, allowed, own, engines }
     }
 
     fn allows(&self, entry: &str) -> bool {
@@ -214,17 +247,7 @@ impl Confined {
             let (user, group, groups) = (user.uid.as_raw(), group.as_raw(), groups.to_vec());
             Ok::<_, String>(Ids { name, user, group, groups })
         });
-        let of_account = User::from_uid(Uid::effective()).ok().flatten().map(|user| user.dir);
-        let homes = env::var_os("HOME").map(PathBuf::from).into_iter().chain(of_account);
-        let homes: Vec<PathBuf> = homes.filter(|home| home.parent().is_some()).collect();
-        let private = self.node.private.iter().cloned().chain(credentials(&homes)).collect();
-        let allowed = self.node.allowed.iter().map(PathBuf::from);
-        let allowed = allowed.filter(|path| path.is_absolute()).collect();
-        let named = env::var("DOCKER_HOST").ok();
-        let named = named.as_deref().and_then(|host| host.strip_prefix("unix://"));
-        let engines = ENGINES.into_iter().chain(named).map(PathBuf::from).collect();
-        let temporary = env::temp_dir();
-        let paths = files::Paths { private, homes, temporary, allowed, own, engines };
+        let paths = self.node.paths(own);
         Sandbox::new(&Plan { account: ids.transpose()?, paths, directory })
     }
 }

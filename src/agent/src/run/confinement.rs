@@ -51,6 +51,18 @@ pub(super) fn confiner(config: &AgentConfig) -> Confiner {
 /// Lets the node report what its executor refuses.
 pub(super) fn report_restrictions(config: &AgentConfig, policy: &mut Policy) {
     let (mut restrictions, confiner) = (config.allowed.restrictions(), confiner(config));
+    restrictions.cannot_confine = confiner.check_machine().err();
+    match &restrictions.cannot_confine {
+        _ if !policy.runs_jobs => {}
+        Some(reason) => tracing::warn!(
+            reason,
+            "commands of teams and of other confined jobs cannot run on this node"
+        ),
+        None if restrictions.is_unprivileged => tracing::info!(
+            "the agent is not root, so it runs commands of a team only on that team's own node"
+        ),
+        None => {}
+    }
     restrictions.confined = confiner.allowed.into_iter().filter(|it| !it.contains('/')).collect();
     restrictions.is_api_open = confiner.is_api_open;
     policy.restrictions = Some(Arc::new(restrictions));

@@ -76,17 +76,7 @@ impl<'a> Rules<'a> {
         let hidden = with_aliases(paths.private.iter().flat_map(|path| targets(path)).collect())?;
         let abi = landlock_version();
         if account.is_none() {
-            // Before that, a process can truncate every file of its account.
-            if abi < ABI::V3 {
-                return Err(
-                    "this node cannot confine a job: its agent is not root, and its kernel \
-                            lacks the Landlock of Linux 6.2; run the agent as root"
-                        .to_owned(),
-                );
-            }
-            if abi < ABI::V9 {
-                check_sockets(paths, abi)?;
-            }
+            check_own_account(paths, abi)?;
         }
         let owner = |path: &PathBuf| Some((path.clone(), path.metadata().ok()?.uid()));
         let owners = hidden.iter().filter_map(owner).collect();
@@ -131,6 +121,17 @@ impl<'a> Rules<'a> {
     }
 }
 
+/// Checks that a process can be confined although it keeps the account of the agent.
+pub(super) fn check_own_account(paths: &Paths, abi: ABI) -> Result<(), String> {
+    // Before that, a process can truncate every file of its account.
+    if abi < ABI::V3 {
+        let text = "this node cannot confine a job: its agent is not root, and its kernel lacks \
+                    the Landlock of Linux 6.2; run the agent as root";
+        return Err(text.to_owned());
+    }
+    if abi < ABI::V9 { check_sockets(paths, abi) } else { Ok(()) }
+}
+
 /// What the rules have to hide and to allow, given the mounts of a process.
 struct View {
     /// The private paths that no mount covers.
@@ -169,7 +170,7 @@ impl View {
 
 /// Returns the newest version of Landlock that the kernel has, of those that make a difference
 /// here. A kernel without Landlock counts as version 1.
-fn landlock_version() -> ABI {
+pub(super) fn landlock_version() -> ABI {
     let is_supported = |abi: &ABI| {
         let strict = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
         match *abi == ABI::V6 {

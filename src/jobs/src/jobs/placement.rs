@@ -106,6 +106,12 @@ impl<'a> Demand<'a> {
         {
             return Err("its agent is not root, so it cannot use the account of a team".to_owned());
         }
+        if let Some(reason) = &rules.cannot_confine
+            && self.starts_command()
+            && (team.is_some() || spec.rules().confined)
+        {
+            return Err(reason.clone());
+        }
         let user = (!rules.users.is_empty()).then(|| self.user(&audience)).flatten();
         user.map_or(Ok(()), |user| rules.check_user(user))
     }

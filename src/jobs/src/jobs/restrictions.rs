@@ -21,12 +21,16 @@ pub struct Restrictions {
     pub confined: Vec<String>,
     /// Whether it is a server with `http-open`.
     pub is_api_open: bool,
+    /// The reason why it cannot confine a process, as found at its start.
+    #[serde(default, rename = "cannot_confine@2")]
+    pub cannot_confine: Option<String>,
 }
 
 impl Restrictions {
     /// Returns the number of bytes in the lists.
     pub fn text_len(&self) -> usize {
-        self.users.iter().chain(&self.executors).chain(&self.confined).map(|it| it.len() + 1).sum()
+        let lists = self.users.iter().chain(&self.executors).chain(&self.confined);
+        lists.chain(&self.cannot_confine).map(|it| it.len() + 1).sum()
     }
 
     fn restricts_processes(&self) -> bool {

@@ -236,6 +236,10 @@ impl Level {
     /// The first level with trusted parameters and results.
     const TRUSTED_VALUES: Self = Self(11);
 
+    /// The first level at which the cluster remembers that a node cannot confine jobs.
+    #[doc(hidden)]
+    pub const CANNOT_CONFINE: Self = Self(11);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(11);
 }

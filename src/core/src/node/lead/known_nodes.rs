@@ -63,11 +63,11 @@ impl Lead {
             if hello.cluster == peers.me().cluster
                 && state.has_place_for(&hello.name)
                 && known.is_none_or(|known| {
-                    !describes(known, hello, team) || known.restrictions.as_ref() != restrictions
+                    !describes(known, hello, team) || known.restrictions != restrictions
                 })
             {
                 let mut profile = profile(hello, team);
-                profile.restrictions = restrictions.cloned();
+                profile.restrictions = restrictions;
                 let profile = Arc::new(profile);
                 proposed.described.insert(hello.name.clone(), Arc::clone(&profile));
                 described.push(profile);
@@ -149,9 +149,12 @@ fn has_short_texts(hello: &Hello) -> bool {
 }
 
 /// Returns the restrictions of a node that the cluster remembers. Older servers would drop them.
-fn restrictions_of(hello: &Hello, level: Level) -> Option<&Arc<Restrictions>> {
-    let all = hello.restrictions.as_ref();
-    all.filter(|it| level >= Level::NODE_RESTRICTIONS && it.text_len() <= TEXTS_LEN_MAX)
+fn restrictions_of(hello: &Hello, level: Level) -> Option<Arc<Restrictions>> {
+    let mut all = hello.restrictions.clone()?;
+    if level < Level::CANNOT_CONFINE && all.cannot_confine.is_some() {
+        Arc::make_mut(&mut all).cannot_confine = None;
+    }
+    (level >= Level::NODE_RESTRICTIONS && all.text_len() <= TEXTS_LEN_MAX).then_some(all)
 }
 
 fn profile(hello: &Hello, team: Option<&str>) -> NodeProfile {

@@ -121,9 +121,10 @@ fn failed_starts_count_for_their_team_until_three_teams_have_some() {
 #[test]
 fn node_gets_a_job_that_it_refuses_only_if_no_other_matches() {
     type Restrict = fn(&mut Restrictions);
-    let cases: [(Restrict, &str); 5] = [
+    let cases: [(Restrict, &str); 6] = [
         (|it| it.is_unprivileged = true, "ab"),
         (|it| it.is_api_open = true, "ab"),
+        (|it| it.cannot_confine = Some("no Landlock".to_owned()), "ab"),
         (|it| it.users = vec!["root".to_owned()], "ab"),
         (|it| it.users = vec!["backup".to_owned()], "b"),
         (|it| it.executors = vec!["http".to_owned()], "b"),
