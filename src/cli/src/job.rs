@@ -175,7 +175,7 @@ pub(crate) struct RunArgs {
     /// Run it for this day or scheduled time in the job's time zone, such as 2026-12-24
     #[arg(long = "for", value_name = "DAY")]
     time: Option<String>,
-    /// Wait up to this long for the run to end, and exit with 1 if it fails
+    /// Wait up to this long for the run to end, and exit with 1 unless it has succeeded by then
     #[arg(long, value_name = "DURATION")]
     wait: Option<String>,
     /// Run even if a pause, a limit or an earlier run that has not ended would prevent it
@@ -318,6 +318,10 @@ fn start(asking: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
         Some(false) => {
             let hint = id.filter(|_| has_steps).map(|id| format!(": see cronclave run show {id}"));
             Err(ExitError::Environment(format!("{job} has failed{}", hint.unwrap_or_default())))
+        }
+        None if wait.is_some() => {
+            let hint = id.map(|id| format!(": see cronclave run show {id}")).unwrap_or_default();
+            Err(ExitError::Environment(format!("the wait is over, and the run continues{hint}")))
         }
         Some(true) | None => Ok(()),
     }
