@@ -20,6 +20,7 @@ use serde_json::Value;
 use crate::apply;
 use crate::cluster_client::{ClusterClient, plain, table, text};
 use crate::job_definitions::warn;
+use crate::output_file::OutputFile;
 use crate::terminal::{Goal, Progress};
 
 /// Time limit for the restore of a whole file.
@@ -83,19 +84,17 @@ pub(crate) fn backup(args: &BackupArgs, asking: &ClusterClient) -> Result<(), Ex
     }
     let shown = args.file.display();
     let fail = |cause: io::Error| ExitError::Environment(format!("cannot write {shown}: {cause}"));
-    let dir = args.file.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let mut file = tempfile::NamedTempFile::new_in(dir.unwrap_or(Path::new("."))).map_err(fail)?;
+    let output = OutputFile::create(&args.file).map_err(fail)?;
     let progress = Progress::start("receiving", Goal::Unknown);
     let received = asking.receive(&path, &query, &mut |chunk| {
         tail.take(chunk);
         progress.done.fetch_add(chunk.len() as u64, Ordering::Relaxed);
-        file.write_all(chunk)
+        output.file().write_all(chunk)
     });
     let len = progress.done.load(Ordering::Relaxed);
     drop(progress);
     let missing = tail.check(received)?;
-    file.as_file().sync_all().map_err(fail)?;
-    file.persist(&args.file).map_err(|error| fail(error.error))?;
+    output.finish().map_err(fail)?;
     crate::complain(&format!("backup written to {shown} ({len} bytes)\n{}", lacks(&missing)));
     Ok(())
 }

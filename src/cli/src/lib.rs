@@ -24,6 +24,7 @@
 //! | `terminal` | colours and progress bars |
 //! | `local_time` | times and durations in tables |
 //! | `http_client` | sends requests to one server |
+//! | `output_file` | writes a file, also through a link or to a pipe |
 //! | `stored_login` | the file that `login` writes |
 //! | `local_token` | finds the secret of a server that runs on this machine |
 //! | `job_definitions` | compares and saves jobs, from files or from another system |
@@ -128,6 +129,7 @@ mod machine_timezone;
 mod manual;
 mod node;
 mod notify;
+mod output_file;
 #[cfg(target_os = "linux")]
 mod print_config;
 mod raft;

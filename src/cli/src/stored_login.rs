@@ -10,6 +10,8 @@ use cronclave_process::exit::ExitError;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
+use crate::output_file::OutputFile;
+
 /// The environment variable with another path of the file, such as one for each cluster.
 const FILE_VARIABLE: &str = "CRONCLAVE_LOGIN_FILE";
 
@@ -70,10 +72,9 @@ impl Login {
         let write = || -> io::Result<()> {
             let folder = path.parent().ok_or(ErrorKind::IsADirectory)?;
             fs::create_dir_all(folder)?;
-            let mut file = tempfile::NamedTempFile::new_in(folder)?;
-            writeln!(file, "{}", serde_json::to_string_pretty(self)?)?;
-            file.as_file().sync_all()?;
-            Ok(file.persist(&path).map(drop)?)
+            let output = OutputFile::create(&path)?;
+            writeln!(output.file(), "{}", serde_json::to_string_pretty(self)?)?;
+            output.finish()
         };
         let fail = |why| ExitError::Environment(format!("cannot write {}: {why}", path.display()));
         write().map_err(fail)?;
