@@ -10,6 +10,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list as entries, plain, text};
+use crate::complain;
 use crate::job_problems::{JobProblems, in_seconds, note};
 use crate::node::{slot_counts, status_lines, with_notes};
 use crate::terminal::{Tone, paint};
@@ -230,11 +231,27 @@ fn not_stopped(answer: &Value) -> String {
 /// Ends a pause.
 pub(crate) fn resume(scope: &Scope, asking: &ClusterClient) -> Result<(), ExitError> {
     let path = ["v1", "unpause"];
-    let answer = asking.call(&Method::POST, &path, &scope.query(asking)?, None, ANSWER_TIMEOUT)?;
+    let mut query = scope.query(asking)?;
+    query.push(("report", "true"));
+    let answer = asking.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
     crate::cluster_client::warn(&answer);
     let said = if answer["warning"].is_null() { "the pause has ended" } else { "nothing changed" };
-    asking.show(&answer, || format!("{said}\n"));
+    let remaining = entries(&answer["remaining"]).iter().map(|pause| {
+        let named = |kind| Some(format!("{kind} {}", pause[kind].as_str()?));
+        let scope = ["job", "label", "team"].into_iter().find_map(named);
+        format!("still paused: {}\n", plain(scope.as_deref().unwrap_or("the whole cluster")))
+    });
+    asking.show(&answer, || format!("{said}\n{}", String::from_iter(remaining)));
+    if let Some(job) = &scope.job {
+        match asking.get(&["v1", "jobs", job], &[]) {
+            Ok(it) if it["disabled"] == true => {
+                complain(&format!("warning: {job} is disabled: see cronclave job enable\n"));
+            }
+            Ok(_) => {}
+            Err(error) => complain(&format!("warning: {error}\n")),
+        }
+    }
     Ok(())
 }
 

@@ -583,8 +583,8 @@ fn of_rules() -> Vec<Call> {
             .gives::<Matched<rules::Paused>>(),
         post("/v1/unpause", rules::resume, "End a pause")
             .by(Rank::Operator)
-            .asks(SCOPE)
-            .gives::<rules::Resumed>(),
+            .asks(&[SCOPE, &[Param::flag("report", "Also name the pauses that remain.")]].concat())
+            .gives::<rules::Resumed<'static>>(),
         get("/v1/pauses", rules::pauses, "List pauses")
             .asks(&[STALE])
             .gives::<Vec<rules::PauseView<'static>>>(),

@@ -43,7 +43,7 @@ pub(super) const REASON_LEN_MAX: usize = 1_024;
 /// Maximum length of a pause with an end. A longer one is more likely a typing error.
 const PAUSE_MAX: Duration = Duration::from_secs(366 * 86_400);
 
-/// Maximum number of jobs that the answer to a pause names.
+/// Maximum number of jobs or other pauses that an answer about a pause names.
 const NOT_STOPPED_MAX: usize = 20;
 
 /// Changes a rule.
@@ -255,29 +255,63 @@ async fn pause_end(asked: &ApiCall) -> Result<Option<PauseEnd>, ApiError> {
 
 /// The end of a pause.
 #[derive(JsonSchema, Serialize)]
-pub(super) struct Resumed {
+pub(super) struct Resumed<'a> {
     #[serde(flatten)]
     state: Paused,
-    /// Says that the label had no pause, and which similar ones have one.
+    /// Says that a label had no pause, and which similar ones have one. With `?report` it says so
+    /// of a job, a team and the cluster too.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
+    /// With `?report`: the first 20 pauses that still apply to some of the selected jobs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    remaining: Vec<PauseView<'a>>,
 }
 
 /// `POST /v1/unpause`: ends a pause. Without a pause nothing changes.
 pub(super) async fn resume(asked: ApiCall) -> Result<Response, ApiError> {
-    let scope = changed_scope(&asked).await?;
-    let warning = match (set(&asked, ClusterRule::Resume { scope: scope.clone() }).await, scope) {
-        (Err(ApiError::NotFound(_)), Scope::Label(label)) => {
-            let view = asked.view(ApiCall::deadline()).await.ok();
+    let (scope, reports) = (changed_scope(&asked).await?, asked.params.flag("report"));
+    let has_ended = match set(&asked, ClusterRule::Resume { scope: scope.clone() }).await {
+        Err(ApiError::NotFound(_)) => false,
+        result => result.map(|()| true)?,
+    };
+    // The write is done, so a failed read must not fail the call.
+    let view =
+        if reports || !has_ended { asked.view(ApiCall::deadline()).await.ok() } else { None };
+    let warning = match &scope {
+        _ if has_ended => None,
+        Scope::Label(label) => {
             let pauses = view.iter().flat_map(|view| view.state.pauses().open());
             let paused = pauses.filter_map(|it| PauseView::from(it).label.map(str::to_owned));
-            Some(format!("the label {label} had no pause{}", question(&similar(&label, paused))))
+            Some(format!("the label {label} had no pause{}", question(&similar(label, paused))))
         }
-        (Ok(()) | Err(ApiError::NotFound(_)), _) => None,
-        (Err(error), _) => return Err(error),
+        _ if !reports => None,
+        Scope::Cluster => Some("the cluster as a whole had no pause".to_owned()),
+        Scope::Job(job) => Some(format!("the job {job} had no pause of its own")),
+        Scope::Team(team) => Some(format!("the team {team} had no pause")),
     };
+    let remaining = match view {
+        Some(view) if reports => compute(move || pauses_within(&scope, &view.state)).await,
+        Some(_) | None => Ok(Vec::new()),
+    };
+    let remaining = remaining.iter().flatten().map(PauseView::from).collect();
     let state = Paused { paused: false, until: None, not_stopped: None };
-    Ok(asked.answer(StatusCode::OK, &Resumed { state, warning }))
+    Ok(asked.answer(StatusCode::OK, &Resumed { state, warning, remaining }))
+}
+
+/// Returns the first pauses that apply to a job in `scope`.
+fn pauses_within(scope: &Scope, state: &State) -> Vec<Pause> {
+    let (teams, pauses) = (state.teams(), state.pauses());
+    let mut found = BTreeSet::from([&Scope::Cluster]);
+    if let Scope::Label(_) | Scope::Team(_) = scope {
+        let jobs = state.jobs().filter(|job| scope.covers_in(teams, &job.spec));
+        found.extend(jobs.filter_map(|job| Some(&pauses.of_job(&job.spec)?.scope)));
+    }
+    let applies = |pause: &&Pause| match scope {
+        Scope::Cluster => true,
+        Scope::Job(job) => state.job(job).is_some_and(|it| pause.scope.covers_in(teams, &it.spec)),
+        Scope::Label(_) | Scope::Team(_) => found.contains(&pause.scope),
+    };
+    pauses.open().filter(applies).take(NOT_STOPPED_MAX).cloned().collect()
 }
 
 /// A pause of a job, of the jobs with a label, of a team, or without these of the whole cluster.
