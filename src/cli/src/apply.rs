@@ -9,12 +9,14 @@
 //! | `plan_text` | a plan as text for a terminal |
 //! | `export` | `cronclave export` |
 //! | `trial` | `cronclave job test` |
+//! | `validate` | `cronclave validate` |
 //! | `yaml_edit` | changes of a YAML file that keep its comments |
 
 mod export;
 mod files;
 pub(crate) mod plan_text;
 pub(crate) mod trial;
+mod validate;
 mod yaml_edit;
 
 use std::ffi::OsString;
@@ -60,6 +62,8 @@ pub(crate) enum ApplyCommand {
         #[command(flatten)]
         asking: ClusterClient,
     },
+    /// Check the jobs in files or folders; needs no cluster, and saves nothing
+    Validate(validate::ValidateArgs),
     /// Write all jobs and settings to a folder, in the form that `apply` accepts
     Export {
         #[command(flatten)]
@@ -155,6 +159,7 @@ pub(super) fn run(command: &ApplyCommand) -> Result<u8, ExitError> {
         ApplyCommand::Export { args, team, asking } => {
             export::run(args, &team.on(asking)).map(|()| 0)
         }
+        ApplyCommand::Validate(args) => validate::run(args).map(|()| 0),
         ApplyCommand::Diff { at, asking } => diff(at, asking).map(|()| 0),
         ApplyCommand::Undo { args, asking } => undo(args, asking),
     }

@@ -164,6 +164,10 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
+    pub(crate) fn of_job(job: &str) -> Self {
+        Self { job: Some(job.to_owned()), label: None, team: None }
+    }
+
     fn query(&self, asking: &ClusterClient) -> Result<Vec<(&'static str, &str)>, ExitError> {
         if self.team.is_some() && !asking.knows_parameter(("post", "/v1/pause"), "team")? {
             let text = "the server would take the whole cluster: --team needs version 0.6 there";
@@ -174,11 +178,9 @@ impl Scope {
     }
 }
 
-/// The flags of `cronclave pause`.
+/// The end and the reason of a pause.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct PauseArgs {
-    #[command(flatten)]
-    scope: Scope,
     /// End the pause after this time, such as 30min or 1h
     #[arg(long = "for", value_name = "DURATION", value_parser = NonEmptyStringValueParser::new())]
     duration: Option<String>,
@@ -190,19 +192,21 @@ pub(crate) struct PauseArgs {
     /// Reason, saved with the runs that are skipped during the pause
     #[arg(long)]
     reason: Option<String>,
-    /// Allow changes to jobs while the whole cluster is paused
-    #[arg(long)]
-    edits: bool,
 }
 
-/// Starts a pause.
-pub(crate) fn pause(args: &PauseArgs, asking: &ClusterClient) -> Result<(), ExitError> {
-    let mut query = args.scope.query(asking)?;
+/// Starts a pause. With `edits`, jobs can be changed while the cluster is paused.
+pub(crate) fn pause(
+    scope: &Scope,
+    args: &PauseArgs,
+    edits: bool,
+    asking: &ClusterClient,
+) -> Result<(), ExitError> {
+    let mut query = scope.query(asking)?;
     query.push(("report", "true"));
     query.extend(args.reason.as_deref().map(|reason| ("reason", reason)));
     query.extend(args.duration.as_deref().map(|duration| ("for", duration)));
     query.extend(args.until.as_deref().map(|time| ("until", time)));
-    if args.edits {
+    if edits {
         query.push(("edits", "true"));
     }
     let answer = asking.call(&Method::POST, &["v1", "pause"], &query, None, ANSWER_TIMEOUT)?;

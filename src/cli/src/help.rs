@@ -12,7 +12,7 @@ const OF_PROGRAM: &[Group] = &[
     ("Run", "runs running run rerun backfill"),
     ("Schedule", "schedule forecast pause resume pauses calendar limit misfire timezone"),
     ("Monitoring", "report stats events notify acknowledge"),
-    ("Job file", "import export diff undo schema"),
+    ("Job file", "validate import export diff undo schema"),
     ("Cluster", "members node init join-token leave expel key keygen"),
     ("Access", "login logout whoami token role team secret audit ca"),
     ("Recovery", "backup restore rehearse raft log"),
@@ -21,7 +21,7 @@ const OF_PROGRAM: &[Group] = &[
 const OF_JOB: &[Group] = &[
     ("Common", "create list show run logs history explain"),
     ("Editing", "edit apply enable disable toggle rename delete versions diff test"),
-    ("Run", "cancel backfill mark-done clear-history"),
+    ("Run", "pause resume cancel backfill mark-done clear-history"),
 ];
 
 /// Returns the definition of the command line, with grouped lists of commands.

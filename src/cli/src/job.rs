@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use cronclave_formats::job_definition;
 use cronclave_process::exit::ExitError;
@@ -11,6 +12,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
 pub(crate) use self::versions::changes_since;
+use crate::cluster::{self, Scope};
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, TeamFilter, plain, rows, text, warn};
 use crate::run_params::RunParams;
 use crate::terminal::{Goal, Progress, Tone, paint};
@@ -72,6 +74,20 @@ pub(crate) enum JobCommand {
         /// Why it counts as done, for the report and the audit log
         #[arg(long)]
         note: String,
+    },
+    /// Pause a job: no new runs start
+    Pause {
+        /// The name of the job
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        job: String,
+        #[command(flatten)]
+        args: cluster::PauseArgs,
+    },
+    /// End the pause of a job
+    Resume {
+        /// The name of the job
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        job: String,
     },
     /// Enable a job, so that it runs by its schedule again
     Enable {
@@ -217,6 +233,8 @@ pub(crate) fn run(
             Ok(())
         }
         JobCommand::Backfill(args) => backfill::create(args, asking),
+        JobCommand::Pause { job, args } => cluster::pause(&Scope::of_job(job), args, false, asking),
+        JobCommand::Resume { job } => cluster::resume(&Scope::of_job(job), asking),
         JobCommand::Enable { job } => enable::set_disabled(asking, job, false),
         JobCommand::Disable { job } => enable::set_disabled(asking, job, true),
         JobCommand::Toggle { job } => enable::toggle(asking, job),

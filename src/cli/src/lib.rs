@@ -34,7 +34,7 @@
 //! | `access` | `token`, `role`, `audit`, `expel` |
 //! | `join_token`, `key` | `join-token`, `key` |
 //! | `acknowledge` | `acknowledge`: the note for a problem |
-//! | `apply` | `apply`, `export`, `diff`, `undo`: the cluster as files |
+//! | `apply` | `apply`, `validate`, `export`, `diff`, `undo`: the cluster as files |
 //! | `activity` | `running`, `forecast`, `stats`, `events`, `whoami` |
 //! | `rerun` | `rerun`: runs the work that is missing in a period |
 //! | `backfill` | `job backfill`, `backfill`: runs for the scheduled times of a past period |
@@ -308,7 +308,12 @@ enum Command {
     /// Pause the whole cluster, a job, or the jobs with a label: no new runs start
     Pause {
         #[command(flatten)]
+        scope: cluster::Scope,
+        #[command(flatten)]
         args: cluster::PauseArgs,
+        /// Allow changes to jobs while the whole cluster is paused
+        #[arg(long)]
+        edits: bool,
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
@@ -366,7 +371,12 @@ enum Command {
     /// Account for each scheduled time of a period: on time, late, failed, missed, and why
     Report(report::ReportArgs),
     /// List the runs of all jobs that ended in a period, such as the failures of the last night
-    Runs(run_list::RunsArgs),
+    Runs {
+        #[command(flatten)]
+        args: run_list::RunsArgs,
+        #[command(flatten)]
+        asking: cluster_client::ClusterClient,
+    },
     /// Mark a problem as known, with a note for others
     Acknowledge(acknowledge::AcknowledgeArgs),
     /// Explain a schedule, and show its next scheduled times
@@ -474,7 +484,9 @@ fn carry_out(
         Command::JoinToken { command, asking } => join_token::run(&command, &asking),
         Command::Key { command, asking } => key::run(&command, &asking),
         Command::Expel { agent, asking } => access::expel(&agent, &asking),
-        Command::Pause { args, asking } => cluster::pause(&args, &asking),
+        Command::Pause { scope, args, edits, asking } => {
+            cluster::pause(&scope, &args, edits, &asking)
+        }
         Command::Resume { scope, asking } => cluster::resume(&scope, &asking),
         Command::Schedule { args, asking } => cluster::schedule(&args, &asking),
         Command::Token { command, asking } => access::token(&command, &asking),
@@ -484,7 +496,7 @@ fn carry_out(
         Command::Notify { command, asking } => notify::run(&command, &asking),
         Command::Audit { args, team, asking } => access::audit(&args, &team.on(&asking)),
         Command::Report(args) => report::run(&args),
-        Command::Runs(args) => run_list::run(&args),
+        Command::Runs { args, asking } => run_list::run(&args, &asking),
         Command::Acknowledge(args) => acknowledge::run(&args),
         Command::Activity(command) => activity::run(&command),
         Command::Rules(command) => rules::run(&command),

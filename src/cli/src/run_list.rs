@@ -48,12 +48,10 @@ pub(crate) struct RunsArgs {
     count: u16,
     #[command(flatten)]
     team: TeamFilter,
-    #[command(flatten)]
-    asking: ClusterClient,
 }
 
 /// Prints the runs, and warns of all that the list may lack.
-pub(crate) fn run(args: &RunsArgs) -> Result<(), ExitError> {
+pub(crate) fn run(args: &RunsArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let outcomes = if args.failed { OUTCOMES[..3].join(",") } else { args.outcome.join(",") };
     let (jobs, count) = (args.job.join(","), args.count.to_string());
     let mut query = vec![("outcome", &*outcomes), ("job", &*jobs), ("limit", &*count)];
@@ -61,9 +59,9 @@ pub(crate) fn run(args: &RunsArgs) -> Result<(), ExitError> {
     query.extend(args.label.iter().map(|label| ("label", label.as_str())));
     let optional = [("since", &args.since), ("until", &args.until), ("node", &args.node)];
     query.extend(optional.into_iter().filter_map(|(key, value)| Some((key, value.as_deref()?))));
-    let found = args.team.on(&args.asking).get(&["v1", "executions"], &query)?;
+    let found = args.team.on(asking).get(&["v1", "executions"], &query)?;
     let entries = list(&found["executions"]);
-    args.asking.show(&found, || {
+    asking.show(&found, || {
         let headings =
             ["JOB", "COUNT", "ENDED", "OUTCOME", "DURATION", "NODE", "ID", "SCHEDULED", "REASON"];
         let rows = if entries.is_empty() {
@@ -82,7 +80,7 @@ pub(crate) fn run(args: &RunsArgs) -> Result<(), ExitError> {
         ));
     }
     let more = found["executions_total"].as_u64().unwrap_or(0).saturating_sub(entries.len() as u64);
-    if more > 0 && args.asking.format() == Format::Table {
+    if more > 0 && asking.format() == Format::Table {
         complain(&format!("and {more} more: raise --count, or add a filter\n"));
     }
     Ok(())

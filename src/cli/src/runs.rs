@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list, plain, rows, table, text};
 use crate::local_time::elapsed;
 use crate::terminal::{Tone, paint};
-use crate::{complain, confirm, job};
+use crate::{complain, confirm, job, run_list};
 
 /// Maximum number of nodes that are named for one step.
 const NODES_MAX: usize = 3;
@@ -21,6 +21,8 @@ const NOTE_LEN_MAX: usize = 200;
 /// The subcommands of `cronclave run`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum RunCommand {
+    /// List the runs that ended in a period, as `cronclave runs` does
+    List(run_list::RunsArgs),
     /// Show a run with its steps, or with its executions
     Show(RunId),
     /// Cancel a run; a second cancel also ends the steps with run_on: always
@@ -101,6 +103,7 @@ pub(crate) struct Decision {
 /// Runs a subcommand of `cronclave run`.
 pub(crate) fn run(command: &RunCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     match command {
+        RunCommand::List(args) => run_list::run(args, asking),
         RunCommand::Show(run) => {
             let run = run.fetch(asking)?;
             asking.show(&run, || described(&run));

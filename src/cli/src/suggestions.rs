@@ -33,8 +33,12 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("health cluster", "status"),
     ("rollback revert", "undo"),
     ("snapshot", "backup"),
-    ("plan validate deploy", "apply"),
+    ("plan check lint verify", "validate"),
+    ("deploy", "apply"),
 ];
+
+/// Commands that act on the whole cluster if they have no arguments. A tip names only their help.
+const CLUSTER_WIDE: [&str; 5] = ["leave", "pause", "rerun", "resume", "undo"];
 
 /// Replaces the suggestion in an error about an unknown word of `args`.
 pub(super) fn improve(error: &mut Error, program: &Command, args: &[OsString]) {
@@ -60,7 +64,12 @@ pub(super) fn improve(error: &mut Error, program: &Command, args: &[OsString]) {
     if is_command {
         meant = commands(program, (parent, &path), &word.to_lowercase());
     }
-    if meant.is_empty() {
+    for tip in &mut meant {
+        if tip.split_once(' ').is_some_and(|(_, command)| CLUSTER_WIDE.contains(&command)) {
+            tip.push_str(" --help");
+        }
+    }
+    if meant.is_empty() && !(is_command && names_command(program, &word.to_lowercase())) {
         meant.extend(for_job(parent, &path, word));
     }
     error.remove(ContextKind::SuggestedSubcommand);
@@ -105,6 +114,12 @@ fn nearest<'a>(command: &'a Command, word: &str) -> Vec<&'a str> {
     let names = || command.get_subcommands().map(Command::get_name);
     let fewest = names().map(errors).fold(if word.len() > 6 { 2 } else { 1 }, usize::min);
     names().filter(|name| errors(name) == fewest).collect()
+}
+
+/// Returns whether a word is a command for jobs, here or in other tools, and so hardly a job.
+fn names_command(program: &Command, word: &str) -> bool {
+    SYNONYMS.iter().any(|(tried, _)| tried.split(' ').any(|it| it == word))
+        || program.find_subcommand("job").is_some_and(|job| job.find_subcommand(word).is_some())
 }
 
 /// Returns the command that was meant if the unknown word is the name of a job.
