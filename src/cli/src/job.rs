@@ -19,6 +19,7 @@ use crate::terminal::{Goal, Progress, Tone, paint};
 use crate::{apply, backfill};
 
 mod create;
+mod delete;
 mod edit;
 mod enable;
 mod executions;
@@ -120,6 +121,9 @@ pub(crate) enum JobCommand {
         /// Also delete all jobs that depend on it
         #[arg(long)]
         cascade: bool,
+        /// Do not ask for confirmation on a terminal
+        #[arg(long, short)]
+        yes: bool,
     },
     /// List the executions of a job, newest first
     History {
@@ -239,14 +243,7 @@ pub(crate) fn run(
         JobCommand::Disable { job } => enable::set_disabled(asking, job, true),
         JobCommand::Toggle { job } => enable::toggle(asking, job),
         JobCommand::Rename { job, name, saving } => apply::rename(job, name, saving, asking),
-        JobCommand::Delete { job, cascade } => {
-            let query: &[(&str, &str)] = if *cascade { &[("cascade", "true")] } else { &[] };
-            let path = ["v1", "jobs", job];
-            let answer =
-                asking.call(&Method::DELETE, &path, query, None, ANSWER_TIMEOUT)?.good()?;
-            asking.show(&answer.body, || format!("{job} is deleted\n"));
-            Ok(())
-        }
+        JobCommand::Delete { job, cascade, yes } => delete::run(asking, job, *cascade, *yes),
         JobCommand::History { job, execution, count, steps } => {
             lists::history(asking, job, execution.as_deref(), *count, *steps)
         }

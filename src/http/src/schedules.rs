@@ -59,6 +59,9 @@ pub(super) struct ExplainView<'a> {
     executions: Vec<ExecutionView<'a>>,
     /// Sentences about the active executions of the job, and about the last one that has ended.
     activity: Vec<String>,
+    /// Other jobs with steps that run this one or wait for it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    used_by: Vec<&'a str>,
 }
 
 /// `GET /v1/jobs/:job/explain?at=`: explains why the job ran or did not run at a time. The default
@@ -94,7 +97,9 @@ pub(super) async fn explain(
     let members = fetch_members(&asked, until).await?.into_iter();
     let silent = members.filter(|member| member.status == MemberStatus::Failed);
     let silent: Vec<_> = silent.map(|member| member.name).collect();
+    let users = view.state.jobs_linking(&name).filter(|it| it.name != name);
     Ok(asked.answer_read(&ExplainView {
+        used_by: users.map(|it| it.name.as_str()).collect(),
         activity: explain::activity(&view.state, job, &page.rows, &silent, now),
         job: name.as_str(),
         at: at.to_string(),

@@ -76,7 +76,8 @@ impl State {
     }
 
     /// Returns the jobs with steps that run `job` or wait for it.
-    pub(crate) fn jobs_linking(&self, job: &JobName) -> impl Iterator<Item = &Arc<JobSpec>> {
+    #[doc(hidden)]
+    pub fn jobs_linking(&self, job: &JobName) -> impl Iterator<Item = &Arc<JobSpec>> {
         self.flows.linked_by(job).filter_map(|it| Some(&self.job(it)?.spec))
     }
 }
