@@ -9,6 +9,7 @@ mod server_storage;
 mod signals;
 mod sockets;
 mod supervision;
+mod waiting;
 mod zone_rules;
 
 use std::io::Read;
@@ -63,6 +64,7 @@ use tokio::task::JoinSet;
 use self::disk_space::{FULL_PAUSE, StepError, keep_filled, with_space};
 use self::signals::{Signals, Stop, patience};
 use self::sockets::{HttpServers, Sockets};
+use self::waiting::Waiting;
 use crate::call_batches::Busy;
 use crate::node_io::{End, InputChannels, ServerStorage, TokioWorld};
 
@@ -137,7 +139,8 @@ async fn live(
 ) -> Result<Life, ExitError> {
     let sockets = Sockets::bind(config).await?;
     let reserve = Reserve::of(&config.data_dir);
-    let started = open_data(config, &reserve, &mut signals, damage).await?;
+    let mut waiting = Waiting::new(&mut signals, &sockets.http, workers);
+    let started = open_data(config, &reserve, &mut waiting, damage).await?;
     let (counters, entries) = (started.log.counters(), started.log.reader());
     let (disk_done, disk) = mpsc::channel(QUEUE_LEN_MAX);
     let (net_events, net) = mpsc::channel(QUEUE_LEN_MAX);
@@ -149,12 +152,12 @@ async fn live(
     let (kept, dir, to) = (config.history, &started, &control_in);
     let start = move || server_storage::start(dir, kept, &archive_events, &snapshot_events, to);
     let start = move || config.server.then(&start).transpose();
-    let storage = with_space(&reserve, &mut signals, start).await?;
+    let storage = with_space(&reserve, &mut waiting, start).await?;
     let _scrubbing = server_storage::scrub(config, &started, storage.as_ref(), &control_in)?;
     let Started { mut data, recovered, log, .. } = started;
     let writer = start_disk(log, disk_done)?;
     let history = storage.as_ref().and_then(|storage| storage.archive.found());
-    let trust = credentials::open(config, sockets.peers.dialer(), &mut signals).await?;
+    let trust = credentials::open(config, sockets.peers.dialer(), &mut waiting).await?;
     let (node, feed) = (Client::new(calls_in), Feed::default());
     let (key_tasks, _working) = credentials::start(config, &trust, (&node, &control_in), workers);
     let resources = Arc::new(resources(config, &trust, storage.as_ref())?);
@@ -164,7 +167,7 @@ async fn live(
     let executor = executor(config, &data, terms, exec_events, workers).await;
     let inputs = InputChannels { disk, archive, snapshots, net, exec, calls, control };
     let world = TokioWorld::new(inputs, links, writer, storage, executor.clone(), counters.clone());
-    let auth = Arc::new(with_space(&reserve, &mut signals, || http_auth(config, &data)).await?);
+    let auth = Arc::new(with_space(&reserve, &mut waiting, || http_auth(config, &data)).await?);
     let notifier = notifier(config, vault.clone(), node.clone(), control_in.clone(), workers)?;
     let mut world = world
         .with_workers(Arc::clone(busy))
@@ -180,10 +183,12 @@ async fn live(
     let node_config = node_config(config, &data, known);
     tell_start(config, &node_config, &data);
     let (now, policy) = (World::now(&mut world), policy(config, &data, &executor));
-    let offer = policy.zone_rules.clone().map(|rules| (node.clone(), rules));
-    let state = with_space(&reserve, &mut signals, || Ok(data.state_of(&recovered)?)).await?;
+    let offer = |rules| zone_rules::keep_offering(node.clone(), config.node_name.clone(), rules);
+    let offer = policy.zone_rules.clone().map(offer);
+    let state = with_space(&reserve, &mut waiting, || Ok(data.state_of(&recovered)?)).await?;
     let mut machine = boot(node_config, recovered, state, history, entries, policy, now)?;
     let tls = https::acceptor(config, &trust, resources.https.clone())?;
+    drop(waiting);
     sockets.http.publish(config);
     let servers = HttpServers::start(sockets.http, tls, entry, node, http, workers);
     // Dropping this set aborts all its tasks.
@@ -191,9 +196,7 @@ async fn live(
     reports.spawn_on(keep_filled(reserve), workers);
     reports.spawn_on(unconfined, workers);
     reports.spawn_on(advertised_name::follow(config.clone(), control_in.clone()), workers);
-    if let Some((node, rules)) = offer {
-        reports.spawn_on(zone_rules::keep_offering(node, config.node_name.clone(), rules), workers);
-    }
+    let _offering = offer.map(|offer| reports.spawn_on(offer, workers));
     // Signal handlers for a next incarnation. They record signals from here on, so that none is
     // missed.
     let (next, keys, cert) = (Signals::new()?, Arc::clone(&trust), resources.https.clone());
@@ -214,7 +217,7 @@ async fn live(
 async fn open_data(
     config: &AgentConfig,
     reserve: &Reserve,
-    signals: &mut Signals,
+    waiting: &mut Waiting<'_>,
     earlier_damage: u64,
 ) -> Result<Started, ExitError> {
     recover_if_told(config)?;
@@ -227,7 +230,7 @@ async fn open_data(
             error: open_error(config, error),
         })
     };
-    let started = with_space(reserve, signals, open).await?;
+    let started = with_space(reserve, waiting, open).await?;
     started.data.count_damage(earlier_damage);
     Ok(started)
 }

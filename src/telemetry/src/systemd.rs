@@ -9,7 +9,8 @@ use cronclave_core::node::problems::{Problem, Voters};
 use cronclave_core::node::request::NodeStatus;
 use cronclave_formats::wording::{counted, servers_answer};
 use sd_notify::NotifyState;
-use tokio::time::sleep;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use super::{Observed, members, problems, status};
 
@@ -21,21 +22,40 @@ pub async fn report(Observed { node, resources, .. }: Observed) {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return;
     }
-    // A third of the limit, so that a late report does not get a working node restarted.
-    let watch = sd_notify::watchdog_enabled().map(|limit| limit / 3);
-    let interval = watch.map_or(INTERVAL, |watch| watch.min(INTERVAL));
     loop {
         if let (Some(status), Some(members)) = (status(&node).await, members(&node).await) {
             let found = problems(&node, &status, &members, &resources).await;
             let told = tell(&status, &found);
             let stage = if status.is_stopping { NotifyState::Stopping } else { NotifyState::Ready };
-            let state = [stage, NotifyState::Status(&told), NotifyState::Watchdog];
-            if let Err(error) = sd_notify::notify(&state) {
-                tracing::debug!(%error, "cannot notify systemd");
-            }
+            notify(stage, &told);
         }
-        sleep(interval).await;
+        sleep(interval()).await;
     }
+}
+
+/// Reports a node that waits before it can start, with the reason, until the sender is dropped.
+pub async fn report_waiting(mut reason: watch::Receiver<String>) {
+    loop {
+        // A line break would begin another variable.
+        notify(NotifyState::Ready, &reason.borrow_and_update().replace('\n', " "));
+        if let Ok(Err(_)) = timeout(interval(), reason.changed()).await {
+            return;
+        }
+    }
+}
+
+fn notify(stage: NotifyState<'_>, status: &str) {
+    if let Err(error) =
+        sd_notify::notify(&[stage, NotifyState::Status(status), NotifyState::Watchdog])
+    {
+        tracing::debug!(%error, "cannot notify systemd");
+    }
+}
+
+fn interval() -> Duration {
+    // A third of the limit, so that a late report does not get a working node restarted.
+    let watch = sd_notify::watchdog_enabled().map(|limit| limit / 3);
+    watch.map_or(INTERVAL, |watch| watch.min(INTERVAL))
 }
 
 /// Describes the status of the node briefly.

@@ -20,9 +20,8 @@ use cronclave_scheduler::state::trust::TrustChange;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
-use super::signals::Signals;
+use super::waiting::Waiting;
 
 /// First and longest pause before a new node asks the servers again.
 const JOIN_PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -39,7 +38,7 @@ const SECRETS_AT_ONCE: usize = 100;
 pub(super) async fn open(
     config: &AgentConfig,
     dialer: Option<Arc<Dialer>>,
-    signals: &mut Signals,
+    waiting: &mut Waiting<'_>,
 ) -> Result<Arc<Trust>, ExitError> {
     let node = (&config.node_name, if config.server { Role::Server } else { Role::Agent });
     let settings = (&config.trust, config.integrations().second_key.as_ref());
@@ -58,7 +57,7 @@ pub(super) async fn open(
             if reason != logged {
                 tracing::warn!("this node waits to join: {reason}");
             }
-            if timeout(pause, signals.stop()).await.is_ok() {
+            if waiting.pause(pause, format!("waits to join: {reason}")).await {
                 return Err(ExitError::Environment(reason));
             }
             (hosts, pause, logged) =

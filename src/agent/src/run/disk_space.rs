@@ -7,7 +7,7 @@ use cronclave_disk::history::ArchiveError;
 use cronclave_disk::{DataDirError, Reserve, is_full};
 use cronclave_process::exit::ExitError;
 
-use super::signals::Signals;
+use super::waiting::Waiting;
 
 /// Pause before something is tried again for which the disk had no space.
 pub(super) const FULL_PAUSE: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ impl From<ArchiveError> for StepError {
 /// the reserve, and after that until there is space or the node is told to stop.
 pub(super) async fn with_space<T>(
     reserve: &Reserve,
-    signals: &mut Signals,
+    waiting: &mut Waiting<'_>,
     mut step: impl FnMut() -> Result<T, StepError>,
 ) -> Result<T, ExitError> {
     let mut has_warned = false;
@@ -62,7 +62,7 @@ pub(super) async fn with_space<T>(
         if !std::mem::replace(&mut has_warned, true) {
             tracing::warn!(%error, "the disk is full: this node starts as soon as there is space");
         }
-        if tokio::time::timeout(FULL_PAUSE, signals.stop()).await.is_ok() {
+        if waiting.pause(FULL_PAUSE, format!("waits for disk space: {error}")).await {
             return Err(error);
         }
     }

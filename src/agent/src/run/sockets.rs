@@ -46,6 +46,8 @@ pub(super) struct HttpSockets {
     api: Option<StdListener>,
     /// Listener for `/metrics` alone, for agents too.
     metrics: Option<StdListener>,
+    /// Whether the API is served without TLS, and so needs no certificate.
+    is_api_plain: bool,
 }
 
 impl Sockets {
@@ -68,7 +70,8 @@ impl Sockets {
                 introduce(addr);
             }
         }
-        Ok(Self { peers, http: HttpSockets { api, metrics } })
+        let is_api_plain = https::scheme(config) == "http";
+        Ok(Self { peers, http: HttpSockets { api, metrics, is_api_plain } })
     }
 }
 
@@ -180,6 +183,16 @@ impl HttpServers {
             workers.spawn(serve(listener, router, stopped, tls))
         });
         Self { stop, tasks: [api, metrics].into_iter().flatten().collect() }
+    }
+
+    /// Serves `router` on the listeners without TLS, until the result is dropped.
+    pub(super) fn stand_in(sockets: &HttpSockets, router: &axum::Router, workers: &Handle) -> Self {
+        let (stop, stopped) = watch::channel(false);
+        let api = if sockets.is_api_plain { sockets.api.as_ref() } else { None };
+        let copies = sockets.metrics.iter().chain(api).flat_map(StdListener::try_clone);
+        let tasks =
+            copies.map(|it| workers.spawn(serve(it, router.clone(), stopped.clone(), None)));
+        Self { stop, tasks: tasks.collect() }
     }
 
     /// Accepts no more connections, and waits until the listeners have ended.
