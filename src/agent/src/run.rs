@@ -1,6 +1,7 @@
 //! Runs a node in production, from reading its data directory to shutdown.
 
 mod advertised_name;
+mod background;
 mod confinement;
 mod credentials;
 mod disk_space;
@@ -38,7 +39,6 @@ use cronclave_disk::{
 use cronclave_exec as exec;
 use cronclave_exec::{Engine, ExecEvent, Executor, PluginDirs, Secrets, Terms};
 use cronclave_handle::client::{Client, QUEUE_LEN_MAX};
-use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_handle::event_feed::Feed;
 use cronclave_handle::http_auth::HttpAuth;
 use cronclave_http::HttpConfig;
@@ -52,15 +52,13 @@ use cronclave_process::{inherited_state, process_limits, unused_signals};
 use cronclave_providers::aws::AwsConfig;
 use cronclave_providers::kube::Kube;
 use cronclave_providers::oidc::Provider;
+use cronclave_telemetry::Observed;
 use cronclave_telemetry::limited_resources::{HistorySize, LimitedResources};
-#[cfg(feature = "grpc")]
-use cronclave_telemetry::traces;
-use cronclave_telemetry::{Observed, TelemetryConfig, statsd, systemd};
 use rand::RngExt;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
+use self::background::Background;
 use self::disk_space::{FULL_PAUSE, StepError, keep_filled, with_space};
 use self::signals::{Signals, Stop, patience};
 use self::sockets::{HttpServers, Sockets};
@@ -191,12 +189,11 @@ async fn live(
     drop(waiting);
     sockets.http.publish(config);
     let servers = HttpServers::start(sockets.http, tls, entry, node, http, workers);
-    // Dropping this set aborts all its tasks.
-    let mut reports = report_to_others(config, observed, workers);
-    reports.spawn_on(keep_filled(reserve), workers);
-    reports.spawn_on(unconfined, workers);
-    reports.spawn_on(advertised_name::follow(config.clone(), control_in.clone()), workers);
-    let _offering = offer.map(|offer| reports.spawn_on(offer, workers));
+    let mut tasks = Background::report_to_others(config, observed, workers);
+    tasks.spawn(keep_filled(reserve));
+    tasks.spawn(unconfined);
+    tasks.spawn(advertised_name::follow(config.clone(), control_in.clone()));
+    offer.into_iter().for_each(|offer| tasks.spawn(offer));
     // Signal handlers for a next incarnation. They record signals from here on, so that none is
     // missed.
     let (next, keys, cert) = (Signals::new()?, Arc::clone(&trust), resources.https.clone());
@@ -205,8 +202,7 @@ async fn live(
     let end = drive(&mut machine, &mut world, &mut data, &trust).await;
     drop(first);
     servers.end().await;
-    drop(reports);
-    world.close().await;
+    tokio::join!(tasks.end(), world.close());
     watcher.abort();
     // A watcher that is aborted here has seen no second signal.
     what_follows(end, watcher.await.unwrap_or(Stop::Patient), data, next)
@@ -241,31 +237,6 @@ fn tell_rejoin(reason: &str, aside: &std::path::Path) {
         kept = %aside.display(),
         "this node rejoins as a new one, and fetches its data from the other servers"
     );
-}
-
-/// Starts the tasks that report to other systems: the service manager, statsd, and a trace
-/// collector.
-fn report_to_others(config: &AgentConfig, observed: Observed, workers: &Handle) -> JoinSet<()> {
-    let mut tasks = JoinSet::new();
-    let TelemetryConfig { has_dkron_names, statsd, traces, .. } = &config.services.telemetry;
-    if *has_dkron_names {
-        DKRON.enable();
-    }
-    tasks.spawn_on(systemd::report(observed.clone()), workers);
-    if !statsd.is_empty() {
-        let sent = statsd::report(observed.clone(), statsd.clone(), *has_dkron_names);
-        tasks.spawn_on(sent, workers);
-    }
-    if let Some(endpoint) = traces.clone().filter(|_| config.server) {
-        #[cfg(feature = "grpc")]
-        tasks.spawn_on(traces::export(observed.node, observed.feed, endpoint), workers);
-        #[cfg(not(feature = "grpc"))]
-        tracing::warn!(
-            endpoint,
-            "traces are not sent, because this program was built without gRPC"
-        );
-    }
-    tasks
 }
 
 fn tell_start(config: &AgentConfig, node: &NodeConfig, data: &DataDir) {

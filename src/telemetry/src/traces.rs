@@ -24,7 +24,7 @@ use opentelemetry_proto::tonic::trace::v1::span::{Event as Moment, Link, SpanKin
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::otlp::Collector;
@@ -45,10 +45,20 @@ const SERVICE: &str = "OTEL_SERVICE_NAME";
 /// Exports all runs that end while `node` is the leader to `endpoint`, for ever. The future is
 /// boxed, so that the gRPC client is compiled in this crate and not in the caller's.
 pub fn export(node: Client, feed: Feed, endpoint: String) -> BoxFuture<'static, ()> {
-    Box::pin(export_runs(node, feed, endpoint))
+    export_until(node, feed, endpoint, watch::channel(()).1)
 }
 
-async fn export_runs(node: Client, feed: Feed, endpoint: String) {
+/// As [`export`], until `stop` changes. Then it sends what it has gathered, and drops `stop`.
+pub fn export_until(
+    node: Client,
+    feed: Feed,
+    endpoint: String,
+    stop: watch::Receiver<()>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(export_runs(node, feed, endpoint, stop))
+}
+
+async fn export_runs(node: Client, feed: Feed, endpoint: String, mut stop: watch::Receiver<()>) {
     let collector = Collector::new(&endpoint, |name| std::env::var(name).ok());
     let endpoint = without_password(&endpoint);
     let endpoint = endpoint.as_ref();
@@ -64,11 +74,16 @@ async fn export_runs(node: Client, feed: Feed, endpoint: String) {
             }
         }
     };
-    tokio::join!(gather(node, feed, queue), send);
+    tokio::join!(gather(node, feed, queue, &mut stop), send);
 }
 
 /// Turns the events of a node into messages with spans.
-async fn gather(node: Client, feed: Feed, queue: mpsc::Sender<ExportTraceServiceRequest>) {
+async fn gather(
+    node: Client,
+    feed: Feed,
+    queue: mpsc::Sender<ExportTraceServiceRequest>,
+    stop: &mut watch::Receiver<()>,
+) {
     let (mut events, mut calls) = (feed.listen(None).next, feed.calls());
     let (mut own, mut cluster, mut leads) = (String::new(), None, false);
     if let Some(status) = status(&node).await {
@@ -78,6 +93,8 @@ async fn gather(node: Client, feed: Feed, queue: mpsc::Sender<ExportTraceService
     loop {
         let due = until.unwrap_or_else(|| Instant::now() + GATHERED_FOR);
         let told = tokio::select! {
+            // The last events come before the stop.
+            biased;
             told = events.recv() => Some(told),
             Ok(called) = calls.recv() => {
                 if cluster.is_none() {
@@ -86,6 +103,7 @@ async fn gather(node: Client, feed: Feed, queue: mpsc::Sender<ExportTraceService
                 spans.extend(cluster.map(|cluster| call(cluster, &called)));
                 None
             }
+            Ok(()) = stop.changed() => break,
             () = sleep_until(due) => None,
         };
         match told {
@@ -105,7 +123,7 @@ async fn gather(node: Client, feed: Feed, queue: mpsc::Sender<ExportTraceService
             Some(Err(RecvError::Lagged(count))) => {
                 tracing::warn!(count, "too many events: the traces of some runs are missing");
             }
-            Some(Err(RecvError::Closed)) => return,
+            Some(Err(RecvError::Closed)) => break,
             None => {}
         }
         if spans.is_empty() {
@@ -121,6 +139,10 @@ async fn gather(node: Client, feed: Feed, queue: mpsc::Sender<ExportTraceService
         } else if until.is_none() {
             until = Some(Instant::now() + GATHERED_FOR);
         }
+    }
+    if !spans.is_empty() {
+        // The receiver lives as long as this sender.
+        let _ = queue.send(request(&own, spans)).await;
     }
 }
 
