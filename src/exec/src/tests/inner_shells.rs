@@ -27,6 +27,7 @@ const SAFE: &[&str] = &[
     "w=VALUE; eval 'printf %s \"$w\"' > got",
     "again() { \"$@\"; }; again printf %s VALUE > got",
     "p=printf; $p %s VALUE > got",
+    "retry() { shift; \"$@\"; }; retry 3 printf %s VALUE > got",
 ];
 
 /// Commands that run the word `VALUE`.
@@ -183,6 +184,18 @@ fn programs_are_told_apart_by_what_they_run() {
         ("PY=/usr/bin/python3; $PY load.py VALUE", false),
         ("awk -F , '/VALUE/' a", true),
         ("a=VALUE; [[ -f b || $a = c ]]", true),
+        ("sed -i.bak s/a/VALUE/ b", true),
+        ("docker exec web sed -e p -e s/a/VALUE/", true),
+        ("make report TITLE=VALUE", true),
+        ("poetry run python3 <<END\nprint('VALUE')\nEND", true),
+        ("retry() { shift; \"$@\"; }; retry 3 VALUE a", true),
+        ("sshpass -e ssh host load VALUE", true),
+        ("nsenter -t 1 -u sh -c \"load VALUE\"", true),
+        ("echo VALUE > a; cp a b; sh b", true),
+        ("sed -i s/a/b/ VALUE; make -C VALUE all; cp VALUE app; /opt/run", false),
+        ("cd /opt; cp VALUE app; /opt/app", true),
+        ("useradd -s /bin/bash -c VALUE ada; journalctl -u ssh -S VALUE", false),
+        ("report --country sh --lang python --title VALUE", false),
         ("alias a=eval\na VALUE", true),
         ("load VALUE\necho 'open", true),
         ("[[ -f b || -f VALUE ]] &> log", false),

@@ -106,6 +106,8 @@ struct Flow {
     /// Texts that are not yet known to be scripts, and that would matter as such.
     texts: Vec<(Node, String)>,
     indirect: Vec<IndirectCall>,
+    /// The number of parameters that `shift` has removed so far, by scope.
+    shifts: BTreeMap<Node, usize>,
     depth: usize,
     followed_len: usize,
     is_unclear: bool,

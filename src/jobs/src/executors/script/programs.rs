@@ -20,8 +20,11 @@ pub(super) enum Runner {
     Copy,
     /// It runs the value of an option, a file, or its input.
     Interpreter(&'static Options),
-    /// Its first operand is code, and so is the value of `-e`.
-    Awk,
+    /// Its first operand is code, and so is the value of `-e`: awk and sed. With the options that
+    /// have a value.
+    Filter(&'static str),
+    /// It expands its arguments, and passes them to a shell.
+    Make,
 }
 
 impl Runner {
@@ -43,7 +46,11 @@ impl Runner {
             "at" | "batch" | "crontab" => Self::Input,
             "." | "source" => Self::Source,
             "scp" | "rsync" => Self::Copy,
-            "awk" | "gawk" | "mawk" => Self::Awk,
+            "awk" | "gawk" | "mawk" => {
+                Self::Filter("FilvW --assign --field-separator --include --load")
+            }
+            "sed" | "gsed" => Self::Filter("l --line-length"),
+            "make" | "gmake" => Self::Make,
             _ => match name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.') {
                 "python" => Self::Interpreter(&PYTHON),
                 "perl" => Self::Interpreter(&PERL),
@@ -57,14 +64,31 @@ impl Runner {
 
     /// Returns whether an argument of an unknown program, as in `docker exec web sh`, is taken for
     /// a program that runs code. Names such as `eval` and `watch` are ordinary subcommands there.
-    pub(super) fn is_unmistakable(name: &str, next: &str) -> bool {
+    /// The words `before` and after it show if it is only a name, as in `journalctl -u ssh`.
+    pub(super) fn is_unmistakable(before: &str, name: &str, next: &str) -> bool {
+        let long_option = next.strip_prefix("--").filter(|it| !it.is_empty());
         match Self::of(name) {
-            Some(Self::Shell) => true,
-            Some(Self::Interpreter(..)) => next.starts_with('-'),
-            Some(_) | None => is_among(name, "ssh autossh su runuser flock xargs"),
+            Some(Self::Shell) => {
+                !is_among(before, "-s --shell")
+                    && long_option.is_none_or(|it| is_among(it, OF_SHELLS))
+            }
+            Some(Self::Interpreter(options)) if *options == PYTHON && long_option.is_some() => {
+                false
+            }
+            // Without arguments it runs its input.
+            Some(Self::Interpreter(_)) => next.is_empty() || next.starts_with('-'),
+            Some(Self::Filter(_) | Self::Make) => !before.is_empty(),
+            _ if is_among(name, "ssh autossh") => {
+                long_option.is_none() && !is_among(before, "-c -u --connection --unit")
+            }
+            Some(_) | None => is_among(name, "su runuser flock xargs"),
         }
     }
 }
+
+/// The long options of Bash.
+const OF_SHELLS: &str =
+    "debug debugger init-file login noediting noprofile norc posix rcfile restricted verbose";
 
 /// The options of an interpreter.
 #[derive(Debug, PartialEq, Eq)]
@@ -116,8 +140,9 @@ impl Options {
 }
 
 /// Programs that never start one of their arguments.
-pub(super) const HARMLESS: &str = ": [ [[ cat cd chmod chown cp curl echo egrep grep jq ln logger \
-    ls mkdir mv pgrep pkill printf rm sed service systemctl tee test touch type wc which";
+pub(super) const HARMLESS: &str = ": [ [[ cat cd chmod chown cp curl echo egrep fail2ban-client \
+    grep jq ln logger ls mkdir mv pgrep pkill printf rm service systemctl tee test touch type ufw \
+    wc which";
 
 /// Programs that write their input or their arguments to a file that an argument names.
 pub(super) const WRITERS: &str = "cp dd install ln mv sed sponge tee";
@@ -214,10 +239,8 @@ pub(super) fn after_shell_options(words: &[&str]) -> usize {
 /// Returns whether `words` begin with options that Bash or Dash would accept, up to a `-c`.
 pub(in crate::executors) fn may_be_for_shell(words: &[&str]) -> bool {
     const SHORT: &str = "aBbCcEefHhIiklmnOoPprsTtuVvx";
-    const LONG: &str =
-        "debug debugger init-file login noediting noprofile norc posix rcfile restricted verbose";
     let is_known = |option: &&&str| match option.strip_prefix("--") {
-        Some(name) => is_among(name, LONG),
+        Some(name) => is_among(name, OF_SHELLS),
         None => option[1..].chars().all(|letter| SHORT.contains(letter)),
     };
     let options = words[..after_shell_options(words)].iter().filter(|it| it.starts_with('-'));

@@ -8,6 +8,9 @@ use crate::executors::script::programs::{
 };
 use crate::executors::script::syntax::leading_name;
 
+/// After more shifts, any parameter counts as the first one.
+const SHIFTS_MAX: usize = 9;
+
 /// A simple command.
 #[derive(Clone, Copy)]
 struct Call<'a> {
@@ -50,12 +53,16 @@ impl Flow {
     fn pass_data(&mut self, Call { name, arguments, context, .. }: Call<'_>) -> Node {
         let data = self.graph.join(arguments.iter().map(|it| it.node));
         if !is_among(name, "echo printf date mktemp wc") {
-            self.graph.link(context.input, data);
+            // These write the content of a file, and not its name.
+            let copies = is_among(name, "cp install ln mv");
+            let content = arguments.iter().filter(|it| !copies || it.placeholders.is_empty());
+            let content = self.graph.join(content.map(|it| it.node).chain([context.input]));
+            self.graph.link(content, data);
             for argument in arguments {
                 let file = self.file(&argument.text);
-                self.graph.link(file, data);
+                self.graph.link(file, content);
                 if is_among(name, WRITERS) {
-                    self.graph.link(data, file);
+                    self.graph.link(content, file);
                 }
             }
         }
@@ -66,7 +73,7 @@ impl Flow {
     /// Follows the first word, which may name a function, a file of the script, or a variable.
     fn start(&mut self, program: &Argument, data: Node, call: Call<'_>) {
         let Call { name, arguments, context, .. } = call;
-        let first = if name == "${@}" { self.variable("1", context) } else { program.node };
+        let first = if name == "${@}" { self.first_parameter(context.scope) } else { program.node };
         self.sink(first, Danger::Program);
         let function = self.function(name);
         self.bind(arguments, 1, function.scope);
@@ -79,11 +86,25 @@ impl Flow {
         }
         if name.contains('$') {
             let data = self.graph.join([data, program.expansions]);
-            let names_file =
-                call.texts.first().is_some_and(|it| !it.starts_with('-') || *it == "-m");
+            let names_file = call
+                .texts
+                .iter()
+                .find(|it| !is_among(it, "-m -u"))
+                .is_some_and(|it| !it.starts_with('-'));
             let program = program.clone();
             self.indirect.push(IndirectCall { program, data, names_file, context: function });
         }
+    }
+
+    /// Returns the parameters that can be the first one after the `shift` commands so far.
+    fn first_parameter(&mut self, scope: Node) -> Node {
+        let shifts = self.shifts.get(&scope).copied().unwrap_or(0);
+        if shifts > SHIFTS_MAX {
+            return self.graph.named(Name::Parameters(scope));
+        }
+        let all = (1..=1 + shifts).map(|at| self.graph.named(Name::Parameter(scope, at)));
+        let all = Vec::from_iter(all);
+        self.graph.join(all)
     }
 
     /// Makes arguments the parameters of a scope, from the position `first` on.
@@ -91,9 +112,10 @@ impl Flow {
         let mut is_shifted = false;
         for (position, argument) in (first..).zip(arguments) {
             is_shifted |= argument.splits;
-            let name =
-                if is_shifted { Name::Shifted(scope) } else { Name::Parameter(scope, position) };
-            self.graph.store(argument.node, name);
+            if is_shifted {
+                self.graph.store(argument.node, Name::Shifted(scope));
+            }
+            self.graph.store(argument.node, Name::Parameter(scope, position));
             self.graph.store(argument.node, Name::Parameters(scope));
         }
     }
@@ -105,6 +127,8 @@ impl Flow {
             "alias" => self.is_unclear = true,
             "set" => self.bind(&arguments[after_shell_options(texts)..], 1, context.scope),
             "shift" => {
+                let count = texts.first().map_or(1, |it| it.parse().unwrap_or(u8::MAX));
+                *self.shifts.entry(context.scope).or_default() += usize::from(count);
                 let all = self.variable("@", context);
                 self.graph.store(all, Name::Shifted(context.scope));
             }
@@ -155,7 +179,7 @@ impl Flow {
         let is_program = |at: &usize| {
             let next = texts.get(at + 1).unwrap_or(&"");
             let may_be_shell = texts[*at].starts_with('$') && *next == "-c";
-            Runner::is_unmistakable(base_name(texts[*at]), next)
+            Runner::is_unmistakable(texts[..*at].last().unwrap_or(&""), base_name(texts[*at]), next)
                 || (may_be_shell && texts[*at].contains("SH"))
         };
         let Some(mut at) = known.or_else(|| (0..texts.len()).find(is_program)) else { return };
@@ -233,15 +257,24 @@ impl Flow {
                 }
             }
             Runner::Interpreter(options) => self.interpreter(options, call),
-            Runner::Awk => {
-                let valued = "FilvW --assign --field-separator --include --load";
+            Runner::Filter(valued) => {
                 let first = after_options(texts, valued, 0);
+                let is_option = |it: &str| is_among(it, "-e -Ee -ne -re --expression --source");
                 for (at, text) in texts.iter().enumerate() {
-                    let is_attached = text.starts_with("-e") || text.starts_with("--source=");
-                    if at == first || is_attached || matches!(texts[..at], [.., "-e" | "--source"])
+                    let is_attached =
+                        ["-e", "--expression=", "--source="].iter().any(|it| text.starts_with(it));
+                    if at == first
+                        || is_attached
+                        || texts[..at].last().is_some_and(|it| is_option(it))
                     {
                         self.sink(arguments[at].node, danger());
                     }
+                }
+            }
+            Runner::Make => {
+                let all = arguments.iter().zip([""].iter().chain(texts));
+                for (argument, _) in all.filter(|(_, before)| !is_among(before, "-C --directory")) {
+                    self.sink(argument.node, danger());
                 }
             }
         }
