@@ -89,6 +89,16 @@ fn job() -> Value {
     job
 }
 
+/// Returns the schemas of the fields that a job can have in a request, but not in an answer.
+pub fn short_forms() -> Vec<(String, Value)> {
+    let (mut all, shown) = (job(), fields_of::<JobView<'_>>());
+    let fields = all["properties"].as_object_mut().map(std::mem::take).unwrap_or_default();
+    fields
+        .into_iter()
+        .filter(|(name, _)| shown.get(name).is_none() && name != RENAMED_FROM)
+        .collect()
+}
+
 /// Adds the synonyms of these fields, and the settings that need no `executor_config`.
 fn add_short_forms(fields: &mut Value) {
     let count = json!({ "type": ["integer", "string", "null"], "examples": [1, "all"] });
@@ -297,7 +307,8 @@ fn executor_setting(field: &Field) -> Value {
     let mut schema = match field.kind {
         _ if matches!(field.name, "timeout" | "kill_grace") => duration(),
         _ if matches!(field.name, "env" | "headers") => {
-            json!({ "type": ["object", "array", "string", "null"], "additionalProperties": text() })
+            json!({ "type": ["object", "array", "string", "null"], "items": {},
+                    "additionalProperties": text() })
         }
         _ if matches!(field.name, "allowed_exitcodes" | "expectCode" | "volumes") => {
             json!({ "type": ["array", "integer", "string", "null"] })

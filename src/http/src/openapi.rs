@@ -5,9 +5,11 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter};
 use cronclave_formats::cluster_file::ClusterFile;
+use cronclave_formats::job_schema;
 use cronclave_jobs::jobs::access::Rank;
 use cronclave_scheduler::view::JobView;
 use schemars::generate::SchemaSettings;
+use schemars::transform::{ReplaceBoolSchemas, Transform};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
@@ -23,7 +25,16 @@ const SCHEMAS: &str = "/components/schemas";
 type Schema = fn(&mut SchemaGenerator) -> Value;
 
 fn schema<T: JsonSchema>(generator: &mut SchemaGenerator) -> Value {
-    generator.subschema_for::<T>().to_value()
+    let mut schema = generator.subschema_for::<T>();
+    without_booleans().transform(&mut schema);
+    schema.to_value()
+}
+
+/// Writes the schema of any value as `{}`. Generators of clients reject `true`.
+fn without_booleans() -> ReplaceBoolSchemas {
+    let mut transform = ReplaceBoolSchemas::default();
+    transform.skip_additional_properties = true;
+    transform
 }
 
 /// An API call with its handler and description.
@@ -234,6 +245,9 @@ fn written_job(generator: &mut SchemaGenerator) -> Value {
             }
         }
     }
+    for (name, schema) in job_schema::short_forms() {
+        job["properties"][name] = schema;
+    }
     job["required"] = json!(["name"]);
     job["title"] = json!("Job, as in requests");
     job
@@ -369,6 +383,7 @@ pub(super) async fn document(asked: ApiCall) -> Response {
 
 fn openapi(calls: Vec<Call>, version: &str) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|it| it.definitions_path = SCHEMAS.into());
+    let settings = settings.with_transform(without_booleans());
     // A request may leave out optional fields, which an answer has as `null`.
     let mut requests = settings.clone().for_deserialize().into_generator();
     // An export has the form of a request.

@@ -11,6 +11,11 @@ async fn each_call_is_described_with_what_it_takes_and_gives() {
     let bench = Bench::start().await;
     let api = bench.get("/v1/openapi.json").await.json();
     assert_eq!(api["openapi"], "3.1.0");
+    for boolean in ["\"schema\":true", "\"items\":true"] {
+        assert!(!api.to_string().contains(boolean), "generators of clients reject {boolean}");
+    }
+    let job = &api["paths"]["/v1/jobs"]["post"]["requestBody"]["content"]["application/json"];
+    assert!(["command", "nodes"].iter().all(|it| job["schema"]["properties"][it].is_object()));
     let mut names = BTreeSet::new();
     for (path, calls) in api["paths"].as_object().unwrap() {
         for (method, call) in calls.as_object().unwrap() {
