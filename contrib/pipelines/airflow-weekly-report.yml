@@ -8,12 +8,12 @@
 #   cronclave job test airflow-weekly-report.yml --job spark-job --param program=hardware --param since=2026-12-21 --fail submit --expect delete=succeeded
 name: daily-pings
 schedule: 0 1 * * *
-tags: { role: "cronclave:1" }
+nodes: 1
 command: deduplicate --day ${run:previous_date}
 ---
 name: daily-clients
 schedule: 0 2 * * *
-tags: { role: "cronclave:1" }
+nodes: 1
 command: summarize --day ${run:previous_date}
 ---
 name: spark-job

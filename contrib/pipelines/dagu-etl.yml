@@ -8,7 +8,7 @@
 #   cronclave job test dagu-etl.yml --timeout-in transform --expect load=blocked --expect clean=succeeded --expect failed
 name: etl-table
 schedule: "@manually"
-tags: { role: "cronclave:1" }
+nodes: 1
 params:
   table: { type: text }
   input: { type: text }
