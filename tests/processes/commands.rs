@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, wait};
 
+mod first_job;
 mod jobs;
 
 /// A shell of an operator who has named the servers once.
