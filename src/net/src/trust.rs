@@ -408,11 +408,6 @@ impl Trust {
         self.keys().accepted.first().cloned().ok_or_else(|| TrustError::Unusable(text.to_owned()))
     }
 
-    /// Returns the key in use, the other accepted keys, and the retired ones.
-    fn authorities(&self) -> Vec<Arc<Authority>> {
-        self.keys().authorities()
-    }
-
     /// Checks that a join token for a team was not passed over, because the node had other keys.
     fn check_team(&self, config: &TrustConfig) -> Result<(), TrustError> {
         let Some(team) = config.join_token.as_ref().and_then(JoinToken::team) else {

@@ -33,6 +33,10 @@ const CLOCK_SLACK: Duration = Duration::from_secs(86_400);
 /// The most older authorities in a chain. rustls follows six intermediate certificates.
 const OLDER_MAX: usize = 5;
 
+/// The most older authorities that also certify the one in use directly. Java accepts a chain of
+/// ten certificates.
+const DIRECT_MAX: usize = 3;
+
 /// The keys of a cluster, the one in use first.
 type Secrets = Vec<[u8; 32]>;
 
@@ -73,7 +77,10 @@ impl ClusterCert {
     }
 
     fn secrets(&self) -> Secrets {
-        self.trust.authorities().iter().take(1 + OLDER_MAX).map(|it| it.secret()).collect()
+        let keys = self.trust.keys();
+        // If the next key certified the one in use, that would stay trusted after its retirement.
+        let certifying = keys.authorities().into_iter().filter(|it| Some(it.id()) != keys.next());
+        certifying.take(1 + OLDER_MAX).map(|it| it.secret()).collect()
     }
 
     fn chain(&self, secrets: Secrets, now: SystemTime) -> Result<Arc<CertifiedKey>, String> {
@@ -134,6 +141,10 @@ fn issue(
     let mut certs = vec![params.signed_by(&key, &issuer(&keys[0]))?];
     for pair in keys.windows(2) {
         certs.push(authority_params(&pair[0]).signed_by(&pair[0], &issuer(&pair[1]))?);
+    }
+    // GnuTLS looks for a trusted authority only where a path ends, which so far is at the oldest.
+    for older in keys[..older.len()].iter().skip(1).take(DIRECT_MAX) {
+        certs.push(authority_params(&keys[0]).signed_by(&keys[0], &issuer(older))?);
     }
     certs.push(authority_params(&keys[0]).self_signed(&keys[0])?);
     Ok((certs.into_iter().map(Into::into).collect(), key))
@@ -211,6 +222,7 @@ mod tests {
         for key in (0..).take(1 + OLDER_MAX) {
             secrets.insert(0, [key; 32]);
             let chain = server.chain(secrets.clone(), now).unwrap();
+            assert!(chain.cert.len() <= 10, "the limit of Java");
             pins.push(Pin::read(&server.authority_file).unwrap());
             assert!(pins.iter().all(|pin| accepts(pin, &chain, now)), "key {key}");
         }

@@ -43,7 +43,7 @@ impl Trust {
     /// Returns the TLS settings for an applicant that has called this server `host`, and so has
     /// named the key that it knows. That may be a retired one.
     pub(super) fn tls_for_applicant(&self, host: Option<&str>) -> Result<Tls, String> {
-        let all = self.authorities();
+        let all = self.keys().authorities();
         let named = all.iter().find(|it| host == Some(&host_of(it.id()))).or(all.first());
         let server = self.local.as_ref().filter(|it| it.role == Role::Server);
         let (signer, local) =

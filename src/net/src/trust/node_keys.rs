@@ -92,6 +92,12 @@ impl NodeKeys {
         self.accepted.iter().any(|it| it.id() == key)
     }
 
+    /// Returns the new key of a rotation, while this node holds it and does not use it yet.
+    pub(super) fn next(&self) -> Option<KeyId> {
+        let held = self.held.as_ref()?;
+        held.all.first().map(|it| it.id()).filter(|newest| held.set.also == Some(*newest))
+    }
+
     /// Returns the key in use, the other accepted keys, and the retired ones.
     pub(super) fn authorities(&self) -> Vec<Arc<Authority>> {
         let retired = self.held.iter().flat_map(|it| &it.all).filter(|it| !self.accepts(it.id()));

@@ -50,8 +50,14 @@ impl Trust {
                 next.all.extend(decrypt(key, &new.backward));
             }
         }
-        next.all.sort_by_key(|key| Reverse(ring.keys().iter().position(|it| it.id == key.id())));
-        if (set, next.all.len()) != (held.set, held.all.len()) {
+        // An accepted key that the ring lacks is newer than the log of this server.
+        let position = |key| ring.keys().iter().position(|it| it.id == key);
+        let rank = |key| position(key).or(set.accepts(key).then_some(usize::MAX));
+        next.all.sort_by_key(|key| Reverse(rank(key.id())));
+        // A server that has joined during a rotation learns the order of its keys only here.
+        if set != held.set
+            || next.all.iter().map(|it| it.id()).ne(held.all.iter().map(|it| it.id()))
+        {
             let fresh =
                 NodeKeys::of_holder(next.clone(), &local.others, (&local.name, local.role))?;
             local.dir.keep_keys(&next)?;
