@@ -20,6 +20,7 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use crate::addr::is_loopback_host;
 #[cfg(target_os = "linux")]
 use crate::agent::data_dir as data_dir_of_agent;
+use crate::login_authority;
 use crate::stored_login::Login;
 
 /// Time limit for a connection.
@@ -44,6 +45,15 @@ pub(super) fn given_token(token: Option<&str>) -> Option<String> {
 /// server. If there is none and a server on this machine requires one, the request is repeated with
 /// that server's own secret: anybody who can read its data directory has full access.
 pub(super) async fn send(
+    request: RequestBuilder,
+    token: Option<&str>,
+) -> Result<Response, reqwest::Error> {
+    let response = send_with_token(request, token).await?;
+    login_authority::follow(response.url(), CONNECT_TIMEOUT).await;
+    Ok(response)
+}
+
+async fn send_with_token(
     request: RequestBuilder,
     token: Option<&str>,
 ) -> Result<Response, reqwest::Error> {
@@ -195,7 +205,9 @@ impl Roots {
         match self {
             Self::Machine(more) => tls::client(more.as_deref())
                 .map_err(|cause| ExitError::Environment(format!("{CA_VARIABLE}: {cause}"))),
-            Self::Pinned(pin) => pin.client().map_err(ExitError::Environment),
+            Self::Pinned(pin) => {
+                pin.watching_client(login_authority::note_successor).map_err(ExitError::Environment)
+            }
         }
     }
 }

@@ -125,6 +125,7 @@ mod log;
 #[cfg(target_os = "linux")]
 pub mod logging;
 mod login;
+mod login_authority;
 mod machine_timezone;
 mod manual;
 mod node;

@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 
 use cronclave_base::codec::text_encoding::plain;
 use cronclave_process::exit::ExitError;
+use cronclave_process::system;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +17,7 @@ use crate::output_file::OutputFile;
 const FILE_VARIABLE: &str = "CRONCLAVE_LOGIN_FILE";
 
 /// The servers of one cluster, and the credentials that are used only for them.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Login {
     /// Scheme, host and port of each server.
@@ -79,6 +80,29 @@ impl Login {
         let fail = |why| ExitError::Environment(format!("cannot write {}: {why}", path.display()));
         write().map_err(fail)?;
         Ok(path)
+    }
+
+    /// Stores another authority, unless a command has changed or deleted this login meanwhile.
+    pub(super) fn replace_authority(&self, pem: String) -> io::Result<()> {
+        let path = Self::path().map_err(io::Error::other)?;
+        let Ok(before) = fs::metadata(&path) else { return Ok(()) };
+        if !before.is_file() || before.permissions().readonly() {
+            return Err(io::Error::other("its file is read-only"));
+        }
+        let output = OutputFile::create(&path)?;
+        if matches!(output, OutputFile::Stream(_)) {
+            return Err(io::Error::other("its file is an open descriptor"));
+        }
+        // A command under sudo must not take the file from its owner.
+        system::copy_access(&before, output.file())?;
+        let new = Self { authority: Some(pem), ..self.clone() };
+        writeln!(output.file(), "{}", serde_json::to_string_pretty(&new)?)?;
+        output.file().sync_all()?;
+        if Self::read().is_ok_and(|it| it.as_ref() == Some(self)) {
+            output.finish()
+        } else {
+            Ok(())
+        }
     }
 
     /// Deletes the file, and returns whether there was one.

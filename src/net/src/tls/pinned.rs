@@ -93,8 +93,23 @@ impl Pin {
     /// # Errors
     /// If the TLS library cannot be set up.
     pub fn client(self) -> Result<ClientConfig, String> {
+        self.watching_client(|| ())
+    }
+
+    /// Like [`Pin::client`]. It calls `on_successor` if an accepted chain names another authority.
+    /// The server has not proved its key by then, so only [`Pin::fetch`] can say which one.
+    ///
+    /// # Errors
+    /// If the TLS library cannot be set up.
+    pub fn watching_client(self, on_successor: fn()) -> Result<ClientConfig, String> {
         let mut client = client_with(Trusted::empty())?.with_no_client_auth();
-        let verifier = server_verifier(move |cert, between, now| self.check(cert, between, now));
+        let verifier = server_verifier(move |cert, between, now| {
+            self.check(cert, between, now)?;
+            if Self::in_chain(between).is_some_and(|it| it.fingerprint != self.fingerprint) {
+                on_successor();
+            }
+            Ok(())
+        });
         client.dangerous().set_certificate_verifier(verifier);
         Ok(client)
     }

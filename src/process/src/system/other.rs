@@ -36,6 +36,14 @@ pub fn create_private_file(_path: &Path) -> io::Result<File> {
     Err(unsupported("keep a file from other users"))
 }
 
+/// Gives `file` the permissions of another file.
+///
+/// # Errors
+/// If this process may not do that.
+pub fn copy_access(from: &Metadata, file: &File) -> io::Result<()> {
+    file.set_permissions(from.permissions())
+}
+
 /// Creates no directory for keys. Only nodes need one.
 ///
 /// # Errors

@@ -3,7 +3,7 @@
 use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -46,6 +46,15 @@ pub fn owner_mode_links(file: &Metadata) -> Option<(u32, u32, u64)> {
 /// If it cannot be created.
 pub fn create_private_file(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
+}
+
+/// Gives `file` the owner and the permissions of another file.
+///
+/// # Errors
+/// If this process may not do that.
+pub fn copy_access(from: &Metadata, file: &File) -> io::Result<()> {
+    fchown(file, Some(from.uid()), Some(from.gid()))?;
+    file.set_permissions(from.permissions())
 }
 
 /// Creates a directory and those above it, for their owner only.
