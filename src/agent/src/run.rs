@@ -2,6 +2,7 @@
 
 mod advertised_name;
 mod background;
+mod certificate_files;
 mod confinement;
 mod credentials;
 mod disk_space;

@@ -166,10 +166,10 @@ settings! {
     /// Up to 100, such as that of a load balancer. The server's own names are always in it.
     https_names: List;
     /// Certificate for HTTPS (PEM).
-    /// Needs http-key-file. Read again on SIGHUP.
+    /// Needs http-key-file. Read again on change.
     http_cert_file: Text;
     /// Private key for HTTPS (PEM).
-    /// Needs http-cert-file. Read again on SIGHUP.
+    /// Needs http-cert-file. Read again on change.
     http_key_file: Text;
     /// Allow HTTP calls without a token, only for trusted networks.
     /// Everybody who can reach http-addr can then run any command.
@@ -377,7 +377,7 @@ settings! {
     oidc_role: List;
     /// Certificate for connections between nodes (PEM).
     /// Needs tls-key-file and tls-ca-file. Set encrypt as well, for the gossip. Read again on
-    /// SIGHUP.
+    /// change.
     tls_cert_file: Text;
     /// Private key of tls-cert-file (PEM).
     /// Needs tls-cert-file and tls-ca-file.

@@ -15,6 +15,9 @@ use cronclave_process::exit::ExitError;
 use cronclave_process::stderr;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::certificate_files;
 
 /// The part of `drain-timeout` that is reserved for executions to end after they were asked to, and
 /// for writing what is left then.
@@ -65,6 +68,9 @@ impl Signals {
         executor: Executor,
         control: mpsc::Sender<Input>,
     ) -> Stop {
+        // New certificates need no signal. The task ends with this one.
+        let mut files = JoinSet::new();
+        files.spawn(certificate_files::watch(config.clone(), Arc::clone(&trust), cert.clone()));
         let mut stopping = false;
         loop {
             let input = tokio::select! {

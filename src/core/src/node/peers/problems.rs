@@ -623,7 +623,7 @@ impl Found {
             self.add(
                 ("certificate_ends", severity),
                 format!("the certificate {file} of {} {verb} on {ends}", known.status.name),
-                "replace it, and let the node read it again: systemctl reload cronclave",
+                "replace it: the node reads it within seconds, or logs why it cannot",
             );
         }
         if let Some((bytes, most)) = known.upkeep.history
