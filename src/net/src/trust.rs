@@ -17,11 +17,12 @@
 //! |---|---|
 //! | `authority`, `node_keys`, `key_files` | keys: how they are derived, held and stored |
 //! | `join_token`, `join_messages`, `applicant`, `issuer` | how a node gets its certificate |
-//! | `rotation` | how a server gets the next key |
+//! | `rotation`, `early_key` | how a node gets the other key of a rotation |
 //! | the others | what keys protect: sessions, gossip, secrets, names |
 
 mod applicant;
 mod authority;
+mod early_key;
 mod fuzzing;
 mod gossip_encryption;
 mod https;

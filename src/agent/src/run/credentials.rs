@@ -27,6 +27,10 @@ use super::waiting::Waiting;
 const JOIN_PAUSE_MIN: Duration = Duration::from_millis(250);
 const JOIN_PAUSE_MAX: Duration = Duration::from_secs(5);
 
+/// First and longest pause before a node that is locked out asks whether a rotation is the cause.
+const ROTATION_PAUSE_MIN: Duration = Duration::from_secs(1);
+const ROTATION_PAUSE_MAX: Duration = Duration::from_secs(30);
+
 /// Number of tasks that can wait. Further ones are dropped.
 const TASKS_MAX: usize = 256;
 
@@ -111,7 +115,29 @@ pub(super) fn start(
     let ((queue, tasks), mut running) = (mpsc::channel(TASKS_MAX), JoinSet::new());
     running.spawn_on(report, workers);
     running.spawn_on(work(config.clone(), Arc::clone(trust), node.clone(), tasks), workers);
+    running.spawn_on(join_rotation(config.clone(), Arc::clone(trust), node.clone()), workers);
     (queue, running)
+}
+
+/// Asks for the old key of a rotation, as long as this node may be locked out by having the new.
+async fn join_rotation(config: AgentConfig, trust: Arc<Trust>, node: Client) {
+    // An agent that dials out has no gossip, which would show a mismatch.
+    let dials_out = config.settings().connect.get().is_ok_and(|urls| !urls.is_empty());
+    let mut pause = ROTATION_PAUSE_MIN;
+    while trust.has_only_configured_key() {
+        tokio::time::sleep(pause).await;
+        let is_alone = |reply| matches!(reply, Reply::Status(it) if it.leader.is_none());
+        if (dials_out || trust.mismatch().is_some())
+            && is_alone(node.request(Request::Status).await)
+        {
+            let hosts = join_hosts(&config).await;
+            let addrs = hosts.iter().map(|host| format!("{host}:{}", config.rpc_port));
+            if let Err(error) = trust.join_rotation(addrs.collect()).await {
+                tracing::debug!(%error, "found no rotation to the key of this node");
+            }
+            pause = ROTATION_PAUSE_MAX.min(pause * 2);
+        }
+    }
 }
 
 async fn work(

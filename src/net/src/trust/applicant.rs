@@ -24,11 +24,11 @@ use crate::addresses::{cause, look_up};
 use crate::tls::Connection;
 
 /// A request, and the TLS with which it is sent.
-struct Application {
-    config: Arc<ClientConfig>,
+pub(super) struct Application {
+    pub(super) config: Arc<ClientConfig>,
     /// The key that the node knows.
-    key: KeyId,
-    ask: Ask,
+    pub(super) key: KeyId,
+    pub(super) ask: Ask,
 }
 
 #[doc(hidden)]
@@ -124,7 +124,7 @@ impl Local {
 
     /// Returns the answer of the first server that decides. `hosts` are tried with the port of the
     /// first server. An agent that dials out asks at its URLs instead.
-    async fn apply(
+    pub(super) async fn apply(
         &self,
         application: &Application,
         servers: &[String],

@@ -29,7 +29,7 @@ use super::authority::{Authority, Role, sha256};
 use super::join_messages::{Ask, Given, NOT_NOW, OtherKey, PATIENCE, hear, say};
 use super::node_keys::{NodeKeys, issue_tls};
 use super::peer_tls::{Tls, check_issuer, host_of};
-use super::{Names, Trust, identity_of, now};
+use super::{Names, Trust, early_key, identity_of, now};
 use crate::tls::Connection;
 
 /// A node that has connected to ask for a certificate.
@@ -84,6 +84,10 @@ impl Trust {
         remote: SocketAddr,
     ) -> Result<Given, String> {
         let name = NodeName::new(&ask.name).map_err(text)?;
+        if ask.is_for_old_key() {
+            let keys = self.keys();
+            return early_key::answer(&keys, &verify(&keys, ask, shown, false)?);
+        }
         let key = SubjectPublicKeyInfo::from_der(&ask.key).map_err(text)?;
         let cluster = match self.node.get() {
             Some(node) if !is_founder(node, ask).await => Some((node, self.read(node).await?)),
@@ -191,7 +195,8 @@ fn verify(
             added.and_then(|()| check_issuer(&roots, cert, &[], UnixTime::now())).is_ok()
         };
         let (_, parsed) = x509_parser::parse_x509_certificate(cert).ok()?;
-        (identity.name.as_str() == ask.name && !identity.is_server).then(|| Proof::Certificate {
+        let may_ask = !identity.is_server || ask.is_for_old_key();
+        (identity.name.as_str() == ask.name && may_ask).then(|| Proof::Certificate {
             public_key: sha256(parsed.public_key().raw),
             signer: keys.accepted.iter().find(has_signed).map(|it| it.id()),
             issued: identity.issued,

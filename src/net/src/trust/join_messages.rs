@@ -38,10 +38,20 @@ impl Ask {
         let team = token.and_then(JoinToken::team).map(str::to_owned);
         Self { grant: token.map(|it| (it.grant, it.tag)), name: name.to_owned(), key, team }
     }
+
+    /// Returns a request for the old key of a rotation. It has no public key, so versions before
+    /// 0.7.0 reject it.
+    pub(super) fn for_old_key(name: &str) -> Self {
+        Self::new(None, name, Vec::new())
+    }
+
+    pub(super) fn is_for_old_key(&self) -> bool {
+        self.grant.is_none() && self.key.is_empty()
+    }
 }
 
 /// Answer to an admitted node.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(super) struct Given {
     pub(super) cert: Vec<u8>,
     pub(super) authority: Vec<u8>,

@@ -88,6 +88,11 @@ impl NodeNames {
         lock(&self.servers).values().any(|server| server.addr == addr)
     }
 
+    /// Returns the peer addresses of the servers of the cluster.
+    pub(super) fn server_addrs(&self) -> Vec<String> {
+        lock(&self.servers).values().map(|server| server.addr.clone()).collect()
+    }
+
     fn is_server(&self, name: &NodeName) -> bool {
         lock(&self.servers).values().any(|server| server.name == name.as_str())
     }
