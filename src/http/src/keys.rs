@@ -81,7 +81,7 @@ struct CertificateView {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewKey {
-    /// The new key, as `cronclave keygen` prints it. Random by default, unless the server has the
+    /// The new key, as `cronclave keygen` prints it. Random by default, unless a server has the
     /// setting `encrypt`.
     key: Option<String>,
 }
@@ -103,6 +103,9 @@ pub(super) async fn rotate(asked: ApiCall, body: Body) -> Result<Response, ApiEr
     let ring = state.registry().ring();
     if key.is_some() || ring.rotation().is_none() {
         let step = trust.begin_rotation(key.as_deref()).map_err(conflict)?;
+        if key.is_none() {
+            check_random_key(&asked).await?;
+        }
         let newest = ring.keys().last().map(|it| it.id);
         if !matches!(step, KeyStep::Add { new, .. } if Some(new) == newest) {
             change(&asked, TrustChange::Key(step)).await??;
@@ -110,6 +113,16 @@ pub(super) async fn rotate(asked: ApiCall, body: Body) -> Result<Response, ApiEr
         }
     }
     Ok(asked.answer(StatusCode::ACCEPTED, &view(&asked, &state).await?))
+}
+
+/// Checks that no server needs the new key as `encrypt`. A random key has no such value.
+async fn check_random_key(asked: &ApiCall) -> Result<(), ApiError> {
+    let servers = status(asked, ApiCall::deadline()).await?.observed.servers_with_encrypt;
+    let Some(server) = servers.iter().min() else { return Ok(()) };
+    Err(conflict(format!(
+        "the server {server} has the setting encrypt, and needs the new key there if it loses its \
+         disk: save the output of cronclave keygen in a file, and give that as --key-file"
+    )))
 }
 
 async fn view(asked: &ApiCall, state: &State) -> Result<KeysView, ApiError> {

@@ -384,7 +384,8 @@ impl Trust {
             tracing::info!(in_use = %set.in_use, also, "the keys of this node have changed");
         }
         self.vault.iter().zip(&keys.vault).for_each(|(vault, new)| vault.change_to(new));
-        let credentials = keys.credentials();
+        let has_encrypt = self.local.as_ref().is_some_and(|it| it.encrypt.is_some());
+        let credentials = Credentials { has_encrypt, ..keys.credentials() };
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
         self.credentials.send_replace(credentials);
     }

@@ -88,7 +88,7 @@ fn shown(public_key: Secret, signer: KeyId, issued: Option<Wall>) -> Proof {
 }
 
 impl Sim {
-    fn has_certificates(&self) -> bool {
+    pub(super) fn has_certificates(&self) -> bool {
         self.options.features.get(CERTIFICATES) > 0 && self.options.level >= Level::TRUST.0
     }
 
@@ -122,7 +122,7 @@ impl Sim {
     fn certify_by_hand(&mut self, host: usize) {
         let keys = (0..self.machines.len()).map(|it| self.keys.of(it)).max_by_key(|it| it.in_use);
         let (issued, expires) = (Some(self.wall()), Some(self.wall() + self.lifetime()));
-        self.store(host, Credentials { keys, issued, expires, is_confirmed: false });
+        self.store(host, Credentials { keys, issued, expires, ..Credentials::default() });
     }
 
     /// A node has a task for its driver.
@@ -297,7 +297,8 @@ impl Sim {
                 }
                 let (keys, issued, expires) =
                     (Some(self.keys.of(via)), Some(issued), Some(expires));
-                self.store(host, Credentials { keys, issued, expires, is_confirmed: true });
+                let new = Credentials { keys, issued, expires, ..Credentials::default() };
+                self.store(host, Credentials { is_confirmed: true, ..new });
             }
             (Applicant::Agent(host, _), Err(refusal)) => {
                 let (machine, stored) = (&self.machines[host], self.keys.stored[host]);

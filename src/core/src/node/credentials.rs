@@ -22,6 +22,9 @@ pub struct Credentials {
     pub expires: Option<Wall>,
     /// Whether a server has confirmed the certificate since this node started.
     pub is_confirmed: bool,
+    /// Whether it has the setting `encrypt`. Versions before 0.7.0 do not say.
+    #[serde(default)]
+    pub has_encrypt: bool,
 }
 
 /// Work on keys for the driver. It needs no answer: the node asks again until it sees the effect.

@@ -693,6 +693,9 @@ pub struct Observed {
     /// The nodes for which a rotation of the key waits.
     #[doc(hidden)]
     pub key_waits: BTreeMap<NodeName, KeyWait>,
+    /// The servers that are known to have the setting `encrypt`.
+    #[doc(hidden)]
+    pub servers_with_encrypt: Vec<NodeName>,
     /// How long the cluster needs for its late runs, if their number falls.
     pub catch_up_left: Option<Duration>,
     /// The nodes that report a problem with their storage.

@@ -114,7 +114,8 @@ impl NodeKeys {
         let of_files = self.files.as_ref().and(self.tls.as_ref());
         let issued = self.set.and(of_files).and_then(|tls| tls.own().ok()??.issued);
         let expires = of_files.and_then(|tls| tls.end);
-        Credentials { keys: self.set, issued, expires, is_confirmed: self.is_confirmed }
+        let is_confirmed = self.is_confirmed;
+        Credentials { keys: self.set, issued, expires, is_confirmed, ..Credentials::default() }
     }
 }
 

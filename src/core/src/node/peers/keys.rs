@@ -159,6 +159,13 @@ impl Peers {
         awaited
     }
 
+    /// Returns the servers that could not start on an empty disk after a rotation to a random key.
+    pub(super) fn servers_with_encrypt(&self) -> Vec<NodeName> {
+        let servers = self.raft.members.keys().filter_map(|id| self.hello_of(*id));
+        let servers = servers.filter(|it| it.credentials.is_some_and(|it| it.has_encrypt));
+        servers.map(|it| it.name.clone()).collect()
+    }
+
     fn remember_peer_addrs(&mut self) {
         if std::mem::replace(&mut self.keys.version, self.links.version()) == self.links.version() {
             return;

@@ -59,6 +59,7 @@ impl Peers {
             repairs: Default::default(),
             stalled: names(&stalled),
             blocked: self.blocked_servers(),
+            servers_with_encrypt: self.servers_with_encrypt(),
             key_waits: replica.read(|state| self.awaited_by_rotation(state)).unwrap_or_default(),
             silent: names(&silent),
             clocks: clocks.iter().map(|&(id, ahead)| (self.name_of(id), ahead)).collect(),
