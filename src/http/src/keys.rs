@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_base::time::Wall;
+use cronclave_core::node::credentials::KeyWait;
 use cronclave_core::node::request::{Consistency, Write};
 use cronclave_net::trust::parse_key;
 use cronclave_scheduler::state::State;
@@ -15,7 +16,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ApiCall;
-use super::cluster::status;
+use super::cluster::{fetch_members, status};
 use super::error::ApiError;
 use super::tokens::read;
 
@@ -125,9 +126,27 @@ async fn check_random_key(asked: &ApiCall) -> Result<(), ApiError> {
     )))
 }
 
+async fn awaited_nodes(asked: &ApiCall) -> Result<Vec<AwaitedNode>, ApiError> {
+    let waits = status(asked, ApiCall::deadline()).await?.observed.key_waits;
+    let members = fetch_members(asked, ApiCall::deadline()).await?;
+    let mismatches = asked.api.config.resources.peers.mismatches();
+    let awaited = waits.iter().map(|(node, why)| {
+        let has_wrong_key = matches!(why, KeyWait::ServerAway | KeyWait::AgentAway)
+            && members
+                .iter()
+                .any(|it| it.name == *node && mismatches.contains_key(&it.gossip_addr));
+        let reason = match has_wrong_key {
+            true => "runs with another key: restart it with the key in use as encrypt".to_owned(),
+            false => why.to_string(),
+        };
+        AwaitedNode { node: node.to_string(), reason }
+    });
+    Ok(awaited.collect())
+}
+
 async fn view(asked: &ApiCall, state: &State) -> Result<KeysView, ApiError> {
     let (registry, trust) = (state.registry(), &asked.api.config.resources.peers);
-    let waits = status(asked, ApiCall::deadline()).await?.observed.key_waits;
+    let waiting_for = awaited_nodes(asked).await?;
     let (ring, own) = (registry.ring(), trust.authority().ok().map(|it| it.id()));
     let key = |id: KeyId, [from, until]: [Option<Wall>; 2], file| KeyView {
         id: id.to_string(),
@@ -155,15 +174,12 @@ async fn view(asked: &ApiCall, state: &State) -> Result<KeysView, ApiError> {
             expires: it.expires.to_string(),
         })
     });
-    let waits = waits
-        .iter()
-        .map(|(node, why)| AwaitedNode { node: node.to_string(), reason: why.to_string() });
     Ok(KeysView {
         keys: rotated.chain(configured.map(|id| key(id, [None; 2], None))).collect(),
         rotation: ring
             .next_step()
             .map(|it| if matches!(it, KeyStep::Use(_)) { "accept" } else { "use" }),
-        waiting_for: waits.collect(),
+        waiting_for,
         certificates: certificates.collect(),
     })
 }

@@ -509,7 +509,16 @@ impl Trust {
 
     /// Describes a node that recently could not talk to this one because of their keys.
     pub fn mismatch(&self) -> Option<String> {
-        self.mismatches.latest()
+        self.mismatches.latest().or_else(|| {
+            let key = self.mismatches.asked_key().filter(|it| !self.keys().accepts(*it))?;
+            Some(format!("a node that asks to join has another encryption key, with the id {key}"))
+        })
+    }
+
+    /// Describes each such node, by its gossip address.
+    #[doc(hidden)]
+    pub fn mismatches(&self) -> BTreeMap<String, String> {
+        self.mismatches.all()
     }
 
     /// Records that a datagram was accepted, which ends a mismatch with its sender.

@@ -42,6 +42,7 @@ impl LimitedResources {
             history,
             encryption_step,
             key_mismatch,
+            key_mismatches: self.peers.mismatches(),
             accepts_any_name: self.peers.accepts_any_name(),
             key_holders: self.peers.key_holders(),
             has_token_agents: self.peers.has_token_agents(),

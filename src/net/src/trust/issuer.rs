@@ -28,7 +28,7 @@ use tokio::time::timeout;
 use super::authority::{Authority, Role, sha256};
 use super::join_messages::{Ask, Given, NOT_NOW, OtherKey, PATIENCE, hear, say};
 use super::node_keys::{NodeKeys, issue_tls};
-use super::peer_tls::{Tls, check_issuer, host_of};
+use super::peer_tls::{Tls, check_issuer, key_in_host};
 use super::{Names, Trust, early_key, identity_of, now};
 use crate::tls::Connection;
 
@@ -44,10 +44,16 @@ impl Trust {
     /// named the key that it knows. That may be a retired one.
     pub(super) fn tls_for_applicant(&self, host: Option<&str>) -> Result<Tls, String> {
         let all = self.keys().authorities();
-        let named = all.iter().find(|it| host == Some(&host_of(it.id()))).or(all.first());
+        let asked = host.and_then(key_in_host);
+        let named = all.iter().find(|it| asked == Some(it.id()));
+        if let (Some(key), None) = (asked, named) {
+            self.mismatches.record_asked_key(key);
+        }
         let server = self.local.as_ref().filter(|it| it.role == Role::Server);
-        let (signer, local) =
-            named.zip(server).ok_or("it asks to join, but this node is not a server")?;
+        let (signer, local) = named
+            .or(all.first())
+            .zip(server)
+            .ok_or("it asks to join, but this node is not a server")?;
         issue_tls(signer, &all, (&local.name, local.role)).map_err(text)
     }
 

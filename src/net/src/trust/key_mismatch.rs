@@ -9,6 +9,8 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use cronclave_scheduler::state::key_ring::KeyId;
+
 use super::gossip_encryption::{MARK, Seal};
 
 /// Notices of a node with a key and of a node without one.
@@ -27,7 +29,11 @@ const SENDERS_MAX: usize = 16;
 /// Recent mismatches by sender, each with the time at which it was logged, and with its
 /// description until the sender is understood again.
 #[derive(Debug, Default)]
-pub(super) struct Mismatches(Mutex<BTreeMap<SocketAddr, (Instant, Option<String>)>>);
+pub(super) struct Mismatches {
+    senders: Mutex<BTreeMap<SocketAddr, (Instant, Option<String>)>>,
+    /// The last unknown key that an applicant has named. Agents that dial out send no gossip.
+    asked_key: Mutex<Option<(Instant, KeyId)>>,
+}
 
 impl Mismatches {
     /// Records a rejected datagram, and returns the notice for its sender. `has_key` says whether
@@ -54,7 +60,7 @@ impl Mismatches {
         } else {
             "has another encryption key than this node"
         };
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
         recent.retain(|_, (at, _)| at.elapsed() < REMEMBERED);
         let text = format!("the node at {from} {cause}");
         if let Some((_, known)) = recent.get_mut(&from) {
@@ -68,13 +74,33 @@ impl Mismatches {
 
     /// Records that a datagram of this sender was accepted.
     pub(super) fn resolve(&self, from: SocketAddr) {
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
         recent.entry(from).and_modify(|(_, text)| *text = None);
+    }
+
+    /// Records that a node has asked for a certificate with a key that this server lacks.
+    pub(super) fn record_asked_key(&self, key: KeyId) {
+        *self.asked_key.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some((Instant::now(), key));
+    }
+
+    /// Returns that key, if the request is recent.
+    pub(super) fn asked_key(&self) -> Option<KeyId> {
+        let (at, key) = (*self.asked_key.lock().unwrap_or_else(PoisonError::into_inner))?;
+        (at.elapsed() < REMEMBERED).then_some(key)
+    }
+
+    /// Returns the description of each recent mismatch, by the address of the sender.
+    pub(super) fn all(&self) -> BTreeMap<String, String> {
+        let recent = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = recent.iter().filter(|(_, (at, _))| at.elapsed() < 2 * REMEMBERED);
+        let addr = |it: &SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port()).to_string();
+        recent.filter_map(|(from, (_, text))| Some((addr(from), text.clone()?))).collect()
     }
 
     /// Returns the description of the latest mismatch, if it is recent.
     pub(super) fn latest(&self) -> Option<String> {
-        let recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
         let (at, text) =
             recent.values().filter_map(|(at, text)| Some((at, text.as_ref()?))).max()?;
         // A lasting mismatch is recorded again with the first datagram after `REMEMBERED`.

@@ -133,6 +133,11 @@ pub(super) fn host_of(key: KeyId) -> String {
     format!("{key}.{HOST}")
 }
 
+/// Returns the key in a result of [`host_of`].
+pub(super) fn key_in_host(host: &str) -> Option<KeyId> {
+    u64::from_str_radix(host.strip_suffix(HOST)?.strip_suffix('.')?, 16).ok().map(KeyId)
+}
+
 pub(super) async fn connect_to<S: Connection>(
     host: String,
     config: Arc<ClientConfig>,

@@ -15,7 +15,9 @@ mod limits;
 mod overload;
 mod storage;
 mod teams;
+mod wrong_keys;
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -156,6 +158,9 @@ pub struct Upkeep {
     pub encryption_step: Option<(&'static str, &'static str)>,
     /// Description of a node that recently could not talk to this one because of their keys.
     pub key_mismatch: Option<String>,
+    /// The description of each such node, by its gossip address.
+    #[doc(hidden)]
+    pub key_mismatches: BTreeMap<String, String>,
     /// Whether this node accepts other nodes without a proof of their names.
     pub accepts_any_name: bool,
     /// Agents that have connected with the key of the cluster, and not with a certificate of their
@@ -229,6 +234,7 @@ pub fn find(known: &Known<'_>) -> Vec<Problem> {
     }
     found.in_members(known);
     found.in_upkeep(known);
+    found.in_wrong_keys(known);
     found.0.sort_by_key(|problem| problem.severity);
     found.0
 }
