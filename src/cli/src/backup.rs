@@ -17,11 +17,11 @@ use hyper::body::{Body, Frame};
 use reqwest::Method;
 use serde_json::Value;
 
-use crate::apply;
 use crate::cluster_client::{ClusterClient, plain, table, text};
 use crate::job_definitions::warn;
 use crate::output_file::OutputFile;
 use crate::terminal::{Goal, Progress};
+use crate::{apply, backup_keys};
 
 /// Time limit for the restore of a whole file.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -50,6 +50,9 @@ pub(crate) struct RestoreArgs {
     /// The file to restore: a backup, or a saved list of jobs; - reads standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// File with the key of the backup's secrets, if the cluster lacks it; repeatable
+    #[arg(long, value_name = "FILE")]
+    key_file: Vec<PathBuf>,
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
@@ -80,6 +83,7 @@ pub(crate) fn backup(args: &BackupArgs, asking: &ClusterClient) -> Result<(), Ex
         if !missing.is_empty() {
             crate::complain(&lacks(&missing));
         }
+        crate::complain(&backup_keys::needed(&tail.0));
         return Ok(());
     }
     let shown = args.file.display();
@@ -96,6 +100,7 @@ pub(crate) fn backup(args: &BackupArgs, asking: &ClusterClient) -> Result<(), Ex
     let missing = tail.check(received)?;
     output.finish().map_err(fail)?;
     crate::complain(&format!("backup written to {shown} ({len} bytes)\n{}", lacks(&missing)));
+    crate::complain(&backup_keys::needed(&tail.0));
     Ok(())
 }
 
@@ -200,6 +205,7 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), 
             "the server would restore the whole file: --job needs version 0.5 or later there";
         return Err(ExitError::Environment(text.to_owned()));
     }
+    let asking = &backup_keys::client(asking, &args.key_file)?;
     let size = args.file.metadata().ok().filter(|file| file.is_file());
     let goal = size.map_or(Goal::Unknown, |file| Goal::Bytes(file.len()));
     let progress = Progress::start("restoring", goal);
@@ -247,7 +253,7 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), 
         )
     });
     match failed {
-        0 => Ok(()),
+        0 => backup_keys::check_secrets(&report),
         _ => Err(ExitError::Environment(format!(
             "{} not restored",
             counted(failed, "job was", "jobs were")

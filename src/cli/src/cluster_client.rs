@@ -52,6 +52,9 @@ pub(crate) struct ClusterClient {
     /// The team to which reads are restricted.
     #[arg(skip)]
     only_team: Option<String>,
+    /// A further header of each request.
+    #[arg(skip)]
+    header: Option<(&'static str, String)>,
 }
 
 /// The flag of the commands that list things of all teams.
@@ -180,6 +183,11 @@ impl ClusterClient {
         Self { token: Some(token.to_owned()), ..self.clone() }
     }
 
+    /// Returns a copy whose requests have this header.
+    pub(super) fn with_header(&self, name: &'static str, value: String) -> Self {
+        Self { header: Some((name, value)), ..self.clone() }
+    }
+
     /// Returns a copy that asks the server which `choose` returns for the default servers, unless
     /// `--addr` is set.
     pub(super) fn or_server(&self, choose: impl FnOnce(&[String]) -> String) -> Self {
@@ -215,7 +223,11 @@ impl ClusterClient {
         let mut candidates = Candidates::new(self.servers()?);
         let mut refusal = None;
         while let Some(addr) = candidates.take_best()? {
-            match attempt(&addr, Client::new(&addr)?.request(method, path, &query))? {
+            let mut request = Client::new(&addr)?.request(method, path, &query);
+            if let Some((name, value)) = &self.header {
+                request = request.header(*name, value);
+            }
+            match attempt(&addr, request)? {
                 Ok(answer) if answer.is_for_another(is_read) => {
                     candidates.has_answer = true;
                     // Each other server without a leader would wait for one just as long.

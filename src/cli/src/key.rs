@@ -82,7 +82,8 @@ pub(crate) fn run(command: &KeyCommand, asking: &ClusterClient) -> Result<(), Ex
     Ok(())
 }
 
-fn read_key(path: &Path) -> Result<String, ExitError> {
+/// Reads the argument of `--key-file`.
+pub(super) fn read_key(path: &Path) -> Result<String, ExitError> {
     let wrong = |cause| ExitError::Usage(format!("--key-file {}: {cause}", path.display()));
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|it| it.take(FILE_LEN_MAX).read_to_end(&mut bytes));

@@ -97,6 +97,7 @@ mod agent_config;
 mod apply;
 mod backfill;
 mod backup;
+mod backup_keys;
 mod cluster;
 mod cluster_client;
 mod config_file;

@@ -106,6 +106,9 @@ enum Line<'a> {
     Secret {
         name: &'a str,
         sealed: String,
+        /// The id of that key.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key: Option<String>,
         jobs: &'a [String],
         #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
         users: Option<&'static str>,
@@ -174,7 +177,13 @@ enum Line<'a> {
     Change(Box<AuditEntryView<'a>>),
     /// The reason why the file ends here, without its last line.
     Error(String),
-    End(End),
+    End {
+        #[serde(flatten)]
+        end: End,
+        /// The ids of the keys that the secrets need.
+        #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+        keys: BTreeSet<String>,
+    },
 }
 
 impl<'a> Line<'a> {
@@ -305,6 +314,7 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
     to.line(&Line::Timezone(state.timezone())).await?;
     to.line(&Line::Misfire(state.misfire().into())).await?;
     write_settings(state, role, to).await?;
+    let keys = write_secrets(asked, state, to).await?;
     if has_access {
         write_access(view, role, to).await?;
     }
@@ -324,12 +334,12 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
         }
     }
     let (lines, crc32c) = (to.lines, format!("{:08x}", to.crc));
-    to.line(&Line::End(End { lines, crc32c, missing })).await?;
+    to.line(&Line::End { end: End { lines, crc32c, missing }, keys }).await?;
     to.send().await
 }
 
-/// Writes teams, calendars, limits, pauses and secrets. A role by names or labels owns none of
-/// them, and gets those that apply to its jobs, but no secrets.
+/// Writes teams, calendars, limits and pauses. A role by names or labels owns none of them, and
+/// gets those that apply to its jobs.
 async fn write_settings(state: &State, role: &Role, to: &mut Writer) -> Result<(), Stop> {
     let is_by_jobs = role.is_narrow() && !role.is_of_teams();
     let is_used = |uses: &(dyn Fn(&JobSpec) -> bool + Sync)| {
@@ -355,14 +365,27 @@ async fn write_settings(state: &State, role: &Role, to: &mut Writer) -> Result<(
             to.line(&Line::Pause { pause: pause.into(), edits: pause.allows_edits }).await?;
         }
     }
+    Ok(())
+}
+
+/// Writes the secrets that the caller owns. Returns the ids of their keys.
+async fn write_secrets(
+    asked: &ApiCall,
+    state: &State,
+    to: &mut Writer,
+) -> Result<BTreeSet<String>, Stop> {
+    let (role, vault) = (&asked.caller.role, asked.api.config.vault.as_ref());
+    let mut keys = BTreeSet::new();
     for (name, secret) in state.secrets() {
         if !role.is_narrow() || (role.is_of_teams() && secrets::is_shown(state, role, name)) {
             let (sealed, set) = (STANDARD.encode(&secret.sealed), secret.set.to_string());
             let users = secret.users.map(|_| secrets::users(secret));
-            to.line(&Line::Secret { name, sealed, jobs: &secret.jobs, users, set }).await?;
+            let key = vault.and_then(|it| it.key_of(&secret.sealed)).map(|id| id.to_string());
+            keys.extend(key.clone());
+            to.line(&Line::Secret { name, sealed, key, jobs: &secret.jobs, users, set }).await?;
         }
     }
-    Ok(())
+    Ok(keys)
 }
 
 /// Writes the members that have not left the cluster. A restricted role gets none that belongs to

@@ -279,6 +279,10 @@ fn of_everything() -> Vec<Call> {
         Param::flag("dry_run", "Change nothing, and report the result for each job.");
     const CATCH_UP: Param =
         Param::flag("catch_up", "Run each new job once that was due since the backup.");
+    const BACKUP_KEY: Param = Param::header(
+        "X-Cronclave-Backup-Key",
+        "Keys that decrypt the secrets, separated by commas.",
+    );
     const STRICT: Param = Param::flag("strict", "Save nothing if a job is invalid.");
     const JOBS: Param = Param::text("job", "Only these jobs, separated by commas (role editor).");
     const REPORT: Param = Param::flag("report", "Answer with a report, instead of Dkron's answer.");
@@ -294,7 +298,7 @@ fn of_everything() -> Vec<Call> {
             .streams(Shape::Lines),
         post("/v1/restore", restore::restore, "Restore a backup (role admin), or a list of jobs")
             .by(Rank::Editor)
-            .asks(&[DRY, DAYS, JOBS, CATCH_UP, REPORT, STRICT])
+            .asks(&[DRY, DAYS, JOBS, CATCH_UP, REPORT, STRICT, BACKUP_KEY])
             .takes_file()
             .gives::<restore::Answer>(),
     ]

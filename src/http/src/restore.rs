@@ -4,6 +4,7 @@
 //! The core [plans](cronclave_scheduler::dispatch::plan::restore) the restore, and it is saved as
 //! one transaction. The history in a backup is only for its readers and is not restored.
 
+mod backup_keys;
 mod lines;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use cronclave_jobs::backup::{File, ReadError, Reader};
 use cronclave_jobs::jobs::access::{AccessChange, Rank};
 use cronclave_jobs::jobs::definitions::{DefinitionKind, Edit, Key};
 use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_net::trust::Vault;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::plan::placements::{self, PlacementChange};
 use cronclave_scheduler::dispatch::plan::restore::Restore;
@@ -117,6 +119,7 @@ struct JobResult {
 /// `POST /v1/restore`: restores a file, which is the form field `file` or the whole body. Invalid
 /// jobs are left out and named. With `?strict`, nothing is saved if there is one.
 pub(super) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, ApiError> {
+    let vault = backup_keys::vault(asked.api.config.vault.as_ref(), call.headers());
     let file = file(&asked.api, call).await?;
     let (is_backup, is_dry) = (matches!(file, File::Backup(_)), asked.params.flag("dry_run"));
     let (selected, days) = (selected(&asked)?, plan::days(&asked)?);
@@ -128,7 +131,7 @@ pub(super) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
     let is_report = is_backup || is_dry || asked.params.flag("report");
     let (slot, layout) = (Slot::of(&SAVING).await?, asked.params.layout());
     let mut report = Report { dry_run: is_dry, ..Report::default() };
-    let content = Arc::new(read(&asked, &slot, file, &selected, &mut report).await?);
+    let content = Arc::new(read(&asked, &slot, (file, vault?), &selected, &mut report).await?);
     let (strict, catches_up) = (asked.params.flag("strict"), asked.params.flag("catch_up"));
     for attempt in 1.. {
         let (state, now) = (asked.own_state(Consistency::Linearizable).await?, asked.begun);
@@ -221,14 +224,13 @@ fn selected(asked: &ApiCall) -> Result<Vec<JobName>, ApiError> {
 async fn read(
     asked: &ApiCall,
     slot: &Slot,
-    file: File,
+    (file, vault): (File, Option<Vault>),
     selected: &[JobName],
     report: &mut Report,
 ) -> Result<Content, ApiError> {
     let (state, plugins) =
         (asked.own_state(Consistency::Linearizable).await?, fetch_plugins(asked).await?);
-    let (mut content, mut rules, vault) =
-        (Content::default(), None, asked.api.config.vault.clone());
+    let (mut content, mut rules) = (Content::default(), None);
     if let File::Backup(backup) = &file
         && selected.is_empty()
     {

@@ -111,10 +111,7 @@ pub(super) async fn put(
     let SecretBody { value, jobs, users } = selection::read(&asked, body, &["jobs"]).await?;
     // A file from a Windows editor begins with a byte-order mark.
     let value = value.trim_start_matches('\u{feff}');
-    if value.is_empty() || value.len() > SECRET_LEN_MAX || value.contains('\0') {
-        let text = format!("invalid secret: expected 1 to {SECRET_LEN_MAX} bytes without NUL");
-        return Err(ApiError::BadRequest(text));
-    }
+    check_value(value).map_err(ApiError::BadRequest)?;
     let Some(vault) = &asked.api.config.vault else {
         let text = "the nodes have no encryption key, so the cluster cannot store secrets: set \
                     encrypt or use cronclave init, or use files in the secrets-dir of a node";
@@ -202,6 +199,14 @@ fn rekeyed(state: &State, vault: Option<&Vault>, names: &[&String]) -> (Vec<Defi
         }
     }
     (secrets, result)
+}
+
+/// Checks the value of a secret.
+pub(super) fn check_value(value: &str) -> Result<(), String> {
+    if value.is_empty() || value.len() > SECRET_LEN_MAX || value.contains('\0') {
+        return Err(format!("invalid secret: expected 1 to {SECRET_LEN_MAX} bytes without NUL"));
+    }
+    Ok(())
 }
 
 fn name(path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {

@@ -27,6 +27,7 @@ use cronclave_scheduler::state::command::ClusterRule;
 use cronclave_scheduler::state::saved_rules::{calendar, limit, misfire, pause, text, texts, time};
 use serde_json::Value;
 
+use super::backup_keys;
 use crate::error::ApiError;
 use crate::notifications::{self, NotifyBody};
 use crate::{secrets, teams};
@@ -191,9 +192,10 @@ impl Content {
             }
             self.backup.teams = self.backup.teams.with(name, team.as_ref());
         }
-        match why_unusable(&setting, vault) {
-            Some(reason) => self.unusable.push((setting.key(), reason.to_owned())),
-            None => self.backup.settings.push(setting),
+        let key = setting.key();
+        match backup_keys::usable(setting, value["key"].as_str(), vault) {
+            Err(reason) => self.unusable.push((key, reason)),
+            Ok(setting) => self.backup.settings.push(setting),
         }
         Ok(())
     }
@@ -203,15 +205,6 @@ impl Content {
 pub(super) fn unreadable(key: &str, value: &Value) -> ApiError {
     let name = value["name"].as_str().unwrap_or_default();
     ApiError::Payload(format!("invalid {key} {name:?} in the backup"))
-}
-
-fn why_unusable(setting: &Definition, vault: Option<&Vault>) -> Option<&'static str> {
-    let Definition::Secret(name, Some(secret)) = setting else { return None };
-    match vault {
-        None => Some("the nodes of this cluster have no encryption key"),
-        Some(vault) if vault.open(name, &secret.sealed).is_some() => None,
-        Some(_) => Some("it was encrypted with the key of another cluster"),
-    }
 }
 
 /// Returns a job with its warnings.

@@ -14,9 +14,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use cronclave_core::codec;
 use cronclave_core::jobs::definitions::Definition;
 use cronclave_core::jobs::secrets::{SERVER_KEY_MARK, Secret};
+use cronclave_scheduler::state::key_ring::KeyId;
 
-use super::Seal;
 use super::authority::{Authority, derive};
+use super::{Seal, SecondKey, TrustError};
 
 /// Encrypts and decrypts the secrets of jobs.
 #[derive(Clone, Debug)]
@@ -30,6 +31,8 @@ pub struct Vault {
 #[derive(Debug)]
 struct Keys {
     id: [u8; 32],
+    /// The key of the cluster from which these are derived, if the node has it.
+    source: Option<KeyId>,
     orders: Seal,
     stored: Option<Seal>,
 }
@@ -37,11 +40,20 @@ struct Keys {
 impl Keys {
     fn of(authority: &Authority) -> Self {
         let stored = Seal::of(derive(&authority.secret(), "stored secrets"));
-        Self { stored: Some(stored), ..Self::for_orders(&authority.gossip_key()) }
+        Self {
+            stored: Some(stored),
+            source: Some(authority.id()),
+            ..Self::for_orders(&authority.gossip_key())
+        }
     }
 
     fn for_orders(key: &[u8]) -> Self {
-        Self { id: derive(key, "id"), orders: Seal::of(derive(key, "secrets")), stored: None }
+        Self {
+            id: derive(key, "id"),
+            orders: Seal::of(derive(key, "secrets")),
+            stored: None,
+            source: None,
+        }
     }
 
     fn open(&self, sealed: &[u8]) -> Option<bytes::Bytes> {
@@ -78,6 +90,20 @@ impl Vault {
         let old = old.iter().filter(|old| new.iter().all(|it| it.id != old.id));
         let all = new.iter().chain(old).cloned().collect();
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) = all;
+    }
+
+    /// Returns a separate vault that also decrypts with `key`.
+    #[doc(hidden)]
+    pub fn with_key(&self, key: &SecondKey) -> Result<Self, TrustError> {
+        let more = key.authorities()?.into_iter().map(|it| Arc::new(Keys::of(&it)));
+        let keys = self.keys().iter().cloned().chain(more).collect();
+        Ok(Self { keys: Arc::new(RwLock::new(keys)), ..self.clone() })
+    }
+
+    /// Returns the key of the cluster that decrypts a secret.
+    #[doc(hidden)]
+    pub fn key_of(&self, sealed: &[u8]) -> Option<KeyId> {
+        self.keys().iter().find(|key| key.open(sealed).is_some())?.source
     }
 
     fn keys(&self) -> Arc<[Arc<Keys>]> {
