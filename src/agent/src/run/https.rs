@@ -38,7 +38,9 @@ pub(super) fn acceptor(
     let cert = ClusterCert::new(Arc::clone(trust), hosts(config), authority_file);
     let cert =
         cert.map_err(|cause| ExitError::Environment(format!("https is set, but {cause}")))?;
-    Ok(Some(tls::acceptor_of(Arc::new(cert))))
+    let cert = Arc::new(cert);
+    tokio::spawn(cert.keep_published());
+    Ok(Some(tls::acceptor_of(cert)))
 }
 
 /// Returns the names and addresses by which clients may reach this server.

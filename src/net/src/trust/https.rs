@@ -76,6 +76,20 @@ impl ClusterCert {
         Ok(cert)
     }
 
+    /// Returns a task that updates the file of the authority when the key changes. A server that
+    /// no client calls would otherwise keep one that its chain no longer reaches.
+    pub fn keep_published(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
+        let (cert, mut keys) = (Arc::downgrade(self), self.trust.credentials.subscribe());
+        async move {
+            while keys.changed().await.is_ok()
+                && let Some(cert) = cert.upgrade()
+            {
+                // The next handshake tries again, and logs the error.
+                drop(cert.chain(cert.secrets(), SystemTime::now()));
+            }
+        }
+    }
+
     fn secrets(&self) -> Secrets {
         let keys = self.trust.keys();
         // If the next key certified the one in use, that would stay trusted after its retirement.
