@@ -1,5 +1,7 @@
 //! Join tokens, renewal of certificates, and rotation of the key.
 
+mod https;
+mod lockouts;
 mod years;
 
 use std::fs;

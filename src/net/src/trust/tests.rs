@@ -358,3 +358,34 @@ async fn both_sides_learn_why_their_keys_do_not_fit() {
         assert_eq!(receiver.mismatch(), None);
     }
 }
+
+#[tokio::test]
+async fn only_the_next_key_gets_the_one_in_use() {
+    use cronclave_scheduler::state::key_ring::KeySet;
+
+    let key = |text: &str| Arc::new(Authority::of_key(text.as_bytes()).unwrap());
+    for (in_use, also, asking, gets_it) in [
+        ("old", Some("new"), "new", true),
+        ("old", Some("new"), "retired", false),
+        ("old", Some("new"), "foreign", false),
+        ("new", Some("old"), "old", false),
+        ("new", None, "old", false),
+        ("new", None, "new", false),
+    ] {
+        let server = keyed(b"retired", Stance::Require, "alpha", Role::Server).await;
+        let set = KeySet { in_use: key(in_use).id(), also: also.map(|it| key(it).id()) };
+        let held = key_files::HeldKeys { set, all: ["new", "old", "retired"].map(key).into() };
+        server.set_keys(NodeKeys::of_holder(held, &[], (&name("alpha"), Role::Server)).unwrap());
+        // An agent has a certificate from the key, but not the key.
+        let (own, expires) = (rcgen::KeyPair::generate().unwrap(), now() + CERTIFICATE_LIFETIME);
+        let cert = key(asking).issue(&own, &name("a"), Role::Agent, None, Some(expires)).unwrap();
+        let (ask, from) = (join_messages::Ask::for_old_key("a"), "127.0.0.1:1".parse().unwrap());
+        for shown in [Some(&cert), None] {
+            assert!(server.answer(&ask, shown, from).await.is_err());
+        }
+        let node = keyed(asking.as_bytes(), Stance::Require, "a", Role::Agent).await;
+        let joined = node.join_rotation(vec![doorman(server).await]).await;
+        assert_eq!(joined.is_ok(), gets_it, "{asking} at {in_use}, {also:?}: {joined:?}");
+        assert_eq!(node.has_only_configured_key(), !gets_it);
+    }
+}
