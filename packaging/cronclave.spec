@@ -20,6 +20,7 @@ Dkron's configuration and answers Dkron's REST API.
 %install
 install -Dm 755 %{binary} %{buildroot}/usr/bin/cronclave
 install -Dm 755 %{rehearse} %{buildroot}/usr/bin/cronclave-rehearse
+install -Dm 755 %{source}/prepare-home.sh %{buildroot}/usr/libexec/cronclave/prepare-home
 install -Dm 640 %{source}/cronclave.yml %{buildroot}/etc/cronclave/cronclave.yml
 install -Dm 644 %{source}/cronclave.service %{buildroot}/usr/lib/systemd/system/cronclave.service
 install -Dm 644 %{source}/root.conf %{buildroot}/usr/share/doc/cronclave/root.conf
@@ -32,11 +33,12 @@ install -Dm 644 %{made}/fish %{buildroot}/usr/share/fish/vendor_completions.d/cr
 %pre
 getent group cronclave > /dev/null || groupadd -r cronclave
 getent passwd cronclave > /dev/null ||
-    useradd -r -g cronclave -d /var/lib/cronclave -s /sbin/nologin -c "Highly available cron" cronclave
+    useradd -r -g cronclave -d /var/lib/cronclave-home -s /sbin/nologin -c "Highly available cron" cronclave
 exit 0
 
 # Nothing starts by itself: a server that starts alone may found a cluster of its own.
 %post
+/usr/libexec/cronclave/prepare-home || :
 systemctl daemon-reload > /dev/null 2>&1 || :
 
 %preun
@@ -61,8 +63,9 @@ fi
 %files
 /usr/bin/cronclave
 /usr/bin/cronclave-rehearse
+/usr/libexec/cronclave
 %dir %attr(750, root, cronclave) /etc/cronclave
-%config(noreplace) %attr(640, root, cronclave) /etc/cronclave/cronclave.yml
+%config(missingok, noreplace) %attr(640, root, cronclave) /etc/cronclave/cronclave.yml
 /usr/lib/systemd/system/cronclave.service
 %doc /usr/share/doc/cronclave
 /usr/share/man/man1/*

@@ -10,6 +10,7 @@ put() { curl -fsS -o /dev/null "$api/v1/jobs" -H 'content-type: application/json
 # Runs a job to its end, and prints the run.
 run() { curl -fsS -X POST "$api/v1/jobs/$1/run?wait=60s"; }
 shell() { put "{\"name\":\"$1\",\"schedule\":\"@manually\",\"executor\":\"shell\",\"executor_config\":{\"shell\":\"true\",\"command\":\"$2\"$3}}"; }
+eventually() { for _ in $(seq 240); do if "$@"; then return; fi; sleep 0.5; done; false; }
 until_it_is() { for _ in $(seq 120); do [ "$(systemctl show cronclave -p "$1" --value)" != "$2" ] || return 0; sleep 1; done; false; }
 
 dpkg -i /root/cronclave.deb
@@ -18,6 +19,23 @@ printf 'server: true\nbootstrap-expect: 1\nbind-addr: 127.0.0.1\nlog-format: jou
 systemctl start cronclave
 until curl -fsS "$api/health?ready"; do sleep 0.2; done
 echo "ok: it is installed, and starts when it is told to"
+
+install -d -o root -g cronclave -m 2775 /srv/shared{,/source,/source/inner} /usr/local/reports /etc/reports
+echo 'cronclave ALL = NOPASSWD: ALL' > /etc/sudoers.d/jobs
+echo "127.0.1.1 $(hostname)" >> /etc/hosts
+echo '* * * * * cronclave mkdir /tmp/cron && /usr/local/bin/ordinary-job.sh cron > /tmp/cron/output' > /etc/cron.d/job
+shell ordinary '/usr/local/bin/ordinary-job.sh unit > /tmp/output' ''
+run ordinary > /dev/null
+# has_worked NAME OUTPUT: ordinary-job.sh had no failures, its mail has arrived, and its mount is visible here.
+has_worked() {
+  eventually grep -qs '^failures:' "$2" || true
+  cat "$2"
+  grep -qx 'failures: 0' "$2" && eventually grep -rqx "Subject: from $1" /var/mail && mountpoint -q "/mnt/$1"
+}
+has_worked unit /tmp/output
+has_worked cron /tmp/cron/output
+rm /etc/cron.d/job /etc/sudoers.d/jobs
+echo "ok: a job can do what it can do under cron"
 
 busy='timeout 6 sh -c \"while :; do :; done\"'
 shell burn "$busy & $busy & wait; grep usage_usec /sys/fs/cgroup\$(cut -d: -f3 /proc/self/cgroup)/cpu.stat" ',"cpu_limit":"0.5"'
@@ -45,7 +63,6 @@ fails pgrep -f 'sleep 1000'
 echo "ok: nothing outlives a run that is killed"
 
 main() { systemctl show cronclave -p MainPID --value; }
-eventually() { for _ in $(seq 240); do if "$@"; then return; fi; sleep 0.5; done; false; }
 shows() { curl -fsS "$api/v1/$1" 2> /dev/null | grep -q "$2"; }
 is_replaced() { [ "$(main)" != "$1" ] && [ "$(main)" != 0 ] && shows jobs/long/executions '"running"'; }
 is_limited() { grep -qsx '50000 100000' "$group"/cronclave.*/cpu.max && grep -qsx 67108864 "$group"/cronclave.*/memory.max; }
@@ -125,6 +142,65 @@ until_it_is ActiveState active
 echo "ok: it starts again when it does not answer any more"
 [ "$(wc -l < "$group/agent/cgroup.procs")" = 1 ]
 
+# drop_in LINE...: replaces the local settings of the unit.
+drop_in() {
+  mkdir -p /etc/systemd/system/cronclave.service.d
+  printf '%s\n' '[Service]' "$@" > /etc/systemd/system/cronclave.service.d/local.conf
+  systemctl daemon-reload
+}
+is_ready() { curl -fs -o /dev/null "$api/health?ready"; }
+has_home() { eventually is_ready && run home | grep -qF "home=$1,"; }
+account_home() { getent passwd cronclave | cut -d: -f6; }
+data=/var/lib/cronclave home=/var/lib/cronclave-home
+eventually is_ready
+shell home 'echo home=$HOME,' ''
+# The account and the unit as packages before 0.7.0 had them
+systemctl stop cronclave
+eventually is_empty
+usermod --home $data cronclave
+rm -r $home
+runuser -u cronclave -- sh -c 'mkdir ~/.ssh; echo key > ~/.ssh/id; echo text > ~/"a report"'
+drop_in ExecStartPre=
+systemctl start cronclave
+has_home $data
+start_long
+drop_in
+for step in 'dpkg -i /root/cronclave.deb' 'systemctl restart cronclave'; do
+  before=$(main)
+  $step
+  eventually is_replaced "$before"
+  has_home $home
+done
+diff <(LC_ALL=C ls -A $home) <(printf '%s\n' .ssh 'a report')
+shell files 'cat ~/.ssh/id ~/a*' ''
+run files | grep -qF 'key\ntext'
+touch /tmp/end
+systemctl stop cronclave
+eventually is_empty
+systemctl start cronclave
+[ "$(account_home)" = $home ]
+has_home $home
+echo "ok: an upgrade gives jobs a home of their own, with their files, while a run continues"
+
+systemctl stop cronclave
+drop_in "$(cat /usr/share/doc/cronclave/root.conf)"
+systemctl start cronclave
+has_home /root
+shell other 'id -un; touch ~/file && echo $HOME' ',"su":"cronclave"'
+run other | grep -qF "cronclave\\n$home"
+systemctl stop cronclave
+echo "ok: with root.conf, each job has the home of its account"
+
+mv /etc/cronclave/{cronclave,other}.yml
+drop_in ExecStart= 'ExecStart=/usr/bin/cronclave agent --config=/etc/cronclave/other.yml'
+systemctl start cronclave
+dpkg -i /root/cronclave.deb
+[ ! -e /etc/cronclave/cronclave.yml ]
+eventually is_ready
+mv /etc/cronclave/{other,cronclave}.yml
+drop_in
+echo "ok: an upgrade survives a deleted configuration file"
+
 apt-get remove -yq cronclave > /dev/null
 [ -d /var/lib/cronclave/log ]
 [ -f /etc/cronclave/cronclave.yml ]
@@ -134,5 +210,6 @@ until curl -fsS "$api/v1/jobs/eat" > /dev/null; do sleep 0.2; done
 echo "ok: what was stored outlives the package"
 apt-get purge -yq cronclave > /dev/null
 [ ! -e /var/lib/cronclave ]
+[ ! -e $home ]
 [ ! -e /etc/cronclave/cronclave.yml ]
 echo "all is well"
