@@ -19,7 +19,7 @@ name=cronclave-$arch-linux
 mkdir -p "$work/$name/completions"
 install -m 755 "$split/cronclave" "$split/cronclave-rehearse" "$work/$name/"
 install -m 644 "$here/../LICENSE" "$here/../CHANGELOG.md" "$here/cronclave.yml" "$here/cronclave.service" \
-    "$work/$name/"
+    "$here/root.conf" "$work/$name/"
 cp -r "$files/man" "$work/$name/"
 cp "$files/bash" "$files/zsh" "$files/fish" "$work/$name/completions/"
 # The same source gives the same bytes.

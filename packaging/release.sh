@@ -11,7 +11,7 @@ done
 cp "$here/../install.sh" .
 "$here/sbom.py" > cronclave-sbom.cdx.json
 tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$(git -C "$here" log -1 --format=%ct)" \
-    -C "$here/ansible" -cf - defaults handlers meta tasks | gzip -9n > cronclave-ansible-role.tar.gz
+    -C "$here/ansible" -cf - . | gzip -9n > cronclave-ansible-role.tar.gz
 sum() { sha256sum "cronclave-$1-linux.tar.gz" | cut -d ' ' -f 1; }
 sed -e "s/@VERSION@/$version/" -e "s/@X86_64@/$(sum x86_64)/" -e "s/@AARCH64@/$(sum aarch64)/" \
     "$here/homebrew.rb" > cronclave.rb

@@ -39,7 +39,28 @@ packaging/release.sh "$page"
 mkdir "$work/page/latest"
 ln -s "../download/v$version" "$work/page/latest/download"
 
+# The checksums cover all files, and the role is complete.
+(cd "$page" && sha256sum -- * | grep -v ' SHA256SUMS$' | diff - SHA256SUMS) || failed "SHA256SUMS is wrong"
+mkdir "$work/role" "$work/archive"
+tar -xzf "$page/cronclave-ansible-role.tar.gz" -C "$work/role"
+diff -r packaging/ansible "$work/role" || failed "the published role differs from packaging/ansible"
+
+# The archive has the files that the formula and the unit name, and its symbols belong to its program.
+tar -xzf "$page/$here" -C "$work/archive" --strip-components 1
+named=$(sed -n 's/ => .*//; /\.install /p' "$page/cronclave.rb" | grep -o '"[^"]*"' | tr -d '"')
+[ -n "$named" ] || failed "the formula installs nothing"
+(
+    cd "$work/archive"
+    for file in $named LICENSE cronclave.service root.conf; do [ -s "$file" ] || failed "the archive lacks $file"; done
+    ./cronclave agent --config cronclave.yml --server --bootstrap-expect 1 --bind-addr 127.0.0.1 --print-config > /dev/null ||
+        failed "the program does not read the configuration file of the archive"
+    tar -xzf "$page/${here%.tar.gz}-symbols.tar.gz"
+    id=$(readelf -n cronclave | grep 'Build ID')
+    readelf -n cronclave.debug 2> /dev/null | grep -qF "$id" || failed "the symbols belong to another program"
+)
+
 # The formula and the list of libraries say what is there.
+if grep '@[A-Z0-9_]*@' "$page/cronclave.rb"; then failed "the formula has a placeholder"; fi
 for arch in x86_64 aarch64; do
     sum=$(sha256sum "$page/cronclave-$arch-linux.tar.gz" | cut -d ' ' -f 1)
     grep -A 1 "/download/v$version/cronclave-$arch-linux.tar.gz\"" "$page/cronclave.rb" | grep -q "sha256 \"$sum\"" ||
