@@ -1,8 +1,11 @@
 #!/bin/sh
-# Checks that values reach the pods of the chart as they were written. Needs helm.
+# Checks that values reach the pods of the packaged chart as they were written. Needs helm.
 set -eu
 cd "$(dirname "$0")/.."
-render() { printf '%s\n' "$1" | helm template cron packaging/helm -f - 2>&1; }
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+helm package packaging/helm --destination "$work" > /dev/null
+render() { printf '%s\n' "$1" | helm template cron "$work"/cronclave-*.tgz -f - 2>&1; }
 # has VALUES TEXT: the manifests, or the error, contain the text.
 has() {
     render "$1" | grep -qF -- "$2" || { echo "chart: $1 does not give $2" >&2; exit 1; }
@@ -29,4 +32,22 @@ has "$secure" 'name: "cron-join", key: join-token'
 keys() { render "$1" | grep -c CRONCLAVE_ENCRYPT; }
 [ "$(keys "$secure") $(keys '{encryptSecret: key, agents: {replicas: 1}}')" = '1 2' ] ||
     { echo "chart: agents have to get the key, except with secure" >&2; exit 1; }
+has 'imagePullSecrets: [registry]' '- {"name":"registry"}'
+has 'seccompProfile: {type: Unconfined}' 'seccompProfile: {"type":"Unconfined"}'
+# `helm upgrade --reuse-values` leaves out the defaults of newer values.
+has 'seccompProfile: null' 'seccompProfile: {"type":"RuntimeDefault"}'
+
+example=$(sed -n '/^```yaml/,/^```$/{/^```/!p}' packaging/helm/README.md)
+# only_in KINDS TEXT...: with the example of the README, exactly these kinds of objects contain each text.
+only_in() {
+    kinds=$1
+    shift
+    for text; do
+        found=$(render "$example" | awk -v text="$text" '/^kind:/ { kind = $2 } index($0, text) { print kind }' | sort -u | xargs)
+        [ "$found" = "$kinds" ] || { echo "chart: $text is in '$found', not in '$kinds'" >&2; exit 1; }
+    done
+}
+only_in 'Deployment StatefulSet' '{"name":"registry"}' RuntimeDefault 'mountPath: /data'
+only_in StatefulSet cron-tls cron-mail 'mountPath: /run/secrets/tls' CRONCLAVE_HTTP_KEY_FILE 'scheme: HTTPS'
+only_in Deployment cron-jobs 'mountPath: /run/secrets/jobs' CRONCLAVE_SECRETS_DIR
 echo "chart: all is well"

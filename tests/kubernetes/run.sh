@@ -80,18 +80,30 @@ kube-controller-manager --kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elec
 pids="$pids $!"
 python3 "$here/kubelet.py" "$api" "$admin" "$(port 4)" "$work" > "$work/kubelet.log" 2>&1 &
 node=$!
-for namespace in jobs only-pods; do
+for namespace in jobs only-pods restricted; do
     kubectl create namespace "$namespace"
     await kubectl -n "$namespace" get serviceaccount default
 done
-# The account and its permissions come from the chart. In the other namespace it may create no Secrets.
 tests/chart.sh
-helm install cron packaging/helm --namespace jobs \
+helm package packaging/helm --destination "$work" > /dev/null
+has_all_pods() {
+    kubectl -n "$1" get events --field-selector reason=FailedCreate
+    [ "$(kubectl -n "$1" get pods -l app.kubernetes.io/instance=cron -o name | wc -l)" = 5 ]
+}
+# The strictest pod security level rejects a plain pod, and admits those of the example in the chart's README.
+kubectl label namespace restricted pod-security.kubernetes.io/enforce=restricted
+rejects_plain_pod() { kubectl -n restricted run plain --image none --dry-run=server 2>&1 | grep 'violates PodSecurity'; }
+await rejects_plain_pod
+sed -n '/^```yaml/,/^```$/{/^```/!p}' packaging/helm/README.md |
+    helm install cron "$work"/cronclave-*.tgz --namespace restricted -f - > /dev/null
+await has_all_pods restricted
+helm uninstall cron --namespace restricted > /dev/null
+# The account and its permissions come from the chart. In the other namespace it may create no Secrets.
+helm install cron "$work"/cronclave-*.tgz --namespace jobs \
     --set runPods=true --set agents.replicas=2 --set encryptSecret=key --set settings.misfire-grace=10m > /dev/null
 kubectl -n only-pods create role cron --verb create,get,list,delete --resource pods,pods/log
 kubectl -n only-pods create rolebinding cron --role cron --serviceaccount jobs:cron
-has_all_pods() { [ "$(kubectl -n jobs get pods -l app.kubernetes.io/instance=cron -o name | wc -l)" = 5 ]; }
-await has_all_pods
+await has_all_pods jobs
 kubectl -n jobs create token cron --duration 2h --bound-object-kind Pod --bound-object-name cron-0 > "$work/account/token"
 echo "$admin" > "$work/admin/token"
 printf jobs > "$work/account/namespace"

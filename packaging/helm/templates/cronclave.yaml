@@ -9,6 +9,7 @@
 {{- if and $secure (not .Values.encryptSecret) }}{{ fail "secure needs encryptSecret: a Secret with the key encrypt" }}{{ end }}
 {{- $settings := default dict .Values.settings }}
 {{- $https := or (eq (toString (dig "https" $secure $settings)) "true") (hasKey $settings "http-cert-file") }}
+{{- range .Values.extraEnv }}{{ if eq .name "CRONCLAVE_HTTP_CERT_FILE" }}{{ $https = true }}{{ end }}{{ end }}
 {{- $scheme := ternary "HTTPS" "HTTP" $https }}
 {{- /* Helm reads each number as a float, which it would print as 1e+06. */}}
 {{- define "cronclave.text" }}{{ kindIs "string" . | ternary . (toJson .) }}{{ end }}
@@ -41,11 +42,32 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- /* Continues the list `env` of a container. Takes the values of the servers or of the agents. */}}
+{{- define "cronclave.extras" }}
+{{- with .extraEnv }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- with .extraEnvFrom }}
+envFrom: {{- toYaml . | nindent 2 }}
+{{- end }}
+volumeMounts:
+  - { name: data, mountPath: /data }
+{{- with .extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- end }}
 {{- define "cronclave.pod" }}
 # Kubernetes would set variables that look like settings.
 enableServiceLinks: false
 terminationGracePeriodSeconds: {{ int64 .Values.terminationGracePeriodSeconds }}
-securityContext: { runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001 }
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  seccompProfile: {{ default (dict "type" "RuntimeDefault") .Values.seccompProfile | toJson }}
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - {{ kindIs "map" . | ternary . (dict "name" (toString .)) | toJson }}
+  {{- end }}
+{{- end }}
 {{- if .Values.runPods }}
 serviceAccountName: {{ .Release.Name }}
 {{- end }}
@@ -166,6 +188,7 @@ spec:
             {{- end }}
             {{- include "cronclave.key" . | indent 12 }}
             {{- include "cronclave.env" . | indent 12 }}
+          {{- include "cronclave.extras" .Values | indent 10 }}
           ports:
             - { name: http, containerPort: 8080 }
             - { name: metrics, containerPort: 9422 }
@@ -175,7 +198,9 @@ spec:
           livenessProbe: { httpGet: { path: /health, port: http, scheme: {{ $scheme }} }, periodSeconds: 10, failureThreshold: 6 }
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
-          volumeMounts: [{ name: data, mountPath: /data }]
+      {{- with .Values.extraVolumes }}
+      volumes: {{- toYaml . | nindent 8 }}
+      {{- end }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
@@ -229,11 +254,13 @@ spec:
             {{- include "cronclave.key" . | indent 12 }}
             {{- end }}
             {{- include "cronclave.env" . | indent 12 }}
+          {{- include "cronclave.extras" .Values.agents | indent 10 }}
           ports:
             - { name: metrics, containerPort: 9422 }
           livenessProbe: { httpGet: { path: /health, port: metrics }, periodSeconds: 10, failureThreshold: 6 }
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
-          volumeMounts: [{ name: data, mountPath: /data }]
-      volumes: [{ name: data, emptyDir: {} }]
+      volumes:
+        - { name: data, emptyDir: {} }
+        {{- with .Values.agents.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- end }}
