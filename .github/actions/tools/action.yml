@@ -12,6 +12,8 @@ runs:
         apt-get install -yq --no-install-recommends bzip2 python3-pip python3-venv
         curl -fsSL https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.9.0-0.tar.bz2 |
           tar -xj -C /usr/local bin/micromamba
+    - shell: bash
+      run: .github/actions/tools/nest-cgroups.sh
     # The plugin of the tests needs Go, and the browser tests a newer Node.js than Debian has.
     - uses: actions/setup-go@v6
       with: { go-version-file: tests/plugins/go.mod, cache: false }
