@@ -66,6 +66,9 @@ pub(crate) struct RestoreArgs {
     /// backup
     #[arg(long)]
     catch_up: bool,
+    /// Pause the cluster, so that no job starts before `cronclave resume`
+    #[arg(long, conflicts_with = "catch_up")]
+    paused: bool,
 }
 
 /// Writes the backup. An existing file is replaced only by a complete backup.
@@ -194,17 +197,27 @@ fn open_file(path: &Path) -> io::Result<File> {
     }
 }
 
+/// Finds a server that accepts the caller and knows the flags. A pipe can be read only once.
+fn check_server(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+    asking.get(&["v1", "whoami"], &[])?;
+    for (is_used, flag, effect, version) in [
+        (!args.job.is_empty(), "job", "restore the whole file", "0.5"),
+        (args.paused, "paused", "start the jobs", "0.7"),
+    ] {
+        if is_used && !asking.knows_parameter(("post", "/v1/restore"), flag)? {
+            return Err(ExitError::Environment(format!(
+                "the server would {effect}: --{flag} needs version {version} or later there"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Restores a backup, and prints the jobs that have changed or failed.
 pub(crate) fn restore(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let shown = args.file.display();
     let fail = |cause: io::Error| ExitError::Environment(format!("cannot read {shown}: {cause}"));
-    // Finds a server that accepts the caller first, because a pipe can be read only once.
-    asking.get(&["v1", "whoami"], &[])?;
-    if !args.job.is_empty() && !asking.knows_parameter(("post", "/v1/restore"), "job")? {
-        let text =
-            "the server would restore the whole file: --job needs version 0.5 or later there";
-        return Err(ExitError::Environment(text.to_owned()));
-    }
+    check_server(args, asking)?;
     let asking = &backup_keys::client(asking, &args.key_file)?;
     let size = args.file.metadata().ok().filter(|file| file.is_file());
     let goal = size.map_or(Goal::Unknown, |file| Goal::Bytes(file.len()));
@@ -220,6 +233,7 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), 
     let (days, jobs) = (args.days.to_string(), args.job.join(","));
     let mut query = vec![("report", "true"), ("dry_run", flag(args.dry_run)), ("days", &days)];
     query.push(("catch_up", flag(args.catch_up)));
+    query.extend(args.paused.then_some(("paused", "true")));
     query.extend((!args.job.is_empty()).then_some(("job", jobs.as_str())));
     let path = ["v1", "restore"];
     let answer = asking.send_streamed(&Method::POST, &path, &query, &mut open, RESTORE_TIMEOUT)?;

@@ -23,7 +23,10 @@ const CAUSES: [(&str, &str); 4] = [
     ("lost", "Lost, and may have had its effect. Check it, then add --lost or mark it as done"),
     ("blocked", "Cannot run now"),
     ("skipped", "Skipped or cancelled on purpose. To run it, add --skipped"),
-    ("unknown", "Unknown, and may have run. To run it, use job run --for or job backfill"),
+    (
+        "unknown",
+        "Unknown, and may have run. Use job run --for, job backfill, or after a recovery --lost",
+    ),
 ];
 
 /// The arguments of `cronclave rerun`.

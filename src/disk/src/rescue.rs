@@ -9,8 +9,11 @@ use std::path::{Path, PathBuf};
 use cronclave_core::codec::record::{Record, Recovered};
 use cronclave_core::history::retention::Limits;
 use cronclave_core::id::{ClusterId, LogIndex, NodeId, NodeName};
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::node::rescue;
 use cronclave_core::node::rescue::{NodeSurvey, RescueError};
+use cronclave_core::state::command::{ClusterRule, Command};
+use cronclave_core::state::level::Level;
 use serde::Deserialize;
 
 use super::data_dir::DataDir;
@@ -167,6 +170,7 @@ pub struct RecoverPlan {
     recovered: Recovered,
     history: HistoryPlan,
     peers_file: Option<PeersFile>,
+    is_paused: bool,
 }
 
 impl RecoverPlan {
@@ -175,14 +179,35 @@ impl RecoverPlan {
     /// # Errors
     /// If it is already the only voter, it is not a member, or its data is damaged.
     pub fn new(dir: &Offline) -> Result<Self, ToolError> {
-        Self::with(dir, None)
+        Self::with(dir, None, false)
     }
 
-    fn with(dir: &Offline, peers_file: Option<PeersFile>) -> Result<Self, ToolError> {
+    /// As [`Self::new`], for an older copy of a directory. Even a single server needs that.
+    ///
+    /// # Errors
+    /// If it is not a member, or its data is damaged.
+    #[doc(hidden)]
+    pub fn of_copy(dir: &Offline) -> Result<Self, ToolError> {
+        Self::with(dir, None, true)
+    }
+
+    /// Lets the new cluster start paused if `is_wanted`. Returns whether it will.
+    #[doc(hidden)]
+    pub fn pause_if(&mut self, is_wanted: bool) -> bool {
+        self.is_paused |= is_wanted;
+        self.is_paused
+    }
+
+    fn with(
+        dir: &Offline,
+        peers_file: Option<PeersFile>,
+        is_copy: bool,
+    ) -> Result<Self, ToolError> {
         let (node, recovered, survey) = read_whole(dir)?;
-        if survey.raft.voters.iter().eq([&node.id]) && dir.start_error()?.is_none() {
+        if !is_copy && survey.raft.voters.iter().eq([&node.id]) && dir.start_error()?.is_none() {
             return Err(ToolError::Refused(format!(
-                "{} is already the only voter of its cluster: it needs no recovery",
+                "{} is already the only voter of its cluster: it needs no recovery, unless this is \
+                 an --older-copy",
                 node.name
             )));
         }
@@ -195,6 +220,8 @@ impl RecoverPlan {
             id: node.id,
             old_cluster: node.cluster.or(survey.cluster),
             cluster: ClusterId(id),
+            // At these levels only a pause keeps the times since the end of the data from running.
+            is_paused: (Level::RULES..Level::INCIDENTS).contains(&node.level),
             survey,
             node,
             recovered,
@@ -220,7 +247,10 @@ impl RecoverPlan {
 
     fn records(&self) -> Result<Vec<Record>, RescueError> {
         let addr = self.peers_file.as_ref().map(|file| file.address.as_str());
-        rescue::refound(&self.recovered, self.id, addr, self.cluster)
+        let reason = "it was recovered".to_owned();
+        let pause = ClusterRule::Pause { scope: Scope::Cluster, reason, allows_edits: true };
+        let more = self.is_paused.then_some(Command::Rule(pause)).into_iter();
+        rescue::refound_with(&self.recovered, (self.id, addr), self.cluster, more.collect())
     }
 
     /// Performs the recovery. Returns the directory with the old files.
@@ -415,7 +445,7 @@ fn recover_by_peers_file_at(
     if let Some(set) = dir.only_copy()? {
         dir.restore(&set)?;
     }
-    let plan = RecoverPlan::with(&dir, Some(file))?;
+    let plan = RecoverPlan::with(&dir, Some(file), false)?;
     let (survey, cluster) = (plan.survey.clone(), plan.cluster);
     let aside = plan.perform(dir)?;
     Ok(Some((survey, cluster, aside)))

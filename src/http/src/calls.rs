@@ -279,6 +279,7 @@ fn of_everything() -> Vec<Call> {
         Param::flag("dry_run", "Change nothing, and report the result for each job.");
     const CATCH_UP: Param =
         Param::flag("catch_up", "Run each new job once that was due since the backup.");
+    const PAUSED: Param = Param::flag("paused", "Pause the cluster in the same change.");
     const BACKUP_KEY: Param = Param::header(
         "X-Cronclave-Backup-Key",
         "Keys that decrypt the secrets, separated by commas.",
@@ -298,7 +299,7 @@ fn of_everything() -> Vec<Call> {
             .streams(Shape::Lines),
         post("/v1/restore", restore::restore, "Restore a backup (role admin), or a list of jobs")
             .by(Rank::Editor)
-            .asks(&[DRY, DAYS, JOBS, CATCH_UP, REPORT, STRICT, BACKUP_KEY])
+            .asks(&[DRY, DAYS, JOBS, CATCH_UP, PAUSED, REPORT, STRICT, BACKUP_KEY])
             .takes_file()
             .gives::<restore::Answer>(),
     ]

@@ -133,12 +133,16 @@ pub(super) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
     let mut report = Report { dry_run: is_dry, ..Report::default() };
     let content = Arc::new(read(&asked, &slot, (file, vault?), &selected, &mut report).await?);
     let (strict, catches_up) = (asked.params.flag("strict"), asked.params.flag("catch_up"));
+    let continues = selected.is_empty() && !asked.caller.role.is_narrow();
     for attempt in 1.. {
         let (state, now) = (asked.own_state(Consistency::Linearizable).await?, asked.begun);
         let (content, role) = (Arc::clone(&content), Arc::clone(&asked.caller.role));
         let prepare = move || {
             let restore = content.backup.plan(&state, now, &role, catches_up);
-            let restore = restore.map_err(ApiError::BadRequest)?;
+            let mut restore = restore.map_err(ApiError::BadRequest)?;
+            if continues {
+                content.backup.continue_in(&mut restore.plan);
+            }
             report.describe(&state, &content, &restore);
             let placements = placements::compare(&state, &restore.plan, &role);
             report.warn_of(&placements);
@@ -168,9 +172,8 @@ pub(super) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
     // A backup of a restricted role does not say which agents were expelled.
     let is_whole = !report.missing.iter().any(|part| part.contains("expelled agents"));
     if is_whole
-        && selected.is_empty()
+        && continues
         && !is_dry
-        && !asked.caller.role.is_narrow()
         && let Err(error) = take_over_agents(&asked, &content).await
     {
         let reason = format!("{error}: restore the backup again");
@@ -271,6 +274,12 @@ async fn read(
     if role.is_of_teams() {
         // The backup of a team has the settings of the cluster only for rehearsals.
         content.backup.settings.retain(|setting| role.rank_for_key(&setting.key()).is_some());
+    }
+    if asked.params.flag("paused") {
+        if role.is_narrow() {
+            return Err(ApiError::Forbidden("paused needs a role for all jobs".to_owned()));
+        }
+        content.backup.pause();
     }
     let rules = rules.filter(|_| !report.dry_run && !role.is_of_teams());
     if let Some(rules) = rules.filter(|rules| state.zones().accepts(rules)) {

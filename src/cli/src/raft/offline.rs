@@ -34,6 +34,12 @@ pub(crate) struct RecoverArgs {
     /// Confirm that acknowledged writes may be lost
     #[arg(long = "unsafe")]
     is_unsafe: bool,
+    /// Start no job before `cronclave resume`
+    #[arg(long)]
+    paused: bool,
+    /// DIR was put back from a copy, so even a single server needs a recovery
+    #[arg(long)]
+    older_copy: bool,
     /// Confirm with the name of the node instead of being asked
     #[arg(long, value_name = "NAME")]
     yes: Option<String>,
@@ -125,11 +131,16 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
         confirm::name_of_node(dir.name(), args.yes.as_deref())?;
         dir.restore(&set)?;
     }
-    let plan = RecoverPlan::new(&dir)?;
+    let mut plan =
+        if args.older_copy { RecoverPlan::of_copy(&dir) } else { RecoverPlan::new(&dir) }?;
     let (name, id) = (plan.name.clone(), plan.id);
     say(&text_of(&name, id, plan.old_cluster, &plan.survey));
     warn_of_loss(&dir)?;
     say(&warning(&plan));
+    say("Work that was due after the end of this data may be done, and needs `cronclave rerun`.\n");
+    if plan.pause_if(args.paused) {
+        say("The cluster starts PAUSED. `cronclave resume` ends that.\n");
+    }
     confirm::name_of_node(Some(&name), args.yes.as_deref())?;
     let cluster = plan.cluster;
     let aside = plan.perform(dir)?;
@@ -140,15 +151,14 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
          \x20     cronclave log repair DIR --cluster {cluster}\n\
          \x20  and start it. Servers fetch all data from this one, and vote again.\n\
          3. New servers join this one: by retry-join and the same encrypt, or by a join token.\n\
-         4. Agents with a join token or encrypt follow by themselves. Move any that\n\
-         \x20  `cronclave members` does not show as alive after two minutes as in step 2.\n",
+         4. Agents with a join token or encrypt follow by themselves. On any that\n\
+         \x20  `cronclave members` does not show as alive after two minutes, delete all\n\
+         \x20  but `trust` in the data-dir, and restart it.\n",
         aside.display()
     ));
     Ok(())
 }
 
-/// Returns a text that says which entries are kept for certain, which may be wrong, and which may
-/// be lost.
 /// Says so if the log has less than its server had acknowledged.
 fn warn_of_loss(dir: &Offline) -> Result<(), ExitError> {
     if let Some(set) = dir.only_copy()? {
@@ -160,6 +170,8 @@ fn warn_of_loss(dir: &Offline) -> Result<(), ExitError> {
     Ok(())
 }
 
+/// Returns a text that says which entries are kept for certain, which may be wrong, and which may
+/// be lost.
 fn warning(plan: &RecoverPlan) -> String {
     let (certain, last) = (plan.certain(), plan.last());
     let index = |at: Option<LogIndex>| at.map_or(0, |at| at.0);

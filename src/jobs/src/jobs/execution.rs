@@ -178,6 +178,10 @@ pub struct ExecutionDetails {
     #[doc(hidden)]
     #[serde(default, rename = "run_started_late@2")]
     pub run_started_late: bool,
+    /// Whether a lost cluster may have done its work, or what follows it.
+    #[doc(hidden)]
+    #[serde(default, rename = "is_in_doubt@2")]
+    pub is_in_doubt: bool,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because

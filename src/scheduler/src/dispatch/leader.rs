@@ -290,6 +290,9 @@ impl Leader {
     /// Returns the actions that are due at `now`, whose wall clock is the cluster's clock.
     pub fn step(&mut self, now: Now, state: &State, nodes: &[NodeView]) -> Step {
         let mut step = Step::default();
+        if state.is_recovering() {
+            return step;
+        }
         self.lookups.sweep(now.mono);
         self.settle_absences(now, state, nodes, &mut step);
         // Late starts get an entry of their own, because they change the room for other runs.

@@ -76,7 +76,7 @@ impl Planner {
         }
         let mut verdicts =
             vec![Verdict::Failed, Verdict::Lost, Verdict::Missed, Verdict::Cancelled];
-        verdicts.extend(selection.lists_unknown.then_some(Verdict::Unknown));
+        verdicts.extend(selection.reads_unknown(state).then_some(Verdict::Unknown));
         let mut planner = Self { times: Times::new(state, selection, role, now), report: None };
         let jobs = planner.times.jobs.iter().cloned().collect();
         planner.begin(Reading::Failures, jobs, planner.times.period(), verdicts)?;
@@ -140,7 +140,7 @@ impl Planner {
         let (mut jobs, mut needed) = (BTreeSet::new(), BTreeSet::new());
         for job in times.all_jobs().filter(|job| job.spec.is_child()) {
             let name = &job.spec.name;
-            for time in times.missing(name).filter(|it| it.account.verdict() == Verdict::Skipped) {
+            for time in times.missing(name).filter(|it| times.is_passed_over(it)) {
                 let Ok(cycle) = matching.cycle(&times.state, name, time.account.time) else {
                     continue;
                 };

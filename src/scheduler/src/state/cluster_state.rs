@@ -32,6 +32,7 @@ use crate::state::capacity::pauses::Pauses;
 use crate::state::catalog::Catalog;
 use crate::state::command::Role;
 use crate::state::flows::Flows;
+use crate::state::incidents::Incidents;
 use crate::state::level::Level;
 pub use crate::state::runs::LOST_COUNT_MAX;
 use crate::state::runs::Runs;
@@ -57,6 +58,7 @@ pub struct State {
     pub(super) security: Security,
     pub(super) alerts: Alerts,
     pub(super) writes: Writes,
+    pub(super) incidents: Incidents,
 }
 
 /// When the last entry that this process has applied gave a run to a node. It only explains

@@ -33,6 +33,7 @@ use crate::state::catalog::pass_tasks::Pass;
 use crate::state::catalog::shared_values::SharedValues;
 use crate::state::collections::entries;
 use crate::state::flows::joins::Join;
+use crate::state::incidents::Incidents;
 use crate::state::level::Level;
 use crate::state::security::Security;
 use crate::state::security::registry::Registry;
@@ -119,6 +120,8 @@ struct Image {
     amended: Vec<(JobName, LogIndex)>,
     #[serde(default, rename = "registry@2")]
     registry: Arc<Registry>,
+    #[serde(default, rename = "incidents@2")]
+    incidents: Incidents,
 }
 
 impl Image {
@@ -165,6 +168,7 @@ impl Image {
             acknowledged: alerts.acknowledged().clone(),
             pass: catalog.pass().clone(),
             accounts: entries(alerts.accounts()),
+            incidents: state.incidents.clone(),
         }
     }
 
@@ -195,6 +199,7 @@ impl Image {
                 counts,
             ),
             writes: Writes::restore(requests, self.deliveries, self.owners),
+            incidents: self.incidents,
             ..State::default()
         };
         let children = self.jobs.iter().filter(|job| state.insert_job(job));

@@ -12,7 +12,7 @@
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
 //! | 9 | 0.5.0 | all from `ZoneRules` on; steps, joins by run, teams, slots and drains |
 //! | 10 | 0.6.0 | none; larger patterns, header filters of hooks, exact numbers, one deadline |
-//! | 11 | 0.7.0 | none; booleans in `if`, trusted values, nodes that cannot confine |
+//! | 11 | 0.7.0 | none; booleans in `if`, trusted values, nodes that cannot confine, incidents |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -239,6 +239,10 @@ impl Level {
     /// The first level at which the cluster remembers that a node cannot confine jobs.
     #[doc(hidden)]
     pub const CANNOT_CONFINE: Self = Self(11);
+
+    /// The first level that remembers recoveries, lost servers and jumps of the clock.
+    #[doc(hidden)]
+    pub const INCIDENTS: Self = Self(11);
 
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(11);

@@ -23,6 +23,7 @@
 //! | `apply` | the application of one log entry: all changes that combine parts |
 //! | [`admission`], `reasons`, `node_turns` | whether a run may start, and why it waits |
 //! | [`cluster_state`], `queries` | the state, and all other questions that it answers |
+//! | `incidents` | recoveries, lost servers and jumps of the clock |
 //! | `image`, [`saved_rules`] | the state in a snapshot; settings in a backup |
 //! | `check`, `invariants` | the invariants between the parts; the error of all checks |
 //! | `collections` | what the parts have in common |
@@ -46,6 +47,7 @@ pub mod command_result;
 pub mod delivery;
 mod flows;
 mod image;
+pub(crate) mod incidents;
 mod invariants;
 pub mod key_ring;
 pub mod level;

@@ -23,7 +23,7 @@ pub struct Account {
     /// The verdict that stands for the regular run if that has no record.
     pub(crate) unrecorded: Verdict,
     /// Whether the history may have deleted reruns for this time.
-    pub(super) may_lack_reruns: bool,
+    pub(crate) may_lack_reruns: bool,
 }
 
 /// A piece of work that no run has done.
@@ -78,8 +78,10 @@ impl Account {
         }
         let done = self.done_nodes();
         let results = self.counted().flat_map(|run| undone(run, &done));
-        let lost: BTreeSet<_> =
-            results.filter(|it| it.verdict == Verdict::Lost).map(|it| &it.node).collect();
+        let lost: BTreeSet<_> = results
+            .filter(|it| matches!(it.verdict, Verdict::Lost | Verdict::Unknown))
+            .map(|it| &it.node)
+            .collect();
         // The first run that got nodes says which ones the time has.
         let placed = self.whole_runs().find(|run| run.nodes.iter().all(|it| it.node.is_some()));
         let nodes: BTreeSet<_> =

@@ -8,10 +8,11 @@ use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::run_values::Values;
 
 /// The verdicts of nodes that decide that of their run, the strongest first.
-const PRECEDENCE: [Verdict; 6] = [
+const PRECEDENCE: [Verdict; 7] = [
     Verdict::Pending,
     Verdict::Failed,
     Verdict::Lost,
+    Verdict::Unknown,
     Verdict::Cancelled,
     Verdict::Missed,
     Verdict::Skipped,
@@ -176,6 +177,7 @@ fn verdict_of(record: &Execution) -> Verdict {
         Outcome::Lost => Verdict::Lost,
         Outcome::Cancelled => Verdict::Cancelled,
         Outcome::Missed => Verdict::Missed,
+        Outcome::Skipped if record.course.is_in_doubt => Verdict::Unknown,
         Outcome::Skipped => Verdict::Skipped,
         Outcome::Claimed | Outcome::Waiting | Outcome::Running => Verdict::Pending,
     }

@@ -11,6 +11,7 @@
 //! - No remedy gives up data unless this server knows that the data exists elsewhere.
 
 mod credentials;
+mod incidents;
 mod limits;
 mod overload;
 mod storage;
@@ -31,7 +32,7 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 38] = [
+pub const NAMES: [&str; 39] = [
     "agents_of_other_cluster",
     "catching_up",
     "certificate_ends",
@@ -68,6 +69,7 @@ pub const NAMES: [&str; 38] = [
     "stopping",
     "storage_damaged",
     "teams_share_key",
+    "times_unknown",
     "timezone_rules_old",
     "upgrade_unfinished",
 ];
@@ -230,6 +232,7 @@ pub fn find(known: &Known<'_>) -> Vec<Problem> {
         found.in_zone_rules(state, known.right_time());
         found.in_limits(known, state);
         found.in_teams(known, state);
+        found.in_incidents(known, state);
         found.in_credentials(known, state);
     }
     found.in_members(known);

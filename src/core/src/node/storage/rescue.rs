@@ -60,13 +60,27 @@ pub fn refound(
     addr: Option<&str>,
     cluster: ClusterId,
 ) -> Result<Vec<Record>, RescueError> {
+    refound_with(recovered, (me, addr), cluster, Vec::new())
+}
+
+/// As [`refound`], with further commands that are applied before those of any leader.
+///
+/// # Errors See [`refound`].
+#[doc(hidden)]
+pub fn refound_with(
+    recovered: &Recovered,
+    (me, addr): (NodeId, Option<&str>),
+    cluster: ClusterId,
+    more: Vec<Command>,
+) -> Result<Vec<Record>, RescueError> {
     // The state uses the stamp of the entry before if that is later.
     let stamp = Wall::default();
     let Survey { last, committed, .. } = consensus::survey(recovered)?;
     let committed = committed.map(|at| at.index).unwrap_or_default();
     let fork = last.map(|Position { term, index }| Fork { term, index, committed });
-    let entry = Stamped { stamp, id: None, command: Command::Refound { cluster, fork }, by: None };
-    let raft = consensus::rescue(recovered, me, addr, &[encode(&entry)])?;
+    let commands = std::iter::once(Command::Refound { cluster, fork }).chain(more);
+    let entries = commands.map(|command| encode(&Stamped { stamp, id: None, command, by: None }));
+    let raft = consensus::rescue(recovered, me, addr, &Vec::from_iter(entries))?;
     let mut records = rehome(recovered, cluster);
     records.extend(raft);
     Ok(records)

@@ -29,6 +29,7 @@ use crate::planted::stress::{Limit, limit, spend};
 use crate::state::State;
 use crate::state::admission::{Reason, WaitKind, deadline};
 use crate::state::claim::{Claim, Plan};
+use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::level::Level;
 use crate::time::{Now, TICK, Wall};
 
@@ -171,7 +172,7 @@ impl Leader {
             return Some(claims);
         }
         let nodes = &*self.settled(state, nodes);
-        let is_settled = now.mono >= self.booted + self.patience.settle;
+        let is_settled = now.mono >= self.booted + self.patience.settle && !state.is_recovering();
         if state.level() < Level::LATE {
             return self.claim_each_before_change(now, state, job, nodes).filter(|_| is_settled);
         }
@@ -225,11 +226,9 @@ impl Leader {
             claims.push(claim(job, first, next, plan));
             return None;
         }
-        if let Some(pause) = state.pauses().at(&job.spec, first) {
-            let until = pause.until.map_or(now.wall, |until| now.wall.min(until - TICK));
-            let (span, next) = self.schedules.span(state, job, first, until);
-            let (reason, Span { last, count, .. }) = (pause.explain(), span);
-            claims.push(claim(job, first, next, Plan::SkipAll { last, count, reason }));
+        if let Some((until, why)) = skipped_from(state, job, first, now.wall) {
+            let (span, next) = self.schedules.span(state, job, first, until.min(now.wall));
+            claims.push(claim(job, first, next, why.plan(span)));
             return Some(span);
         }
         // Times that were due in a later pause are skipped by a claim of their own.
@@ -321,10 +320,9 @@ impl Leader {
             return None;
         }
         // The claim that made it late was already proposed when the pause came into the log.
-        if let Some(pause) = state.pauses().at(&job.spec, oldest.first) {
-            let until = pause.until.map_or(now.wall, |until| until - TICK);
+        if let Some((until, why)) = skipped_from(state, job, oldest.first, now.wall) {
             let (span, next) = self.part(state, job, oldest, until);
-            return Some(claim(job, oldest.first, next, Why::Skipped(pause.explain()).plan(span)));
+            return Some(claim(job, oldest.first, next, why.plan(span)));
         }
         let rule = self.rule(state, job);
         let grace = rule.grace;
@@ -475,6 +473,16 @@ impl Rule {
         let text = Reason::DueAgain("misfire", self.policy.as_str()).to_string();
         (self.policy != CatchUp::All).then_some(Why::Missed(text))
     }
+}
+
+/// Returns the last moment of the gap or the pause in which `due` lies, if there is one.
+fn skipped_from(state: &State, job: &Job, due: Wall, now: Wall) -> Option<(Wall, Why)> {
+    // A client of the lost cluster may have ended the pause.
+    if let Some(until) = state.in_doubt_until(job).filter(|until| due <= *until) {
+        return Some((until, Why::Skipped(MAY_HAVE_RUN.to_owned())));
+    }
+    let pause = state.pauses().at(&job.spec, due)?;
+    Some((pause.until.map_or(now, |until| until - TICK), Why::Skipped(pause.explain())))
 }
 
 /// Returns the reason if even the last time of the span is too late to run.

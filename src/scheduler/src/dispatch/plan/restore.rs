@@ -11,12 +11,15 @@ use super::edits::{Plan, differences};
 use crate::dispatch::explain::next_after;
 use crate::id::JobName;
 use crate::jobs::access::Role;
-use crate::jobs::definitions::{Definition, DefinitionKind, Edit, Item, Key, Progress};
+use crate::jobs::definitions::{
+    Definition, DefinitionKind, Edit, Item, Key, PauseOptions, Progress,
+};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::{Counts, JobStatus};
 use crate::jobs::teams::Teams;
 use crate::state::State;
+use crate::state::level::Level;
 use crate::time::Wall;
 
 /// The jobs and settings of a backup, or of a list of jobs.
@@ -130,6 +133,31 @@ impl Backup {
             edits.retain(|edit| !refused.contains_key(&edit.after.key()));
             left_out.extend(refused);
         }
+    }
+
+    /// Lets the new jobs of `plan` continue where the backup ends, if it is of another cluster.
+    /// That one may have run their times since.
+    #[doc(hidden)]
+    pub fn continue_in(&self, plan: &mut Plan) {
+        let is_same = plan.after.cluster().is_some_and(|id| id.to_string() == self.cluster);
+        if is_same || plan.after.level() < Level::INCIDENTS {
+            return;
+        }
+        for edit in plan.edits.iter_mut().filter(|edit| edit.before.job().is_none()) {
+            let job = edit.after.job().filter(|spec| !spec.disabled && !spec.is_child());
+            if let Some(cursor) = job.and_then(|spec| self.jobs.get(&spec.name)?.cursor) {
+                edit.progress.get_or_insert_default().cursor = Some(cursor);
+            }
+        }
+    }
+
+    /// Adds a pause of the whole cluster, which allows changes and has no end.
+    #[doc(hidden)]
+    pub fn pause(&mut self) {
+        let reason = "it was restored".to_owned();
+        let options = PauseOptions { reason, allows_edits: true, until: None };
+        self.settings.retain(|it| !matches!(it, Definition::Pause(Scope::Cluster, _)));
+        self.settings.push(Definition::Pause(Scope::Cluster, Some(options)));
     }
 
     /// Returns the jobs and settings of teams that a plan would save without a team, each with the

@@ -18,6 +18,7 @@ use crate::jobs::execution::{Execution, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::run_values::Values;
 use crate::state::State;
+use crate::state::incidents::MAY_HAVE_RUN;
 use crate::time::{TICK, Wall};
 use crate::verdict::{Account, Accounts};
 
@@ -225,6 +226,12 @@ impl<'a> JobPeriod<'a> {
             };
             from = until.unwrap_or(LATEST);
             self.findings.set((first, from - TICK), None, finding);
+        }
+        if let Some(until) = self.state.in_doubt_until(job) {
+            let late = job.late.spans.iter().map(|span| (span.first, span.last.min(until)));
+            for range in late.chain([(job.cursor + TICK, until)]) {
+                self.findings.set(range, None, Finding::new(Verdict::Unknown, MAY_HAVE_RUN));
+            }
         }
     }
 

@@ -86,13 +86,19 @@ impl Draft<'_> {
         // A job that runs after failures is skipped whenever all is well.
         let is_handler = job.spec.is_child() && job.spec.rules().run_on == RunOn::Failure;
         let mut unread_skips = if is_handler { 0 } else { times.count(name, Verdict::Skipped) };
+        let mut unknown = times.count(name, Verdict::Unknown);
         for time in times.missing(name) {
+            if times.selection.includes_lost && times.is_in_doubt(time) {
+                unknown = unknown.saturating_sub(1);
+            } else if time.account.verdict() == Verdict::Unknown {
+                continue;
+            }
             let is_skipped = time.account.verdict() == Verdict::Skipped;
             unread_skips = unread_skips.saturating_sub(u64::from(is_skipped));
             let mut work =
                 Work { times, job, time, line: Line::of(job, time, &zone), left_out: Vec::new() };
             let is_wanted = is_selected && work.is_on_selected_node();
-            let run = match is_skipped && job.spec.is_child() {
+            let run = match times.is_passed_over(time) && job.spec.is_child() {
                 true if !is_handler => self.after_parents(&mut work, is_wanted),
                 false if is_wanted => self.by_itself(&mut work),
                 true | false => None,
@@ -102,7 +108,7 @@ impl Draft<'_> {
         }
         for (cause, verdict, count) in [
             (LeftOut::Skipped, Verdict::Skipped, unread_skips),
-            (LeftOut::Unknown, Verdict::Unknown, times.count(name, Verdict::Unknown)),
+            (LeftOut::Unknown, Verdict::Unknown, unknown),
         ] {
             if count > 0 && is_selected && times.selection.has_node(None) {
                 self.plan.leave_out(cause, Line::of_many(job, verdict, count));
@@ -163,9 +169,8 @@ impl Draft<'_> {
         // The child has a record for each independent parent that has failed, and runs once.
         let own = cycle.times_of(&times.state, &spec.name);
         let stands_for_it = |other: &Wall| {
-            let verdict = times.at(&spec.name, *other).map(|it| it.account.verdict());
             let is_later = *other > time && *other <= times.period().1;
-            verdict.is_some_and(|it| it != Verdict::Skipped || is_later)
+            times.at(&spec.name, *other).is_some_and(|it| !times.is_passed_over(it) || is_later)
                 || self.planned(&spec.name, *other).is_some()
         };
         if own.iter().any(stands_for_it) {
@@ -181,7 +186,9 @@ impl Draft<'_> {
         let ((worst, _), name) = parents.iter().max()?;
         match worst {
             _ if !is_wanted && planned().next().is_none() => return None,
-            Parent::NoCause if !times.selection.includes_skipped => {
+            Parent::NoCause
+                if !times.selection.includes_skipped && !times.is_in_doubt(work.time) =>
+            {
                 return work.leave_out(LeftOut::Skipped);
             }
             Parent::NoCause | Parent::MadeUp | Parent::Planned => {}

@@ -54,6 +54,12 @@ impl Selection {
         Self { jobs: vec![job.to_string()], includes_skipped: true, lists_unknown: true, ..all }
     }
 
+    /// Returns whether the plan needs the unknown times. Those in a gap run like lost work.
+    pub(super) fn reads_unknown(&self, state: &State) -> bool {
+        self.lists_unknown
+            || (self.includes_lost && state.gaps().iter().any(|gap| self.since <= gap.until))
+    }
+
     pub(super) fn has(&self, state: &State, spec: &JobSpec) -> bool {
         let name = spec.name.as_str();
         (self.jobs.is_empty() || self.jobs.iter().any(|pattern| matches(pattern, name)))
@@ -122,6 +128,23 @@ impl Times {
 
     pub(super) fn at(&self, job: &JobName, time: Wall) -> Option<&ScheduledTime> {
         self.read.get(job)?.get(&time)
+    }
+
+    /// Returns whether a time is unknown only because the cluster has continued from older data.
+    pub(super) fn is_in_doubt(&self, time: &ScheduledTime) -> bool {
+        let ScheduledTime { job, account, records, .. } = time;
+        // A child has one record for a whole range.
+        let is_in_range =
+            |job: &Arc<Job>| job.spec.is_child() && self.state.is_in_gap(job, account.time);
+        account.verdict() == Verdict::Unknown
+            && !account.may_lack_reruns
+            && (records.iter().any(|it| it.course.is_in_doubt)
+                || self.state.job(job).is_some_and(is_in_range))
+    }
+
+    /// Returns whether this cluster has decided not to start a time.
+    pub(super) fn is_passed_over(&self, time: &ScheduledTime) -> bool {
+        time.account.verdict() == Verdict::Skipped || self.is_in_doubt(time)
     }
 
     /// Returns the times of a job in the period that are neither done nor active, oldest first.

@@ -35,7 +35,8 @@ impl State {
     pub(super) fn remember_lost(&mut self, record: &Execution, is_retried: bool) {
         let mut lost = Execution { reason: String::new(), output: Arc::from(""), ..record.clone() };
         let is_silent = self.level >= Level::ABSENCES && Reason::is_silence(&record.reason);
-        let absence = if is_retried { Absence::Replaced } else { Absence::Silent };
+        let is_final = is_retried || record.course.is_in_doubt;
+        let absence = if is_final { Absence::Replaced } else { Absence::Silent };
         lost.course.absence = (is_silent && record.node.is_some()).then_some(absence);
         if let Some(own) = lost.course.step.as_mut().filter(|_| is_silent) {
             let step = self.workflow_run(own.run).and_then(|run| run.step(own.position));

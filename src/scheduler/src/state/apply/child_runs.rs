@@ -25,6 +25,7 @@ use crate::state::State;
 use crate::state::admission::Admission;
 use crate::state::command_result::{Fate, Rows};
 use crate::state::flows::joins::{Decision, End, Ending, OPEN_RUNS_MAX};
+use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::level::Level;
 use crate::time::Wall;
 
@@ -357,7 +358,9 @@ impl State {
     ) -> Option<ExecutionId> {
         let spec = &job.spec;
         let rerun_for = cause.lineage.as_ref().filter(|it| it.purpose.is_rerun()).map(|it| it.time);
-        let reason = if spec.disabled {
+        let reason = if turn.follows_doubt(&cause) {
+            MAY_HAVE_RUN.to_owned()
+        } else if spec.disabled {
             "the job is disabled".to_owned()
         } else if let Some(starts) = spec.starts_at.filter(|at| *at > turn.stamp) {
             format!("the job starts at {starts}")

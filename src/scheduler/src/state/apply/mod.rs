@@ -18,6 +18,7 @@
 //! | `links` | steps that run other jobs or wait for them |
 //! | `backfills`, `backfill_children`, `reruns`, `done_marks` | runs for past times |
 //! | `absences` | executions whose nodes are or were away |
+//! | `gaps` | work that may have run before a recovery or a restore |
 //! | `notifications`, `problem_updates` | what is reported about runs |
 //! | `old_levels` | the rules of earlier releases, and upgrades |
 
@@ -32,6 +33,7 @@ mod done_marks;
 mod ended_pauses;
 mod execution_reports;
 mod failing_jobs;
+mod gaps;
 mod job_changes;
 mod late_runs;
 mod links;
@@ -78,6 +80,7 @@ impl State {
         self.last_stamp = self.last_stamp.max(entry.stamp);
         let mut turn = Turn::new(index, self.last_stamp, self.level);
         self.writes.drop_abandoned(turn.stamp);
+        self.end_gap(&mut turn, entry.stamp);
         let applied = match entry.id {
             None => self.carry_out_for(&mut turn, entry),
             Some(id) => match self.writes.dedup().look(id) {
@@ -95,6 +98,7 @@ impl State {
         self.notice_missed(turn.stamp, &turn.changes);
         self.count_ends(index, &turn.changes);
         self.record_problems(&turn);
+        self.note_unknown_times(&turn);
         self.close_accounts(&mut turn);
         turn.changes.extend(turn.amended.into_iter().map(Change::Put));
         (applied, turn.changes)
@@ -150,6 +154,7 @@ impl State {
                 {
                     self.security.succeed(old, *fork);
                 }
+                self.begin_gap(turn);
                 Ok(Applied::Founded(*cluster))
             }
             Command::Raise { level, by } => Ok(self.raise(turn, *level, by)),

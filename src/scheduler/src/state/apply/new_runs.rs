@@ -22,6 +22,7 @@ use crate::state::admission::{Admission, AdmissionView};
 use crate::state::capacity::limits::OPEN_PER_JOB_MAX;
 use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command_result::{Applied, Fate, REASON_LEN_MAX, Reject, Rows};
+use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::level::Level;
 use crate::state::writes::request_ids::{DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR};
 
@@ -128,6 +129,11 @@ impl State {
             Trigger::Manual => Timeliness::Present,
             Trigger::Retry | Trigger::Parent => return Err(Reject::RetryClaimed),
         };
+        if claim.trigger == Trigger::Schedule && Some(span.last) <= self.in_doubt_until(&job) {
+            let rows = turn.pass(&job, span, Outcome::Skipped, MAY_HAVE_RUN);
+            turn.edit_last_row(rows.first, |record| record.course.is_in_doubt = true);
+            return Ok(rows);
+        }
         let rows = match &claim.plan {
             Plan::Run(targets) => {
                 let time =

@@ -66,6 +66,7 @@ impl State {
         };
         if it.jobs.is_empty() {
             self.alerts.change_notes(change);
+            self.incidents.unknown.take_if(|_| it.problem == Self::TIMES_UNKNOWN && new.is_some());
         }
         for job in &it.jobs {
             self.catalog.edit(job, |job| job.recent.edit(|it| change(&mut it.acknowledged)));

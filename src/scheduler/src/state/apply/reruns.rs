@@ -176,7 +176,14 @@ impl State {
         record: &Execution,
         decided: &[JobName],
     ) -> bool {
-        let follows = |it: &&JobName| !decided.contains(it) && self.run_on(it) == RunOn::Success;
+        // If a time in a gap has run after all, its children may have run too.
+        let may_have_run = |it: &JobName| {
+            record.mark().is_some()
+                && self.job(it).is_some_and(|it| self.is_in_gap(it, record.time()))
+        };
+        let follows = |it: &&JobName| {
+            !decided.contains(it) && self.run_on(it) == RunOn::Success && !may_have_run(it)
+        };
         let followers: Vec<JobName> =
             self.children_of(&record.job).filter(follows).cloned().collect();
         let has_followers = !followers.is_empty();

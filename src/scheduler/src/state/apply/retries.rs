@@ -33,6 +33,9 @@ impl State {
         if self.level < Level::LOST {
             return retries_before_lost(record);
         }
+        if record.course.is_in_doubt {
+            return false;
+        }
         let run = record.course.step.as_ref().and_then(|step| self.open_execution(step.run));
         if run.and_then(|run| run.times_out_at()).is_some_and(|at| at <= self.last_stamp) {
             return false;

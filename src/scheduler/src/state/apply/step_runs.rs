@@ -23,6 +23,7 @@ use crate::jobs::workflow_run::{DoneMark, Edition, Event, FailureKind, Start, Wo
 use crate::state::State;
 use crate::state::admission::Admission;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
+use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::level::Level;
 use crate::state::reasons::Hold;
 use crate::state::run_command::Repeat;
@@ -95,6 +96,9 @@ impl State {
                 self.carry_out_event(turn, id, event);
             }
             turn.runs.remove(&id);
+            if self.end_steps_in_doubt(turn, id) {
+                continue;
+            }
             if self.workflow_run(id).is_some_and(|run| run.has_ended())
                 && let Some(record) = self.remove_open(turn, id)
             {
@@ -104,6 +108,19 @@ impl State {
             self.end_calls(turn);
         }
         self.advance_backfills(turn);
+    }
+
+    /// Ends the steps that a run in doubt has just opened. Returns whether there were any.
+    fn end_steps_in_doubt(&mut self, turn: &mut Turn, id: ExecutionId) -> bool {
+        if !self.open_execution(id).is_some_and(|run| run.course.is_in_doubt) {
+            return false;
+        }
+        let new = self.runs.open().range(ExecutionId { claim: turn.index, slot: 0 }..);
+        let steps: Vec<_> = new.map(|(_, it)| it).filter(|it| it.run() == id).cloned().collect();
+        for step in &steps {
+            self.end_waiting_step(turn, step, Outcome::Lost, MAY_HAVE_RUN);
+        }
+        !steps.is_empty()
     }
 
     /// Cancels a run that has begun: ends its active steps, so that only those with `run_on:
@@ -243,7 +260,8 @@ impl State {
             return Some(());
         };
         (record.outcome, record.finished_at) = (Outcome::Waiting, None);
-        if let Some(approval) = step.approval() {
+        record.course.is_in_doubt = self.open_execution(id)?.course.is_in_doubt;
+        if let Some(approval) = step.approval().filter(|_| !record.course.is_in_doubt) {
             // The leader gives it up at this time.
             record.not_before = turn.stamp + approval.timeout;
             let (name, question) = (&step.name, &approval.question);

@@ -37,6 +37,7 @@ impl State {
                 false => Err(Reject::Changed),
             })
         })?;
+        self.continue_restored(turn);
         self.catch_up(turn);
         Ok(Applied::Saved(turn.index))
     }

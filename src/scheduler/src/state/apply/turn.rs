@@ -17,6 +17,7 @@ use crate::jobs::run_values::Values;
 use crate::jobs::text_ends::head;
 use crate::state::command_result::{Fate, REASON_LEN_MAX, Reject, Rows};
 use crate::state::flows::joins::End;
+use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::level::Level;
 use crate::time::Wall;
 
@@ -71,6 +72,8 @@ pub(crate) struct Turn {
     pub(super) done_reruns: BTreeSet<ExecutionId>,
     /// The reruns that have ended as [repairs](crate::jobs::lineage::Purpose::Repair).
     pub(super) repairs: BTreeSet<ExecutionId>,
+    /// The runs [in doubt](super::gaps) that have got a record.
+    pub(super) in_doubt: BTreeSet<ExecutionId>,
 }
 
 /// What a run follows, and what it is given.
@@ -146,6 +149,7 @@ impl Turn {
     }
 
     pub(super) fn put_row(&mut self, record: Execution) {
+        self.in_doubt.extend(record.course.is_in_doubt.then_some(record.group));
         self.changes.push(Change::Put(self.for_history(record)));
     }
 
@@ -189,12 +193,20 @@ impl Turn {
         Rows { first, count: 1, fate: Fate::Ends }
     }
 
+    /// Returns whether a run would follow one that is in doubt.
+    pub(super) fn follows_doubt(&self, cause: &Cause) -> bool {
+        cause.after.is_some_and(|run| self.in_doubt.contains(&run))
+    }
+
     /// Adds a record for a job that does not run after its parents, and returns its id.
     pub(super) fn pass_child(&mut self, job: &Job, cause: Cause, reason: &str) -> ExecutionId {
         let id = self.draw_id();
         let mut record = self.new_row(job, id, Trigger::Parent, self.stamp);
         record.outcome = Outcome::Skipped;
         record.reason = head(reason, REASON_LEN_MAX).to_owned();
+        if self.follows_doubt(&cause) {
+            (record.course.is_in_doubt, record.reason) = (true, MAY_HAVE_RUN.to_owned());
+        }
         (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
         self.put_row(record);
         id

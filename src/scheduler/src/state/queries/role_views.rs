@@ -119,6 +119,7 @@ impl State {
             self.teams().get(team).is_some_and(|it| own.jobs_under(&it.prefixes).next().is_some())
         };
         state.capacity.retain(is_own, shows, has_jobs);
+        state.incidents.gaps = self.gaps().to_vec();
         state.capacity.count_jobs_of(&own.capacity);
         state.alerts.retain(is_own, shows);
         state.writes.retain(shows);

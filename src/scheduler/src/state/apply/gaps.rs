@@ -1,0 +1,133 @@
+//! A cluster continues from older data: after `raft recover`, or after a restore.
+//!
+//! The lost cluster may have done anything that this data would let it do. So all of that is *in
+//! doubt*: open executions, and the scheduled times up to the end of the [`Gap`].
+//!
+//! **Invariants**
+//! - Work in doubt never starts, and neither does a retry, a step or a child job that follows it.
+//!   Only a client can run it again.
+//! - A result that a node still has is recorded.
+
+use std::sync::Arc;
+
+use super::turn::Turn;
+use crate::history::change::Change;
+use crate::id::LogIndex;
+use crate::jobs::backfill::{Backfill, BackfillStatus};
+use crate::jobs::execution::{Absence, Execution, Outcome, RunResult};
+use crate::jobs::job::Job;
+use crate::jobs::predecessors::PREDECESSORS_MAX;
+use crate::jobs::served_times::Served;
+use crate::state::State;
+use crate::state::flows::joins::Ending;
+use crate::state::incidents::{Gap, MAY_HAVE_RUN};
+use crate::state::level::Level;
+use crate::time::Wall;
+
+impl State {
+    /// Begins the gap of a recovery. The server may be started much later.
+    pub(super) fn begin_gap(&mut self, turn: &Turn) {
+        if self.level >= Level::INCIDENTS {
+            self.incidents.recovery = Some((turn.stamp, turn.index));
+        }
+    }
+
+    /// Ends that gap with the first entry of a leader, which at least admits its own start.
+    pub(super) fn end_gap(&mut self, turn: &mut Turn, stamp: Wall) {
+        // The entries that the recovery itself has written have no time.
+        let ended = self.incidents.recovery.take_if(|_| stamp != Wall::default());
+        let Some((from, index)) = ended else { return };
+        self.add_gap(Gap { from, until: turn.stamp, jobs: LogIndex::default()..=index });
+        self.stop_backfills(turn);
+        self.doubt_lost();
+        let open: Vec<_> = self.runs.open().keys().copied().collect();
+        for id in &open {
+            self.runs.edit(*id, |record| record.course.is_in_doubt = true);
+        }
+        for id in open {
+            if let Some(record) = self.open_execution(id).cloned() {
+                self.end_in_doubt(turn, record);
+            }
+        }
+        self.follow_all(turn);
+    }
+
+    /// Lets the jobs that this entry has restored continue where their backup ends.
+    pub(super) fn continue_restored(&mut self, turn: &mut Turn) {
+        let restored = turn.edits.iter().filter_map(|edit| {
+            let cursor = edit.progress.as_ref()?.cursor?;
+            let job = self.job(&edit.after.job()?.name)?;
+            let is_new = job.created == turn.index && cursor < job.cursor;
+            is_new.then(|| Job { cursor, served: Served::nothing(cursor), ..Job::clone(job) })
+        });
+        let restored: Vec<Job> = restored.collect();
+        let Some(from) = restored.iter().map(|job| job.cursor).min() else { return };
+        self.add_gap(Gap { from, until: turn.stamp, jobs: turn.index..=turn.index });
+        for mut job in restored {
+            job.ask_next();
+            self.store_job(turn, Arc::new(job));
+        }
+    }
+
+    fn add_gap(&mut self, gap: Gap) {
+        let gaps = &mut self.incidents.gaps;
+        gaps.push(gap);
+        gaps.drain(..gaps.len().saturating_sub(PREDECESSORS_MAX));
+    }
+
+    fn stop_backfills(&mut self, turn: &mut Turn) {
+        let running = self.backfills().filter(|it| it.status == BackfillStatus::Running);
+        for mut backfill in running.map(|it| Backfill::clone(it)).collect::<Vec<_>>() {
+            backfill.stop("its next times may have run before the recovery".to_owned());
+            turn.stirred.insert(backfill.plan.job.clone());
+            self.flows.store_backfill(Arc::new(backfill));
+        }
+    }
+
+    /// Keeps lost executions from starting late, and their late results from starting others.
+    fn doubt_lost(&mut self) {
+        for mut record in self.runs.lost().values().cloned().collect::<Vec<_>>() {
+            let Execution { course, outcome, .. } = Arc::make_mut(&mut record);
+            course.is_in_doubt = true;
+            if course.absence == Some(Absence::Silent) {
+                course.absence = Some(Absence::Replaced);
+            }
+            if *outcome == Outcome::Claimed {
+                *outcome = Outcome::Lost;
+            }
+            self.store_lost(Arc::clone(&record));
+            self.release_limits(&record);
+        }
+    }
+
+    /// Ends an execution, unless it is known to have started.
+    fn end_in_doubt(&mut self, turn: &mut Turn, record: Arc<Execution>) {
+        let has_called = record.link().is_some_and(|it| it.called.is_some());
+        if record.outcome == Outcome::Running || has_called {
+            return;
+        }
+        if record.node.is_some() || record.is_retry() {
+            self.remove_open(turn, record.id);
+            self.close(turn, record, &RunResult::new(Outcome::Lost, MAY_HAVE_RUN.to_owned()));
+        } else if record.course.step.is_some() {
+            self.end_waiting_step(turn, &record, Outcome::Lost, MAY_HAVE_RUN);
+        } else {
+            self.end_waiting(turn, &record, Outcome::Skipped, MAY_HAVE_RUN);
+            self.follow_unstarted(turn, &record, Ending::Missed);
+        }
+    }
+
+    /// Notes the work in doubt that this entry has ended without a success.
+    pub(super) fn note_unknown_times(&mut self, turn: &Turn) {
+        for change in turn.changes.iter().filter(|_| !turn.in_doubt.is_empty()) {
+            if let Change::Put(record) = change
+                && record.course.is_in_doubt
+                && record.outcome != Outcome::Succeeded
+            {
+                let own = (record.time(), record.span.map_or(record.time(), |span| span.last));
+                let (first, last) = self.incidents.unknown.unwrap_or(own);
+                self.incidents.unknown = Some((first.min(own.0), last.max(own.1)));
+            }
+        }
+    }
+}
