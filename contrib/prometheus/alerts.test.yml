@@ -94,7 +94,8 @@ tests:
       - { series: 'cronclave_has_leader{job="pods",namespace="up",pod="b"}', values: 1x20 }
       - { series: 'cronclave_voters{cluster="a"}', values: 3x20 }
       - { series: 'cronclave_voters_spare{cluster="a"}', values: 1x20 }
-      - { series: 'cronclave_voters{cluster="b"}', values: 3x20 }
+      - { series: 'cronclave_voters{cluster="b"}', values: 2x20 }
+      - { series: 'cronclave_voters_expected{cluster="b"}', values: 3x20 }
       - { series: 'cronclave_voters_spare{cluster="b"}', values: 0x20 }
       - { series: 'cronclave_voters{cluster="c"}', values: 1x20 }
       - { series: 'cronclave_voters_spare{cluster="c"}', values: 0x20 }

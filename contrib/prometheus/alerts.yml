@@ -19,7 +19,7 @@ groups:
           runbook_url: '{{ with $externalLabels.cronclave_url }}{{ . }}{{ else }}{{ range query "topk(1, cronclave_has_leader)" }}http://{{ .Labels.instance }}{{ end }}{{ end }}/docs/runbooks#cronclavehasnoleader'
       - alert: CronclaveMayLoseNoServer
         expr: >-
-          max by (cluster, env, environment, job, namespace, app_kubernetes_io_instance) (cronclave_voters) > 2
+          max by (cluster, env, environment, job, namespace, app_kubernetes_io_instance) (cronclave_voters_expected or cronclave_voters) > 2
           and max by (cluster, env, environment, job, namespace, app_kubernetes_io_instance) (cronclave_voters_spare) == 0
         for: 5m
         labels: { severity: warning }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use cronclave_core::codec::record::{Record, Recovered};
 use cronclave_core::history::retention::Limits;
 use cronclave_core::id::{ClusterId, LogIndex, NodeId, NodeName};
+use cronclave_core::jobs::nodes::NodeNews;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::node::rescue;
 use cronclave_core::node::rescue::{NodeSurvey, RescueError};
@@ -249,8 +250,20 @@ impl RecoverPlan {
         let addr = self.peers_file.as_ref().map(|file| file.address.as_str());
         let reason = "it was recovered".to_owned();
         let pause = ClusterRule::Pause { scope: Scope::Cluster, reason, allows_edits: true };
-        let more = self.is_paused.then_some(Command::Rule(pause)).into_iter();
+        let more =
+            self.is_paused.then_some(Command::Rule(pause)).into_iter().chain(self.lost_servers());
         rescue::refound_with(&self.recovered, (self.id, addr), self.cluster, more.collect())
+    }
+
+    /// Returns the command with which the new cluster expects as many servers as the old one had.
+    fn lost_servers(&self) -> Option<Command> {
+        let (raft, mut news) = (&self.survey.raft, NodeNews::default());
+        let others = raft.voters.iter().filter(|id| **id != self.id);
+        let lost = news.lost_servers.get_or_insert_default();
+        lost.names = others.filter_map(|id| Some(raft.members.get(id)?.name.clone())).collect();
+        lost.expected = raft.voters.len();
+        (lost.expected > 1 && self.node.level >= Level::INCIDENTS)
+            .then(|| Command::Nodes(Box::new(news)))
     }
 
     /// Performs the recovery. Returns the directory with the old files.

@@ -15,6 +15,7 @@ use cronclave_core::node::request::{
 use cronclave_jobs::executors::plugins;
 use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::jobs::access::AccessChange;
+use cronclave_jobs::jobs::nodes::NodeChange;
 use cronclave_schedule::schedule::{TZ_VERSION, Zones};
 use cronclave_scheduler::state::command::Role;
 use cronclave_scheduler::state::command_result::{Applied, Reject};
@@ -130,10 +131,25 @@ pub(super) async fn remove(
     Path(member): Path<String>,
     asked: ApiCall,
 ) -> Result<Response, ApiError> {
-    let request = Request::Remove { member, is_forced: asked.params.flag("force") };
-    let reply = asked.ask(ApiCall::deadline(), request).await?;
-    let Reply::Removed = reply else { return Err(mismatch(&reply)) };
+    let request = Request::Remove { member: member.clone(), is_forced: asked.params.flag("force") };
+    let reply = asked.ask(ApiCall::deadline(), request).await;
+    let has_no_vote = matches!(reply, Ok(Reply::Removed) | Err(RequestError::ServerNotFound(_)));
+    if has_no_vote && let Some(name) = lost_server(&asked, &member).await {
+        asked.write(ApiCall::deadline(), Write::Node(name, NodeChange::Forget)).await?;
+    } else {
+        let reply = reply?;
+        let Reply::Removed = reply else { return Err(mismatch(&reply)) };
+    }
     Ok(asked.answer(StatusCode::OK, &Done { status: "removed" }))
+}
+
+/// Returns the server with the name or id `member`, if the cluster still expects it back.
+async fn lost_server(asked: &ApiCall, member: &str) -> Option<NodeName> {
+    let state = asked.own_state(Consistency::Stale).await.ok()?;
+    let mut names = state.lost_servers().names.iter().filter_map(|it| NodeName::new(it).ok());
+    names.find(|name| {
+        name.as_str() == member || state.node(name).is_some_and(|it| it.id.to_string() == member)
+    })
 }
 
 /// `POST /v1/members/:member/expel`: revokes the certificate of an agent.

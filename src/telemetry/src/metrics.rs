@@ -251,7 +251,7 @@ impl Metrics {
         self.own("cronclave.applied_index", "Last applied log entry", index(status.applied));
     }
 
-    fn of_members(&mut self, Sources { status, members, .. }: &Sources<'_>) {
+    fn of_members(&mut self, Sources { status, members, state, .. }: &Sources<'_>) {
         let count = |wanted: &str| {
             members.iter().filter(|it| status.observed.status_of(it) == wanted).count()
         };
@@ -266,6 +266,8 @@ impl Metrics {
         let whole = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
         let spare = whole(voters.able) - whole(voters.quorum);
         self.all("cronclave.voters", "Voters", voters.all);
+        let expected = state.map_or(0, |it| it.lost_servers().expected).max(voters.all);
+        self.all("cronclave.voters_expected", "Voters, and lost ones that are expected", expected);
         self.all("cronclave.voters_alive", "Voters that answer", voters.alive);
         let help =
             "Number of voters that the cluster can still lose; below zero there is no leader";

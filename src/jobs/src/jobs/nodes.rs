@@ -192,6 +192,40 @@ pub struct NodeNews {
     /// The team whose jobs have failed on the `avoided` nodes, if that says nothing about others.
     #[serde(default, rename = "avoided_by@2")]
     pub avoided_by: Option<String>,
+    /// The lost servers, if they have changed.
+    #[doc(hidden)]
+    #[serde(default, rename = "lost_servers@2")]
+    pub lost_servers: Option<LostServers>,
+}
+
+/// Servers that have lost their vote, or soon will, although no operator has removed them.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LostServers {
+    /// Their names.
+    pub names: BTreeSet<String>,
+    /// The number of voters with them; 0 if none is lost.
+    pub expected: usize,
+}
+
+impl LostServers {
+    /// Returns the lost servers of a cluster with these `voters`, of which some are `dead`.
+    #[must_use]
+    pub fn among(&self, voters: &BTreeSet<&str>, dead: BTreeSet<String>) -> Self {
+        let missing = self.missing_from(voters);
+        // A replacement can vote before the dead server is removed.
+        let most = if self.names.is_empty() { usize::MAX } else { self.expected };
+        let expected = most.min(voters.len() + missing.len());
+        let names: BTreeSet<_> = missing.into_iter().cloned().chain(dead).collect();
+        if names.is_empty() { Self::default() } else { Self { names, expected } }
+    }
+
+    /// Returns those that have no vote, and whose place no other server has taken.
+    pub fn missing_from(&self, voters: &BTreeSet<&str>) -> Vec<&String> {
+        let missing = self.names.iter().filter(|name| !voters.contains(name.as_str()));
+        missing.take(self.expected.saturating_sub(voters.len())).collect()
+    }
 }
 
 impl KnownNode {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::LogIndex;
 use crate::jobs::job::Job;
+use crate::jobs::nodes::LostServers;
 use crate::state::State;
 use crate::time::Wall;
 
@@ -21,6 +22,7 @@ pub(super) struct Incidents {
     pub(super) gaps: Vec<Gap>,
     /// The first and the last time of the work in doubt that nobody has acknowledged.
     pub(super) unknown: Option<(Wall, Wall)>,
+    pub(super) lost_servers: LostServers,
 }
 
 /// The time between the end of a cluster's data and its recovery or restore.
@@ -41,6 +43,12 @@ impl State {
     #[doc(hidden)]
     pub fn unknown_times(&self) -> Option<(Wall, Wall)> {
         self.incidents.unknown
+    }
+
+    /// Returns the servers that the cluster should have beside its live voters.
+    #[doc(hidden)]
+    pub fn lost_servers(&self) -> &LostServers {
+        &self.incidents.lost_servers
     }
 
     /// Returns whether the gap of a recovery has no end yet. Nothing may start until it has.

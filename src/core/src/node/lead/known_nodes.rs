@@ -6,12 +6,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use cronclave_jobs::jobs::nodes::LostServers;
 use cronclave_jobs::jobs::restrictions::Restrictions;
 
 use super::proposals::Own;
 use super::{Context, Lead};
-use crate::id::NodeName;
+use crate::id::{NodeId, NodeName};
 use crate::jobs::nodes::{KnownNode, NodeChange, NodeNews, NodeProfile};
 use crate::node::peers::message::Hello;
 use crate::state::command::Command;
@@ -101,11 +103,35 @@ impl Lead {
             has_outlived |= node.has_outlived(wall);
             self.note_absence(context, wall, node, &mut news);
         }
+        news.lost_servers = self.lost_servers(context);
         news.gone.truncate(NODES_MAX);
         news.forgotten.truncate(NODES_MAX);
         if has_outlived || news != NodeNews::default() {
             self.propose_news(wall, news);
         }
+    }
+
+    /// Returns the lost servers if they have changed. A server counts as lost after half of its
+    /// grace period, so that the log has this before it loses its vote.
+    fn lost_servers(&self, context: &Context<'_>) -> Option<LostServers> {
+        let (raft, known) = (context.raft(), context.state.lost_servers());
+        if context.state.level() < Level::INCIDENTS || !raft.is_settled {
+            return None;
+        }
+        let voters = || raft.members.iter().filter(|(id, _)| raft.voters.contains(id));
+        let silent = voters().filter(|(id, _)| **id != self.me && !context.peers.is_linked(**id));
+        let dead = silent.filter(|(id, server)| {
+            known.names.contains(&server.name)
+                || self.silence_of(context, **id) >= self.config.dead_server_grace / 2
+        });
+        let dead = dead.map(|(_, server)| server.name.clone()).collect();
+        let lost = known.among(&voters().map(|(_, it)| it.name.as_str()).collect(), dead);
+        (lost != *known).then_some(lost)
+    }
+
+    fn silence_of(&self, context: &Context<'_>, id: NodeId) -> Duration {
+        let seen = context.peers.get(id).map_or(self.booted, |peer| peer.seen);
+        context.now.mono.saturating_since(seen)
     }
 
     /// Adds a node to the news if it has been silent for long enough to be gone, or forgotten.
@@ -128,8 +154,7 @@ impl Lead {
             }
             return;
         }
-        let seen = context.peers.get(*id).map_or(self.booted, |peer| peer.seen);
-        let silence = context.now.mono.saturating_since(seen);
+        let silence = self.silence_of(context, *id);
         if silence >= self.config.patience.lost_after.min(forgets_after) {
             news.gone.push((name.clone(), wall - silence));
         }

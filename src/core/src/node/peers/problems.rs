@@ -32,7 +32,7 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 39] = [
+pub const NAMES: [&str; 40] = [
     "agents_of_other_cluster",
     "catching_up",
     "certificate_ends",
@@ -71,6 +71,7 @@ pub const NAMES: [&str; 39] = [
     "teams_share_key",
     "times_unknown",
     "timezone_rules_old",
+    "too_few_servers",
     "upgrade_unfinished",
 ];
 

@@ -59,6 +59,7 @@ use crate::history::change::Change;
 use crate::id::{LogIndex, NodeName};
 use crate::jobs::access::{Rank, Role};
 use crate::jobs::job::Job;
+use crate::jobs::nodes::{NodeChange, NodeNews};
 use crate::planted::stress::spend;
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::{Applied, Reject};
@@ -180,10 +181,8 @@ impl State {
             Command::ZoneRules { update, .. } => self.set_zone_rules(turn, update),
             Command::Transaction(part) => self.stage_or_commit(turn, part),
             Command::Run(command) => self.change_run(turn, command),
-            Command::Nodes(news) => Ok(self.capacity.learn_of_nodes(turn.stamp, news)),
-            Command::Node(name, change) => {
-                self.capacity.change_node(turn.stamp, name, change, turn.locks())
-            }
+            Command::Nodes(news) => Ok(self.learn_of_nodes(turn, news)),
+            Command::Node(name, change) => self.change_node(turn, name, change),
             Command::Acknowledge(it) => self.acknowledge(turn, it),
             Command::Pass => {
                 self.catalog.continue_pass(self.capacity.pauses());
@@ -230,6 +229,28 @@ impl State {
                 Applied::Repeated
             }
         }
+    }
+
+    fn learn_of_nodes(&mut self, turn: &Turn, news: &NodeNews) -> Applied {
+        if let Some(lost) = &news.lost_servers {
+            self.incidents.lost_servers = lost.clone();
+        }
+        self.capacity.learn_of_nodes(turn.stamp, news)
+    }
+
+    fn change_node(
+        &mut self,
+        turn: &Turn,
+        name: &NodeName,
+        change: &NodeChange,
+    ) -> Result<Applied, Reject> {
+        let result = self.capacity.change_node(turn.stamp, name, change, turn.locks());
+        let lost = &mut self.incidents.lost_servers;
+        if *change == NodeChange::Forget && lost.names.remove(name.as_str()) {
+            lost.expected = lost.expected.saturating_sub(1);
+            return Ok(Applied::SettingsChanged);
+        }
+        result
     }
 
     fn admit(&mut self, name: &NodeName, node: NodeRecord) -> Result<Applied, Reject> {

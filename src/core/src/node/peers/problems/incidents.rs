@@ -1,11 +1,26 @@
 //! What is left to do after a recovery, or after the loss of a server.
 
-use super::{Found, Known, Severity};
+use super::{Found, Known, Severity, Voters, are, can_lose};
 use crate::state::State;
 use crate::time::Wall;
 
 impl Found {
-    pub(super) fn in_incidents(&mut self, _: &Known<'_>, state: &State) {
+    pub(super) fn in_incidents(&mut self, Known { status, .. }: &Known<'_>, state: &State) {
+        let voters = status.voters.iter().map(|name| name.as_str()).collect();
+        let missing = state.lost_servers().missing_from(&voters);
+        if let Some(first) = missing.first().filter(|_| status.leader.is_some()) {
+            let spare = Voters::of(status).spare().unwrap_or(0);
+            let severity = if spare == 0 { Severity::Critical } else { Severity::Warning };
+            let (has, expected) = (voters.len(), voters.len() + missing.len());
+            let (lost, rest) = (are(&missing), can_lose(spare));
+            self.add(
+                ("too_few_servers", severity),
+                format!("{lost} lost, which leaves {has} of {expected} voters: {rest}"),
+                format!(
+                    "add a server for each. To continue without: cronclave raft remove {first}"
+                ),
+            );
+        }
         if let Some((first, last)) = state.unknown_times() {
             let (from, to) =
                 (Wall::from_secs(first.as_secs()), Wall::from_secs(last.as_secs() + 1));
