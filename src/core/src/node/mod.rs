@@ -255,6 +255,9 @@ impl Node {
         self.peers.update_me(|me| {
             me.storage = self.repair.health(false);
             me.level = policy.level;
+            if !me.server {
+                me.order_term = self.agent.order_term();
+            }
             me.holds_level = policy.holds_level;
             me.refuses_jobs = !policy.runs_jobs;
             me.max_runs = policy.max_runs;

@@ -696,6 +696,9 @@ pub struct Observed {
     /// The servers that are known to have the setting `encrypt`.
     #[doc(hidden)]
     pub servers_with_encrypt: Vec<NodeName>,
+    /// The agents that have seen this cluster with newer data.
+    #[doc(hidden)]
+    pub agents_ahead: Vec<NodeName>,
     /// How long the cluster needs for its late runs, if their number falls.
     pub catch_up_left: Option<Duration>,
     /// The nodes that report a problem with their storage.

@@ -572,6 +572,12 @@ impl Agent {
             && !open.iter().any(|id| self.forgotten.contains(id))
     }
 
+    /// Returns the term before which all orders are refused.
+    #[doc(hidden)]
+    pub fn order_term(&self) -> Term {
+        self.term_max
+    }
+
     /// Returns whether the journal contains executions that are not acknowledged.
     pub fn has_unreported(&self) -> bool {
         !self.journal.is_empty()

@@ -167,6 +167,8 @@ pub(super) fn hello(place: usize) -> Hello {
         dials_out: false,
         disk_stalled: false,
         storage: None,
+        order_term: Default::default(),
+        older_copies: Vec::new(),
         unreached: Vec::new(),
         restrictions: None,
         credentials: None,

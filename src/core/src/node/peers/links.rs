@@ -525,6 +525,7 @@ impl Links {
             events.push(LinkEvent::Foreign(agent));
         }
         let objection = objection.or_else(|| self.objection(&hello, known(hello.id)));
+        self.note_older_copy(&hello, objection.as_ref());
         if let Some(objection) = objection {
             let (reason, message) = objection.tell(hello.boot);
             let who = format!("{} at {}", hello.name, hello.peer_addr);

@@ -381,6 +381,14 @@ pub struct Hello {
     #[doc(hidden)]
     #[serde(default)]
     pub storage: Option<StorageHealth>,
+    /// On an agent: the last term in which it had got an order when it started.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub order_term: Term,
+    /// On an agent: the servers that it rejects, because it has seen them with newer data.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub older_copies: Vec<NodeId>,
 }
 
 impl Hello {

@@ -690,6 +690,8 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_virgin: bool, nonce
         dials_out: false,
         disk_stalled: false,
         storage: None,
+        order_term: Default::default(),
+        older_copies: Vec::new(),
         unreached: Vec::new(),
         restrictions: None,
         credentials: None,

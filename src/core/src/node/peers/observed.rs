@@ -5,6 +5,7 @@
 //! differ. Gossip and the sessions of other nodes need longer to notice a machine that is gone.
 
 use super::Peers;
+use super::succession::WAITS_FOR;
 use crate::id::{NodeId, NodeName};
 use crate::node::replica::Replica;
 use crate::node::request::{Holding, Observed};
@@ -69,6 +70,7 @@ impl Peers {
             catch_up_left: replica.catch_up_left(),
             division: self.division(replica),
             waiting_agents: self.waiting_agent_count(),
+            agents_ahead: names(&self.agents_ahead()),
         }
     }
 
@@ -78,6 +80,18 @@ impl Peers {
         let leader = self.leader().and_then(|id| self.hello_of(id));
         let full = std::iter::once(self.me()).chain(leader).find(|hello| hello.disk_full)?;
         Some(format!("the disk of server {} is full", full.name))
+    }
+
+    /// Returns the agents that have seen this cluster with newer data.
+    fn agents_ahead(&self) -> Vec<NodeId> {
+        let agents = self.links.peers().filter(|(_, peer)| match peer.session {
+            Some(_) if peer.hello.order_term > self.leader_term() => true,
+            // An agent that rejects a server closes each session at once.
+            Some(_) | None => {
+                peer.hello.older_copies.contains(&self.id()) && self.now < peer.seen + WAITS_FOR
+            }
+        });
+        agents.map(|(id, _)| *id).collect()
     }
 
     /// Returns whether a live server has the name of this one, but another disk.

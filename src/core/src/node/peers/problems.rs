@@ -32,11 +32,12 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 40] = [
+pub const NAMES: [&str; 41] = [
     "agents_of_other_cluster",
     "catching_up",
     "certificate_ends",
     "clock_off",
+    "cluster_set_back",
     "disk_full",
     "disk_stalled",
     "encryption_unfinished",

@@ -31,7 +31,7 @@ use crate::time::Mono;
 const WITHOUT_LEADER: Duration = Duration::from_secs(10);
 
 /// How long a refused agent counts as waiting. It connects several times in this period.
-const WAITS_FOR: Duration = Duration::from_secs(20);
+pub(super) const WAITS_FOR: Duration = Duration::from_secs(20);
 
 /// On a server: the agents of other clusters, with the time of their last attempt to connect.
 pub(super) type WaitingAgents = BTreeMap<NodeId, Mono>;

@@ -13,6 +13,8 @@ use crate::node::storage::Met;
 pub(super) enum Objection {
     /// Any other reason, as a text that is sent to the node.
     Refused(String),
+    /// This agent has seen the server with newer data. It cannot tell whether others have any.
+    OlderServer,
     /// Its disk was reset to an earlier state: this later boot was seen.
     SetBack { seen: Boot },
     /// Its disk was reset to an earlier state: it held more in this earlier boot.
@@ -24,6 +26,11 @@ impl Objection {
     pub(super) fn tell(self, boot: Boot) -> (String, Message) {
         match self {
             Self::Refused(reason) => (reason.clone(), Message::Refused(reason)),
+            Self::OlderServer => {
+                let reason = "its data directory is an older copy. If all servers were set back, \
+                              run `cronclave raft recover DIR --unsafe --older-copy` on one";
+                (reason.to_owned(), Message::Refused(reason.to_owned()))
+            }
             Self::SetBack { seen } => (
                 format!(
                     "boot {boot} is not after boot {seen}, which was seen here: its data directory \
@@ -55,10 +62,18 @@ impl Links {
     /// Returns the reason to refuse a node, if there is one.
     pub(super) fn objection(&self, hello: &Hello, known: Known) -> Option<Objection> {
         let Known { admitted, promise } = known;
-        self.stranger(hello)
-            .map(Objection::Refused)
-            .or_else(|| self.repeated(hello, admitted))
-            .or_else(|| self.outlived(hello, promise))
+        self.stranger(hello).map(Objection::Refused).or_else(|| {
+            let older = self.repeated(hello, admitted).or_else(|| self.outlived(hello, promise))?;
+            Some(if hello.server && !self.me.server { Objection::OlderServer } else { older })
+        })
+    }
+
+    /// Lets the next Hello of this agent tell a server why it is rejected.
+    pub(super) fn note_older_copy(&mut self, hello: &Hello, objection: Option<&Objection>) {
+        self.me.older_copies.retain(|id| *id != hello.id && self.peers.contains_key(id));
+        if matches!(objection, Some(Objection::OlderServer)) {
+            self.me.older_copies.push(hello.id);
+        }
     }
 
     /// Returns what is wrong with the identity, the cluster or the version in a Hello.

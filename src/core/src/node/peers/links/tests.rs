@@ -9,6 +9,8 @@ const CLUSTER: ClusterId = ClusterId(7);
 fn hello(name: &str, boot: u64, nonce: u64) -> Hello {
     let name = NodeName::new(name).unwrap();
     Hello {
+        order_term: Default::default(),
+        older_copies: Vec::new(),
         id: NodeId::derive(&name, Incarnation(1)),
         peer_addr: format!("{name}:6868"),
         storage: Default::default(),

@@ -1,6 +1,6 @@
 //! What is left to do after a recovery, or after the loss of a server.
 
-use super::{Found, Known, Severity, Voters, are, can_lose};
+use super::{Found, Known, Severity, Voters, are, can_lose, names};
 use crate::state::State;
 use crate::time::Wall;
 
@@ -21,6 +21,15 @@ impl Found {
                 ),
             );
         }
+        if !status.observed.agents_ahead.is_empty() && status.leader.is_some() {
+            let agents = names(&status.observed.agents_ahead);
+            self.add(
+                ("cluster_set_back", Severity::Critical),
+                format!("no runs start on {agents}: the servers were set back to an older copy"),
+                "stop all servers, run `cronclave raft recover DIR --unsafe --older-copy` on one, \
+                 and follow its steps",
+            );
+        }
         if let Some((first, last)) = state.unknown_times() {
             let (from, to) =
                 (Wall::from_secs(first.as_secs()), Wall::from_secs(last.as_secs() + 1));
@@ -31,7 +40,7 @@ impl Found {
                      from {from} to {to} has run, and has not started it"
                 ),
                 format!(
-                    "check the jobs in `cronclave report --since {from} --until {to}`, run what is \
+                    "check the jobs in `cronclave report --from {from} --to {to}`, run what is \
                      missing with `cronclave rerun --lost --since {from} --until {to}`, and finish \
                      with `cronclave acknowledge times_unknown`"
                 ),
