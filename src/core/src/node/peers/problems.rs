@@ -225,7 +225,7 @@ pub fn find(known: &Known<'_>) -> Vec<Problem> {
     found.in_encryption(known);
     found.in_connections(known.status);
     found.in_leadership(known.status);
-    found.in_voters(known.status);
+    found.in_voters(known);
     found.in_disks(known);
     found.in_clocks(known.status);
     if let Some(state) = known.state {
@@ -389,20 +389,29 @@ impl Found {
 
     /// Adds problems of voters that leave the cluster working, but able to lose fewer servers than
     /// it was set up for.
-    fn in_voters(&mut self, status: &NodeStatus) {
+    fn in_voters(&mut self, Known { status, members, .. }: &Known<'_>) {
         let (voters, observed) = (Voters::of(status), &status.observed);
         let is_short = voters.able < voters.all && voters.all > 1;
         if status.leader.is_some() && is_short && voters.alive >= voters.quorum {
             let spare = voters.spare().unwrap_or(0);
             let severity = if spare == 0 { Severity::Critical } else { Severity::Warning };
+            // A server with a full disk runs, but cannot answer the leader's entries.
+            let is_full = |name: &&NodeName| {
+                members
+                    .iter()
+                    .any(|it| it.name == **name && it.disk_full && it.status == MemberStatus::Alive)
+            };
+            let (full, silent): (Vec<_>, Vec<_>) = observed.silent.iter().partition(is_full);
+            let full = full.into_iter().map(|name| (name.clone(), Ailment::DiskFull));
+            let ailments: Vec<_> = full.chain(observed.ailments.iter().cloned()).collect();
             let mut lacks = Vec::new();
-            if !observed.silent.is_empty() {
-                let verb = if observed.silent.len() == 1 { "does" } else { "do" };
-                lacks.push(format!("{} {verb} not answer", names(&observed.silent)));
+            if !silent.is_empty() {
+                let verb = if silent.len() == 1 { "does" } else { "do" };
+                lacks.push(format!("{} {verb} not answer", names(&silent)));
             }
-            lacks.extend(observed.ailments.iter().map(|(name, why)| format!("{name} {why}")));
-            let remedy = match observed.silent.as_slice() {
-                [] => observed.ailments.first().map_or("", |(_, why)| why.remedy()).to_owned(),
+            lacks.extend(ailments.iter().map(|(name, why)| format!("{name} {why}")));
+            let remedy = match silent.as_slice() {
+                [] => ailments.first().map_or("", |(_, why)| why.remedy()).to_owned(),
                 [first, ..] => format!(
                     "start it again, or start a new server, which takes its vote. To continue \
                      without it: cronclave raft remove {first}"
