@@ -13,7 +13,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use cronclave_schedule::id::ExecutionId;
@@ -40,6 +40,8 @@ pub struct OutputFiles {
 
 #[derive(Debug, Default)]
 struct Files {
+    /// The last time by which files were removed, and since when the clock is far ahead of it.
+    clock: (Option<SystemTime>, Option<Instant>),
     all: BTreeMap<ExecutionId, Entry>,
     bytes: u64,
 }
@@ -61,6 +63,22 @@ pub(super) struct Found {
     pub(super) len: u64,
     /// Whether more may follow.
     pub(super) is_growing: bool,
+}
+
+impl Files {
+    /// Returns the time from which the age of files counts. A clock that has jumped by days may be
+    /// wrong, so it has to run for a day first.
+    fn proven_time(&mut self, now: SystemTime, real: Instant) -> SystemTime {
+        const DAY: Duration = Duration::from_secs(86_400);
+        let newest = || self.all.values().filter_map(|entry| entry.ended).max();
+        let (last, since) =
+            (self.clock.0.or_else(newest).unwrap_or(now), self.clock.1.unwrap_or(real));
+        let has_jumped = now.duration_since(last).is_ok_and(|jump| jump > 3 * DAY);
+        let waits = has_jumped && real < since + DAY;
+        let time = if waits { last } else { now };
+        self.clock = (Some(time), waits.then_some(since));
+        time
+    }
 }
 
 impl OutputFiles {
@@ -88,7 +106,7 @@ impl OutputFiles {
         let is_open = |(id, entry): (&ExecutionId, &Entry)| entry.ended.is_none().then_some(*id);
         let own: BTreeSet<ExecutionId> = self.files().all.iter().filter_map(is_open).collect();
         let found = found_in(&self.dir);
-        let Files { all, bytes } = &mut *self.files();
+        let Files { all, bytes, .. } = &mut *self.files();
         all.retain(|execution, entry| {
             let stays = entry.ended.is_none() || own.contains(execution);
             *bytes -= if stays { 0 } else { entry.taken };
@@ -193,6 +211,7 @@ impl OutputFiles {
 
     /// Removes the files that are older than the limit.
     pub(super) fn remove_old(&self, now: SystemTime) {
+        let now = self.files().proven_time(now, Instant::now());
         let is_old = |ended: SystemTime| {
             now.duration_since(ended).is_ok_and(|passed| passed > self.limits.age)
         };
@@ -302,6 +321,7 @@ mod tests {
         let kept = OutputFiles::open(dir.path().into(), limits);
         assert_eq!(kept.find(id(7)), Some(Found { len: 9, is_growing: false }));
         kept.remove_old(SystemTime::now() + AGE / 2);
+        kept.remove_old(SystemTime::now() + Duration::from_secs(400 * 86_400));
         assert!(kept.find(id(7)).is_some());
         kept.remove_old(SystemTime::now() + 2 * AGE);
         assert_eq!((kept.find(id(7)), kept.path(id(7)).exists()), (None, false));

@@ -3,6 +3,8 @@
 
 use std::cmp::Reverse;
 
+use std::time::Duration;
+
 use redb::{ReadableTable, Table, WriteTransaction};
 
 use super::audit_log::AuditTables;
@@ -19,9 +21,12 @@ use crate::history::change::Change;
 use crate::history::retention::Limits;
 use crate::id::{JobName, LogIndex};
 use crate::jobs::execution::Execution;
+use crate::time::Wall;
 
 /// The most records that one change deletes, besides those that make up for what it adds.
 pub const DROPS_MAX: u64 = 64;
+
+const DAY: Duration = Duration::from_secs(86_400);
 
 /// The tables in a write transaction, and the counters as they will be after it.
 pub(super) struct Writer<'t> {
@@ -154,7 +159,10 @@ impl<'t> Writer<'t> {
         if job.rows > self.limits.rows_per_job {
             drops -= self.drop_of_job(added, job, drops)?;
         }
-        let oldest_kept = (end_of(added) - self.limits.age).as_micros();
+        let mut oldest_kept = (end_of(added) - self.limits.age).as_micros();
+        if self.none_before < oldest_kept {
+            oldest_kept = (self.proven_time(end_of(added))? - self.limits.age).as_micros();
+        }
         while drops > 0 && (self.none_before < oldest_kept || self.meta.bytes > self.limits.bytes) {
             let Some(first) = self.ends.first()?.map(|(key, _)| key.value()) else { break };
             self.none_before = first.0;
@@ -167,6 +175,14 @@ impl<'t> Writer<'t> {
             drops -= 1;
         }
         Ok(())
+    }
+
+    /// Returns the time from which the age of records counts. After days without any record, `now`
+    /// may be a wrong date. It counts only when the clock has run for a day since.
+    fn proven_time(&self, now: Wall) -> Result<Wall, HistoryError> {
+        let before = self.ends.range(..((now - DAY).as_micros(), 0, 0, 0))?.next_back();
+        let before = before.transpose()?.map(|(key, _)| Wall::from_micros(key.value().0));
+        Ok(before.filter(|end| now.saturating_since(*end) > 3 * DAY).unwrap_or(now))
     }
 
     /// Deletes the records that ended first, until at most `bytes` are left.

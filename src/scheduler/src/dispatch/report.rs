@@ -45,6 +45,7 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::wildcard::matches;
 use crate::schedule::Zone;
 use crate::state::State;
+use crate::state::incidents::JUMP_MIN;
 use crate::state::level::Level;
 use crate::time::Wall;
 
@@ -222,6 +223,8 @@ impl Reporter {
         let stored = page.rows.into_iter().filter(|record| {
             record.job_created == job.created && Some(record.id.claim) <= self.state.applied()
         });
+        // A record from the future was made by a wrong clock.
+        let stored = stored.filter(|it| it.claimed_at <= self.state.last_stamp() + JUMP_MIN);
         self.records.all.extend(stored.map(|record| (record.id, record)));
         self.records.scan = self.records.scan.and(page.scan);
         if self.records.all.len() > RECORDS_MAX {

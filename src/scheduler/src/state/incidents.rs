@@ -1,6 +1,7 @@
 //! What the cluster remembers of its bad days: [`Incidents`].
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -8,10 +9,14 @@ use crate::id::LogIndex;
 use crate::jobs::job::Job;
 use crate::jobs::nodes::LostServers;
 use crate::state::State;
+use crate::state::capacity::pauses::Pause;
 use crate::time::Wall;
 
 /// The reason of all work that a cluster may have done in a [`Gap`].
 pub(crate) const MAY_HAVE_RUN: &str = "it may have run: the cluster has continued from older data";
+
+/// A clock that jumps by more than this may show a wrong date.
+pub(crate) const JUMP_MIN: Duration = Duration::from_secs(86_400);
 
 /// See the [module](self). All of it is empty below level 11.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -23,6 +28,16 @@ pub(super) struct Incidents {
     /// The first and the last time of the work in doubt that nobody has acknowledged.
     pub(super) unknown: Option<(Wall, Wall)>,
     pub(super) lost_servers: LostServers,
+    pub(super) jump: Option<Jump>,
+}
+
+/// The last jump of the cluster's clock by more than [`JUMP_MIN`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Jump {
+    pub(super) from: Wall,
+    pub(super) to: Wall,
+    /// The pauses that it has ended.
+    pub(super) pauses: Vec<Pause>,
 }
 
 /// The time between the end of a cluster's data and its recovery or restore.

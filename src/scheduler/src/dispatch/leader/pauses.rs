@@ -12,6 +12,10 @@ impl Leader {
         if self.is_ending_pauses || state.pauses().is_empty() {
             return None;
         }
+        if let Some(until) = state.pauses_held_until().filter(|until| now.wall < *until) {
+            wake_at(step, now.mono + until.saturating_since(now.wall));
+            return None;
+        }
         if let Some(end) = state.pauses().next_end(now.wall) {
             wake_at(step, now.mono + end.saturating_since(now.wall));
         }

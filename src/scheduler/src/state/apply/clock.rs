@@ -37,6 +37,10 @@ impl State {
         if to < from || self.level < Level::PASSES {
             self.put_back_jobs(turn, from, to);
         }
+        self.note_jump(from, to);
+        self.undo_jump(turn, from, to);
+        // A recovery by a clock that was ahead must not keep jobs from running until then.
+        self.incidents.gaps.iter_mut().for_each(|gap| gap.until = gap.until.min(to));
         let changed = self.catalog.put_back_zones(to);
         if !changed.is_empty() {
             self.begin_retiming(turn, to, Times::Zones(changed));

@@ -32,6 +32,7 @@ impl State {
             }
             ClusterRule::EndPauses { scopes } => {
                 for scope in scopes {
+                    self.keep_jumped_pause(scope);
                     self.change_pause(scope, |pauses| pauses.end_if_over(scope, turn.stamp));
                 }
             }
@@ -115,7 +116,11 @@ impl State {
 
     /// Changes the pauses, and updates the timetable, which does not list jobs that are paused by
     /// name, label or team. A pause of the whole cluster does not change it.
-    fn change_pause<T>(&mut self, scope: &Scope, change: impl FnOnce(&mut Pauses) -> T) -> T {
+    pub(super) fn change_pause<T>(
+        &mut self,
+        scope: &Scope,
+        change: impl FnOnce(&mut Pauses) -> T,
+    ) -> T {
         let was_paused = self.pauses().get(scope).is_some();
         let changed = self.capacity.change_pauses(change);
         self.trim_pauses();

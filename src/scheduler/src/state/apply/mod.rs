@@ -9,7 +9,7 @@
 //! | `store` | how a job or an execution gets into all parts, and out of them |
 //! | `job_changes`, `renames`, `cluster_rules`, `ended_pauses` | changes of jobs and settings |
 //! | `transactions`, `audit` | many such changes, all or none; their audit log |
-//! | `late_runs`, `clock` | scheduled times that are late or change |
+//! | `late_runs`, `clock`, `clock_jumps` | scheduled times that are late or change |
 //! | `new_runs`, `waiting_runs` | how a run begins and gets its nodes |
 //! | `execution_reports`, `retries` | what follows the end of an execution |
 //! | `run_ends`, `failing_jobs` | what follows the end of a run |
@@ -28,6 +28,7 @@ mod backfill_children;
 mod backfills;
 mod child_runs;
 mod clock;
+mod clock_jumps;
 mod cluster_rules;
 mod done_marks;
 mod ended_pauses;
@@ -78,6 +79,10 @@ impl State {
         }
         spend(1);
         self.applied = Some(index);
+        // Servers that start with a wrong clock write no entry that sets it.
+        if matches!(entry.command, Command::Admit { .. }) {
+            self.note_jump(self.last_stamp, entry.stamp);
+        }
         self.last_stamp = self.last_stamp.max(entry.stamp);
         let mut turn = Turn::new(index, self.last_stamp, self.level);
         self.writes.drop_abandoned(turn.stamp);
