@@ -184,8 +184,9 @@ impl Sim {
         self.is_over || self.has_violation()
     }
 
-    fn has_violation(&self) -> bool {
-        !self.checkers.violations().is_empty() || !self.own_checks.failed().is_empty()
+    pub(crate) fn has_violation(&self) -> bool {
+        (!self.checkers.violations().is_empty() && !self.is_in_disaster())
+            || !self.own_checks.failed().is_empty()
     }
 }
 

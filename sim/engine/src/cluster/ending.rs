@@ -83,6 +83,7 @@ impl Sim {
             if let Some(host) = self.members().pop().filter(|_| self.is_watched) {
                 self.check_history_queries(host);
             }
+            self.begin_disaster();
         }
     }
 
@@ -301,6 +302,9 @@ impl Sim {
 
     /// Returns the final state of the simulation.
     pub(crate) fn ending(&mut self) -> FinalState {
+        if let Some(ending) = self.disaster.as_mut().and_then(|it| it.ending.take()) {
+            return ending;
+        }
         let disks = self.machines.iter().enumerate();
         let disks: BTreeMap<usize, Recovered> = disks
             .filter_map(|(index, machine)| Some((index, machine.read_disk_without_power()?)))

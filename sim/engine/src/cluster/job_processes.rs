@@ -79,6 +79,7 @@ impl Sim {
         };
         self.starts += 1;
         self.check_start(spec);
+        self.check_start_after_recovery(spec);
         self.note_usage(host, spec);
         self.see(&Observation::Started(&start));
         self.checkers.on_launch(spec, host);

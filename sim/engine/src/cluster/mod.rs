@@ -36,7 +36,7 @@
 //! | `situations`, `past_bugs` | situations that only the simulated cluster can see |
 //! | `rehearsed` | the cluster of a rehearsal: nodes of a backup, and skipped idle time |
 //! | `fleet_cost` | a measurement with many agents |
-//! | `ending` | the end of a run |
+//! | `ending`, `disaster` | the end of a run, and a recovery after it |
 
 mod abstract_states;
 mod addresses;
@@ -48,6 +48,7 @@ pub(crate) mod clock;
 mod copies;
 mod credentials;
 mod damage;
+mod disaster;
 mod ending;
 mod expectations;
 mod failover;
@@ -185,6 +186,8 @@ pub(crate) enum Event {
     Sample,
     /// The plan is over. It is checked repeatedly whether the cluster has settled.
     Settle,
+    /// The next stage of a recovery.
+    Disaster(disaster::Stage),
 }
 
 impl Event {
@@ -224,6 +227,7 @@ impl Event {
             | Self::Round(..)
             | Self::Failover
             | Self::Sample
+            | Self::Disaster(_)
             | Self::Settle => None,
         }
     }
@@ -403,6 +407,7 @@ pub(crate) struct Sim {
     snapshots_installed: u64,
     is_settling: bool,
     end_checks: ending::EndChecks,
+    disaster: Option<Box<disaster::Disaster>>,
     pub(crate) is_over: bool,
 }
 
@@ -422,7 +427,6 @@ impl Sim {
 
     /// Returns the machines of a plan, on which nothing runs yet.
     fn switched_off(plan: &Plan, look: Look) -> Self {
-        let Look { detail, watched, .. } = look;
         let options = plan.options.clone();
         let count = options.machines();
         let mut draws = Streams::new(options.seed);
@@ -475,9 +479,9 @@ impl Sim {
             sent: Vec::new(),
             control: Vec::new(),
             draws,
-            detail,
+            detail: look.detail,
             traced: None,
-            is_watched: watched,
+            is_watched: look.watched,
             diverted: None,
             launches: None,
             serial: 0,
@@ -490,6 +494,7 @@ impl Sim {
             snapshots_installed: 0,
             is_settling: false,
             end_checks: ending::EndChecks::default(),
+            disaster: disaster::Disaster::of(plan),
             is_over: false,
         }
     }
@@ -507,6 +512,7 @@ impl Sim {
         self.begin_stock();
         self.on_guests();
         self.watch_pauses();
+        self.plan_disaster();
     }
 
     /// Returns the simulation's clock.
@@ -608,6 +614,7 @@ impl Sim {
             Event::Failover => self.on_failover(),
             Event::Sample => self.on_sample(),
             Event::Settle => self.on_settle(),
+            Event::Disaster(stage) => self.on_disaster(&stage),
         }
         self.crash_unpowered();
     }

@@ -199,6 +199,9 @@ impl Sim {
 
     /// Records a violation of a rule that the simulated cluster checks itself.
     pub(super) fn violated(&mut self, checker: &'static str, text: &str) {
+        if self.is_in_disaster() && checker != crate::plan::RECOVERY {
+            return;
+        }
         let failed = FailedCheck { checker, at: self.since_begin(), text: text.to_owned() };
         self.own_checks.failed.push(failed);
     }

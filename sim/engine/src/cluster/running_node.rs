@@ -593,7 +593,7 @@ impl Sim {
                     .iter_mut()
                     .for_each(|it| _ = it.stops.get_or_insert(AfterStop::Restart));
             }
-            Output::Rehome { .. } => self.halt(index, "it left a cluster that nobody recovered"),
+            Output::Rehome { cluster, .. } => self.rehome(index, cluster),
             Output::Halt { reason } => self.halt(index, &reason),
         }
     }
@@ -606,6 +606,17 @@ impl Sim {
         let incarnation = self.draws.boot.any();
         let life = Box::new(NewIdentity { incarnation, cluster, join });
         self.after(NEW_IDENTITY_AFTER, Event::NewIdentity { host: index, life });
+    }
+
+    fn rehome(&mut self, index: usize, cluster: ClusterId) {
+        if !self.is_in_disaster() {
+            return self.halt(index, "it left a cluster that nobody recovered");
+        }
+        self.end(index);
+        self.after(
+            NEW_IDENTITY_AFTER,
+            Event::Disaster(super::disaster::Stage::Move(index, cluster)),
+        );
     }
 
     fn halt(&mut self, index: usize, reason: &str) {

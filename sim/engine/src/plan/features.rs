@@ -54,6 +54,9 @@ const HABITS: &str = "team any-token recreate timed-pause race mistake slow-kill
 /// With any number above 0, nodes join, renew their certificates, and rotate their keys.
 pub(crate) const CERTIFICATES: &str = "certificates";
 
+/// With any number above 0, the run ends with the loss of all servers, and a recovery.
+pub(crate) const RECOVERY: &str = "recovery";
+
 /// The features of a plan that names none.
 const PLAIN: &str = "delete=10 toggle=10 run=20 save=60";
 
@@ -116,7 +119,7 @@ impl Features {
             .chain(JOB_FIELDS.split(' '))
             .chain(HABITS.split(' '))
             .chain(requests)
-            .chain([CERTIFICATES])
+            .chain([CERTIFICATES, RECOVERY])
     }
 
     /// Returns the features of a text that is known to be valid.

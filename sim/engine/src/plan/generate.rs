@@ -12,7 +12,6 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use super::CERTIFICATES;
 use super::damage::add_damage;
 use super::outages::{FaultKind, Outages, millis, pick, wide};
 use super::slow_period::add_slow_period;
@@ -20,6 +19,7 @@ use super::{
     ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Step,
     Target, Way,
 };
+use super::{CERTIFICATES, RECOVERY};
 use crate::random::RandomStream;
 
 /// Time for a cluster to bootstrap, or to recognise a disk that was copied or set back.
@@ -53,6 +53,9 @@ pub fn generate(seed: u64) -> Plan {
     options.draw_stress(rng, density);
     if RandomStream::new(seed, CERTIFICATES).chance((density * 600_000.0) as u32) {
         options.features.set(CERTIFICATES, 100);
+    }
+    if RandomStream::new(seed, "disaster").chance(300_000) {
+        options.features.set(RECOVERY, 100);
     }
     if options.level == Level::KNOWN.0 && options.features.get("team") > 0 {
         options.unprivileged = RandomStream::new(seed, "unprivileged").index(options.agents.max(1));
@@ -155,7 +158,7 @@ fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
     options.fails = pick(rng, &[0, 10, 30, 60]);
     options.alerts = usize::from(rng.random_bool(density)) * rng.random_range(1..=ALERTS_MAX);
     (options.deferrals, options.slow_receivers) = (pick(rng, &[0, 30]), pick(rng, &[0, 0, 0, 20]));
-    for name in Features::names().filter(|name| *name != CERTIFICATES) {
+    for name in Features::names().filter(|name| ![CERTIFICATES, RECOVERY].contains(name)) {
         let value = if rng.random_bool(density) { feature_value(rng, name) } else { 0 };
         options.features.set(name, value);
     }
