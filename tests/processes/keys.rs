@@ -1,5 +1,6 @@
 //! Join tokens, renewal of certificates, and rotation of the key.
 
+mod disasters;
 mod https;
 mod lockouts;
 mod years;

@@ -7,14 +7,14 @@ use crate::cluster::{Cluster, Role, wait};
 
 const WRONG_KEY: &str = "ICEiIyQlJicoKSorLC0uLw==";
 
-fn start_with_key(cluster: &mut Cluster, node: usize, key: &str) {
+pub(super) fn start_with_key(cluster: &mut Cluster, node: usize, key: &str) {
     let args = &mut cluster.nodes[node].args;
     args.retain(|it| !it.starts_with("--encrypt="));
     args.push(format!("--encrypt={key}"));
     cluster.spawn(node);
 }
 
-fn start(servers: usize, agents: usize) -> Cluster {
+pub(super) fn start(servers: usize, agents: usize) -> Cluster {
     let mut cluster = Cluster::prepare(servers, agents, &[]);
     for node in 0..servers + agents {
         let tag = format!("--tag=name={}", cluster.nodes[node].name);
@@ -26,14 +26,14 @@ fn start(servers: usize, agents: usize) -> Cluster {
     cluster
 }
 
-fn wipe(cluster: &mut Cluster, node: usize) {
+pub(super) fn wipe(cluster: &mut Cluster, node: usize) {
     cluster.kill(node);
     fs::remove_dir_all(cluster.nodes[node].dir.join("data")).expect("it is ours");
 }
 
 /// Waits until the answer of the first server has this text, and returns the answer.
 #[track_caller]
-fn await_text(cluster: &Cluster, path: &str, text: &str) -> String {
+pub(super) fn await_text(cluster: &Cluster, path: &str, text: &str) -> String {
     wait(text, || Some(cluster.get(0, path)?.json().to_string()).filter(|it| it.contains(text)))
 }
 
