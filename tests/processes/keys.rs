@@ -17,7 +17,7 @@ const OLD_KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
 const NEW_KEY: &str = "EBESExQVFhcYGRobHB0eHw==";
 
 /// Runs a command on the machine of a server. Returns its output, or its messages if it fails.
-fn run(cluster: &Cluster, server: usize, line: &str) -> Result<String, String> {
+pub(crate) fn run(cluster: &Cluster, server: usize, line: &str) -> Result<String, String> {
     let (mut command, dir) =
         (Command::new(env!("CARGO_BIN_EXE_cronclave")), &cluster.nodes[server].dir);
     command.env_clear().env("HOME", dir).env("DKRON_DATA_DIR", dir.join("data")).current_dir(dir);

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Read as _;
+use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 
@@ -12,7 +14,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, PATIENCE, wait};
+use crate::cluster::{Cluster, PATIENCE, Role, wait};
 
 #[test]
 fn systemd_hears_that_the_node_is_there_that_it_lives_and_that_it_stops() {
@@ -153,4 +155,40 @@ fn check_traces(variable: &str, protocol: &str, path: &str) {
         told,
         format!("exit status 3\n00-{}-{}-01", hex(&span["traceId"]), hex(&span["spanId"]))
     );
+}
+
+#[test]
+fn agent_that_waits_for_a_server_is_alive_but_not_ready() {
+    let mut cluster = Cluster::start_with(1, 0, &["--encrypt", "AAECAwQFBgcICQoLDA0ODw=="]);
+    let token = crate::keys::run(&cluster, 0, "join-token create").unwrap();
+    cluster.kill(0);
+    let (agent, path) = (cluster.add("a0", Role::Agent), cluster.path("notify"));
+    let socket = UnixDatagram::bind(&path).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let addr = format!("{}:9422", cluster.addr_of(agent));
+    let node = &mut cluster.nodes[agent];
+    node.args.extend([format!("--join-token={token}"), format!("--metrics-addr={addr}")]);
+    node.variables.push(("NOTIFY_SOCKET", path.into()));
+    cluster.spawn(agent);
+    let mut bytes = [0; 4_096];
+    socket.recv(&mut bytes).unwrap();
+    assert!(String::from_utf8_lossy(&bytes).contains("READY=1"));
+    let status = |path| wait(path, || cluster.ask(&format!("http://{addr}{path}"))).status;
+    assert_eq!(["/health", "/health?ready"].map(status), [200, 503]);
+}
+
+#[test]
+fn stop_sends_the_last_traces() {
+    let collector = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}/v1/traces", collector.local_addr().unwrap());
+    let mut cluster = Cluster::start_with(1, 0, &["--otel-endpoint", &endpoint]);
+    cluster.put_job(0, &json!({ "name": "last-job", "schedule": "@manually", "command": "true" }));
+    cluster.post(0, "/v1/jobs/last-job/run?wait=30s", "").unwrap();
+    cluster.signal(0, Signal::SIGTERM);
+    // A collector that does not answer must not prevent the stop.
+    assert!(cluster.wait_exit(0).success());
+    collector.set_nonblocking(true).unwrap();
+    let mut request = Vec::new();
+    collector.accept().unwrap().0.read_to_end(&mut request).unwrap();
+    assert!(String::from_utf8_lossy(&request).contains("last-job"));
 }

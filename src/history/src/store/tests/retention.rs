@@ -34,6 +34,18 @@ fn over_the_bytes_of_all_those_that_ended_first_go() {
 }
 
 #[test]
+fn date_far_ahead_deletes_nothing_before_it_has_lasted_for_a_day() {
+    const DAY: u64 = 86_400;
+    let mut store = empty(Limits { age: Duration::from_secs(30 * DAY), ..WIDE });
+    for claim in [1, 400 * DAY, 401 * DAY] {
+        apply(&mut store, claim, put(row("a", claim, "")));
+    }
+    assert_eq!(claims(&store), [1, 400 * DAY, 401 * DAY]);
+    apply(&mut store, 402 * DAY, put(row("a", 402 * DAY, "")));
+    assert_eq!(claims(&store), [400 * DAY, 401 * DAY, 402 * DAY]);
+}
+
+#[test]
 fn rows_past_their_age_go_when_another_execution_ends() {
     let mut store = empty(Limits { age: Duration::from_secs(10), ..WIDE });
     for claim in [1, 2, 12] {

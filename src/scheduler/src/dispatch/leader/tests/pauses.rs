@@ -149,3 +149,26 @@ fn job_that_stays_paused_does_not_keep_the_pauses_that_end_meanwhile() {
     bench.toggle_pause(&Scope::Cluster, 2_000);
     assert!(size(&bench) < before * 3, "{} bytes after {before}", size(&bench));
 }
+
+#[test]
+fn wrong_date_ends_no_pause_and_leaves_nothing_in_the_future() {
+    let (scope, day) = (Scope::Label("a=b".to_owned()), MINUTE * 1_440);
+    for (lasts, is_ended) in [(MINUTE, false), (MINUTE * 11, true)] {
+        let mut bench = Bench::new(&[("alpha", &[])]);
+        bench.put("0 0 * * * *", &[]);
+        bench.pause_for(scope.clone(), day * 7);
+        let (right, pause) = (bench.now.wall, bench.state.pauses().get(&scope).cloned());
+        bench.apply(Command::SetClock { to: right + day * 400 });
+        bench.now.wall = right + day * 400;
+        bench.pass(lasts);
+        let run = bench.claim().pop().unwrap();
+        assert_eq!(told(&run).0, "run");
+        bench.claim();
+        bench.end_pauses();
+        assert_eq!(bench.state.pauses().is_empty(), is_ended);
+        assert!(bench.job().misses_runs());
+        bench.apply(Command::SetClock { to: right + lasts });
+        assert_eq!(bench.state.pauses().get(&scope), pause.as_ref());
+        assert!(!bench.job().misses_runs() && bench.job().served.until(run.due).is_none());
+    }
+}
