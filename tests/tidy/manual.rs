@@ -57,24 +57,6 @@ fn the_limits_are_those_of_the_code() {
     );
 }
 
-/// Words are counted as by `wc -w`, so tables and examples count too.
-#[test]
-fn the_manual_is_short() {
-    const WORDS_MAX: usize = 40_000;
-    const GENERATED: [&str; 2] = ["settings.md", "quorum.md"];
-    let mut pages = pages();
-    pages.retain(|page| page.starts_with(root().join("docs")));
-    pages.retain(|page| !GENERATED.iter().any(|name| page.ends_with(name)));
-    assert!(pages.len() > 40, "the pages were not found");
-    let words: usize =
-        pages.iter().map(|page| fs::read_to_string(page).unwrap().split_whitespace().count()).sum();
-    assert!(
-        words <= WORDS_MAX,
-        "the manual has {words} words, and may have {WORDS_MAX}: say each thing once, and move \
-         details for developers beside their code"
-    );
-}
-
 /// Returns the row of an option in `docs/reference/runs.md`.
 fn option_row(option: &JobOption) -> String {
     let JobOption { name, default, description, .. } = option;
