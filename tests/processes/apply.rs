@@ -341,7 +341,7 @@ fn job_is_renamed_while_it_runs_and_restored_alone_after_its_deletion() {
     repo.run("cronclave job history slow", 0, &["succeeded"]);
     repo.run("cronclave backup saved && cronclave job delete slow", 0, &[]);
     repo.run("cronclave restore saved --job none", 1, &["the file has no job none"]);
-    repo.run("cronclave restore saved --job slow --dry-run", 0, &["+ slow is new", "1 to create"]);
+    repo.run("cronclave restore saved --job slow --dry-run", 0, &["+ slow is new", "runs on s0"]);
     repo.run(
         "cronclave restore saved --job slow",
         0,

@@ -30,7 +30,8 @@ impl Receiver {
                 let body = read_body(&mut stream);
                 let is_open = open.load(Ordering::Relaxed);
                 let status = if is_open { "200 OK" } else { "503 Service Unavailable" };
-                if is_open {
+                // A sender that is killed may have sent only its headers.
+                if is_open && !body.is_empty() {
                     let said = serde_json::from_slice(&body).expect("a message is JSON");
                     notes.lock().expect("no holder of this lock panics").push(said);
                 }

@@ -128,7 +128,7 @@ fn nightly_pipeline_survives_its_leader_and_an_agent_and_is_repeated_and_backfil
     let folder = cluster.path("bin");
     fs::create_dir(&folder).unwrap();
     write_programs(&folder);
-    let mut job = example("nightly").replace("role: \"etl:1\"", "kind: \"agent:1\"");
+    let mut job = example("nightly").replace("role: etl", "kind: agent");
     for program in ["\"warehouse", " extract --", " transform --", " load --"] {
         let (before, name) = program.split_at(1);
         job = job.replace(program, &format!("{before}{}/{name}", folder.display()));

@@ -136,7 +136,7 @@ fn agent_that_joined_by_token_cannot_open_stored_secrets() {
     assert_eq!(run(&cluster, &uses)["outcome"], "succeeded");
     assert_eq!(problem(&cluster, "secrets_old_key"), None);
 
-    // Earlier versions have stored secrets with the key that the agent has.
+    // Earlier versions have stored secrets with the key that the agent has. A restore changes that.
     let (backup, sealed) = stored(&cluster);
     let old = STANDARD.encode(vault(&cluster, agent).close("db", "hunter2"));
     send(&cluster, Method::DELETE, "/v1/secrets/db", &Value::Null);
@@ -145,10 +145,9 @@ fn agent_that_joined_by_token_cannot_open_stored_secrets() {
     let checksum = format!("{:08x}", crc32c::crc32c(lines.as_bytes()));
     let end = json!({ "end": { "lines": lines.lines().count(), "crc32c": checksum } });
     let restored = cluster.post(0, "/v1/restore", &format!("{lines}{end}\n")).unwrap();
-    assert!(restored.status == 200 && opens(agent).is_some(), "{restored:?}");
-    assert!(problem(&cluster, "secrets_old_key").is_some());
+    assert!(restored.status == 200 && opens(agent).is_none(), "{restored:?}");
     assert_eq!(run_saved(&cluster, "a")["outcome"], "succeeded");
-    assert_eq!(send(&cluster, Method::POST, "/v1/rekey", &json!({}))["changed"], 1);
+    assert_eq!(send(&cluster, Method::POST, "/v1/rekey", &json!({}))["changed"], 0);
     assert_eq!((opens(agent), problem(&cluster, "secrets_old_key")), (None, None));
     assert_eq!(run_saved(&cluster, "a")["outcome"], "succeeded");
 }
