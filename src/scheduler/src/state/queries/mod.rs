@@ -18,6 +18,7 @@ pub mod acknowledgements;
 mod begun_runs;
 mod due_jobs;
 mod edits;
+mod incidents;
 mod known_nodes;
 mod links;
 mod node_slots;
