@@ -193,7 +193,6 @@ fn unknown_command_gets_the_one_that_was_meant() {
         ("job remove a", "job delete"),
         ("job --json ADD a", "job create"),
         ("job lsit", "job list"),
-        ("job pause a", "pause"),
         ("secret create a", "secret set"),
         ("token delete a", "token revoke"),
     ] {

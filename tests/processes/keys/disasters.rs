@@ -56,7 +56,7 @@ fn check(cluster: &Cluster) -> Vec<String> {
     assert!(unknown(cluster, &commands[0], "tick") >= 3);
     assert!(run(cluster, 0, "status --check").is_err());
     run(cluster, 0, &commands[2]).expect("it is acknowledged");
-    assert!(!run(cluster, 0, "status").expect("there is a leader").contains("older data"));
+    assert!(!run(cluster, 0, "status").expect("there is a leader").contains("times_unknown"));
     commands
 }
 

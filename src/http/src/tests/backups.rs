@@ -50,7 +50,7 @@ async fn a_backup_makes_another_cluster_what_this_one_was() {
     set("/v1/calendars/holidays", json!({ "days": ["12-25"] })).await;
     set("/v1/limits/db", json!({ "max": 2 })).await;
     old.put("first", json!({ "calendars": ["holidays"] })).await;
-    old.put("after", json!({ "parents": ["first"] })).await;
+    old.put("after", json!({ "schedule": "@manually", "parents": ["first"] })).await;
     old.ran("first", Outcome::Succeeded, "done").await;
     old.call(Method::POST, "/v1/pause?label=db&reason=disks").await;
     let backup = old.get("/v1/backup?history").await;

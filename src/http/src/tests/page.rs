@@ -137,6 +137,6 @@ async fn test_run_has_the_whole_definition_except_for_what_starts_it() {
         assert_eq!(job["confined"] == true, is_confined, "{job}");
         assert_eq!(job["tags"], json!({ "dc": "dc1", "role": "cronclave:1" }));
         let fields = ["slots", "schedule", "retries", "parents", "disabled", "hook"];
-        assert_eq!(json!(fields.map(|it| &job[it])), json!([3, "@manually", 0, null, false, null]));
+        assert_eq!(json!(fields.map(|it| &job[it])), json!([3, "@manually", 0, null, true, null]));
     }
 }

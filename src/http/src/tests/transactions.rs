@@ -85,8 +85,9 @@ async fn renamed_from_in_a_file_renames_once_and_prunes_nothing() {
     let bench = Bench::with_workflow().await;
     let mut pull = job_with("pull", "Renamed_From", json!(" extract "));
     pull["retries"] = json!(3);
-    let file =
-        json!({ "jobs": [job_with("load", "parents", json!(["pull"])), pull], "prune": ["jobs"] });
+    let mut load = job_with("load", "parents", json!(["pull"]));
+    load["schedule"] = json!("@manually");
+    let file = json!({ "jobs": [load, pull], "prune": ["jobs"] });
     let report = bench.apply_body(file.clone()).await;
     assert_eq!((&report["saved"], &report["warnings"]), (&json!(true), &json!([])), "{report}");
     assert_eq!(bench.get("/v1/jobs/pull").await.json()["retries"], 3);

@@ -143,7 +143,8 @@ async fn misread_schedule_and_command_are_named_wherever_a_job_is_saved_or_shown
     let explained = bench.get("/v1/schedule?schedule=0+0+12+%3F+*+2-6").await.json();
     assert!(explained["warnings"][0].as_str().unwrap().contains("mon in Quartz"), "{explained}");
     let child = bench.put("b", json!({ "schedule": "*/45 * * * *", "parent_job": "a" })).await;
-    assert_eq!(child.json().get("warnings"), None);
+    let unused = "schedule has no effect, because the job runs after its parents";
+    assert_eq!(child.json()["warnings"], json!([unused]));
 }
 
 #[tokio::test]

@@ -126,7 +126,10 @@ fn agent_whose_order_was_lost_finishes_its_run_and_joins_as_a_new_node() {
 #[test]
 fn agent_whose_acknowledged_result_was_lost_joins_as_a_new_node() {
     let mut old = OldCluster::start();
-    let (execution, mut new) = (old.run(), old.recovered());
+    let execution = old.run();
+    old.agent.input(Input::RunStarted { execution, at: old.agent.now.wall });
+    exchange([&mut old.server, &mut old.agent]);
+    let mut new = old.recovered();
     old.finish(execution);
     let mut agent = old.lost_for(OUTAGE);
     meet(2, &mut new, &mut agent);

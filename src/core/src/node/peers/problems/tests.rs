@@ -12,6 +12,7 @@ use crate::jobs::execution::{Outcome, RunResult, Target, Trigger};
 use crate::jobs::json::parse_job;
 use crate::jobs::notifications::{Notify, Occasion};
 use crate::jobs::pause_scope::Scope;
+use crate::jobs::secrets::Secret;
 use crate::membership::roster::MEMBERS_MAX;
 use crate::node::request::{Division, Observed};
 use crate::state::claim::{Claim, Plan};
@@ -418,4 +419,25 @@ fn nodes_with_other_keys_are_a_problem_of_a_server_that_leads_nothing() {
     };
     assert!(has_it(&["s1"], &State::default()));
     assert!(!has_it(&["s1", "s2"], &State::default()) && !has_it(&["s1"], &state(Vec::new())));
+}
+
+#[test]
+fn secret_of_an_earlier_version_is_a_problem_beside_agents_with_tokens() {
+    let secret = Secret { sealed: vec![0; 40], jobs: Vec::new(), set: NOW, users: None };
+    let rule = ClusterRule::Secret { name: "db".to_owned(), secret: Some(secret.into()) };
+    let (status, state) = (&status(&["s1"]), state(vec![(1, Command::Rule(rule))]));
+    assert_eq!(found(status, &[], &state), []);
+    let upkeep = &Upkeep { has_token_agents: true, ..Upkeep::default() };
+    let known = Known { status, members: &[], state: Some(&state), upkeep, now: NOW };
+    assert_eq!(names_of(&find(&known)), ["secrets_old_key"]);
+}
+
+#[test]
+fn server_with_a_full_disk_needs_no_start() {
+    let mut status = status(&["s1", "s2", "s3"]);
+    status.observed.silent = named(&["s3"]);
+    let full = Member { disk_full: true, ..member("s3", MemberStatus::Alive, RaftRole::Voter) };
+    let found = found(&status, &[full], &State::default());
+    assert_eq!(names_of(&found), ["server_missing", "disk_full"]);
+    assert_eq!(found[0].remedy, Ailment::DiskFull.remedy());
 }
