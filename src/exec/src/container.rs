@@ -210,7 +210,9 @@ impl Run<'_> {
                     reading.heard = Instant::now();
                     if let Some(result) = result(&found["State"]) {
                         let limit = if reading.is_behind { SILENCE_MAX } else { END_TIMEOUT };
-                        let _ = timeout(limit, self.read(&mut reading, false)).await;
+                        if timeout(limit, self.read(&mut reading, false)).await.is_err() {
+                            self.written.push(b"\n[output may be missing: slow engine]\n").await;
+                        }
                         return result;
                     }
                 }
