@@ -174,7 +174,9 @@ mod tests {
         let plans = (0..2_000).map(generate).filter(|plan| plan.end.as_secs() < 30);
         for plan in plans.filter(|plan| plan.options.features.get("backfill") > 10).take(100) {
             let (mut sim, mut heap) = (Sim::new(&plan, Look::default()), Heap::default());
-            while sim.now < sim.end && !sim.is_finished() && heap.advance(&mut sim) {}
+            // A recovery comes after the end of the plan.
+            let goes_on = unused.contains(crate::plan::RECOVERY);
+            while (sim.now < sim.end || goes_on) && !sim.is_finished() && heap.advance(&mut sim) {}
             let Usage { asked, used, .. } = &sim.workload.usage;
             let asked = BTreeSet::from_iter(asked.iter().flat_map(variants));
             unused.retain(|name| !asked.contains(name) && !used.contains(name.as_str()));
