@@ -19,10 +19,11 @@ async fn the_rules_of_a_job_come_back_as_they_were_written() {
     let bench = Bench::start().await;
     bench.put("root", json!({})).await;
     let rules = json!({
-        "schedule": "@manually", "parents": ["root"], "run_on": "completion", "retry_backoff": "10s",
+        "schedule": "@manually", "retries": 1,
+        "parents": ["root"], "run_on": "completion", "retry_backoff": "10s",
         "retry_max_interval": "5m0s", "retry_jitter": true, "retry_on": "other",
         "retry_lost": false, "node_wait": "30s", "managed_by": "git: infra/jobs",
-        "misfire": "latest", "misfire_grace": "2h0m0s", "misfire_max": 3,
+        "misfire": "all", "misfire_grace": "2h0m0s", "misfire_max": 3,
         "expect_start_within": "1m0s", "expect_end_by": "3h0m0s", "max_runtime": "1h30m0s",
     });
     bench.put("leaf", rules.clone()).await;
