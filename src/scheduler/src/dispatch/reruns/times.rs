@@ -132,14 +132,19 @@ impl Times {
 
     /// Returns whether a time is unknown only because the cluster has continued from older data.
     pub(super) fn is_in_doubt(&self, time: &ScheduledTime) -> bool {
-        let ScheduledTime { job, account, records, .. } = time;
-        // A child has one record for a whole range.
-        let is_in_range =
-            |job: &Arc<Job>| job.spec.is_child() && self.state.is_in_gap(job, account.time);
+        let ScheduledTime { job, account, .. } = time;
+        let has_record = |time: &ScheduledTime| time.records.iter().any(|it| it.course.is_in_doubt);
+        // A child has one record for a whole range. Late times of its root lie before the gap.
+        let has_root = || {
+            let roots = self.state.firsts_of(job);
+            roots.iter().any(|root| self.at(root, account.time).is_some_and(has_record))
+        };
+        let is_in_range = |job: &Arc<Job>| {
+            job.spec.is_child() && (self.state.is_in_gap(job, account.time) || has_root())
+        };
         account.verdict() == Verdict::Unknown
             && !account.may_lack_reruns
-            && (records.iter().any(|it| it.course.is_in_doubt)
-                || self.state.job(job).is_some_and(is_in_range))
+            && (has_record(time) || self.state.job(job).is_some_and(is_in_range))
     }
 
     /// Returns whether this cluster has decided not to start a time.

@@ -176,10 +176,10 @@ impl State {
         record: &Execution,
         decided: &[JobName],
     ) -> bool {
-        // If a time in a gap has run after all, its children may have run too.
+        // If a lost cluster has done this work, it may have run the children too.
         let may_have_run = |it: &JobName| {
             record.mark().is_some()
-                && self.job(it).is_some_and(|it| self.is_in_gap(it, record.time()))
+                && Some(record.time()) <= self.job(it).and_then(|it| self.in_doubt_until(it))
         };
         let follows = |it: &&JobName| {
             !decided.contains(it) && self.run_on(it) == RunOn::Success && !may_have_run(it)
