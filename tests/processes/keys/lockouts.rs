@@ -99,12 +99,9 @@ fn lose_server_after_rotation(key: &str) -> Cluster {
     let saved = fs::read_to_string(dir.join("saved")).expect("it was written");
     let (_, needed) = saved.split_once(r#""keys":[""#).expect("the backup names its key");
     fs::copy(dir.join("data/trust/keys").join(&needed[..16]), dir.join("old")).expect("its file");
-    // A single new server would take the id of the old cluster from a running agent.
-    cluster.kill(agent);
     wipe(&mut cluster, 0);
     start_with_key(&mut cluster, 0, key);
     cluster.leader();
-    cluster.spawn(agent);
     cluster
 }
 

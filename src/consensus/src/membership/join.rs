@@ -208,6 +208,12 @@ impl Joins {
         self.targets.iter().any(|target| target.addrs().contains(&addr))
     }
 
+    pub(super) fn seeks_only_itself(&self) -> bool {
+        self.targets.iter().all(|it| {
+            !matches!(it.found, Found::Failed(_)) && it.addrs().iter().all(|it| *it == self.me)
+        })
+    }
+
     /// Returns the time without an announcement after which another node is taken to have stopped
     /// its search for this one. Several rounds fit into it.
     pub(super) fn silence_max(&self) -> Duration {

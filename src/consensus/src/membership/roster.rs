@@ -387,6 +387,12 @@ impl Roster {
         self.joins.unanswered(&self.live_addrs())
     }
 
+    /// Returns whether no `retry-join` name is known to stand for another node.
+    #[doc(hidden)]
+    pub fn seeks_only_itself(&self) -> bool {
+        self.joins.seeks_only_itself()
+    }
+
     /// Returns the nodes of other clusters that have sent something lately, and whether this node
     /// searches for its own cluster at their addresses. Empty while this node has no cluster.
     pub fn strangers(&self) -> Vec<Stranger> {

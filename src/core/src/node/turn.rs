@@ -222,7 +222,11 @@ impl Node {
     fn on_hello(&mut self, peer: NodeId) {
         let Some(hello) = self.peers.get(peer).map(|entry| &entry.hello) else { return };
         // Agents outlive the servers of their cluster, and must not keep new ones from starting.
-        let cluster = if hello.server || !self.config.is_founder() { hello.cluster } else { None };
+        let is_founder = || {
+            self.config.is_founder()
+                || (self.config.expect() == 1 && self.peers.seeks_only_itself())
+        };
+        let cluster = hello.cluster.filter(|_| hello.server || !is_founder());
         let standing = hello.standing.clone();
         self.replica.with(|engine| engine.on_standing(peer, standing));
         // A proposer that knows of a cluster never completes another one.

@@ -81,8 +81,10 @@ impl Peers {
     /// Returns what is wrong if this node's cluster is one of several that were meant to be one.
     pub(in crate::node) fn division(&self, replica: &Replica) -> Option<Division> {
         let cluster = self.roster.cluster()?;
-        let strangers = self.roster.strangers();
-        if strangers.is_empty() {
+        let mut strangers = self.roster.strangers();
+        strangers.retain(|it| !is_former_agent(it, replica));
+        // An agent that works must not be sent to the servers that a recovery has left behind.
+        if strangers.is_empty() || (!self.config.is_server() && self.leader().is_some()) {
             return None;
         }
         let voters = self.config.is_server().then_some(self.raft.voters.len());
@@ -141,6 +143,14 @@ impl Peers {
             self.event(Event::Refused(division.to_string()));
         }
     }
+}
+
+/// Returns whether a node is an agent of a cluster that this one has replaced.
+pub(super) fn is_former_agent(node: &Stranger, replica: &Replica) -> bool {
+    // A server that cannot read its log without a leader never says what it holds.
+    let is_new = node.known_for < INTRODUCTION_TIMEOUT;
+    node.holds.map_or(is_new, |it| it.peer_port.is_none() && it.entries == 0)
+        && replica.read(|state| state.access().predecessors.contains(node.cluster)) == Some(true)
 }
 
 /// Returns what is wrong, and the remedy. Nodes of other clusters for which this node does not look

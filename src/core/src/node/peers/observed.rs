@@ -69,7 +69,7 @@ impl Peers {
             history_behind,
             catch_up_left: replica.catch_up_left(),
             division: self.division(replica),
-            waiting_agents: self.waiting_agent_count(),
+            waiting_agents: self.waiting_agent_count(replica),
             agents_ahead: names(&self.agents_ahead()),
         }
     }

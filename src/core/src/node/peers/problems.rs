@@ -223,7 +223,7 @@ impl Voters {
 pub fn find(known: &Known<'_>) -> Vec<Problem> {
     let mut found = Found(Vec::new());
     found.in_encryption(known);
-    found.in_connections(known.status);
+    found.in_connections(known);
     found.in_leadership(known.status);
     found.in_voters(known);
     found.in_disks(known);
@@ -295,13 +295,23 @@ impl Found {
         }
     }
 
-    fn in_connections(&mut self, status: &NodeStatus) {
+    fn in_connections(&mut self, Known { status, state, .. }: &Known<'_>) {
         if let count @ 1.. = status.observed.waiting_agents {
             let agents = if count == 1 { "agent belongs" } else { "agents belong" };
+            let successor = state.filter(|it| it.access().predecessors.clusters().count() > 0);
+            let remedy = match successor.and_then(State::cluster) {
+                Some(id) => format!(
+                    "agents with a key or a join token move by themselves. Stop any other, run \
+                     `cronclave log repair DIR --cluster {id}` there, and start it again"
+                ),
+                None => "if this cluster replaces theirs, restore its backup: cronclave restore \
+                         FILE"
+                    .to_owned(),
+            };
             self.add(
                 ("agents_of_other_cluster", Severity::Warning),
                 format!("{count} {agents} to another cluster, and cannot join this one"),
-                "if this cluster replaces theirs, restore its backup: cronclave restore FILE",
+                remedy,
             );
         }
         if !status.observed.blocked.is_empty() {

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::foreign_clusters::is_former_agent;
 use super::invitation::{ForeignAgent, Invitation};
 use super::links::LinkEvent;
 use super::message::Message;
@@ -73,9 +74,17 @@ impl Peers {
         })
     }
 
-    /// Returns how many agents of other clusters keep connecting, and are not invited.
-    pub(super) fn waiting_agent_count(&self) -> usize {
-        self.waiting_agents.values().filter(|at| self.now < **at + WAITS_FOR).count()
+    /// Returns how many agents of other clusters keep connecting, and have not moved. Of those
+    /// without a certificate, only the gossip arrives.
+    pub(super) fn waiting_agent_count(&self, replica: &Replica) -> usize {
+        let refused = self.waiting_agents.values().filter(|at| self.now < **at + WAITS_FOR);
+        let former = self.roster.strangers().into_iter().filter(|it| is_former_agent(it, replica));
+        refused.count().max(former.count())
+    }
+
+    /// Returns whether `retry-join` leads to no other node than this one.
+    pub(in crate::node) fn seeks_only_itself(&self) -> bool {
+        self.roster.seeks_only_itself()
     }
 
     /// Handles an invitation, which the server repeats at each attempt to connect.
