@@ -153,12 +153,18 @@ fn issue(
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     params.use_authority_key_identifier_extension = true;
     let mut certs = vec![params.signed_by(&key, &issuer(&keys[0]))?];
+    // `encrypt-also` may be the next key, which must not certify the retired one for ever.
+    let limited = |key| {
+        let mut params = authority_params(key);
+        params.not_after = (now + VALID_FOR).into();
+        params
+    };
     for pair in keys.windows(2) {
-        certs.push(authority_params(&pair[0]).signed_by(&pair[0], &issuer(&pair[1]))?);
+        certs.push(limited(&pair[0]).signed_by(&pair[0], &issuer(&pair[1]))?);
     }
     // GnuTLS looks for a trusted authority only where a path ends, which so far is at the oldest.
     for older in keys[..older.len()].iter().skip(1).take(DIRECT_MAX) {
-        certs.push(authority_params(&keys[0]).signed_by(&keys[0], &issuer(older))?);
+        certs.push(limited(&keys[0]).signed_by(&keys[0], &issuer(older))?);
     }
     certs.push(authority_params(&keys[0]).self_signed(&keys[0])?);
     Ok((certs.into_iter().map(Into::into).collect(), key))
@@ -242,5 +248,19 @@ mod tests {
         }
         let of_first_key = server.chain(vec![[0; 32]], now).unwrap();
         assert!(!pins[1..].iter().any(|pin| accepts(pin, &of_first_key, now)));
+    }
+
+    #[test]
+    fn certificate_from_another_authority_expires() {
+        let (hosts, now) = (["s1".to_owned()], SystemTime::now());
+        let issued = |key, older: &[_], at| issue(&[key; 32], older, &hosts, at).unwrap().0;
+        let (pin, saved) =
+            (Pin::in_chain(&issued(2, &[], now)).unwrap(), issued(1, &[[2; 32]], now));
+        let accepted = [now, now + VALID_FOR + DAY].map(|at| {
+            let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap();
+            pin.check(&issued(1, &[], at)[0], &saved[1..], UnixTime::since_unix_epoch(since))
+                .is_ok()
+        });
+        assert_eq!(accepted, [true, false]);
     }
 }
