@@ -1,5 +1,7 @@
 //! Join tokens, renewal of certificates, and rotation of the key.
 
+mod advice;
+mod clock;
 mod disasters;
 mod https;
 mod lockouts;

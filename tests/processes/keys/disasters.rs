@@ -66,7 +66,7 @@ fn unknown(cluster: &Cluster, report: &str, job: &str) -> u64 {
     report["jobs"][0]["counts"]["unknown"].as_u64().unwrap_or(0)
 }
 
-fn copy(cluster: &Cluster, from: &str, to: &str) {
+pub(super) fn copy(cluster: &Cluster, from: &str, to: &str) {
     let dir = &cluster.nodes[0].dir;
     drop(fs::remove_dir_all(dir.join(to)));
     let copied = Command::new("cp").args(["-a", from, to]).current_dir(dir).status();

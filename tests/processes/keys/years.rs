@@ -1,14 +1,10 @@
 //! Three years of a cluster whose clocks jump ahead: each server is replaced, the key is rotated
 //! through the death of a leader while an agent is off, and nobody touches the files of an agent.
 
-use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
-use std::process::Command;
-
 use cronclave::shell::tls;
 use nix::sys::signal::Signal;
 
-use super::{assert_has, assert_works, init, invite, job_on, run, set_secret};
+use super::{assert_has, assert_works, clock, init, invite, job_on, run, set_secret};
 use crate::cluster::{Cluster, Role, assert_every_second, micros, wait};
 
 /// Four such steps are three years. A certificate survives one without its renewal, but not two.
@@ -55,11 +51,6 @@ impl Years {
     fn begin() -> Self {
         let mut years = Self { cluster: Cluster::empty(), days: 0 };
         let cluster = &mut years.cluster;
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/processes/keys/clock.c");
-        let mut compiler = Command::new("cc");
-        compiler.args(["-shared", "-fPIC", source, "-ldl", "-o"]).arg(cluster.path("clock.so"));
-        assert!(compiler.status().expect("Rust links with cc").success());
-        fs::write(cluster.path("clock"), [0; 8]).expect("the directory is ours");
         cluster.add("s0", Role::Server);
         let token = init(cluster, "--for server");
         ["s1", "s2"].into_iter().for_each(|name| _ = invite(cluster, name, Role::Server, &token));
@@ -78,10 +69,8 @@ impl Years {
     }
 
     fn start(&mut self, index: usize, args: impl IntoIterator<Item = String>) {
-        let [library, file] = ["clock.so", "clock"].map(|name| self.cluster.path(name).into());
-        let node = &mut self.cluster.nodes[index];
-        node.variables.extend([("LD_PRELOAD", library), ("CLOCK_FILE", file)]);
-        node.args.extend(args);
+        clock::install(&mut self.cluster, index);
+        self.cluster.nodes[index].args.extend(args);
         self.cluster.spawn(index);
     }
 
@@ -105,10 +94,7 @@ impl Years {
     /// Lets a step pass, and waits until each running agent has stored a new certificate.
     fn pass(&mut self) {
         self.days += STEP_DAYS;
-        let clock = File::options().write(true).open(self.cluster.path("clock"));
-        clock
-            .and_then(|it| it.write_all_at(&(self.days * 86_400).to_ne_bytes(), 0))
-            .expect("the file is ours");
+        clock::set_ahead(&self.cluster, self.days * 86_400);
         for (agent, name) in AGENTS.into_iter().filter(|it| self.cluster.is_running(it.0)) {
             let file = self.cluster.nodes[agent].dir.join("data/trust/node.pem");
             wait(&format!("a renewal of {name} on day {}", self.days), || {
