@@ -27,6 +27,22 @@ impl State {
         (end <= jump.to).then(|| jump.to + TRUSTED_AFTER)
     }
 
+    /// Returns the time by which things may be deleted for their age.
+    pub(super) fn proven_time(&self) -> Wall {
+        let jump = self.incidents.jump.as_ref();
+        let doubtful = jump.filter(|it| self.last_stamp < it.to + TRUSTED_AFTER);
+        doubtful.map_or(self.last_stamp, |it| it.from.min(self.last_stamp))
+    }
+
+    /// Notes the time of a node's start. Servers that start with a wrong clock do not set it.
+    pub(super) fn note_start(&mut self, now: Wall) {
+        let before = self.last_stamp;
+        self.note_jump(before, now);
+        if before < now && self.incidents.jump.as_ref().is_some_and(|it| it.to == now) {
+            self.capacity.prolong_drains(before, now);
+        }
+    }
+
     /// Notes that the clock has gone from `from` to `to` without a sign that this time has passed.
     pub(super) fn note_jump(&mut self, from: Wall, to: Wall) {
         if self.level >= Level::INCIDENTS && to.saturating_since(from) > JUMP_MIN {

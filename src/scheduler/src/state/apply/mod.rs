@@ -79,9 +79,8 @@ impl State {
         }
         spend(1);
         self.applied = Some(index);
-        // Servers that start with a wrong clock write no entry that sets it.
         if matches!(entry.command, Command::Admit { .. }) {
-            self.note_jump(self.last_stamp, entry.stamp);
+            self.note_start(entry.stamp);
         }
         self.last_stamp = self.last_stamp.max(entry.stamp);
         let mut turn = Turn::new(index, self.last_stamp, self.level);

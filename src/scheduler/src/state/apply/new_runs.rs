@@ -78,6 +78,7 @@ impl State {
             let is_long = *is_hook && self.level() >= Level::HOOK_EVENTS;
             let lasts = if is_long { DELIVERY_REMEMBERED_FOR } else { REMEMBERED_FOR };
             self.writes.remember_request(key, rows.first, turn.stamp, lasts);
+            self.writes.forget_requests(self.proven_time());
         }
         Ok(rows)
     }

@@ -91,6 +91,21 @@ impl Capacity {
         Ok(Applied::SettingsChanged)
     }
 
+    /// Gives the drains that would be over at `to` the time that they had left at `from`.
+    pub(crate) fn prolong_drains(&mut self, from: Wall, to: Wall) {
+        let jump = to.saturating_since(from);
+        for name in self.known_nodes.by_name.keys().cloned().collect::<Vec<_>>() {
+            self.known_nodes.edit(&name, |node| {
+                if node.is_drain_over(to)
+                    && let Some(drain) = &mut node.drain
+                {
+                    (drain.since, drain.until) =
+                        (drain.since + jump, drain.until.map(|it| it + jump));
+                }
+            });
+        }
+    }
+
     pub(crate) fn learn_of_nodes(&mut self, now: Wall, news: &NodeNews) -> Applied {
         let over = self.known_nodes.by_name.values().filter(|node| node.has_outlived(now));
         for name in over.map(|node| node.profile.name.clone()).collect::<Vec<_>>() {

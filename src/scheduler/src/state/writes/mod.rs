@@ -67,6 +67,10 @@ impl Writes {
         self.request_ids.remember(key, run, now, lasts);
     }
 
+    pub(crate) fn forget_requests(&mut self, now: Wall) {
+        self.request_ids.forget_old(now);
+    }
+
     /// Returns the start of the minute in which the deliveries to a hook are counted, and their
     /// number with one more.
     pub(crate) fn next_delivery(&self, spec: &JobSpec, now: Wall) -> Result<(Wall, u32), Reject> {

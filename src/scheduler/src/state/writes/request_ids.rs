@@ -45,6 +45,9 @@ impl RequestIds {
             self.by_run.remove(&earlier);
         }
         self.by_run.insert(run, (key, now + lasts.saturating_sub(REMEMBERED_FOR)));
+    }
+
+    pub(super) fn forget_old(&mut self, now: Wall) {
         while let Some((oldest, (key, at))) = self.by_run.get_min().cloned()
             && (self.by_run.len() > IDS_MAX || now.saturating_since(at) >= REMEMBERED_FOR)
         {

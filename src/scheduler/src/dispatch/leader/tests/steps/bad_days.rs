@@ -385,3 +385,22 @@ fn cancel_of_a_repeat_with_other_steps_ends_a_lost_step_and_spares_a_lost_cleanu
     let is_cancelled = lost.map(|id| state.cancellable(id).unwrap().course.cancelled.is_some());
     assert_eq!(is_cancelled, [true, false]);
 }
+
+#[test]
+fn start_with_a_wrong_date_ends_no_drain_and_forgets_no_request() {
+    let mut cluster = Cluster::new(json!({ "tags": { "dc": "1:1" } }));
+    let (name, right) = (cluster.drain("a"), cluster.bench.now.wall);
+    let drain = NodeChange::Drain { lasts: Some(MINUTE), reason: String::new() };
+    cluster.record(Command::Node(name.clone(), drain));
+    let run = cluster.ask(&json!({ "id": "first" })).first;
+    cluster.bench.now.wall = right + MINUTE * 500_000;
+    let (id, boot, role) = (NodeId(99), crate::id::Boot(1), crate::state::command::Role::Server);
+    cluster.record(Command::Admit { name: NodeName::new("s").unwrap(), id, boot, role });
+    cluster.record(Command::Nodes(Box::default()));
+    cluster.ask(&json!({ "id": "second" }));
+    cluster.record(Command::SetClock { to: right });
+    cluster.bench.now.wall = right;
+    let drain = cluster.bench.state.known_node(&name).unwrap().drain.as_ref();
+    assert_eq!(drain.and_then(|it| it.until), Some(right + MINUTE));
+    assert_eq!(cluster.ask(&json!({ "id": "first" })).first, run);
+}
