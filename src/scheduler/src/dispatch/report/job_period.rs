@@ -194,6 +194,9 @@ impl<'a> JobPeriod<'a> {
         });
         let unknown = |reason: &str| Finding::new(Verdict::Unknown, reason);
         self.findings.set((EARLIEST, LATEST), None, unknown("the history has no record of it"));
+        for gap in life.job.iter().flat_map(|job| self.state.gaps_of(job)) {
+            self.findings.set((gap.from, gap.until), None, unknown(MAY_HAVE_RUN));
+        }
         let losses: Vec<_> = [limited, cleared, restored, deleted].into_iter().flatten().collect();
         for (until, reason) in &losses {
             self.findings.set((EARLIEST, *until), None, unknown(reason));

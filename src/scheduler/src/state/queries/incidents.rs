@@ -42,7 +42,7 @@ impl State {
         self.gaps_of(job).any(|gap| (gap.from..=gap.until).contains(&time))
     }
 
-    fn gaps_of(&self, job: &Job) -> impl Iterator<Item = &Gap> {
+    pub(crate) fn gaps_of(&self, job: &Job) -> impl Iterator<Item = &Gap> {
         self.gaps().iter().filter(|gap| gap.jobs.contains(&job.created))
     }
 }
