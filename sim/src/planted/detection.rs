@@ -147,6 +147,9 @@ impl From<Fault> for Detection {
                 .plan_at_level_9("corpus/cancelled-while-its-agent-is-away")
                 .seen_in(CRONCLAVE),
             Fault::OverloadNeverEnds => by(&["service"]).plan("scenarios/overload_that_passes"),
+            Fault::RecoveryRunsTimesAgain | Fault::RecoveryStartsOpenWork => {
+                by(&["recovery"]).seen_in(CRONCLAVE)
+            }
             Fault::BacklogScannedInEachStep => {
                 by(&["expectations"]).plan("scenarios/backlog_without_collapse")
             }

@@ -74,6 +74,10 @@ faults! {
         LostFilesIgnored = "lost-files-ignored",
         /// A node that was overloaded once never gets a run again.
         OverloadNeverEnds = "overload-never-ends",
+        /// A recovered cluster runs the scheduled times since the end of its data.
+        RecoveryRunsTimesAgain = "recovery-runs-times-again",
+        /// A recovered cluster starts the executions that were open at the end of its data.
+        RecoveryStartsOpenWork = "recovery-starts-open-work",
         /// A leader looks at all executions with a node in each step, however many there are.
         BacklogScannedInEachStep = "backlog-scanned-in-each-step",
         /// A leader claims runs at full speed until its history is too far behind, and then none.
