@@ -37,6 +37,8 @@ pub struct Setup {
     pub forbids_rejections: bool,
     /// Whether a node takes over the processes and results that its last start has left.
     pub takes_over: bool,
+    /// Whether clients never insist on work that is done or lost.
+    pub is_careful: bool,
 }
 
 impl Default for Setup {
@@ -60,6 +62,7 @@ impl Default for Setup {
             may_lose: false,
             forbids_rejections: false,
             takes_over: false,
+            is_careful: false,
         }
     }
 }

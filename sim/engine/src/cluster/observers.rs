@@ -104,6 +104,7 @@ pub(super) fn setup(plan: &Plan) -> Setup {
         may_lose: may_lose(plan),
         history: options.history,
         takes_over: options.live_restore,
+        is_careful: options.features.get(crate::plan::CAREFUL) > 0,
         // No message is forged here.
         forbids_rejections: true,
         ..Setup::default()

@@ -57,6 +57,9 @@ pub(crate) const CERTIFICATES: &str = "certificates";
 /// With any number above 0, the run ends with the loss of all servers, and a recovery.
 pub(crate) const RECOVERY: &str = "recovery";
 
+/// With any number above 0, clients never insist on work that is done or lost.
+pub(crate) const CAREFUL: &str = "careful";
+
 /// The features of a plan that names none.
 const PLAIN: &str = "delete=10 toggle=10 run=20 save=60";
 
@@ -115,11 +118,11 @@ impl Features {
     pub fn names() -> impl Iterator<Item = &'static str> {
         let options = JobOption::all().map(|option| option.name);
         let requests = RequestKind::ALL.iter().map(|kind| kind.1);
-        options
-            .chain(JOB_FIELDS.split(' '))
-            .chain(HABITS.split(' '))
-            .chain(requests)
-            .chain([CERTIFICATES, RECOVERY])
+        options.chain(JOB_FIELDS.split(' ')).chain(HABITS.split(' ')).chain(requests).chain([
+            CERTIFICATES,
+            RECOVERY,
+            CAREFUL,
+        ])
     }
 
     /// Returns the features of a text that is known to be valid.

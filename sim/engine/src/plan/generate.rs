@@ -19,7 +19,7 @@ use super::{
     ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Step,
     Target, Way,
 };
-use super::{CERTIFICATES, RECOVERY};
+use super::{CAREFUL, CERTIFICATES, RECOVERY};
 use crate::random::RandomStream;
 
 /// Time for a cluster to bootstrap, or to recognise a disk that was copied or set back.
@@ -158,7 +158,7 @@ fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
     options.fails = pick(rng, &[0, 10, 30, 60]);
     options.alerts = usize::from(rng.random_bool(density)) * rng.random_range(1..=ALERTS_MAX);
     (options.deferrals, options.slow_receivers) = (pick(rng, &[0, 30]), pick(rng, &[0, 0, 0, 20]));
-    for name in Features::names().filter(|name| ![CERTIFICATES, RECOVERY].contains(name)) {
+    for name in Features::names().filter(|name| ![CERTIFICATES, RECOVERY, CAREFUL].contains(name)) {
         let value = if rng.random_bool(density) { feature_value(rng, name) } else { 0 };
         options.features.set(name, value);
     }
@@ -182,6 +182,31 @@ fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
     if rng.random_ratio(1, 6) {
         history.age = Duration::from_secs(rng.random_range(2..=30));
     }
+    favour_repairs(options);
+}
+
+/// In one plan of ten, jobs fail and stay as they are, and careful clients repair them.
+fn favour_repairs(options: &mut Options) {
+    let mut draws = RandomStream::new(options.seed, CAREFUL);
+    if !draws.chance(100_000) {
+        return;
+    }
+    let often = "steps job-step tags parents metadata limit concurrency depends_on_past run-as \
+                 rerun backfill rerun-missing mark-done";
+    for name in often.split(' ').filter(|_| draws.chance(700_000)) {
+        options.features.set(name, 60);
+    }
+    [CAREFUL, "cron"].into_iter().for_each(|name| options.features.set(name, 100));
+    options.fails = 30;
+    make_changes_rare(options);
+}
+
+fn make_changes_rare(options: &mut Options) {
+    let changes = "save delete delete-tree toggle batch transaction restore undo rename owners \
+                   pause-cluster zone-rules disabled ephemeral after expires_at";
+    for name in changes.split(' ') {
+        options.features.set(name, options.features.get(name).div_ceil(8));
+    }
 }
 
 /// Lets runs last, and jobs stay as they are for long enough to have a history.
@@ -189,11 +214,7 @@ fn favour_runs(options: &mut Options, rng: &mut StdRng) {
     let run = wide(rng, 1_000_000, 12_000_000);
     (options.run, options.lost_after) = (Range::micros(run / 20, run), 3);
     (options.jobs, options.reads) = (options.jobs.min(5), 5);
-    let changes = "save delete delete-tree toggle batch transaction restore undo rename owners \
-                   pause-cluster zone-rules disabled ephemeral after expires_at";
-    for name in changes.split(' ') {
-        options.features.set(name, options.features.get(name).div_ceil(8));
-    }
+    make_changes_rare(options);
     // What becomes of a late start depends on these.
     let mut draws = RandomStream::new(options.seed, "runs");
     for name in ["cron", "tags", "parents", "metadata", "limit", "cancel"] {

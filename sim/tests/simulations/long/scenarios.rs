@@ -30,6 +30,7 @@ scenarios! {
     agents_that_dial_out,
     backlog_without_collapse,
     calm_cluster,
+    careful_repairs,
     changes_in_steps,
     changes_of_many_jobs,
     clock_of_a_leader_of_five_ahead,

@@ -1,6 +1,7 @@
 //! What users expect of steps that run another job or wait for one, and of `depends_on_past`.
 //! Each method states its rules.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::node_tags::fits;
 use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use super::StepRuns;
@@ -35,6 +37,27 @@ fn has_succeeded(record: &Execution) -> bool {
         .map(|it| it.outcome)
         .chain([record.outcome])
         .any(|it| it == Outcome::Succeeded)
+}
+
+/// Returns a limit that the called runs of one job and caller exceed when one of them begins.
+fn exceeded_limit(Actual { before, after, .. }: &Actual, record: &Execution) -> Option<String> {
+    let has_begun = |it: &Execution| it.outcome != Outcome::Waiting && it.course.step.is_none();
+    if after.level() < Level(11)
+        || record.is_retry()
+        || !has_begun(record)
+        || has_begun(before.open_execution(record.id)?)
+    {
+        return None;
+    }
+    let (job, caller) = (after.job(&record.job)?, record.caller()?.run);
+    let beside = after.open_of(job).filter(|it| has_begun(it) && it.revision == job.revision);
+    let beside = beside.filter(|it| it.caller().is_some_and(|it| it.run == caller));
+    let runs = BTreeSet::from_iter(beside.map(|it| it.group));
+    let mut labels =
+        job.spec.labels().filter(|it| !after.teams().is_foreign(it, record.job.as_str()));
+    let label =
+        labels.find(|it| after.limits().max_of(it).is_some_and(|max| runs.len() > max as usize))?;
+    Some(format!("makes {runs:?} exceed the limit of {label}"))
 }
 
 impl StepRuns {
@@ -133,14 +156,17 @@ impl StepRuns {
                         && nodes.next().is_none()
                 })
                 && drains.all(|since| Some(since) > run.started_at);
+            let pause = before.pauses().of_cluster().filter(|_| before.level() >= Level(11));
+            let is_paused = pause.is_some_and(|it| record.reason.ends_with(&it.explain()));
             return broken([
+                (is_paused, "is given up in a pause that lets its caller go on"),
                 (is_behind, "is missed at a limit that its caller holds"),
                 (is_stranded, "is missed because its only node was drained after its caller began"),
             ]);
         }
         let Some(step) = step else { return Some("runs, but no step waits for it".to_owned()) };
         if record.id != record.group || before.open_execution(record.id).is_some() {
-            return None;
+            return exceeded_limit(actual, record);
         }
         let (own, job) = after.job(&step.job).zip(after.job(&record.job))?;
         let (place, run) = (step.course.step.as_ref()?, before.workflow_run(caller.run)?);
@@ -242,8 +268,9 @@ impl StepRuns {
         ])
     }
 
-    /// With `depends_on_past`, a scheduled run begins only after a success for the last time that
-    /// was not skipped, and is not missed because of a time that has succeeded.
+    /// With `depends_on_past`, a run for a scheduled time begins only after a success for the last
+    /// time that was not skipped. It is not missed because of a time that has succeeded, and only a
+    /// pause skips it.
     fn wrong_after_past(
         &self,
         actual: &Actual,
@@ -253,8 +280,25 @@ impl StepRuns {
     ) -> Option<String> {
         let state = &actual.before;
         let is_new = Some(record.group.claim) == actual.after.applied();
-        if !is_new || record.trigger != Trigger::Schedule || self.forgotten.contains(&job.created) {
+        let is_regular = is_new && record.trigger == Trigger::Schedule;
+        let has_waited =
+            state.open_execution(record.id).map_or(is_new, |it| it.outcome == Outcome::Waiting);
+        let begins_rerun = state.level() >= Level(11)
+            && record.is_rerun()
+            && record.begins_run()
+            && !record.is_for_now()
+            && !record.course.is_forced
+            && record.revision == job.revision
+            && has_waited
+            && matches!(record.outcome, Outcome::Claimed | Outcome::Running);
+        if !(is_regular || begins_rerun) || self.forgotten.contains(&job.created) {
             return None;
+        }
+        if state.level() >= Level(11)
+            && record.outcome == Outcome::Skipped
+            && record.reason.contains("concurrency")
+        {
+            return Some("is dropped, although later times depend on it".to_owned());
         }
         let own = self.of_job(state, job);
         let scheduled = own.clone().filter(|it| {
@@ -269,7 +313,7 @@ impl StepRuns {
             (it.outcome != Outcome::Skipped || has_run(time)).then_some((time, &it.job))
         });
         let (last, _) =
-            times.filter(|it| it.0 < record.due).max().filter(|it| *it.1 == record.job)?;
+            times.filter(|it| it.0 < record.time()).max().filter(|it| *it.1 == record.job)?;
         let mut own = own.filter(|it| it.times().any(|it| it == last));
         // The job was a child then, and may have followed a manual run.
         if own.clone().all(|it| it.trigger != Trigger::Schedule) {

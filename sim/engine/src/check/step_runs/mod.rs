@@ -12,12 +12,14 @@
 //! | `links` | steps that run other jobs or wait for them, and `depends_on_past` |
 //! | `settings` | its dates, image and variables |
 //! | `timeouts` | the time limit of a run |
+//! | `repairs` | work that is done or lost, whichever command asks for it again |
 //! | `requests` | runs by hand, and backfills |
 
 mod conditions;
 mod links;
 mod order;
 mod processes;
+mod repairs;
 mod requests;
 mod reruns;
 mod rounds;
@@ -59,6 +61,7 @@ pub(crate) struct StepRuns {
     processes: Processes,
     requests: Requests,
     reruns: reruns::Reruns,
+    repairs: repairs::Repairs,
     /// The jobs whose history a client has deleted, by the entries that created them.
     forgotten: BTreeSet<LogIndex>,
 }
@@ -86,6 +89,7 @@ impl StepRuns {
             processes: Processes::default(),
             requests: Requests::default(),
             reruns: reruns::Reruns::default(),
+            repairs: repairs::Repairs::default(),
             forgotten: BTreeSet::new(),
         }
     }
@@ -115,6 +119,7 @@ impl StepRuns {
             self.count_late_success(record);
         }
         self.on_steps(judge, &steps, &entry.command);
+        self.follow_work(actual);
         self.check_timeouts(judge, actual, entry);
         runs.iter().for_each(|record| self.check_start(judge, record));
         for record in runs.iter().filter(|it| !it.outcome.is_open()) {

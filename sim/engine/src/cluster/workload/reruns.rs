@@ -37,7 +37,7 @@ impl Client<'_> {
         }
         it.team = self.team.map(|team| format!("t{team}"));
         (it.includes_lost, it.includes_skipped, it.at_once) =
-            (self.happens(30), self.happens(30), self.number(1..=3));
+            (self.happens(30) && !self.is_careful(), self.happens(30), self.number(1..=3));
         self.begin_plan(it, None)
     }
 

@@ -24,6 +24,7 @@ use serde_json::{Value, json};
 use super::steps::MODES;
 use super::{Client, Purpose, job_name};
 use crate::cluster::clients::NEWEST;
+use crate::plan::CAREFUL;
 
 /// Number of runs that clients remember, to rerun them.
 const REMEMBERED: usize = 6;
@@ -33,8 +34,15 @@ impl Client<'_> {
         Arc::new(StringMap::from([("env".to_owned(), format!("OP={}", self.op.0))]))
     }
 
+    /// Returns whether this client never insists on work that is done or lost.
+    pub(super) fn is_careful(&mut self) -> bool {
+        let is_careful = self.options.features.get(CAREFUL) > 0;
+        self.memory.usage.used.extend(is_careful.then_some(CAREFUL));
+        is_careful
+    }
+
     fn run_params(&mut self, job: &Job) -> Values {
-        if job.spec.rules().params.get("mode").is_err() || self.happens(40) {
+        if job.spec.rules().params.get("mode").is_err() || self.is_careful() || self.happens(40) {
             return Values::new();
         }
         let items = (0..self.number(0..=3)).map(|at| format!("op-{}.{at}", self.op.0));
@@ -59,6 +67,9 @@ impl Client<'_> {
         let planned = backfill.and_then(|it| it.plan.times.get(it.position));
         if let Some(time) = planned.filter(|_| self.happens(70)) {
             options.time = time.to_string();
+        }
+        if self.is_careful() {
+            options.time = self.state.problems_of(&name).first()?.arrears.since?.to_string();
         }
         if self.happens(60) {
             options.id = format!("request-{}", self.op.0 / 100);
@@ -139,11 +150,13 @@ impl Client<'_> {
         let step = RepeatFrom::Step(format!("s{}", self.number(0..=3)));
         let from =
             self.pick(&[RepeatFrom::Failures, RepeatFrom::Failures, RepeatFrom::Start, step]);
+        let is_careful = self.is_careful();
+        let from = if is_careful { RepeatFrom::Failures } else { from };
         let (run, version) =
             (page.rows.first()?, self.one_of([Version::Current, Version::Original]));
         let from = run.course.workflow.as_ref().and_then(|it| self.mark_step(it)).unwrap_or(from);
         let plan = |from| repeats::plan(self.state, run, from, version).ok();
-        let repeat = plan(&from).or_else(|| plan(&RepeatFrom::Start))?;
+        let repeat = plan(&from).or_else(|| plan(&RepeatFrom::Start).filter(|_| !is_careful))?;
         Some(self.run_command("rerun", RunCommand::Repeat(repeat)))
     }
 
@@ -161,6 +174,11 @@ impl Client<'_> {
                 options.at_once = 1 + u32::from(is_parallel);
                 (options.is_newest_first, options.redo) = (self.happens(30), self.pick(&Redo::ALL));
                 (options.has_children, options.params) = (self.happens(50), self.run_params(job));
+                if self.is_careful() {
+                    (options.from, options.to) =
+                        (self.state.last_stamp() - period * 6, self.state.last_stamp());
+                    options.redo = Redo::Failed;
+                }
                 (options.clone(), Purpose::Backfill(options))
             }
             Some(it) if it.status == BackfillStatus::Paused && self.happens(80) => {

@@ -1,0 +1,136 @@
+//! No process starts for work that has succeeded, was marked as done or was lost, unless a client
+//! insists. Clients with the feature `careful` never do, with any command.
+//!
+//! This checker knows no plan of the product. A piece of work is named by its scheduled time, and
+//! by the jobs, steps and items that lead to it. A changed job has other work.
+
+use std::collections::BTreeMap;
+
+use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeName, Revision};
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::options::RunOn;
+use cronclave_core::jobs::options::steps::{StepRunOn, Steps};
+use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
+
+use super::StepRuns;
+use crate::check::model::actual::Actual;
+use crate::check::violations::Judge;
+
+/// A job, and one of its steps with the position of an item.
+type Place = (JobName, Revision, Option<(String, usize)>);
+
+/// The first attempts of a piece of work, and its marks.
+type Tries = BTreeMap<ExecutionId, Try>;
+
+#[derive(Debug, Default)]
+pub(super) struct Repairs {
+    /// By the time, and the places from the process up to the run that no step has called.
+    pieces: BTreeMap<(Wall, Vec<Place>), Tries>,
+    /// The piece and the first attempt of each execution.
+    attempts: BTreeMap<ExecutionId, ((Wall, Vec<Place>), ExecutionId)>,
+    /// The entry with which each run has got its last round, if that is a rerun.
+    requested: BTreeMap<ExecutionId, LogIndex>,
+}
+
+/// A first attempt with its retries.
+#[derive(Debug)]
+struct Try {
+    group: ExecutionId,
+    node: Option<NodeName>,
+    outcome: Outcome,
+    /// The entry that has recorded the outcome.
+    since: LogIndex,
+    /// The entry of the rerun that it belongs to.
+    requested: Option<LogIndex>,
+    follows_parent: bool,
+}
+
+/// Returns whether the manual names no reason to run a step again after its success.
+fn stays_done(steps: &Steps, at: usize) -> bool {
+    let all = steps.all();
+    all[at].run_on == StepRunOn::Success
+        && all.iter().all(|it| !it.undoes.contains(&at))
+        && all[at].parents.iter().all(|it| !all[*it].may_fail && stays_done(steps, *it))
+}
+
+impl StepRuns {
+    /// Notes what an entry says about pieces of work.
+    pub(super) fn follow_work(&mut self, actual: &Actual) {
+        let (state, index) = (&actual.after, actual.after.applied().unwrap_or_default());
+        for record in actual.records.values() {
+            let is_new =
+                record.outcome.is_open() && actual.before.open_execution(record.id).is_none();
+            if is_new && record.id == record.run() && record.is_rerun() {
+                self.repairs.requested.insert(record.id, index);
+            }
+            let before = record.course.after.filter(|_| record.is_retry());
+            if let Some(known) = self.repairs.attempts.get(&before.unwrap_or(record.id)).cloned() {
+                let tries = self.repairs.pieces.get_mut(&known.0);
+                if let Some(it) = tries.and_then(|it| it.get_mut(&known.1))
+                    && it.outcome != Outcome::Succeeded
+                {
+                    (it.outcome, it.since) = (record.outcome, index);
+                }
+                self.repairs.attempts.insert(record.id, known);
+            } else if before.is_none() && state.level() >= Level(11) {
+                self.add_try(state, record, index);
+            }
+        }
+    }
+
+    fn add_try(&mut self, state: &State, record: &Execution, since: LogIndex) -> Option<()> {
+        let node = record.node.as_ref().map(|it| it.name.clone());
+        if node.is_none() && (record.mark().is_none() || record.course.workflow.is_some()) {
+            return None;
+        }
+        let (mut places, mut own) = (Vec::new(), record);
+        let root = loop {
+            let (run, step) = (self.records.get(&own.run())?, own.course.step.as_ref());
+            if let Some((step, round)) = step.zip(run.course.workflow.as_ref()) {
+                stays_done(&round.definition, step.position).then_some(())?;
+            }
+            places.push((own.job.clone(), own.revision, step.map(|it| (it.name.clone(), it.part))));
+            let Some(caller) = own.caller() else { break run };
+            own = self.records.get(&caller.step)?;
+        };
+        let rules = state.job(&root.job)?.spec.rules();
+        // A handler runs for each failure, and independent parents each have their own times.
+        if rules.run_on == RunOn::Failure
+            || state.firsts_of(&root.job).len() > 1
+            || root.course.with.is_some()
+        {
+            return None;
+        }
+        let (key, requested) =
+            ((root.time(), places), self.repairs.requested.get(&root.id).copied());
+        let follows_parent = root.trigger == Trigger::Parent && root.earlier_rounds().is_empty();
+        let (group, outcome) = (record.group, record.outcome);
+        let new = Try { group, node, outcome, since, requested, follows_parent };
+        self.repairs.pieces.entry(key.clone()).or_default().insert(record.id, new);
+        self.repairs.attempts.insert(record.id, (key, record.id));
+        Some(())
+    }
+
+    /// The process of an execution starts.
+    pub(crate) fn check_repair(&mut self, judge: &mut Judge, id: ExecutionId) -> Option<()> {
+        let (key, _) = self.repairs.attempts.get(&id).filter(|_| self.forgotten.is_empty())?;
+        let tries = self.repairs.pieces.get(key)?;
+        let (own, (job, revision, _)) = (tries.get(&id)?, key.1.last()?);
+        let requested = own.requested?;
+        let marks = self.repairs.pieces.get(&(key.0, vec![(job.clone(), *revision, None)]));
+        let marks = marks.into_iter().flatten().filter(|it| it.1.node.is_none());
+        let may_be_done = |it: &Try| matches!(it.outcome, Outcome::Succeeded | Outcome::Lost);
+        let repeated = tries.iter().chain(marks).find(|(_, it)| {
+            let mut group = tries.values().filter(|other| other.group == it.group);
+            // Which children follow is decided before their parent runs.
+            let is_known = it.since < requested && (!own.follows_parent || it.requested.is_none());
+            is_known && may_be_done(it) && (it.node == own.node || group.all(may_be_done))
+        });
+        self.count.check(judge, repeated.is_none(), || {
+            format!("{id} starts {key:?} again, which nobody has asked for: {repeated:?}")
+        });
+        Some(())
+    }
+}
