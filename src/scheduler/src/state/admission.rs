@@ -231,7 +231,7 @@ impl<'a> AdmissionView<'a> {
             return Some(Hold::ResultsFull);
         }
         if run.begins_run()
-            && let Some(pause) = self.pause(&job.spec)
+            && let Some(pause) = self.run_pause(job, run)
         {
             return Some(pause);
         }
@@ -245,9 +245,9 @@ impl<'a> AdmissionView<'a> {
         if let Some(found) = self.found_beside(run) {
             return Some(found);
         }
-        let hold = self
-            .earlier_run(job, run)
-            .or_else(|| self.limit(&job.spec, run.group, run.lent_labels()));
+        let hold = self.earlier_run(job, run).or_else(|| {
+            self.limit(&job.spec, run.group, &self.state.borrowed_labels(&job.spec, run))
+        });
         let hold = hold.or_else(|| self.deadlock(job, run));
         hold.or_else(|| if uses_quota { self.quota(&job.spec) } else { None })
     }
@@ -332,6 +332,10 @@ impl AdmissionView<'_> {
         self.state.pauses().of(spec).cloned().map(Hold::Paused)
     }
 
+    fn run_pause(&self, job: &Job, run: &Execution) -> Option<Hold> {
+        self.state.pause_of_run(&job.spec, run).cloned().map(Hold::Paused)
+    }
+
     /// Returns a pause whose time is not over. After an outage, results can reach the log before
     /// the end of a pause does. The runs that follow them wait for that end, and are not skipped.
     fn lasting_pause(&self, spec: &JobSpec) -> Option<Hold> {
@@ -365,7 +369,7 @@ impl AdmissionView<'_> {
         if !run.begins_run() || is_in_turn || run.course.is_forced {
             return None;
         }
-        self.pause(&self.state.job_of(run)?.spec)
+        self.run_pause(&*self.state.job_of(run)?, run)
     }
 
     fn open_run(&self, job: &Job) -> Option<Hold> {

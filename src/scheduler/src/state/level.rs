@@ -244,6 +244,11 @@ impl Level {
     #[doc(hidden)]
     pub const INCIDENTS: Self = Self(11);
 
+    /// The first level at which a called job is part of its caller's run, and all commands that run
+    /// past work keep what is done.
+    #[doc(hidden)]
+    pub const MISSING_WORK: Self = Self(11);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(11);
 }

@@ -131,6 +131,12 @@ impl RecentAccounts {
         self.active.iter().map(|it| &it.results).find(|it| it.has(record)).map(RunResults::verdict)
     }
 
+    /// Returns whether the open run of `record` was lost on any node.
+    pub(crate) fn has_lost_node(&self, record: &Execution) -> bool {
+        let own = self.active.iter().map(|it| &it.results).filter(|it| it.has(record));
+        own.flat_map(|it| &it.nodes).any(|it| it.verdict == Verdict::Lost)
+    }
+
     /// Returns the account of a scheduled time, if it is kept.
     pub(crate) fn at(&self, time: Wall) -> Option<&Account> {
         Some(&self.entries[self.position(time)?].account)

@@ -77,6 +77,7 @@ impl Fleet {
             let goes_on = it.attempt > 1
                 || it.course.is_forced
                 || it.course.step.is_some()
+                || it.caller().is_some()
                 || it.course.in_turn.is_some();
             let is_paused = entry.model.jobs.get(&it.job).is_some_and(|job| {
                 job.created == it.job_created && entry.model.rules.is_paused(&job.spec)

@@ -169,6 +169,11 @@ impl Model {
         let has_waited = was.map_or(row.attempt == 1, |it| it == Outcome::Waiting);
         let begins = is_open && row.outcome != Outcome::Waiting && has_waited;
         if let Some(spec) = self.spec_of(&row).filter(|_| begins).cloned() {
+            // The checker `steps` judges how many called runs share a place.
+            let after = &self.actual.after;
+            self.rules
+                .lent
+                .retain(|(run, label)| *run != row.group || !after.has_own_place(*run, label));
             self.rules.begin_run(&spec, row.group);
         }
         self.executions.replace(row);

@@ -7,6 +7,7 @@
 
 use cronclave_core::history::change::Change;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 
 use crate::check::applied_entry::AppliedEntry;
@@ -61,8 +62,12 @@ impl Promises {
         let is_outside = row.due < pause.from || pause.until.is_some_and(|until| until <= row.due);
         let has_waited = row.id.claim < applied.index;
         let is_on_time = row.trigger == Trigger::Schedule && is_outside && !has_waited;
-        let is_allowed =
-            row.course.is_forced || row.attempt > 1 || row.course.step.is_some() || is_on_time;
+        let is_allowed = row.course.is_forced
+            || row.attempt > 1
+            || row.course.step.is_some()
+            || is_on_time
+            || (row.caller().is_some()
+                && before.pauses().get(&Scope::Job(row.job.clone())).is_none());
         self.pauses.check(judge, is_allowed, || {
             format!("entry {} starts {row:?} during {pause:?}", applied.index)
         });

@@ -101,7 +101,7 @@ impl AdmissionView<'_> {
         let state = self.state;
 
         let begun = self.begun_by(run).filter(|(_, run)| !run.course.is_forced);
-        let hold = begun.and_then(|(job, _)| self.pause(&job.spec));
+        let hold = begun.and_then(|(job, run)| self.run_pause(job, run));
         let hold = hold.or_else(|| self.found_beside(run));
         if hold.is_some() || run.awaits_node() {
             return hold;

@@ -48,12 +48,20 @@ impl State {
             return self.settle(turn, job, over);
         };
         turn.put_row(record.clone());
+        let has_lost = record.caller().is_some() && self.has_lost_work(turn, &record);
         let mut end = RunEnd::new(job.status, group.status(), self.book_run(turn, &record));
-        let outcome = if end.is_done { Outcome::Succeeded } else { end.outcome };
+        // A caller needs the consent of a user to run lost work again.
+        let failure = if has_lost { Outcome::Lost } else { end.outcome };
+        let outcome = if end.is_done { Outcome::Succeeded } else { failure };
         turn.note_called_end(&record, outcome, group.succeeded > 1);
         let (mut sets_status, mut for_children) = (true, group);
         if self.rerun_time(&record).is_some() {
-            let falls_short = end.is_done && self.is_left_undone(&record);
+            let hides_item = || {
+                end.is_recovery
+                    && record.time() == job.status_time
+                    && self.lacks_other_items(&record)
+            };
+            let falls_short = end.is_done && (self.is_left_undone(&record) || hides_item());
             sets_status = record.time() >= job.status_time && !falls_short;
             end.is_done &= !falls_short;
             end.is_recovery &= sets_status;
@@ -77,6 +85,14 @@ impl State {
         }
         self.settle(turn, job, sets_status);
         self.follow(turn, &record, for_children);
+    }
+
+    /// Returns whether the run that `last` has ended was lost on a node or in a step.
+    fn has_lost_work(&mut self, turn: &mut Turn, last: &Execution) -> bool {
+        self.book_records(turn);
+        self.level >= Level::MISSING_WORK
+            && (last.course.workflow.as_ref().is_some_and(|it| it.lost_steps().next().is_some())
+                || self.alerts.accounts().get(&last.job).is_some_and(|it| it.has_lost_node(last)))
     }
 
     /// Returns whether the scheduled time of a run is known to be undone.

@@ -55,7 +55,7 @@ impl State {
         (record.outcome, record.started_at) = (Outcome::Running, Some(turn.stamp));
         let before = record.course.marks;
         record.course.marks = before.and(record.course.expect.marks(&record, turn.stamp));
-        self.capacity.begin_run(&job.spec, id, record.lent_labels());
+        self.capacity.begin_run(&job.spec, id, &self.borrowed_labels(&job.spec, &record));
         let record = Arc::new(record);
         self.store_open(Arc::clone(&record));
         match starts_later {

@@ -146,7 +146,11 @@ impl State {
         let targets = absent.after(&placement.targets);
         let Some((first, others)) = targets.split_first() else { return };
         if self.level >= Level::FAIR_ORDER || !self.limits().held().contains_key(&record.group) {
-            self.capacity.begin_run(&job.spec, record.group, record.lent_labels());
+            self.capacity.begin_run(
+                &job.spec,
+                record.group,
+                &self.borrowed_labels(&job.spec, &record),
+            );
         }
         let mut record = Arc::unwrap_or_clone(record);
         record.not_before = record.not_before.max(turn.stamp);

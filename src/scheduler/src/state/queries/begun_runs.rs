@@ -10,7 +10,7 @@ use crate::jobs::execution::{Execution, ExecutionKind, Phase};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::node_tags::node_count;
 use crate::jobs::nodes::KnownNode;
-use crate::jobs::options::steps::{CALL_DEPTH_MAX, Step};
+use crate::jobs::options::steps::Step;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::limits::Reached;
@@ -54,6 +54,12 @@ impl State {
             matches!(other.phase(), Phase::Ordered | Phase::Running)
                 || (holds_limits(other) && !holds_limits(record))
         };
+        let lent = record.lent_labels().len();
+        let is_short = |job: Arc<Job>| self.borrowed_labels(&job.spec, record).len() < lent;
+        if lent > 0 && record.phase() == Phase::Waiting && self.job_of(record).is_some_and(is_short)
+        {
+            return true;
+        }
         self.level >= Level::STEP_DETAILS
             && record.kind() == ExecutionKind::Step
             && self.open_steps_of(record).any(|it| it.group != record.group && takes_room(it))
@@ -83,9 +89,7 @@ impl State {
     /// Returns a node and the job of a run that has begun before any drain of that node. A called
     /// run has begun with its outermost caller.
     fn drained_after_start(&self, run: &Execution, name: &NodeName) -> Option<(&KnownNode, &Job)> {
-        let above = |it: &&Execution| self.open_execution(it.caller()?.run).map(|it| &**it);
-        let callers = std::iter::successors(Some(run), above).take(CALL_DEPTH_MAX + 1);
-        let began = callers.last()?.started_at?;
+        let began = self.enclosing(run).last().unwrap_or(run).started_at?;
         let (node, job) = self.known_node(name).zip(self.job(&run.job))?;
         let is_later = node.drain.as_ref().is_none_or(|drain| drain.since >= began);
         (is_later && self.level >= Level::STEP_DETAILS).then_some((&**node, &**job))
@@ -170,7 +174,8 @@ impl State {
     pub(crate) fn deadlocking_limit(&self, job: &Job, record: &Execution) -> Option<Reached<'_>> {
         let limits = self.limits();
         let mut holds: Vec<&str> = limits.of(&job.spec).into_keys().collect();
-        holds.retain(|label| !record.lent_labels().iter().any(|it| it == label));
+        let borrowed = self.borrowed_labels(&job.spec, record);
+        holds.retain(|label| !borrowed.iter().any(|it| it == label));
         if holds.is_empty() || self.level < Level::STEP_DETAILS {
             return None;
         }

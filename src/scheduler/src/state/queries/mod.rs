@@ -16,6 +16,7 @@
 pub(super) mod absences;
 pub mod acknowledgements;
 mod begun_runs;
+mod called_runs;
 mod due_jobs;
 mod edits;
 mod incidents;
