@@ -154,8 +154,14 @@ fn wrong_progress(state: &State, id: ExecutionId, at_once: u32) -> Option<String
     let parts = state.rerun_parts(id);
     let open =
         || parts.iter().filter_map(|it| state.job(&it.plan.job)).flat_map(|it| state.open_of(it));
-    let runs: BTreeSet<_> =
-        open().filter(|it| rerun_of(it) == Some(id)).map(|it| it.group).collect();
+    // A run that has waited for another job may have lent its place to that.
+    let has_links =
+        |it: &Execution| it.course.workflow.iter().any(|it| it.definition.links().next().is_some());
+    let runs: BTreeSet<_> = open()
+        .filter(|it| rerun_of(it) == Some(id))
+        .filter(|it| !has_links(it))
+        .map(|it| it.group)
+        .collect();
     if runs.len() > at_once as usize {
         return Some(format!("has the runs {runs:?} at once"));
     }

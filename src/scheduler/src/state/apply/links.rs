@@ -20,6 +20,7 @@ use crate::jobs::run_values::Values;
 use crate::state::State;
 use crate::state::command::{LinkDecision, Placement};
 use crate::state::command_result::Fate;
+use crate::state::level::Level;
 
 impl State {
     /// Carries out the leader's decision about `step`.
@@ -34,7 +35,11 @@ impl State {
         }
         let done = match placement.link.as_deref() {
             None => Err(reason.clone()),
-            Some(LinkDecision::Wait) => return self.edit_link(step.id, reason, |_| {}),
+            Some(LinkDecision::Wait) => {
+                turn.reruns
+                    .extend(self.rerun_around(step).filter(|_| self.level >= Level::MISSING_WORK));
+                return self.edit_link(step.id, reason, |_| {});
+            }
             Some(LinkDecision::Call(params)) => self.call(turn, step, params),
             Some(LinkDecision::Continue(repeat)) => self.callee_of(step).map(|(job, caller)| {
                 // The leader prepares an outdated round again.

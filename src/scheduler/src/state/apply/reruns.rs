@@ -8,6 +8,7 @@
 //! - A child that was skipped starts only after the planned runs of its parents have succeeded.
 //! - A part never pauses. Where a backfill would, it ends, and the next plan has the rest.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::turn::{Cause, Turn};
@@ -80,12 +81,39 @@ impl State {
         };
         let active: usize = parts.iter().map(|it| it.active.len()).sum();
         let mut room = (at_once.clamp(1, AT_ONCE_MAX) as usize).saturating_sub(active);
-        for part in parts {
+        for part in &parts {
             if room == 0 {
-                return;
+                break;
             }
             self.advance_backfill(turn, &part.plan.job, &mut room);
         }
+        // Runs that wait for other jobs must not keep the last place from these.
+        let awaited = if room == 0 { self.awaited_by_all(id) } else { BTreeSet::new() };
+        let mut room = usize::from(!awaited.is_empty());
+        for job in parts.iter().map(|it| &it.plan.job) {
+            if room > 0
+                && self.with_descendants([job].into_iter()).iter().any(|it| awaited.contains(it))
+            {
+                self.advance_backfill(turn, job, &mut room);
+            }
+        }
+    }
+
+    /// Returns the jobs that the active runs of a rerun wait for, if each of them waits for one.
+    fn awaited_by_all(&self, rerun: ExecutionId) -> BTreeSet<JobName> {
+        let steps = self.open_links().filter(|_| self.level >= Level::MISSING_WORK);
+        let waits = steps.filter(|it| self.rerun_around(it) == Some(rerun)).filter_map(|step| {
+            let link = self.step_of(step)?.link().filter(|it| !it.is_call)?;
+            Some((self.enclosing(step).last()?.id, link.job))
+        });
+        let (runs, jobs): (BTreeSet<_>, BTreeSet<_>) = waits.unzip();
+        let all_wait = self.rerun_parts(rerun).iter().all(|it| it.active.is_subset(&runs));
+        if all_wait { jobs } else { BTreeSet::new() }
+    }
+
+    /// Returns the rerun that a step belongs to, also through calls.
+    pub(super) fn rerun_around(&self, step: &Execution) -> Option<ExecutionId> {
+        self.enclosing(step).last()?.course.request.as_ref()?.rerun
     }
 
     /// Returns whether the run of a part for `time` waits for a run of a parent in the same rerun.
