@@ -286,7 +286,9 @@ impl Reporter {
         let first = first.map(|workflow| (&self.lifetimes.all[task.first], workflow));
         let sources = (&self.state, &self.lifetimes, &self.options);
         let mut verdicts = JobPeriod::new(sources, life, first, &records);
-        if self.options.selects(&life.spec) && life.begins_by(self.options.to) {
+        if self.options.selects(&life.spec)
+            && (life.begins_by(self.options.to) || !records.all.is_empty())
+        {
             let summary = Summary { verdicts: &mut verdicts, lines_left: &mut self.lines_left };
             self.jobs.push((at, summary.finish()?));
             if let (Some(all), Some(_)) = (&mut self.times, &life.job) {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Verdict;
 use super::account::Account;
 use super::run::RunResults;
 use crate::history::query::{Page, Scan};
@@ -106,6 +107,19 @@ impl Accounts {
             account.add(RunResults { is_regular: run.is_regular_for(time), ..run.results.clone() });
         }
         account
+    }
+
+    /// Returns the account of a time that has no regular run, if a backfill has run it.
+    pub(crate) fn backfilled(&self, time: Wall) -> Option<Account> {
+        let is_backfill = |run: &&RecordedRun| {
+            let request = run.records[0].course.request.as_ref();
+            request.is_some_and(|it| it.is_by_present_schedule) && run.results.earlier_rounds == 0
+        };
+        let run = &self.runs_for(time).into_iter().rfind(is_backfill)?.results;
+        let mut account = Some(self.at(time)).filter(|it| it.regular().is_none())?;
+        account.params.clone_from(&run.params);
+        account.unrecorded = run.decisive().map_or(Verdict::Unknown, |it| it.verdict);
+        Some(account)
     }
 
     /// Returns the runs for a scheduled time, oldest first.

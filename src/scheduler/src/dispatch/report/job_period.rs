@@ -57,6 +57,8 @@ pub(super) struct JobPeriod<'a> {
     pub(super) unscheduled: Vec<(Wall, Wall)>,
     /// The ranges in which it has the scheduled times of its first job.
     following: Vec<(Wall, Wall)>,
+    /// The times of which only the runs of backfills are known, such as those before its creation.
+    backfilled: BTreeSet<Wall>,
 }
 
 impl<'a> JobPeriod<'a> {
@@ -81,6 +83,7 @@ impl<'a> JobPeriod<'a> {
             gaps: Vec::new(),
             unscheduled: Vec::new(),
             following: Vec::new(),
+            backfilled: BTreeSet::new(),
         };
         verdicts.add_times(first.map(|(first, _)| first), records);
         verdicts.add_unknown(records.scan.complete_from);
@@ -267,7 +270,13 @@ impl<'a> JobPeriod<'a> {
             let Some(Piece { count, finding: regular, .. }) = self.findings.at(time) else {
                 continue;
             };
-            if !regular.verdict.is_success() && (*count == Some(1) || self.timetable.has(time)) {
+            let is_backfilled =
+                regular.verdict == Verdict::Unknown && self.accounts.backfilled(time).is_some();
+            if is_backfilled {
+                self.backfilled.insert(time);
+            }
+            let is_known = is_backfilled || *count == Some(1) || self.timetable.has(time);
+            if !regular.verdict.is_success() && is_known {
                 let mut reruns = self.accounts.runs_for(time);
                 reruns.retain(|run| !run.is_regular_for(time));
                 let finding = after_reruns(regular, &self.account(time, regular.verdict), &reruns);
@@ -296,6 +305,11 @@ impl<'a> JobPeriod<'a> {
 
     /// Returns the account of a time. `unrecorded` is what else is known of its regular run.
     pub(super) fn account(&self, time: Wall, unrecorded: Verdict) -> Account {
+        if self.backfilled.contains(&time)
+            && let Some(account) = self.accounts.backfilled(time)
+        {
+            return account;
+        }
         let mut account = self.accounts.at(time);
         account.unrecorded = unrecorded;
         account

@@ -87,6 +87,11 @@ pub(super) fn after_reruns(
             reason: format!("a rerun has not ended; {before}"),
             ..regular.clone()
         },
+        (Verdict::Failed | Verdict::Lost | Verdict::Missed | Verdict::Cancelled, Some(run))
+            if regular.verdict == Verdict::Unknown =>
+        {
+            Finding { verdict, reason: shortfall(account, run), delay: None, ..describe(run, None) }
+        }
         (Verdict::Unknown, None) if regular.verdict != verdict => {
             Finding::new(verdict, format!("the history may have deleted a success; {before}"))
         }
