@@ -106,6 +106,9 @@ fn running(asking: &ClusterClient, has_all_waiting: bool) -> Result<(), ExitErro
         // Those without a reason are about to start.
         rows.retain(|row| !waits(row) || row["reason"] != "");
     }
+    if let Some(rows) = all.as_array_mut().filter(|_| asking.format() == Format::Table) {
+        rows.extend(held_times(asking));
+    }
     let has_reasons = list(&all).iter().any(waits);
     let rows = list(&all).iter().map(|row| {
         let [job, id, node, zone] =
@@ -121,6 +124,19 @@ fn running(asking: &ClusterClient, has_all_waiting: bool) -> Result<(), ExitErro
     headings.extend(has_reasons.then_some("REASON"));
     asking.show(&all, || with_steps(&headings, rows.collect(), &all));
     Ok(())
+}
+
+/// Returns a row for each job whose scheduled times wait, and have no execution yet.
+fn held_times(asking: &ClusterClient) -> Vec<Value> {
+    // Servers of the first versions have no such list.
+    let problems = asking.get(&["v1", "problems"], &[]).unwrap_or_default();
+    let is_held = |it: &&Value| it["kind"] == "waiting" && it["execution"].is_null();
+    let row = |it: &Value| {
+        let times = cronclave_formats::wording::counted(&it["count"], "time", "times");
+        let reason = format!("{times} since {}: {}", text(it, "since"), text(it, "reason"));
+        serde_json::json!({ "job_name": it["job"], "outcome": "waiting", "reason": reason })
+    };
+    list(&problems["jobs"]).iter().filter(is_held).map(row).collect()
 }
 
 fn forecast(args: &ForecastArgs) -> Result<(), ExitError> {

@@ -63,8 +63,6 @@ fn collect(state: &State, job: &Job, alive: &Alive, now: Wall) -> Vec<JobProblem
     problems.extend(step_without_node(state, job, now));
     if let Some(first) = job.late.first()
         && !job.late.reason.is_empty()
-// The problem of such a job is that of its earlier run.
-&& !job.late.reason.starts_with("depends_on_past")
         && now.saturating_since(first) >= WAITING_AFTER
         && state.pauses().of(&job.spec).is_none()
     {

@@ -50,17 +50,23 @@ fn last_time(record: &Execution) -> Wall {
 }
 
 /// Returns the last scheduled time of a period that was not skipped. `pages` cover the period.
+/// For a rerun, the times that only a backfill has run count too.
 pub(super) fn last_unskipped(
     state: &State,
     job: &Job,
     pages: &[Page],
     (from, to): (Wall, Wall),
+    is_for_rerun: bool,
 ) -> Option<Awaited> {
     let accounts = accounts_of(state, job, pages);
     let regular = accounts.runs.iter().filter(|it| it.results.is_regular);
-    let times = BTreeSet::from_iter(regular.map(|it| last_time(&it.records[0])));
+    let mut times = BTreeSet::from_iter(regular.map(|it| last_time(&it.records[0])));
+    times.extend(
+        accounts.rerun_times().filter(|it| is_for_rerun && accounts.backfilled(*it).is_some()),
+    );
+    let verdict = |time| accounts.backfilled(time).unwrap_or_else(|| accounts.at(time)).verdict();
     let times = times.into_iter().rev().filter(|it| (from..=to).contains(it));
-    let mut all = times.map(|time| Awaited { time, verdict: accounts.at(time).verdict() });
+    let mut all = times.map(|time| Awaited { time, verdict: verdict(time) });
     // The status of the job stands for records that the history has deleted.
     let by_status = match job.status {
         JobStatus::Success | JobStatus::Untriggered => Verdict::OnTime,

@@ -50,7 +50,7 @@ use crate::state::level::Level;
 use crate::time::Wall;
 
 /// The longest period: a year and some days. Counting scheduled times takes time for each day.
-const PERIOD_MAX: Duration = Duration::from_secs(370 * 86_400);
+pub(super) const PERIOD_MAX: Duration = Duration::from_secs(370 * 86_400);
 
 /// The most records of one job in the period. They are in memory together.
 const RECORDS_MAX: usize = 250_000;

@@ -28,7 +28,7 @@ use self::parents::Matching;
 use self::result::RerunPlan;
 pub use self::times::Selection;
 use self::times::Times;
-use super::report::{Options, ReportError, Reporter};
+use super::report::{Options, PERIOD_MAX, ReportError, Reporter};
 use crate::history::query::{Page, Select};
 use crate::id::JobName;
 use crate::jobs::access::Role;
@@ -39,6 +39,8 @@ use crate::state::run_command::MarkDone;
 use crate::time::Wall;
 use crate::verdict::Verdict;
 
+const BAD: [Verdict; 4] = [Verdict::Failed, Verdict::Lost, Verdict::Missed, Verdict::Cancelled];
+
 /// The reports that a planner reads, in their order. Each lists only what the plan needs.
 #[derive(Clone, Copy, Debug)]
 enum Reading {
@@ -48,6 +50,8 @@ enum Reading {
     Skips,
     /// The times of their parents.
     Parents,
+    /// The bad times just before the period, of jobs with `depends_on_past`.
+    Predecessors,
 }
 
 /// Plans a rerun from pages of the execution history: call [`Planner::read`] with the answer to
@@ -74,8 +78,7 @@ impl Planner {
         if let Some(pattern) = selection.jobs.iter().find(|pattern| !is_known(pattern)) {
             return Err(ReportError::NoJob(pattern.clone()));
         }
-        let mut verdicts =
-            vec![Verdict::Failed, Verdict::Lost, Verdict::Missed, Verdict::Cancelled];
+        let mut verdicts = BAD.to_vec();
         verdicts.extend(selection.reads_unknown(state).then_some(Verdict::Unknown));
         let mut planner = Self { times: Times::new(state, selection, role, now), report: None };
         let jobs = planner.times.jobs.iter().cloned().collect();
@@ -103,7 +106,8 @@ impl Planner {
                 self.read_skips()
             }
             Reading::Skips => self.read_parents(),
-            Reading::Parents => Ok(()),
+            Reading::Parents => self.read_predecessors(),
+            Reading::Predecessors => Ok(()),
         }
     }
 
@@ -148,11 +152,23 @@ impl Planner {
                 jobs.extend(job.spec.rules().parents.iter().chain([name]).cloned());
             }
         }
-        let Some((from, to)) = needed.first().zip(needed.last()) else { return Ok(()) };
+        let Some((from, to)) = needed.first().zip(needed.last()) else {
+            return self.read_predecessors();
+        };
         let known = Verdict::ALL
             .into_iter()
             .filter(|it| !matches!(it, Verdict::Unknown | Verdict::Disabled));
         self.begin(Reading::Parents, jobs, (*from, *to), known.collect())
+    }
+
+    fn read_predecessors(&mut self) -> Result<(), ReportError> {
+        let (times, since) = (&self.times, self.times.period().0);
+        let all = times
+            .all_jobs()
+            .filter_map(|job| Some((job.spec.name.clone(), times.predecessor(job, since)?)));
+        let (jobs, earlier): (BTreeSet<_>, BTreeSet<_>) = all.unzip();
+        let Some(from) = earlier.range(since - PERIOD_MAX..).next() else { return Ok(()) };
+        self.begin(Reading::Predecessors, jobs, (*from, since), BAD.to_vec())
     }
 
     fn begin(

@@ -65,6 +65,13 @@ impl Model {
             }
             Plan::Asked(asked) => self.begun_on(context, job, &asked.targets),
             Plan::Run(targets) => match self.judge(context, job) {
+                StartDecision::Skipped(FORBIDDEN)
+                    if claim.trigger == Trigger::Schedule
+                        && self.level >= Level(11)
+                        && self.jobs[job].spec.rules().depends_on_past =>
+                {
+                    self.queued(context, job)
+                }
                 StartDecision::Skipped(reason) => (Outcome::Skipped, reason),
                 StartDecision::Waits if !targets.is_empty() => self.queued(context, job),
                 StartDecision::Waits | StartDecision::Starts => {

@@ -191,7 +191,8 @@ fn wrong_in(context: &DecisionContext<'_>, decision: &Decision) -> Option<&'stat
     let (rule, how) = (&decision.lateness, decision.spec.concurrency);
     let is_too_late = decision.late_by() > rule.grace;
     let too_many = decision.is_late && rule.max.is_some_and(|max| decision.waited > max);
-    let is_alone = matches!(how, Concurrency::Forbid | Concurrency::Replace);
+    let is_alone = matches!(how, Concurrency::Forbid | Concurrency::Replace)
+        && !decision.spec.rules().depends_on_past;
     let gives_way = decision.is_followed && (rule.policy != CatchUp::All || is_alone);
     match &decision.claim.plan {
         Plan::Force(_) | Plan::With { .. } | Plan::Asked(_) => None,

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::backlog::{Gate, Sweep, Urgency};
 use super::entry_size::EntrySize;
-use super::lookups::AWAITS_PAST;
+use super::lookups::{AWAITS_PAST, HeldByPast};
 use super::place::node_wait_expired;
 use super::{
     CLAIMS_MAX, Leader, NodeView, Step, matching, no_node_for, pause_after_scan, shown_at, wake_at,
@@ -330,8 +330,8 @@ impl Leader {
             let (span, next) = self.part(state, job, oldest, now.wall - grace - TICK);
             let (reason, Span { last, count, .. }) = (too_late(now.wall, span, grace)?, span);
             let reason = with_absence(reason, &state.first_step_of(job), nodes);
-            let held = self.held_by_past((now, state), job, oldest.first, step);
-            let held = held.filter(|why| why != AWAITS_PAST);
+            let held = self.held_by_past((now, state), job, (oldest.first, false), step);
+            let held = held.filter(|why| *why != HeldByPast::Unread);
             let reason = reason + &held.map(|why| format!(": {why}")).unwrap_or_default();
             return Some(claim(job, oldest.first, next, Plan::MissAll { last, count, reason }));
         }
@@ -367,7 +367,7 @@ impl Leader {
         if state.runs_late(job) || next.is_some_and(|next| next <= now.wall) {
             return None;
         }
-        if self.held_by_past((now, state), job, oldest.first, step).is_some() {
+        if self.held_by_past((now, state), job, (oldest.first, false), step).is_some() {
             return None;
         }
         if gate.holds(&self.backlog, &job.spec, Urgency::Late) {
@@ -467,7 +467,9 @@ impl Why {
 impl Rule {
     /// Returns why a late time does not run if a later one is due, or `None` if it does.
     fn only_newest(&self, job: &Job) -> Option<Why> {
-        if let how @ (Concurrency::Forbid | Concurrency::Replace) = job.spec.concurrency {
+        if let how @ (Concurrency::Forbid | Concurrency::Replace) = job.spec.concurrency
+            && !job.spec.rules().depends_on_past
+        {
             return Some(Why::Skipped(Reason::DueAgain("concurrency", how.as_str()).to_string()));
         }
         let text = Reason::DueAgain("misfire", self.policy.as_str()).to_string();

@@ -15,6 +15,7 @@ use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
 use crate::state::State;
 use crate::time::{Mono, Now, TICK, Wall};
+use crate::verdict::Verdict;
 
 /// The most reads at the same time. Writes of the history and reads of clients wait behind them.
 const READS_AT_ONCE: usize = 32;
@@ -31,8 +32,9 @@ const OWN_ID: u64 = 1 << 63;
 /// A query of the leader about the execution history of one job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Question {
-    /// Its last scheduled time in this period that was not skipped.
-    Last((Wall, Wall)),
+    /// Its last scheduled time in this period that was not skipped. For a rerun, it is read after
+    /// the last entry that has given a past time another result.
+    Last((Wall, Wall), Option<LogIndex>),
     /// Its time in this period that a run for the other time waits for.
     Period((Wall, Wall), Wall),
     /// The record of this run, after the last entry that has changed an ended run.
@@ -73,7 +75,7 @@ impl Lookups {
     fn request(&mut self, id: RequestId, read: Read) {
         let after = read.pages.last().and_then(|it| it.scan.next);
         let select = match read.key.2 {
-            Question::Last((from, to)) | Question::Period((from, to), _) => {
+            Question::Last((from, to), _) | Question::Period((from, to), _) => {
                 Select::Scheduled { from, to, after }
             }
             Question::Run(run, _) => Select::One(run),
@@ -158,7 +160,9 @@ impl Leader {
 
     fn answer(&mut self, Read { key, state, job, pages, .. }: &Read) -> Option<Answer> {
         match key.2 {
-            Question::Last(period) => last_unskipped(state, job, pages, period).map(Answer::Time),
+            Question::Last(period, rerun) => {
+                last_unskipped(state, job, pages, period, rerun.is_some()).map(Answer::Time)
+            }
             Question::Period(period, own) => {
                 in_period((state, &mut self.schedules), job, pages, period, own).map(Answer::Time)
             }
@@ -166,30 +170,54 @@ impl Leader {
         }
     }
 
-    /// Returns why `depends_on_past` holds a scheduled time back, if it does.
+    /// Returns why `depends_on_past` holds a run for `time` back, if it does.
     pub(super) fn held_by_past(
         &mut self,
         at @ (_, state): (Now, &State),
         job: &Job,
-        time: Wall,
+        (time, is_rerun): (Wall, bool),
         step: &mut Step,
-    ) -> Option<String> {
+    ) -> Option<HeldByPast> {
         if !job.spec.rules().depends_on_past {
             return None;
         }
+        if let Some(late) = job.late.first().filter(|late| *late < time) {
+            return Some(HeldByPast::Undone(format!("its run for {late} has not started")));
+        }
+        let rerun = is_rerun.then(|| state.last_amendment(&job.spec.name));
         // Mostly the previous time decides, and older records need not be decoded.
         for from in self.schedules.before(state, job, time).into_iter().chain([Wall::EPOCH]) {
-            let why = match self.look_up(at, job, Question::Last((from, time - TICK)), step) {
-                Some((Answer::Nothing | Answer::Run(_), _)) => continue,
-                Some((Answer::Time(it), _)) if it.verdict.is_success() => return None,
-                Some((Answer::Time(it), true)) => format!("its {}", it.describe(state, job)),
-                Some((Answer::Error(why), true)) => why,
-                Some((_, false)) | None => return Some(AWAITS_PAST.to_owned()),
-            };
-            return Some(format!("depends_on_past: {why}"));
+            return Some(
+                match self.look_up(at, job, Question::Last((from, time - TICK), rerun), step) {
+                    Some((Answer::Nothing | Answer::Run(_), _)) => continue,
+                    Some((Answer::Time(it), _)) if it.verdict.is_success() => return None,
+                    Some((Answer::Time(it), true)) => {
+                        let why = format!("its {}", it.describe(state, job));
+                        if it.verdict == Verdict::Pending {
+                            HeldByPast::Open(why)
+                        } else {
+                            HeldByPast::Undone(why)
+                        }
+                    }
+                    Some((Answer::Error(why), true)) => HeldByPast::Open(why),
+                    Some((_, false)) | None => HeldByPast::Unread,
+                },
+            );
         }
         None
     }
+}
+
+/// The state of the previous scheduled time, which keeps a run from starting.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum HeldByPast {
+    #[error("{AWAITS_PAST}")]
+    Unread,
+    /// It can still become a success by itself.
+    #[error("depends_on_past: {0}")]
+    Open(String),
+    #[error("depends_on_past: {0}")]
+    Undone(String),
 }
 
 /// The reason with which each scheduled time of a job with `depends_on_past` waits at first.

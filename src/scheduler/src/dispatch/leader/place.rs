@@ -10,6 +10,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::entry_size::EntrySize;
+use super::lookups::HeldByPast;
 use super::room::{Room, keep_usable, lacks_willing_node, target};
 use super::{
     CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, available, matching, no_node_for, old_levels,
@@ -246,6 +247,9 @@ impl Leader {
                 && !state.waits_for_own_run(record);
             return if is_over { give_up(deadline.reason(&hold)) } else { None };
         }
+        if let Some(reason) = self.out_of_order((now, state), job, record, step) {
+            return reason.and_then(give_up);
+        }
         let too_late = deadline
             .forbids_start(now.wall)
             .then(|| deadline.reason(&"its turn came too late"))
@@ -292,6 +296,33 @@ impl Leader {
         }
         let reason = self.stops_waiting(now, state, (job, record), since?, nodes, step);
         reason.and_then(give_up)
+    }
+
+    /// Returns `Some` if `depends_on_past` keeps a rerun from beginning, with a reason if it is
+    /// given up. It must not wait for a person, because it would be in the way of that repair.
+    fn out_of_order(
+        &mut self,
+        at @ (now, state): (Now, &State),
+        job: &Job,
+        record: &Execution,
+        step: &mut Step,
+    ) -> Option<Option<String>> {
+        let applies = state.keeps_order(job)
+            && record.begins_run()
+            && record.is_rerun()
+            && !record.is_for_now()
+            && !record.course.is_forced;
+        let held = applies.then(|| self.held_by_past(at, job, (record.time(), true), step))??;
+        let is_over = match held {
+            HeldByPast::Unread => false,
+            // With another policy, the run for the previous time waits behind this one.
+            HeldByPast::Open(_) => {
+                job.spec.concurrency != Concurrency::Allow
+                    || self.deadline_of(state, job, record).has_passed(now, step)
+            }
+            HeldByPast::Undone(_) => true,
+        };
+        Some(is_over.then(|| held.to_string()))
     }
 
     /// Returns the nodes for a waiting execution: an empty list if none can run it, and `None` if

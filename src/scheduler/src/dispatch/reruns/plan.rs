@@ -150,6 +150,17 @@ impl Draft<'_> {
             return work.leave_out(LeftOut::Skipped);
         }
         let (mut run, time) = (work.run()?, work.time.account.time);
+        let name = &work.job.spec.name;
+        if let Some(before) = self.times.predecessor(work.job, time)
+            && self
+                .times
+                .at(name, before)
+                .is_some_and(|it| super::BAD.contains(&it.account.verdict()))
+            && self.planned(name, before).is_none_or(|it| it.is_partial)
+        {
+            return work
+                .block(format!("depends_on_past: its run for {before} has to succeed first"));
+        }
         let parents = work.job.spec.rules().parents.iter();
         run.awaited = parents.filter(|it| self.planned(it, time).is_some()).cloned().collect();
         run.parents = run.awaited.iter().map(|parent| (parent.clone(), time)).collect();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::dispatch::report::ScheduledTime;
 use crate::dispatch::report::result::Report;
+use crate::dispatch::timing::Schedules;
 use crate::id::{JobName, NodeName};
 use crate::jobs::access::{Rank, Role};
 use crate::jobs::job::{Job, JobSpec};
@@ -128,6 +129,14 @@ impl Times {
 
     pub(super) fn at(&self, job: &JobName, time: Wall) -> Option<&ScheduledTime> {
         self.read.get(job)?.get(&time)
+    }
+
+    /// Returns the scheduled time that has to be done before `time` can run.
+    pub(super) fn predecessor(&self, job: &Job, time: Wall) -> Option<Wall> {
+        job.spec
+            .rules()
+            .depends_on_past
+            .then(|| Schedules::default().before(&self.state, job, time))?
     }
 
     /// Returns whether a time is unknown only because the cluster has continued from older data.

@@ -83,7 +83,9 @@ impl AdmissionView<'_> {
             }
             // While its run is open, no later one has begun.
             (how @ (Concurrency::Forbid | Concurrency::Replace), _)
-                if is_due_again && !self.state.runs.groups().contains_key(&run.group) =>
+                if is_due_again
+                    && !self.state.keeps_order(job)
+                    && !self.state.runs.groups().contains_key(&run.group) =>
             {
                 let reason = Reason::DueAgain("concurrency", how.as_str());
                 Err(RunResult::new(Outcome::Skipped, reason.to_string()))

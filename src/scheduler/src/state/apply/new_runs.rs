@@ -18,13 +18,14 @@ use crate::jobs::run_details::RunRequest;
 use crate::jobs::text_ends::head;
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
-use crate::state::admission::{Admission, AdmissionView};
+use crate::state::admission::{Admission, AdmissionView, Hold};
 use crate::state::capacity::limits::OPEN_PER_JOB_MAX;
 use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command_result::{Applied, Fate, REASON_LEN_MAX, Reject, Rows};
 use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::level::Level;
 use crate::state::writes::request_ids::{DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR};
+use crate::time::Wall;
 
 /// Claims: decisions about scheduled times, and manual runs.
 impl State {
@@ -139,8 +140,10 @@ impl State {
             Plan::Run(targets) => {
                 let time =
                     rerun_for.or_else(|| self.time_of_manual_child(turn, &job, claim.trigger));
-                let admission = self.admit_run(turn, &job, time);
-                let waits = admission != Admission::Start && !targets.is_empty();
+                let admission = self.admit_in_order(turn, &job, claim.trigger, time);
+                // The leader checks the previous time before it places a waiting run.
+                let waits = (admission != Admission::Start && !targets.is_empty())
+                    || (rerun_for.is_some() && self.keeps_order(&job));
                 let rows = if let Admission::Skip(hold) = admission {
                     not_run(turn, &job, claim, Outcome::Skipped, &hold.to_string())
                 } else if waits || has_nodes || job.spec.is_workflow() {
@@ -169,6 +172,24 @@ impl State {
             self.join_newest(turn, &claim.job, rows);
         }
         Ok(rows)
+    }
+
+    /// As [`Self::admit_run`], but a scheduled time that later ones depend on waits for other runs.
+    fn admit_in_order(
+        &mut self,
+        turn: &mut Turn,
+        job: &Job,
+        trigger: Trigger,
+        rerun_for: Option<Wall>,
+    ) -> Admission {
+        let admission = self.admit_run(turn, job, rerun_for);
+        if let Admission::Skip(hold @ Hold::EarlierRun { .. }) = &admission
+            && trigger == Trigger::Schedule
+            && self.keeps_order(job)
+        {
+            return Admission::Wait(hold.clone());
+        }
+        admission
     }
 
     /// Creates a run in spite of pauses, limits and the concurrency policy, but not of quotas.

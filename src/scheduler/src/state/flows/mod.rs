@@ -217,7 +217,11 @@ impl Flows {
 
     /// Returns whether a past time of a job has got another result after the entry at `index`.
     pub(crate) fn is_amended(&self, job: &JobName, index: LogIndex) -> bool {
-        self.amended.get(job).is_some_and(|last| *last > index)
+        self.last_amendment(job) > index
+    }
+
+    pub(crate) fn last_amendment(&self, job: &JobName) -> LogIndex {
+        self.amended.get(job).copied().unwrap_or_default()
     }
 
     /// Notes that the entry at `index` has changed the record of a workflow after its end.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::id::{ExecutionId, JobName};
+use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::backfill::Backfill;
 use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::{Concurrency, Job};
@@ -80,6 +80,16 @@ impl State {
     /// Returns the time of a rerun; `None` for other runs, and at levels that treat all alike.
     pub(crate) fn rerun_time(&self, record: &Execution) -> Option<Wall> {
         (self.level >= Level::VERDICTS && record.is_rerun()).then(|| record.time())
+    }
+
+    /// Returns the last entry that has given a past time of a job another result.
+    pub(crate) fn last_amendment(&self, job: &JobName) -> LogIndex {
+        self.flows.last_amendment(job)
+    }
+
+    /// Returns whether each scheduled time of a job has to run, and after the one before it.
+    pub(crate) fn keeps_order(&self, job: &Job) -> bool {
+        job.spec.rules().depends_on_past && self.level >= Level::MISSING_WORK
     }
 
     /// Returns the last backfill of each job that has had one, sorted by the names of the jobs.

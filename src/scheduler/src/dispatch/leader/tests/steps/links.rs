@@ -149,14 +149,17 @@ fn depends_on_past_holds_times_back_until_the_earlier_ones_are_made_up() {
     }));
     cluster.pass_until("2026-12-25T05:00:00Z");
     cluster.fail("job");
-    // `forbid` skips the first of these, which must not let the second one run.
     cluster.pass_until("2026-12-26T05:00:00Z");
     cluster.pass_until("2026-12-27T05:00:00Z");
     assert_eq!(cluster.bench.state.open_count(), 0);
+    let early = cluster.ask(&json!({ "for": "2026-12-26" })).first;
+    cluster.has_reason(early, "depends_on_past: its run for 2026-12-25T05:00:00Z has failed");
     cluster.ask(&json!({ "for": "2026-12-25" }));
-    cluster.succeed("job");
-    cluster.pass(MINUTE);
-    assert_eq!(cluster.variable("job", "DATE"), "2026-12-27");
+    for day in 25..=27 {
+        assert_eq!(cluster.variable("job", "DATE"), format!("2026-12-{day}"));
+        cluster.succeed("job");
+        cluster.pass(MINUTE);
+    }
 }
 
 #[test]
