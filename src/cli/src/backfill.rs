@@ -22,7 +22,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 const LISTED_MAX: usize = 40;
 
 /// Time between two requests for the progress.
-const POLL: Duration = Duration::from_millis(500);
+pub(super) const POLL: Duration = Duration::from_millis(500);
 
 /// How long requests for the progress are repeated, as during an election.
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
@@ -50,6 +50,12 @@ pub(crate) struct BackfillArgs {
     /// Also run the child jobs after each run, and wait for them
     #[arg(long)]
     children: bool,
+    /// Also run work that was lost, and may have had its effect
+    #[arg(long)]
+    lost: bool,
+    /// Run failed times as a whole, with the steps and nodes that have succeeded
+    #[arg(long)]
+    whole: bool,
     #[command(flatten)]
     params: RunParams,
     #[command(flatten)]
@@ -111,8 +117,12 @@ pub(super) fn create(args: &BackfillArgs, asking: &ClusterClient) -> Result<(), 
         "newest_first": args.newest_first, "children": args.children,
         "params": args.params.field()?,
     });
+    // Older servers reject these fields.
+    for (field, _) in [("lost", args.lost), ("whole", args.whole)].iter().filter(|it| it.1) {
+        body[field] = true.into();
+    }
     let plan = fetch_plan(asking, &path, Some(&body))?;
-    if plan["total"] == 0 {
+    if total(&plan) == 0 {
         asking.show(&plan, || plan_text(&plan) + "there is nothing to run\n");
         return Ok(());
     }
@@ -176,11 +186,21 @@ impl Starting {
         }
         let mut backfill = asking.call(&Method::POST, path, &[], body, TIMEOUT)?.good()?.body;
         let id = text(&backfill, "id");
+        let mut children = json!({ "id": backfill["children_rerun"], "status": "running" });
         if !self.detach {
             complain(&format!("backfill {id} has started, and continues if this command ends\n"));
             backfill = follow(asking, "backfill", backfill, Duration::MAX)?;
         }
         asking.show(&backfill, || described(&backfill));
+        if let Some(id) = children["id"].as_str().map(plain) {
+            complain(&format!("rerun {id} does the missing work of the child jobs\n"));
+            if !self.detach {
+                children = follow(asking, "rerun", children, Duration::MAX)?;
+            }
+            if children["succeeded"] != children["total"] {
+                return Err(ExitError::Environment(format!("rerun {id} has not succeeded")));
+            }
+        }
         match self.detach || (backfill["status"] == "done" && backfill["failed"] == 0) {
             true => Ok(()),
             false => Err(ExitError::Environment(format!("backfill {id} has not succeeded"))),
@@ -188,8 +208,13 @@ impl Starting {
     }
 }
 
+/// Returns the number of runs in a plan.
+fn total(plan: &Value) -> u64 {
+    [plan, &plan["children_rerun"]].iter().filter_map(|it| it["total"].as_u64()).sum()
+}
+
 pub(super) fn is_wanted(plan: &Value) -> Result<bool, ExitError> {
-    let runs = counted(&plan["total"], "run", "runs");
+    let runs = counted(total(plan), "run", "runs");
     let answer = confirm::answer(&format!("Start {runs}? [y/N] "))?.ok_or_else(|| {
         let text = "nothing was started: standard input is not a terminal; to confirm, add --yes";
         ExitError::Usage(text.to_owned())
@@ -223,7 +248,12 @@ pub(super) fn follow(
 fn plan_text(plan: &Value) -> String {
     let rows = list(&plan["times"]).iter().take(LISTED_MAX).map(|time| {
         let action = if time["runs"] == true { "run" } else { "leave out" };
-        vec![text(time, "local_time"), text(time, "earlier").replace('_', " "), action.to_owned()]
+        let note = time["note"].as_str().map(|it| format!(": {it}")).unwrap_or_default();
+        vec![
+            text(time, "local_time"),
+            text(time, "earlier").replace('_', " "),
+            format!("{action}{note}"),
+        ]
     });
     let scheduled = plan["scheduled"].as_u64().unwrap_or_default();
     let mut all = match scheduled {
@@ -236,6 +266,11 @@ fn plan_text(plan: &Value) -> String {
     if let Some(count) = plan["counts"]["unknown"].as_u64() {
         let times = counted(count, "time is", "times are");
         all += &format!("{times} unknown: without a record, the work may have been done before\n");
+    }
+    if let runs @ [_, ..] = list(&plan["children_rerun"]["runs"]) {
+        let first = Value::from(&runs[..runs.len().min(LISTED_MAX)]);
+        let rows = crate::cluster_client::rows(&first, &["job", "time", "verdict", "work"]);
+        all += &table(&["CHILD JOB", "SCHEDULED TIME", "RESULT", "WORK"], rows);
     }
     let order = if plan["newest_first"] == true { "newest" } else { "oldest" };
     let children = if plan["children"] == true { ", with child jobs" } else { "" };
@@ -272,7 +307,7 @@ fn described(backfill: &Value) -> String {
         }
     }
     if let Some(count @ 1..) = backfill["left_out"].as_u64() {
-        all += &format!("skipped because another run was active: {count}\n");
+        all += &format!("skipped because another run came first: {count}\n");
     }
     if status == "paused" {
         all += &format!("to continue: cronclave backfill resume {id}\n");

@@ -195,6 +195,12 @@ pub(crate) struct RunArgs {
     /// Run it for this day or scheduled time in the job's time zone, such as 2026-12-24
     #[arg(long = "for", value_name = "DAY")]
     time: Option<String>,
+    /// Also run work of that time that was lost, and may have had its effect
+    #[arg(long, requires = "time")]
+    lost: bool,
+    /// Also run the steps, nodes and child jobs that have succeeded for that time
+    #[arg(long, requires = "time")]
+    whole: bool,
     /// Wait up to this long for the run to end, and exit with 1 unless it has succeeded by then
     #[arg(long, value_name = "DURATION")]
     wait: Option<String>,
@@ -287,7 +293,12 @@ fn settings(set: &[String]) -> Result<BTreeMap<&str, String>, ExitError> {
 
 fn start(asking: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
     let (job, wait, settings) = (args.job.as_str(), args.wait.as_deref(), settings(&args.set)?);
-    let flags = [("force", args.force), ("replace", args.replace)];
+    let flags = [
+        ("force", args.force),
+        ("replace", args.replace),
+        ("lost", args.lost),
+        ("whole", args.whole),
+    ];
     let mut body = Map::new();
     body.extend(args.params.field()?.map(|params| ("params".to_owned(), params)));
     body.extend(args.time.as_ref().map(|time| ("for".to_owned(), json!(time))));

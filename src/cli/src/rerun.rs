@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::backfill::{TIMEOUT, fetch_plan, follow, in_seconds, is_wanted};
 use crate::cluster_client::{ClusterClient, Format, list, plain, rows, table, text};
-use crate::{complain, say};
+use crate::{complain, runs, say};
 
 const PATH: [&str; 2] = ["v1", "reruns"];
 
@@ -35,8 +35,11 @@ const CAUSES: [(&str, &str); 4] = [
 pub(crate) struct RerunArgs {
     #[command(subcommand)]
     command: Option<RerunCommand>,
+    /// The id of a run, to do only the work that it has left
+    #[arg(value_name = "RUN", conflicts_with_all = ["since", "until", "label", "team", "node"])]
+    run: Option<String>,
     /// Start of the period: a duration such as 12h, a day or a time
-    #[arg(long, value_name = "TIME", required = true)]
+    #[arg(long, value_name = "TIME", required_unless_present = "run")]
     since: Option<String>,
     /// End of the period, which is included; by default now
     #[arg(long, value_name = "TIME")]
@@ -95,7 +98,15 @@ enum RerunCommand {
 /// Runs `cronclave rerun`.
 pub(crate) fn run(args: &RerunArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let rerun = match &args.command {
-        None => return start(args, asking),
+        None => {
+            let Some(id) = &args.run else { return start(args, asking) };
+            return runs::rerun(
+                (id, args.job.first()),
+                (args.lost, args.dry_run),
+                args.wait,
+                asking,
+            );
+        }
         Some(_) if args.dry_run || args.since.is_some() => {
             return Err(ExitError::Usage(
                 "--since and --dry-run cannot have a subcommand".to_owned(),

@@ -1,6 +1,7 @@
 //! `cronclave run`: shows, cancels and repeats a run, and decides its approvals.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use cronclave_process::exit::ExitError;
@@ -83,6 +84,9 @@ pub(crate) struct RepeatArgs {
     /// The definition to use if the job has changed since the run
     #[arg(long = "version", value_name = "VERSION", value_parser = ["current", "original"])]
     definition: Option<String>,
+    /// Also run work that was lost, and may have had its effect
+    #[arg(long)]
+    lost: bool,
     /// Only show which steps would run
     #[arg(long)]
     dry_run: bool,
@@ -114,7 +118,7 @@ pub(crate) fn run(command: &RunCommand, asking: &ClusterClient) -> Result<(), Ex
             asking.show(&run, || format!("cancelling {}\n", title(&run)));
             Ok(())
         }
-        RunCommand::Repeat(args) => repeat(args, asking),
+        RunCommand::Repeat(args) => repeat(args, asking).map(drop),
         RunCommand::MarkDone(args) => mark_done(args, asking),
         RunCommand::Approve(decision) => decide(decision, true, asking),
         RunCommand::Reject(decision) => decide(decision, false, asking),
@@ -161,12 +165,46 @@ fn mark_done(args: &MarkArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn repeat(args: &RepeatArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+/// Runs `cronclave rerun ID`, and with `wait` follows the run to its end.
+pub(super) fn rerun(
+    run: (&str, Option<&String>),
+    (lost, dry_run): (bool, bool),
+    wait: Option<Duration>,
+    asking: &ClusterClient,
+) -> Result<(), ExitError> {
+    let (run, definition) =
+        (RunId { id: run.0.to_owned(), job: run.1.cloned() }, Some("current".to_owned()));
+    let next =
+        repeat(&RepeatArgs { run, from: None, all: false, definition, lost, dry_run }, asking)?;
+    let Some(wait) = wait.filter(|_| !dry_run) else { return Ok(()) };
+    let (id, begun) =
+        (RunId { id: text(&next, "id"), job: Some(text(&next, "job")) }, Instant::now());
+    loop {
+        // A read can fail during an election.
+        let run = id.fetch(asking);
+        if begun.elapsed() > wait || run.as_ref().is_ok_and(|it| !it["finished_at"].is_null()) {
+            return match text(&run?, "outcome").as_str() {
+                "succeeded" => Ok(()),
+                other => Err(ExitError::Environment(format!(
+                    "{} has not succeeded: {other}",
+                    title(&next)
+                ))),
+            };
+        }
+        std::thread::sleep(crate::backfill::POLL);
+    }
+}
+
+fn repeat(args: &RepeatArgs, asking: &ClusterClient) -> Result<Value, ExitError> {
     let run = args.run.fetch(asking)?;
     let (job, id) = (text(&run, "job"), text(&run, "id"));
     let query = Vec::from_iter(args.dry_run.then_some(("dry_run", "true")));
     let send = |version: Option<&str>| {
-        let body = json!({ "from": args.from, "all": args.all, "version": version });
+        let mut body = json!({ "from": args.from, "all": args.all, "version": version });
+        // Older servers reject this field.
+        if args.lost {
+            body["lost"] = true.into();
+        }
         let path = ["v1", "jobs", &job, "runs", &id, "repeat"];
         asking.call(&Method::POST, &path, &query, Some(&body), ANSWER_TIMEOUT)
     };
@@ -194,9 +232,12 @@ fn repeat(args: &RepeatArgs, asking: &ClusterClient) -> Result<(), ExitError> {
         let (steps, kept, round) = (names("steps"), names("kept"), &next["round"]);
         let kept = if kept.is_empty() { kept } else { format!("keeps: {kept}\n") };
         let end = if args.dry_run { "nothing was changed\n" } else { "" };
-        format!("round {round} of {} runs: {steps}\n{kept}{end}", title(&run))
+        match list(&run["steps"]).is_empty() {
+            true => format!("{} runs: {}\n{end}", title(&next), plain(&text(&next, "work"))),
+            false => format!("round {round} of {} runs: {steps}\n{kept}{end}", title(&run)),
+        }
     });
-    Ok(())
+    Ok(next)
 }
 
 fn title(run: &Value) -> String {

@@ -1,8 +1,7 @@
 //! Calls for backfills: plan and create one, list them, pause, resume and cancel one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Path;
@@ -10,15 +9,15 @@ use axum::extract::rejection::PathRejection;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cronclave_base::time::Wall;
-use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, View, Write};
-use cronclave_jobs::history::query::{Page, Select};
+use cronclave_core::node::request::{RequestError, View, Write};
 use cronclave_jobs::jobs::backfill::{Backfill, BackfillOptions, BackfillTimes, Redo};
 use cronclave_jobs::jobs::job::Job;
 use cronclave_jobs::jobs::run_values::as_json;
-use cronclave_schedule::id::JobName;
 use cronclave_schedule::schedule::Zone;
 use cronclave_schedule::values;
-use cronclave_scheduler::dispatch::backfills::{self, BackfillPlan, Earlier};
+use cronclave_scheduler::dispatch::backfills::{BackfillPlan, Earlier};
+use cronclave_scheduler::dispatch::reruns::Selection;
+use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
 use cronclave_scheduler::dispatch::run_times::period;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::state::State;
@@ -28,7 +27,6 @@ use cronclave_scheduler::state::run_command::{BackfillChange, RunCommand};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::time::timeout;
 
 use super::computing::compute;
 use super::error::{ApiError, rejected};
@@ -36,10 +34,7 @@ use super::job_in_path::{find, named};
 use super::query::invalid;
 use super::run_calls::{ATTEMPTS_MAX, read, refusal};
 use super::run_view::local_text;
-use super::{ApiCall, mismatch, run_options};
-
-/// Time limit for reading the history of a period, including the wait for reports.
-const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);
+use super::{ApiCall, missing_work, reruns, run_options};
 
 /// Maximum number of scheduled times that a plan lists. It counts all.
 const LISTED_MAX: usize = 1_000;
@@ -64,6 +59,10 @@ pub(super) struct BackfillBody {
     newest_first: Option<bool>,
     /// Whether child jobs follow the runs.
     children: Option<bool>,
+    /// Whether work runs that was lost, and may have had its effect.
+    lost: Option<bool>,
+    /// Whether failed times run as a whole, with the steps and nodes that have succeeded.
+    whole: Option<bool>,
     /// Values of the job's parameters.
     #[schemars(with = "Option<BTreeMap<String, Value>>")]
     params: Option<Value>,
@@ -80,6 +79,9 @@ pub(super) struct BackfillView {
     /// The rerun of which it is a part.
     #[serde(skip_serializing_if = "Option::is_none")]
     rerun: Option<String>,
+    /// At its creation: the rerun of its child jobs, for the times that it leaves out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    children_rerun: Option<String>,
     #[serde(flatten)]
     options: OptionsView,
     /// `running`, `paused`, `done` or `cancelled`.
@@ -96,7 +98,7 @@ pub(super) struct BackfillView {
     children_succeeded: u64,
     /// Number of runs of child jobs that have not succeeded. Their times count as failed.
     children_failed: u64,
-    /// Number of times that it left out, because another run for them was active.
+    /// Number of times that it left out, because another run for them came first.
     left_out: u64,
     /// Number of times for which it still creates a run.
     remaining: usize,
@@ -149,6 +151,9 @@ pub(super) struct PlanView {
     counts: BTreeMap<&'static str, usize>,
     /// The first 1,000 scheduled times of the period, oldest first.
     times: Vec<TimeView>,
+    /// With `children`: the missing work of child jobs at the times that do not run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    children_rerun: Option<RerunPlan>,
 }
 
 /// A scheduled time in the plan of a backfill.
@@ -164,6 +169,9 @@ struct TimeView {
     earlier: &'static str,
     /// Whether it would run.
     runs: bool,
+    /// The work that runs for a time that has run before, or why it is left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
 }
 
 /// The answer to a call that resumes a backfill.
@@ -184,6 +192,7 @@ pub(super) async fn create(
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let body: BackfillBody = read(&asked, body).await?;
+    let mut begun = None;
     for _ in 0..ATTEMPTS_MAX {
         let view = asked.view(ApiCall::deadline()).await?;
         let job = find(&view.state, &name)?;
@@ -195,10 +204,29 @@ pub(super) async fn create(
         }
         let zone = time_zone_of(&view.state, &job.spec);
         let plan = plan(&asked, &view, job, body.options(&zone, asked.begun)?, None).await?;
+        let children = Selection::for_children(&view.state, &plan.runs, &asked.caller.role);
+        let children_rerun = match children {
+            Some(it) => {
+                Some(reruns::plan_for(&asked, &view.state, it).await?).filter(|it| it.total > 0)
+            }
+            None => None,
+        };
         if asked.params.flag("dry_run") {
-            return Ok(asked.answer(StatusCode::OK, &PlanView::new(&plan, &zone)));
+            return Ok(asked.answer(
+                StatusCode::OK,
+                &PlanView { children_rerun, ..PlanView::new(&plan, &zone) },
+            ));
         }
-        if let Some(created) = send(&asked, RunCommand::Backfill(plan.runs)).await? {
+        if view.state.backfill_of(&name).is_some_and(|it| it.is_busy()) {
+            return Err(rejected(&name, Reject::BackfillIsActive));
+        }
+        // These go first, because the runs of the backfill would outdate their plan.
+        if let Some(mut rerun) = children_rerun.filter(|_| begun.is_none()) {
+            let Some(id) = reruns::start(&asked, &mut rerun).await? else { continue };
+            begun = Some(id.to_string());
+        }
+        if let Some(mut created) = send(&asked, RunCommand::Backfill(plan.runs)).await? {
+            created.children_rerun = begun;
             let location = [(header::LOCATION, format!("/v1/backfills/{}", created.id))];
             return Ok((location, asked.answer(StatusCode::CREATED, &created)).into_response());
         }
@@ -297,42 +325,11 @@ async fn plan(
     options: BackfillOptions,
     begun: Option<Arc<Backfill>>,
 ) -> Result<BackfillPlan, ApiError> {
-    let history = timeout(HISTORY_TIMEOUT, history(asked, &job.spec.name, &options)).await;
-    let history = history.map_err(|_| {
-        let text = format!("reading it takes over {} s", HISTORY_TIMEOUT.as_secs());
-        RequestError::HistoryUnavailable(text)
-    })??;
-    let (view, job, now) = (Arc::clone(view), Arc::clone(job), asked.begun);
+    let (past, now) =
+        (missing_work::read_period(asked, &view.state, job, &options).await?, asked.begun);
     // This can take long, so it does not run on a thread that handles the node's messages.
-    let work = compute(move || match begun {
-        Some(backfill) => backfills::plan_rest(&view.state, &job, &backfill, &history, now),
-        None => backfills::plan(&view.state, &job, options, &history, now),
-    });
+    let work = compute(move || past.backfill(options, begun.as_deref(), now));
     work.await.expect("a plan only reads").map_err(ApiError::BadRequest)
-}
-
-/// Returns the records of a job for the scheduled times of a period.
-async fn history(
-    asked: &ApiCall,
-    job: &JobName,
-    options: &BackfillOptions,
-) -> Result<Vec<Page>, ApiError> {
-    // A period takes as much memory as a report. The semaphore is never closed.
-    let _place = asked.api.reports.acquire().await;
-    let (mut pages, mut after) = (Vec::new(), None);
-    loop {
-        let select = Select::Scheduled { from: options.from, to: options.to, after };
-        // The history of this server is at least as new as the state that it has returned.
-        let (job, consistency) = (job.clone(), Consistency::Stale);
-        let request = Request::Executions { job, select, consistency };
-        let reply = asked.ask(ApiCall::deadline(), request).await?;
-        let Reply::Executions(page) = reply else { return Err(mismatch(&reply)) };
-        after = page.scan.next;
-        pages.push(*page);
-        if after.is_none() {
-            return Ok(pages);
-        }
-    }
 }
 
 fn by_id<'a>(state: &'a State, path: &OnePath) -> Result<&'a Arc<Backfill>, ApiError> {
@@ -365,6 +362,8 @@ impl BackfillBody {
         }
         options.is_newest_first = self.newest_first == Some(true);
         options.has_children = self.children == Some(true);
+        (options.includes_lost, options.is_whole) =
+            (self.lost == Some(true), self.whole == Some(true));
         options.params = run_options::params(self.params.clone())?;
         Ok(options)
     }
@@ -391,6 +390,7 @@ impl BackfillView {
     pub(super) fn new(backfill: &Backfill) -> Self {
         Self {
             id: backfill.id.to_string(),
+            children_rerun: None,
             rerun: backfill.rerun_id().map(|id| id.to_string()),
             options: OptionsView::new(&backfill.plan),
             status: backfill.status.as_str(),
@@ -421,16 +421,19 @@ impl PlanView {
     fn new(plan: &BackfillPlan, zone: &Zone) -> Self {
         let mut counts = BTreeMap::new();
         plan.all.iter().for_each(|(_, earlier)| *counts.entry(earlier.as_str()).or_default() += 1);
+        let planned = BTreeSet::from_iter(plan.runs.times.iter());
         let view = |(time, earlier): &(Wall, Earlier)| TimeView {
             time: time.to_string(),
             local_time: local_text(*time, zone),
             earlier: earlier.as_str(),
-            runs: earlier.runs(plan.runs.options.redo),
+            runs: planned.contains(time),
+            note: plan.notes.get(time).cloned(),
         };
         Self {
             options: OptionsView::new(&plan.runs),
             total: plan.runs.times.len(),
             scheduled: plan.all.len(),
+            children_rerun: None,
             counts,
             times: plan.all.iter().take(LISTED_MAX).map(view).collect(),
         }

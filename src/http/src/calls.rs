@@ -401,6 +401,11 @@ fn of_runs() -> Vec<Call> {
             "Id of an execution whose settings, parameters and time the run gets.",
         ),
         Param::flag("failed_nodes", "With `again`: only on the nodes where that run has failed."),
+        Param::flag(
+            "lost",
+            "With `for` or `failed_nodes`: also work that may have had its effect.",
+        ),
+        Param::flag("whole", "With `for`: also the steps, nodes and child jobs that are done."),
         Param::header(
             run_options::IDEMPOTENCY_KEY,
             "The same key returns the first run for a day.",
@@ -480,7 +485,7 @@ fn of_whole_runs() -> Vec<Call> {
             .by(Rank::Operator)
             .may_take::<run_calls::CancelBody>()
             .gives_with::<Run>(202),
-        post("/v1/jobs/{job}/runs/{run}/repeat", run_calls::repeat, "Repeat steps of an ended run")
+        post("/v1/jobs/{job}/runs/{run}/repeat", run_calls::repeat, "Rerun an ended run")
             .by(Rank::Operator)
             .asks(&[DRY])
             .may_take::<run_calls::RepeatBody>()

@@ -1,6 +1,7 @@
 //! Calls that mark a scheduled time or a failed step as done.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Path;
@@ -9,7 +10,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::node::request::Write;
 use cronclave_schedule::id::JobName;
-use cronclave_scheduler::dispatch::repeats::Version;
+use cronclave_scheduler::dispatch::missing_work::Terms;
 use cronclave_scheduler::dispatch::reruns::Selection;
 use cronclave_scheduler::dispatch::reruns::marks::{Decision, NOTE_LEN_MAX};
 use cronclave_scheduler::dispatch::run_times::period;
@@ -24,7 +25,7 @@ use super::computing::compute;
 use super::error::{ApiError, rejected};
 use super::job_in_path::{find, named};
 use super::run_calls::{ATTEMPTS_MAX, begin_round, read, refusal};
-use super::{ApiCall, reruns};
+use super::{ApiCall, missing_work, reruns};
 
 /// A scheduled time whose work is done.
 #[derive(Deserialize, JsonSchema)]
@@ -75,8 +76,11 @@ pub(super) async fn time(
             reruns::read_history(&asked, &view.state, Selection::for_mark(&name, period)).await?;
         let job = name.clone();
         let mark = compute(move || planner.mark(&job, decision)).await;
-        let mark = mark.expect("a plan only reads").map_err(ApiError::Conflict)?;
-        let time = mark.request.time.unwrap_or_default().to_string();
+        let mut mark = mark.expect("a plan only reads").map_err(ApiError::Conflict)?;
+        let (time, job) = (mark.request.time.unwrap_or_default(), find(&view.state, &name)?);
+        let past = missing_work::read_time(&asked, &view.state, job, time).await?;
+        Arc::make_mut(&mut mark.request).spared = past.followers(time);
+        let time = time.to_string();
         let answer = asked.answer(StatusCode::OK, &MarkedTime { job: name.to_string(), time });
         if asked.params.flag("dry_run") {
             return Ok(answer);
@@ -102,9 +106,10 @@ pub(super) async fn step(
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
     let StepDoneBody { note, results } = read(&asked, body).await?;
     let results = results.iter().map(|(name, value)| (name.clone(), value.into())).collect();
-    let from = decision(&asked, &note)?.about_step(step, results);
+    let mut terms = Terms::new(false);
+    terms.from = decision(&asked, &note)?.about_step(step, results);
     reruns::check_level(&asked.view(ApiCall::deadline()).await?.state)?;
-    begin_round(&asked, (&name, &id), &from, Some(Version::Current)).await
+    begin_round(&asked, (&name, &id), &terms).await
 }
 
 fn decision(asked: &ApiCall, note: &str) -> Result<Decision, ApiError> {

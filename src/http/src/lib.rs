@@ -58,6 +58,7 @@ mod local_callers;
 mod matching;
 mod member_work;
 mod metrics;
+mod missing_work;
 mod nodes;
 mod notifications;
 mod older_nodes;

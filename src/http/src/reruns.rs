@@ -106,29 +106,39 @@ pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiEr
         if asked.params.flag("dry_run") || plan.total == 0 {
             return Ok(asked.answer(StatusCode::OK, &plan));
         }
-        let command = RunCommand::Rerun(std::mem::take(&mut plan.command));
-        let applied = asked.write(ApiCall::deadline(), Write::Run(Box::new(command))).await?;
-        if let Applied::Claimed(claims) = &applied
-            && let [Ok(rows)] = claims[..]
-        {
-            plan.id = Some(rows.first.to_string());
-            let location = [(header::LOCATION, format!("/v1/reruns/{}", rows.first))];
+        if let Some(id) = start(&asked, &mut plan).await? {
+            plan.id = Some(id.to_string());
+            let location = [(header::LOCATION, format!("/v1/reruns/{id}"))];
             return Ok((location, asked.answer(StatusCode::CREATED, &plan)).into_response());
-        }
-        match refusal(&applied) {
-            Some(
-                Reject::Changed
-                | Reject::StaleRevision(_)
-                | Reject::JobNotFound
-                | Reject::BackfillIsActive,
-            ) => {}
-            Some(reject) => return Err(reject.into()),
-            None => return Err(RequestError::Unknown.into()),
         }
     }
     Err(ApiError::Conflict(
         "nothing was started: the jobs or their runs keep changing; try again".to_owned(),
     ))
+}
+
+/// Starts a rerun, and returns its id. `None` if it has to be planned again.
+pub(super) async fn start(
+    asked: &ApiCall,
+    plan: &mut RerunPlan,
+) -> Result<Option<ExecutionId>, ApiError> {
+    let command = RunCommand::Rerun(std::mem::take(&mut plan.command));
+    let applied = asked.write(ApiCall::deadline(), Write::Run(Box::new(command))).await?;
+    if let Applied::Claimed(claims) = &applied
+        && let [Ok(rows)] = claims[..]
+    {
+        return Ok(Some(rows.first));
+    }
+    match refusal(&applied) {
+        Some(
+            Reject::Changed
+            | Reject::StaleRevision(_)
+            | Reject::JobNotFound
+            | Reject::BackfillIsActive,
+        ) => Ok(None),
+        Some(reject) => Err(reject.into()),
+        None => Err(RequestError::Unknown.into()),
+    }
 }
 
 /// `GET /v1/reruns`: the reruns of which a job still has its part, newest first.
@@ -174,7 +184,15 @@ pub(super) async fn plan(
     state: &State,
     body: &RerunBody,
 ) -> Result<RerunPlan, ApiError> {
-    let planner = read_history(asked, state, body.selection(state, asked.begun)?).await?;
+    plan_for(asked, state, body.selection(state, asked.begun)?).await
+}
+
+pub(super) async fn plan_for(
+    asked: &ApiCall,
+    state: &State,
+    selection: Selection,
+) -> Result<RerunPlan, ApiError> {
+    let planner = read_history(asked, state, selection).await?;
     Ok(compute(move || planner.finish()).await.expect("a plan only reads"))
 }
 

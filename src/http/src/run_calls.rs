@@ -1,6 +1,7 @@
 //! Calls for runs that exist: list, show, cancel and repeat them, and decide their approvals.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Path;
@@ -10,14 +11,17 @@ use axum::response::Response;
 use cronclave_core::node::request::Write;
 use cronclave_jobs::jobs::access::Credential;
 use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::workflow_run::{RepeatFrom, StepStatus, WorkflowRun};
+use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::jobs::workflow_run::{RepeatFrom, StepStatus};
 use cronclave_schedule::id::JobName;
 use cronclave_schedule::schedule::Zone;
-use cronclave_scheduler::dispatch::repeats::{self, RepeatError, Version};
+use cronclave_scheduler::dispatch::missing_work::{Terms, Work};
+use cronclave_scheduler::dispatch::repeats::Version;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::state::State;
-use cronclave_scheduler::state::command_result::{Applied, Reject};
+use cronclave_scheduler::state::command_result::{Applied, Fate, Reject};
 use cronclave_scheduler::state::run_command::RunCommand;
+use cronclave_scheduler::verdict::MissingPiece;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -26,10 +30,11 @@ use super::computing::compute;
 use super::error::{ApiError, rejected};
 use super::job_in_path::{find, named};
 use super::query::invalid;
+use super::run_options::for_rest;
 use super::run_records::{self, Run};
 use super::run_view::RunView;
 use super::waits;
-use super::{ApiCall, selection};
+use super::{ApiCall, missing_work, selection};
 
 /// Number of runs in a list by default.
 const RUNS_USUAL: usize = 20;
@@ -64,6 +69,8 @@ pub(super) struct RepeatBody {
     all: Option<bool>,
     /// `current` or `original`: the definition to use if the job has changed since the run.
     version: Option<String>,
+    /// Also work that was lost, and may have had its effect.
+    lost: Option<bool>,
 }
 
 /// The decision about an approval.
@@ -80,7 +87,7 @@ pub(super) struct ApprovalBody {
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Repeat")]
 pub(super) struct RepeatView {
-    /// The id of the run.
+    /// The id of the run. A job without steps gets a new one.
     id: String,
     /// The name of the job.
     job: String,
@@ -92,6 +99,10 @@ pub(super) struct RepeatView {
     steps: Vec<String>,
     /// The steps that keep their outcomes and results.
     kept: Vec<String>,
+    /// The first 20 pieces of work that run.
+    missing: Vec<MissingPiece>,
+    /// The same in words.
+    work: String,
     /// Whether nothing was changed.
     dry_run: bool,
 }
@@ -190,43 +201,48 @@ pub(super) async fn repeat(
     body: Body,
 ) -> Result<Response, ApiError> {
     let (name, id) = job_and_run(path)?;
-    let (from, version) = read::<RepeatBody>(&asked, body).await?.checked()?;
-    begin_round(&asked, (&name, &id), &from, version).await
+    let terms = read::<RepeatBody>(&asked, body).await?.checked()?;
+    begin_round(&asked, (&name, &id), &terms).await
 }
 
 /// Begins the next round of the run `id`, or with `?dry_run` only returns it.
 pub(super) async fn begin_round(
     asked: &ApiCall,
     (name, id): (&JobName, &str),
-    from: &RepeatFrom,
-    version: Option<Version>,
+    terms: &Terms,
 ) -> Result<Response, ApiError> {
     let dry_run = asked.params.flag("dry_run");
     for _ in 0..ATTEMPTS_MAX {
         // The state is read first, so that it is not newer than the record.
         let view = asked.view(ApiCall::deadline()).await?;
-        let steps = &find(&view.state, name)?.spec.rules().steps;
+        let job = find(&view.state, name)?;
+        let steps = &job.spec.rules().steps;
         let record = run_records::record(asked, name, id).await?;
-        if let (RepeatFrom::Step(step), Some(run)) = (from, &record.course.workflow) {
+        if let (RepeatFrom::Step(step), Some(run)) = (&terms.from, &record.course.workflow) {
             run.definition
                 .find(step)
                 .or_else(|_| steps.find(step))
                 .map_err(ApiError::BadRequest)?;
         }
-        let repeat =
-            repeats::plan(&view.state, &record, from, version).map_err(|error| {
-                match error == RepeatError::Changed {
-                    true => ApiError::Changed(error.to_string()),
-                    false => ApiError::Conflict(error.to_string()),
-                }
-            })?;
-        let answer = RepeatView::new(&record, &repeat.round, dry_run);
-        let write = Write::Run(Box::new(RunCommand::Repeat(repeat)));
-        let reject = match dry_run {
-            true => None,
-            false => refusal(&asked.write(ApiCall::deadline(), write).await?),
+        let mut work = missing_work::of_run(asked, (&view.state, job), &record, terms).await?;
+        let mut answer = RepeatView::new(job, &record, &work, dry_run);
+        let write = match work.rest.round.take() {
+            _ if dry_run => return Ok(asked.answer(StatusCode::OK, &answer)),
+            Some(repeat) => Write::Run(Box::new(RunCommand::Repeat(repeat))),
+            None => Write::RunAs(
+                name.clone(),
+                Arc::new(for_rest(asked, (&view.state, job), &record, work)),
+            ),
         };
-        match reject {
+        let applied = asked.write(ApiCall::deadline(), write).await?;
+        let claim = if let Applied::Claimed(all) = &applied { all.first().copied() } else { None };
+        if let Some(Ok(rows)) = claim {
+            answer.id = rows.first.to_string();
+            if rows.fate == Fate::Ends {
+                return Err(ApiError::Skipped(format!("see cronclave run show {}", rows.first)));
+            }
+        }
+        match claim.and_then(Result::err).or(refusal(&applied)) {
             None => return Ok(asked.answer(StatusCode::OK, &answer)),
             Some(Reject::Changed | Reject::StaleRevision(_)) => {}
             Some(reject) => return Err(rejected(name, reject)),
@@ -296,7 +312,7 @@ fn not_waiting(record: &Execution, name: &str) -> ApiError {
 }
 
 impl RepeatBody {
-    fn checked(self) -> Result<(RepeatFrom, Option<Version>), ApiError> {
+    fn checked(self) -> Result<Terms, ApiError> {
         let from = match (self.from.filter(|it| !it.trim().is_empty()), self.all == Some(true)) {
             (None, false) => RepeatFrom::Failures,
             (None, true) => RepeatFrom::Start,
@@ -309,22 +325,29 @@ impl RepeatBody {
             "original" => Some(Version::Original),
             other => return Err(invalid("version", other, "current or original")),
         };
-        Ok((from, version))
+        let mut terms = Terms::new(self.lost == Some(true));
+        (terms.from, terms.version) = (from, version);
+        Ok(terms)
     }
 }
 
 impl RepeatView {
-    fn new(record: &Execution, round: &WorkflowRun, dry_run: bool) -> Self {
+    fn new(job: &Job, record: &Execution, work: &Work, dry_run: bool) -> Self {
+        let round = work.rest.round.as_ref().map(|it| &it.round);
         let names = |is_pending: bool| {
-            let steps =
-                round.iter().filter(|it| (it.1.status == StepStatus::Pending) == is_pending);
+            let steps = round
+                .iter()
+                .flat_map(|it| it.iter())
+                .filter(|it| (it.1.status == StepStatus::Pending) == is_pending);
             steps.map(|(step, _)| step.name.clone()).collect()
         };
         Self {
             id: record.id.to_string(),
             job: record.job.to_string(),
-            round: round.round,
-            revision: round.revision.0,
+            round: round.map_or(1, |it| it.round),
+            revision: round.map_or(job.revision, |it| it.revision).0,
+            missing: MissingPiece::listed(work.pieces.clone()),
+            work: MissingPiece::describe(&work.pieces),
             steps: names(true),
             kept: names(false),
             dry_run,

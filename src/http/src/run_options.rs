@@ -1,20 +1,20 @@
 //! What a client gives to a run by hand: settings, parameters, a time and the id of the request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::HeaderMap;
 use cronclave_base::collections::string_map::StringMap;
-use cronclave_base::id::NodeName;
 use cronclave_core::node::request::RunOptions;
 use cronclave_formats::json;
 use cronclave_jobs::executors::{Executor, Quoted};
 use cronclave_jobs::jobs::access::Rank;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::execution::Execution;
 use cronclave_jobs::jobs::job::{Job, JobSpec};
 use cronclave_jobs::jobs::run_values::{Datum, Values};
 use cronclave_schedule::values;
+use cronclave_scheduler::dispatch::missing_work::{Terms, Work};
 use cronclave_scheduler::dispatch::run_times::meant_by;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::level::Level;
@@ -24,7 +24,7 @@ use serde_json::{Map, Value};
 
 use super::computing::compute;
 use super::error::ApiError;
-use super::{ApiCall, run_records};
+use super::{ApiCall, missing_work, run_records};
 
 /// The header with an id that a repeated request has too.
 pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
@@ -42,6 +42,7 @@ pub(super) struct RunBody {
 }
 
 /// The body and the headers of a call that runs a job.
+#[derive(Clone)]
 pub(super) struct Given {
     options: RunOptions,
     /// The part of the body that was not read. Clients of Dkron may send any body, so this is an
@@ -118,21 +119,42 @@ impl Given {
             let warning = (!std::mem::take(&mut options.id).is_empty()).then(|| text.to_owned());
             return Ok((options, warning));
         }
-        if let Some(earlier) = earlier {
-            keep_values(&mut options, &earlier, (state, job), asked);
-            if asked.params.flag("failed_nodes") {
-                let run = run_records::load(asked, &job.spec.name, &earlier.id.to_string()).await?;
-                options.nodes = failed_nodes(&run)?;
-                if !options.nodes.is_empty() && state.level() < Level::RERUNS {
-                    let text =
-                        "failed_nodes needs version 0.6.0 on all servers: finish the upgrade";
-                    return Err(ApiError::Conflict(text.to_owned()));
-                }
-            }
+        if let Some(earlier) = &earlier {
+            keep_values(&mut options, earlier, (state, job), asked);
         }
-        let warning = if options.time.is_empty() { left_undone(state, job) } else { None };
-        Ok((checked(options, job).await?, warning))
+        let mut options = checked(options, job).await?;
+        let mut warning = if options.time.is_empty() { left_undone(state, job) } else { None };
+        match &earlier {
+            _ if state.knows_request(job, &options.id, asked.begun) => {}
+            Some(earlier) if asked.params.flag("failed_nodes") => {
+                let terms = Terms::new(asked.params.flag("lost"));
+                let work = missing_work::of_run(asked, (state, job), earlier, &terms).await?;
+                missing_work::narrow(state, &mut options, work);
+            }
+            None if !options.time.is_empty()
+                && options.settings.is_none()
+                && !asked.params.flag("whole") =>
+            {
+                warning = missing_work::narrow_to_time(asked, (state, job), &mut options).await?;
+            }
+            Some(_) | None => {}
+        }
+        Ok((options, warning))
     }
+}
+
+/// Returns the options of a run that does the `work` which an `earlier` one has left.
+pub(super) fn for_rest(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    earlier: &Execution,
+    work: Work,
+) -> RunOptions {
+    let mut options = RunOptions::default();
+    options.settings.clone_from(&earlier.course.with);
+    keep_values(&mut options, earlier, (state, job), asked);
+    missing_work::narrow(state, &mut options, work);
+    options
 }
 
 /// Returns the warning for a run for the present moment, if earlier times of its job are undone.
@@ -175,29 +197,6 @@ pub(super) fn params(field: Option<Value>) -> Result<Values, ApiError> {
 fn names_values(body: &[u8]) -> bool {
     let text = String::from_utf8_lossy(body);
     ["\"params\"", "\"for\"", "params:", "for:"].iter().any(|field| text.contains(field))
-}
-
-/// Returns the nodes on which a run has not succeeded. It is empty if the whole run is to do.
-fn failed_nodes(run: &run_records::Run) -> Result<Vec<NodeName>, ApiError> {
-    let all =
-        || std::iter::once(&run.record).chain(&run.others).filter(|it| it.course.step.is_none());
-    let is_good = |it: &Execution| it.outcome == Outcome::Succeeded || it.is_spare();
-    if run.record.required_nodes().is_empty()
-        && !all().any(|it| is_good(it) || it.outcome.is_open())
-    {
-        return Ok(Vec::new());
-    }
-    let retries = all().filter(|it| it.is_retry() && (it.node.is_some() || it.outcome.is_open()));
-    let retried: BTreeSet<_> = retries.filter_map(|it| it.course.after).collect();
-    let failed =
-        all().filter(|it| !is_good(it) && !it.outcome.is_open() && !retried.contains(&it.id));
-    let failed = failed.filter(|it| it.outcome != Outcome::Skipped);
-    match Vec::from_iter(failed.filter_map(|it| Some(it.node.as_ref()?.name.clone()))) {
-        nodes if nodes.is_empty() => {
-            Err(ApiError::Conflict(format!("run {} has failed on no node", run.record.run())))
-        }
-        nodes => Ok(nodes),
-    }
 }
 
 /// Adds the parameters and the time of an `earlier` run, as far as `options` has none of its own.

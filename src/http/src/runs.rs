@@ -8,7 +8,7 @@ use axum::extract::rejection::PathRejection;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cronclave_core::node::io::Event;
-use cronclave_core::node::request::{Consistency, Reply, Request, RunOptions, Write};
+use cronclave_core::node::request::{Consistency, Reply, Request, RunOptions, View, Write};
 use cronclave_handle::event_feed::{Listener, RunCall};
 use cronclave_jobs::history::query::{Order, Select, Sort};
 use cronclave_jobs::jobs::execution::{Execution, Outcome};
@@ -17,7 +17,7 @@ use cronclave_net::url::escape;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::admission::AdmissionView;
 use cronclave_scheduler::state::State;
-use cronclave_scheduler::state::command_result::{Applied, Fate, Rows};
+use cronclave_scheduler::state::command_result::{Applied, Fate, Reject, Rows};
 use cronclave_scheduler::view::{ExecutionView, JobView};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -41,6 +41,9 @@ const X_RUN: &str = "x-cronclave-run";
 /// The header that says that an earlier request with the same key has created the run.
 const X_REPLAYED: &str = "x-cronclave-replayed";
 
+/// How often the missing work of a time is planned if other runs end meanwhile.
+const PLANS_MAX: usize = 4;
+
 /// The header that says that a new run cannot start yet.
 const X_WAITS: &str = "x-cronclave-waits";
 
@@ -62,13 +65,9 @@ pub(super) async fn run(
     let _open = patience.map(|_| asked.api.runs.begin(false)).transpose()?;
     // Subscribed before the run is claimed, so that its end is not missed.
     let mut listener = asked.api.config.feed.listen(None);
-    let until = ApiCall::deadline();
-    // Read before the run is claimed, because nothing may fail after that.
-    let view = asked.view(until).await?;
-    let job = find(&view.state, &name)?;
-    let (options, warning) = given.options(&asked, &view.state, job).await?;
-    let job = JobView::within(job, &view.state);
-    let rows = claim(&asked, until, &name, options).await?;
+    let (view, rows, warning) = plan_and_claim(&asked, &name, &given).await?;
+    let (job, until) =
+        (JobView::within(find(&view.state, &name)?, &view.state), ApiCall::deadline());
     let is_known = rows.is_some_and(|rows| rows.fate == Fate::Known);
     if let Some(Rows { first, .. }) = rows.filter(|_| !is_known) {
         let (begun, parent) = (asked.begun, asked.parent.clone());
@@ -108,6 +107,30 @@ pub(super) async fn run(
     Ok(([(header::LOCATION, location)], run, notes, waits, answer).into_response())
 }
 
+/// Starts a run. Returns the state before it, because no read may fail afterwards, and a warning.
+async fn plan_and_claim(
+    asked: &ApiCall,
+    name: &JobName,
+    given: &Given,
+) -> Result<(Arc<View>, Option<Rows>, Option<String>), ApiError> {
+    let mut left = PLANS_MAX;
+    loop {
+        let until = ApiCall::deadline();
+        let view = asked.view(until).await?;
+        let (mut options, warning) =
+            given.clone().options(asked, &view.state, find(&view.state, name)?).await?;
+        left -= 1;
+        // Any other day of the job outdates a plan, and scripts run many days at once.
+        if let Some(rest) = options.rest.as_mut().filter(|_| left == 0) {
+            Arc::make_mut(rest).read_at = None;
+        }
+        match claim(asked, until, name, options).await {
+            Err(ApiError::Changed(_)) if left > 0 => {}
+            rows => return Ok((view, rows?, warning)),
+        }
+    }
+}
+
 /// Returns whether all executions of a new run are known to be held back. `before` is the state
 /// before it was claimed.
 async fn waits(asked: &ApiCall, until: Instant, before: &State, rows: Rows) -> bool {
@@ -134,6 +157,7 @@ pub(super) async fn claim(
     let is_plain = options.params.is_empty()
         && options.time.is_empty()
         && options.id.is_empty()
+        && options.rest.is_none()
         && options.nodes.is_empty();
     let write = match (options.settings.clone(), options.is_forced) {
         _ if !is_plain || options.is_checked() => Write::RunAs(name_of, Arc::new(options)),
@@ -146,7 +170,12 @@ pub(super) async fn claim(
         return Ok(None);
     }
     let Applied::Claimed(claims) = applied else { return Err(refused(name, &applied)) };
-    claims.into_iter().next().transpose().map_err(|reject| rejected(name, reject))
+    claims.into_iter().next().transpose().map_err(|reject| match reject == Reject::Changed {
+        true => {
+            ApiError::Changed("the runs of the job have changed meanwhile: try again".to_owned())
+        }
+        false => rejected(name, reject),
+    })
 }
 
 /// Returns the reason why a run was skipped, which is saved with its execution.

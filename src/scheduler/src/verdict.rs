@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | `run` | the result of one run on each node, from its attempts | |
 //! | `account` | the verdict, and the work that is missing | |
+//! | `pieces` | that work by step, item, node and called run | report, plans, web UI |
 //! | `recorded` | all accounts, from the execution history | report, backfill, rerun |
 //! | `recent` | a few, in the replicated state | job status, joins, problems, notifications |
 //!
@@ -15,6 +16,7 @@
 //! - A time without a record is unknown.
 
 mod account;
+mod pieces;
 pub(crate) mod recent;
 pub(crate) mod recorded;
 mod run;
@@ -25,6 +27,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::account::{Account, Missing};
+pub use self::pieces::MissingPiece;
+pub(crate) use self::pieces::may_have_effect;
 pub use self::recent::Arrears;
 pub use self::recorded::Accounts;
 pub use self::run::decisive_execution;

@@ -37,6 +37,7 @@ use crate::state::command_result::Applied;
 use crate::state::parts::Part;
 use crate::state::run_command::RunCommand;
 use crate::time::Wall;
+use cronclave_scheduler::state::run_command::Rest;
 
 mod old_levels;
 mod transaction;
@@ -209,6 +210,10 @@ pub struct RunOptions {
     #[doc(hidden)]
     #[serde(default, rename = "nodes@2")]
     pub nodes: Vec<NodeName>,
+    /// The part of the work that is missing, if only that is asked for.
+    #[doc(hidden)]
+    #[serde(default, rename = "rest@2")]
+    pub rest: Option<Arc<Rest>>,
 }
 
 impl RunOptions {

@@ -11,28 +11,33 @@ use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 use chrono::{Datelike, Days, Months, NaiveDate};
 use cronclave_base::time::Wall;
-use cronclave_jobs::history::query::Page;
 use cronclave_jobs::jobs::backfill::{Backfill, BackfillOptions, BackfillStatus, Redo};
 use cronclave_jobs::jobs::job::{Concurrency, Job};
 use cronclave_schedule::id::{ExecutionId, Revision};
 use cronclave_schedule::schedule::Zone;
-use cronclave_scheduler::dispatch::backfills::{self, BackfillPlan, Earlier};
+use cronclave_scheduler::dispatch::backfills::{BackfillPlan, Earlier};
+use cronclave_scheduler::dispatch::missing_work::Past;
 use cronclave_scheduler::dispatch::{run_times, timing};
 use serde_json::json;
 
 use super::backfill_progress::Progress;
 use super::formatting::{counted, link, number, run_link};
-use super::{Frame, Look, aside, history, page};
+use super::{Frame, Look, aside, page};
 use crate::ApiCall;
 use crate::error::ApiError;
 use crate::job_in_path::{find, named};
+use crate::missing_work::read_period;
 use crate::query::{Params, invalid};
+use crate::run_view::local_text;
 
 /// Number of days of the period that the form suggests.
 const SUGGESTED_DAYS: u64 = 7;
 
 /// Maximum number of months in the calendar.
 const MONTHS_MAX: usize = 24;
+
+/// Maximum number of times whose work is described.
+const NOTES_MAX: usize = 20;
 
 /// What the history can know about a time, with the class of its mark and in words. A day shows the
 /// first one that any of its times has.
@@ -79,6 +84,8 @@ struct Calendar {
     /// The number of the period's times in each of the states that occur, with class and word.
     states: Vec<(String, &'static str, &'static str)>,
     has_unknown: bool,
+    /// The first times that have run before, each with its work, or why it is left out.
+    notes: Vec<String>,
 }
 
 struct Month {
@@ -150,21 +157,21 @@ impl Calendar {
         (look, job, zone): (&Look, &Job, &Zone),
         mut options: BackfillOptions,
         active: Option<&Backfill>,
-        history: &[Page],
+        past: &Past,
     ) -> Result<Self, String> {
         let (state, now) = (&look.view.state, look.now);
         // The job may have lost a parameter since the backfill began.
         options.params.retain(|name, _| job.spec.rules().params.get(name).is_ok());
-        let BackfillPlan { runs, all, .. } = backfills::plan(state, job, options, history, now)?;
+        let BackfillPlan { runs, all, notes, .. } = past.backfill(options.clone(), None, now)?;
         let to_run: BTreeSet<Wall> = match active {
             None => runs.times.iter().copied().collect(),
             Some(it) if it.status == BackfillStatus::Paused => {
-                let rest = backfills::plan_rest(state, job, it, history, now)?;
+                let rest = past.backfill(options, Some(it), now)?;
                 rest.runs.times.iter().copied().collect()
             }
             Some(it) => it.remaining().iter().copied().collect(),
         };
-        let rows = history.iter().flat_map(|page| &page.rows).chain(state.open_of(job));
+        let rows = past.pages.iter().flat_map(|page| &page.rows).chain(state.open_of(job));
         let last: BTreeMap<Wall, ExecutionId> =
             rows.filter(|row| row.course.step.is_none()).map(|row| (row.time(), row.id)).collect();
         let mut days: BTreeMap<NaiveDate, Vec<(Wall, Earlier)>> = BTreeMap::new();
@@ -192,12 +199,17 @@ impl Calendar {
             let blanks = first.weekday().num_days_from_monday();
             Month { first, blanks, days: dates.map(|date| (date.day(), day(date))).collect() }
         });
+        let note = |(time, text): (&Wall, &String)| {
+            let action = if to_run.contains(time) { "runs" } else { "is left out" };
+            format!("{} {action}: {text}", local_text(*time, zone))
+        };
         Ok(Self {
             months: months.collect(),
             has_more: firsts.next().is_some(),
             count: to_run.len(),
             runs: counted(to_run.len() as u64, "run"),
             states: states(&all),
+            notes: notes.iter().take(NOTES_MAX).map(note).collect(),
             has_unknown: all.iter().any(|it| it.1 == Earlier::Unknown && to_run.contains(&it.0)),
         })
     }
@@ -227,13 +239,15 @@ pub(super) async fn show(
         Some(active) => Ok(active.plan.options.clone()),
         None => form.options(&zone, look.now),
     };
-    let history = match &options {
-        Ok(options) => history::scheduled(&asked, &name, options.from, options.to).await,
-        Err(_) => Ok(Vec::new()),
+    let past = match &options {
+        Ok(it) => {
+            read_period(&asked, &look.view.state, &job, it).await.map_err(|it| it.to_string())
+        }
+        Err(why) => Err(why.clone()),
     };
     aside(move || {
         let calendar = options.and_then(|options| {
-            Calendar::of((&look, &job, &zone), options, active.as_deref(), &history?)
+            Calendar::of((&look, &job, &zone), options, active.as_deref(), &past?)
         });
         page(&Shown {
             frame: look.frame(

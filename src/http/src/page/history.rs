@@ -68,35 +68,6 @@ pub(super) async fn newest_until(
     newest(asked, job, PAGE_ROWS_MAX).await
 }
 
-/// Returns the records of a job for the scheduled times from `from` to `to`, without the progress
-/// of steps.
-///
-/// # Errors
-/// If not all of them can be read: a plan from a part of them would be wrong.
-pub(super) async fn scheduled(
-    asked: &ApiCall,
-    job: &JobName,
-    from: Wall,
-    to: Wall,
-) -> Result<Vec<Page>, String> {
-    let (mut pages, mut after) = (Vec::new(), None);
-    while asked.api.now().saturating_since(asked.begun) <= ANSWER_TIMEOUT {
-        let (select, consistency) = (Select::Scheduled { from, to, after }, Consistency::Stale);
-        let request = Request::Executions { job: job.clone(), select, consistency };
-        let reply = asked.ask(ApiCall::deadline(), request).await.map_err(|it| it.to_string())?;
-        let Reply::Executions(mut page) = reply else { return Err(mismatch(&reply).to_string()) };
-        for row in &mut page.rows {
-            Arc::make_mut(row).course.workflow = None;
-        }
-        after = page.scan.next;
-        pages.push(*page);
-        if after.is_none() {
-            return Ok(pages);
-        }
-    }
-    Err("the history of the job takes too long to read: use cronclave job backfill".to_owned())
-}
-
 /// Reads executions of the caller's teams. Those of other teams take no places in the pages.
 async fn of_teams(asked: &ApiCall, select: Select) -> Page {
     let prefixes = asked.caller.role.teams.iter().flat_map(|team| &team.prefixes);

@@ -7,7 +7,9 @@ use axum::response::Response;
 use cronclave_jobs::jobs::execution::Outcome;
 use cronclave_jobs::jobs::options::steps::Step;
 use cronclave_jobs::jobs::workflow_run::{RepeatFrom, StepProgress, StepStatus};
+use cronclave_scheduler::dispatch::missing_work::Terms;
 use cronclave_scheduler::dispatch::repeats::{self, RepeatError, Version};
+use cronclave_scheduler::verdict::MissingPiece;
 use serde_json::{Map, Value};
 
 use super::formatting::{Run, address, counted, number};
@@ -15,6 +17,8 @@ use super::step_graph::{self, Graph, Label, Mark};
 use super::{Frame, page, run};
 use crate::ApiCall;
 use crate::error::ApiError;
+use crate::job_in_path::find;
+use crate::missing_work::read_time;
 use crate::query::invalid;
 
 /// The values of the parameter `version`, with their titles.
@@ -35,6 +39,8 @@ struct Repeat {
     /// The steps that run again, in their order, each with a note about its elements.
     again: Vec<(String, String)>,
     count: String,
+    /// The lost work among those steps. The button is the user's consent.
+    lost: String,
     /// The body of the call, or why there can be none.
     body: Result<String, String>,
 }
@@ -53,8 +59,8 @@ fn elements(progress: &StepProgress) -> Option<String> {
 }
 
 /// Returns the body of the call that starts a repeat.
-fn body(from: &RepeatFrom, version: &str) -> String {
-    let mut body = Map::new();
+fn body(from: &RepeatFrom, version: &str, has_lost: bool) -> String {
+    let mut body = Map::from_iter(has_lost.then(|| ("lost".to_owned(), true.into())));
     if let RepeatFrom::Step(name) = from {
         body.insert("from".to_owned(), name.as_str().into());
     }
@@ -110,7 +116,12 @@ pub(super) async fn show(
     ];
     let is_changed = repeats::plan(state, &record, &from, None).err() == Some(RepeatError::Changed);
     let versions = VERSIONS.iter().filter(|_| is_changed);
-    let plan = repeats::plan(state, &record, &from, version);
+    let past = read_time(&asked, state, find(state, &record.job)?, record.time()).await?;
+    let mut terms = Terms::new(false);
+    (terms.from, terms.version) = (from.clone(), version);
+    let work = past.of_run(&record, &terms);
+    let lost = work.as_ref().map(|it| MissingPiece::describe(&it.lost)).unwrap_or_default();
+    let plan = work.and_then(|it| it.rest.round.ok_or(RepeatError::Active));
     let shown = plan.as_ref().map_or(last, |plan| &plan.round);
     let labels = shown.iter().map(|it| label(it, plan.is_ok(), link(&it.0.name, "", word)));
     let steps = step_graph::order(shown.definition.all()).into_iter();
@@ -125,7 +136,11 @@ pub(super) async fn show(
         graph: Graph::new(shown.definition.all(), labels),
         count: counted(again.len() as u64, "step"),
         again,
-        body: plan.as_ref().map(|_| body(&from, word)).map_err(ToString::to_string),
+        body: plan
+            .as_ref()
+            .map(|_| body(&from, word, !lost.is_empty()))
+            .map_err(ToString::to_string),
+        lost,
         run,
     })
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ExecutionId, JobName, Revision};
-use crate::jobs::rerun::{PlannedRun, RerunPart};
+use crate::id::{ExecutionId, JobName, LogIndex, Revision};
+use crate::jobs::rerun::{PlannedRun, PlannedRuns, RerunPart};
 use crate::jobs::run_values::Values;
 use crate::time::Wall;
 
@@ -74,6 +74,12 @@ pub struct BackfillOptions {
     pub has_children: bool,
     /// The values of the job's parameters.
     pub params: Values,
+    /// Whether work runs again that was lost, and may have had its effect.
+    #[serde(default, rename = "includes_lost@2")]
+    pub includes_lost: bool,
+    /// Whether a time that has failed runs as a whole, with the steps and nodes that are done.
+    #[serde(default, rename = "is_whole@2")]
+    pub is_whole: bool,
 }
 
 /// The scheduled times that a backfill runs, by one definition of its job.
@@ -88,11 +94,27 @@ pub struct BackfillTimes {
     pub options: BackfillOptions,
     /// The times, in the order in which they run.
     pub times: Arc<Vec<Wall>>,
+    /// The runs of those times that keep some of their earlier work.
+    #[doc(hidden)]
+    #[serde(default, rename = "rests@2")]
+    pub rests: Arc<PlannedRuns>,
+    /// The last log entry before the history was read, unless newer results do not matter.
+    #[doc(hidden)]
+    #[serde(default, rename = "read_at@2")]
+    pub read_at: Option<LogIndex>,
 }
 
-constructor! { BackfillTimes {
-    job: JobName, revision: Revision, options: BackfillOptions, times: Arc<Vec<Wall>>
-} }
+impl BackfillTimes {
+    #[doc(hidden)]
+    pub fn new(
+        job: JobName,
+        revision: Revision,
+        options: BackfillOptions,
+        times: Arc<Vec<Wall>>,
+    ) -> Self {
+        Self { job, revision, options, times, rests: Arc::default(), read_at: None }
+    }
+}
 
 /// State or result of a backfill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,6 +199,10 @@ pub struct Backfill {
     #[doc(hidden)]
     #[serde(default, rename = "rerun@2")]
     pub rerun: Option<RerunPart>,
+    /// The remaining times for which another run has done work since the plan.
+    #[doc(hidden)]
+    #[serde(default, rename = "overtaken@2")]
+    pub overtaken: BTreeSet<Wall>,
 }
 
 /// The runs of child jobs for one time of a backfill.
@@ -218,6 +244,7 @@ impl Backfill {
             children_succeeded: 0,
             children_failed: 0,
             rerun: None,
+            overtaken: BTreeSet::new(),
         }
     }
 
@@ -253,6 +280,13 @@ impl Backfill {
     /// Returns the runs of child jobs for which it waits.
     pub fn child_runs(&self) -> impl Iterator<Item = ExecutionId> {
         self.followed.values().flat_map(|it| it.active.iter().copied())
+    }
+
+    /// Returns whether a time has not had its turn.
+    pub fn has_remaining(&self, time: Wall) -> bool {
+        let is_reversed = self.plan.options.is_newest_first;
+        let order = |it: &Wall| if is_reversed { time.cmp(it) } else { it.cmp(&time) };
+        self.remaining().binary_search_by(order).is_ok()
     }
 
     /// Returns the rerun of which it is a part.
@@ -295,7 +329,7 @@ impl Backfill {
             None => self.reason.clear(),
         }
         (self.status, self.ended_at) = (status, Some(now));
-        (self.plan.times, self.position) = (Arc::default(), 0);
+        (self.plan.times, self.plan.rests, self.overtaken, self.position) = Default::default();
     }
 
     /// Counts a time whose runs have all ended.

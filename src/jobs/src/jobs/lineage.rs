@@ -32,6 +32,10 @@ pub struct Lineage {
     #[doc(hidden)]
     #[serde(default, rename = "is_variant@2")]
     pub is_variant: bool,
+    /// The jobs that have done work for its time before, and so do not follow it.
+    #[doc(hidden)]
+    #[serde(default, rename = "spared@2")]
+    pub spared: Vec<JobName>,
 }
 
 /// Why a run exists.
@@ -65,7 +69,7 @@ impl Lineage {
     /// Returns a copy with other origins.
     #[doc(hidden)]
     pub fn with_origins(&self, origins: Origins) -> Self {
-        Self { origins, also_for: self.also_for.clone(), ..*self }
+        Self { origins, also_for: self.also_for.clone(), spared: self.spared.clone(), ..*self }
     }
 
     /// Returns the lineage of a run of a first job.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ExecutionId, NodeName};
+use crate::id::{ExecutionId, JobName, NodeName};
 use crate::jobs::options::Expect;
 use crate::jobs::outcome::Outcome;
 use crate::jobs::run_values::{Datum, Values, len_of};
@@ -49,6 +49,14 @@ pub struct RunRequest {
     #[doc(hidden)]
     #[serde(default, rename = "caller@2")]
     pub caller: Option<Arc<Caller>>,
+    /// The jobs after this one that have done work for its time, and so do not follow it.
+    #[doc(hidden)]
+    #[serde(default, rename = "spared@2")]
+    pub spared: Vec<JobName>,
+    /// Whether its client has not agreed to run lost work again. Called jobs need to know that.
+    #[doc(hidden)]
+    #[serde(default, rename = "spares_lost@2")]
+    pub spares_lost: bool,
 }
 
 /// The step that has started a run of another job, and waits for it.

@@ -1,16 +1,22 @@
 //! Finds the scheduled times that a backfill runs: [`plan`].
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::missing_work::Past;
+use super::reruns::LEN_MAX;
 use super::timing::{Schedules, parse_in};
+use crate::codec::encode;
 use crate::history::query::Page;
 use crate::jobs::backfill::{
     AT_ONCE_MAX, Backfill, BackfillOptions, BackfillTimes, Redo, TIMES_MAX,
 };
 use crate::jobs::job::{Concurrency, Job};
+use crate::jobs::run_values::Values;
 use crate::state::State;
+use crate::state::level::Level;
 use crate::time::{TICK, Wall};
-use crate::verdict::{Account, Accounts, Verdict};
+use crate::verdict::{Account, Accounts, MissingPiece, Verdict};
 
 /// What the history knows about a scheduled time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,6 +76,9 @@ pub struct BackfillPlan {
     pub runs: BackfillTimes,
     /// All scheduled times of the period, oldest first.
     pub all: Vec<(Wall, Earlier)>,
+    /// The work of the times that have run before, or why they are left out.
+    #[doc(hidden)]
+    pub notes: BTreeMap<Wall, String>,
 }
 
 /// Returns the plan for a backfill of `job`. `history` has the pages of
@@ -80,40 +89,13 @@ pub struct BackfillPlan {
 pub fn plan(
     state: &State,
     job: &Job,
-    mut options: BackfillOptions,
+    options: BackfillOptions,
     history: &[Page],
     now: Wall,
 ) -> Result<BackfillPlan, String> {
-    check(state, job, &options)?;
-    if options.is_newest_first && job.spec.rules().depends_on_past {
-        return Err("the job has depends_on_past: run the oldest time first".to_owned());
-    }
-    options.params = job.spec.rules().params.of_run(&options.params)?;
-    options.at_once = options.at_once.max(1);
-    // Later times, and late ones, are the schedule's own work.
-    options.to = options.to.min(now);
-    let is_own = |time: Wall| {
-        job.next.is_some_and(|next| time >= next && time > job.cursor)
-            || job.late.spans.iter().any(|span| (span.first..=span.last).contains(&time))
-    };
-    let accounts = Accounts::of(history, state.open_of(job), options.params.clone());
-    let mut schedules = Schedules::default();
-    let next = schedules.unbounded(state, job).ok_or("the job has no schedule")?;
-    let times = std::iter::successors(next(options.from - TICK), |time| next(*time));
-    let earlier =
-        |time| if is_own(time) { Earlier::Active } else { Earlier::of(&accounts.at(time)) };
-    let times = times.take_while(|time| *time <= options.to).take(TIMES_MAX + 1);
-    let all: Vec<(Wall, Earlier)> = times.map(|time| (time, earlier(time))).collect();
-    if all.len() > TIMES_MAX {
-        return Err(format!("the period has more than {TIMES_MAX} scheduled times: split it"));
-    }
-    let mut times: Vec<Wall> =
-        all.iter().filter(|(_, it)| it.runs(options.redo)).map(|it| it.0).collect();
-    if options.is_newest_first {
-        times.reverse();
-    }
-    let (name, times) = (job.spec.name.clone(), Arc::new(times));
-    Ok(BackfillPlan { runs: BackfillTimes::new(name, job.revision, options, times), all })
+    let mut past = Past::new(state, job, (options.from, options.to));
+    past.pages = history.to_vec();
+    past.backfill(options, None, now)
 }
 
 /// Returns the plan for the rest of a paused backfill, by the present definition of its job.
@@ -127,17 +109,110 @@ pub fn plan_rest(
     history: &[Page],
     now: Wall,
 ) -> Result<BackfillPlan, String> {
-    let whole = &backfill.plan.options;
-    let mut options = whole.clone();
-    options.params.retain(|name, _| job.spec.rules().params.get(name).is_ok());
-    let mut rest = plan(state, job, options, history, now)?;
-    let is_left = |time: &Wall| match whole.is_newest_first {
-        true => backfill.reached.is_none_or(|reached| *time < reached),
-        false => backfill.reached.is_none_or(|reached| *time > reached),
-    };
-    Arc::make_mut(&mut rest.runs.times).retain(is_left);
-    rest.all.retain(|(time, _)| is_left(time));
-    Ok(rest)
+    let options = backfill.plan.options.clone();
+    let mut past = Past::new(state, job, (options.from, options.to));
+    past.pages = history.to_vec();
+    past.backfill(options, Some(backfill), now)
+}
+
+impl Past {
+    /// Returns the plan for a new backfill, or for the rest of one that has `begun`.
+    ///
+    /// # Errors
+    /// As [`plan`].
+    pub fn backfill(
+        &self,
+        mut options: BackfillOptions,
+        begun: Option<&Backfill>,
+        now: Wall,
+    ) -> Result<BackfillPlan, String> {
+        let (state, job, declared) = (&self.state, &self.job, &self.job.spec.rules().params);
+        check(state, job, &options)?;
+        options.params.retain(|name, _| begun.is_none() || declared.get(name).is_ok());
+        options.params = declared.of_run(&options.params)?;
+        // Later times, and late ones, are the schedule's own work.
+        (options.at_once, options.to) = (options.at_once.max(1), options.to.min(now));
+        let is_own = |time| {
+            job.next.is_some_and(|next| time >= next && time > job.cursor) || self.is_late(time)
+        };
+        let accounts = self.accounts(options.params.clone());
+        let mut schedules = Schedules::default();
+        let next = schedules.unbounded(state, job).ok_or("the job has no schedule")?;
+        let times = std::iter::successors(next(options.from - TICK), |time| next(*time));
+        let earlier =
+            |time| if is_own(time) { Earlier::Active } else { Earlier::of(&accounts.at(time)) };
+        let times = times.take_while(|time| *time <= options.to).take(TIMES_MAX + 1);
+        let mut all: Vec<(Wall, Earlier)> = times.map(|time| (time, earlier(time))).collect();
+        if all.len() > TIMES_MAX {
+            return Err(format!("the period has more than {TIMES_MAX} scheduled times: split it"));
+        }
+        if let Some(reached) = begun.and_then(|it| it.reached) {
+            all.retain(
+                |(time, _)| if options.is_newest_first { *time < reached } else { *time > reached },
+            );
+        }
+        let mut times =
+            Vec::from_iter(all.iter().filter(|it| it.1.runs(options.redo)).map(|it| it.0));
+        if options.is_newest_first {
+            times.reverse();
+        }
+        let runs =
+            BackfillTimes::new(job.spec.name.clone(), job.revision, options, Arc::new(times));
+        let mut plan = BackfillPlan { runs, all, notes: BTreeMap::new() };
+        self.keep_finished_work(&mut plan, &accounts);
+        plan.runs
+            .times
+            .iter()
+            .take(1)
+            .try_for_each(|it| self.check_order(*it))
+            .map_err(|it| it.to_string())?;
+        Ok(plan)
+    }
+
+    /// Narrows the runs of a plan to their missing work.
+    fn keep_finished_work(
+        &self,
+        BackfillPlan { runs, all, notes }: &mut BackfillPlan,
+        accounts: &Accounts,
+    ) {
+        let (options, can_keep) = (&mut runs.options, self.state.level() >= Level::MISSING_WORK);
+        if options.is_whole || options.redo == Redo::All || !can_keep {
+            // Older servers would not store these.
+            (options.is_whole, options.includes_lost) =
+                (options.is_whole && can_keep, options.includes_lost && can_keep);
+            let failed = all.iter().filter(|it| it.1 == Earlier::Failed && it.1.runs(options.redo));
+            return notes.extend(
+                failed.map(|it| (it.0, "the whole run, with what has succeeded".to_owned())),
+            );
+        }
+        let (mut given, defaults) =
+            (options.params.clone(), self.job.spec.rules().params.with_defaults(Values::new()));
+        given.retain(|name, it| defaults.get(name) != Some(it));
+        let (rests, mut len) = (Arc::make_mut(&mut runs.rests), 0);
+        let mut narrow = |time| -> Result<Option<String>, String> {
+            let work = self.of_records(&accounts.with_records(time, &given), options.includes_lost);
+            let work = work
+                .map_err(|it| it.to_string())?
+                .ok_or("it has succeeded with these parameters")?;
+            if !work.keeps_work() && work.spared().is_empty() {
+                return Ok(None);
+            }
+            let (note, run) = (MissingPiece::describe(&work.pieces), work.planned());
+            len += encode(&run).len();
+            if len > LEN_MAX {
+                return Err("the plan is too large: start another backfill afterwards".to_owned());
+            }
+            rests.insert(time, Arc::new(run));
+            Ok(Some(note))
+        };
+        Arc::make_mut(&mut runs.times).retain(|time| {
+            let note = if accounts.runs_for(*time).is_empty() { Ok(None) } else { narrow(*time) };
+            let does_run = note.is_ok();
+            notes.extend(note.unwrap_or_else(Some).map(|note| (*time, note)));
+            does_run
+        });
+        runs.read_at = self.state.applied();
+    }
 }
 
 fn check(state: &State, job: &Job, options: &BackfillOptions) -> Result<(), String> {
@@ -149,6 +224,8 @@ fn check(state: &State, job: &Job, options: &BackfillOptions) -> Result<(), Stri
             .to_owned()
     } else if job.spec.ephemeral {
         "the job is ephemeral, so its first success would delete it".to_owned()
+    } else if options.is_newest_first && job.spec.rules().depends_on_past {
+        "the job has depends_on_past: run the oldest time first".to_owned()
     } else if options.from > options.to {
         "the period ends before it begins".to_owned()
     } else if options.at_once > AT_ONCE_MAX {

@@ -16,6 +16,8 @@ pub mod forecast;
 pub mod launch;
 pub mod leader;
 pub mod message;
+#[doc(hidden)]
+pub mod missing_work;
 pub mod moved_runs;
 mod outbox;
 pub mod output;

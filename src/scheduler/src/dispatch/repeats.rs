@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::jobs::execution::Execution;
+use crate::jobs::execution::{Execution, Trigger};
 use crate::jobs::run_values::Values;
 use crate::jobs::workflow_run::{RepeatFrom, WorkflowRun};
 use crate::state::State;
@@ -79,6 +79,12 @@ pub fn plan(
         Arc::new(run.repeated(next, from).map_err(|it| RepeatError::Impossible(it.into()))?);
     let mut record = Execution { output: Arc::from(""), ..record.clone() };
     record.course.workflow = None;
+    // The terms of the last round do not hold for this one.
+    if let Some(request) = record.course.request.as_mut().map(Arc::make_mut) {
+        (request.spared, request.spares_lost) = Default::default();
+        request.is_without_children &= record.trigger == Trigger::Manual;
+    }
+    record.course.lineage.iter_mut().for_each(|it| Arc::make_mut(it).spared.clear());
     let read_at = state.applied().unwrap_or_default();
     let mark = if let RepeatFrom::Done(it) = from { Some(Box::new(it.clone())) } else { None };
     Ok(Repeat { record: Arc::new(record), round, revision: job.revision, read_at, mark })

@@ -1,13 +1,13 @@
 //! Finds the work that is missing in a period, and plans its runs: [`Planner`].
 //!
 //! A rerun has no rules of its own. The [report](super::report) says which times are not done,
-//! [`repeats`](super::repeats) which steps run again, and a backfill for each job runs them.
+//! [`missing_work`](super::missing_work) what they lack, and a backfill for each job runs them.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `times` | what was read of the scheduled times of jobs |
 //! | `parents` | which times of its parents a child follows |
-//! | `work` | the nodes, steps and values of the run for one time |
+//! | `entry` | the lines of one time |
 //! | `plan` | the runs of all jobs, parents first |
 //! | [`result`] | the plan, as the API returns it |
 //! | [`marks`] | commands that mark work as done |
@@ -15,19 +15,20 @@
 //! **Invariants**
 //! - A plan has no work that has succeeded, is active, or whose result is unknown.
 
+mod entry;
 pub mod marks;
 mod parents;
 mod plan;
 pub mod result;
 mod times;
-mod work;
 
 use std::collections::BTreeSet;
 
 use self::parents::Matching;
+pub(super) use self::plan::LEN_MAX;
 use self::result::RerunPlan;
 pub use self::times::Selection;
-use self::times::Times;
+use self::times::{BAD, Times};
 use super::report::{Options, PERIOD_MAX, ReportError, Reporter};
 use crate::history::query::{Page, Select};
 use crate::id::JobName;
@@ -38,8 +39,6 @@ use crate::state::State;
 use crate::state::run_command::MarkDone;
 use crate::time::Wall;
 use crate::verdict::Verdict;
-
-const BAD: [Verdict; 4] = [Verdict::Failed, Verdict::Lost, Verdict::Missed, Verdict::Cancelled];
 
 /// The reports that a planner reads, in their order. Each lists only what the plan needs.
 #[derive(Clone, Copy, Debug)]

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
 use crate::collections::string_map::StringMap;
@@ -13,6 +12,7 @@ use crate::jobs::execution::{Target, Trigger};
 use crate::jobs::late_times::Span;
 use crate::jobs::run_details::RunRequest;
 use crate::state::level::Level;
+use crate::state::run_command::Rest;
 use crate::time::Wall;
 
 /// The decision about one scheduled time of a job, or about several in a row. Manual runs are
@@ -104,12 +104,25 @@ pub struct Asked {
     pub id: String,
     /// Whether the request has come by the job's hook, whose rate is limited.
     pub is_hook: bool,
+    /// The part of the work that is missing, if only that is asked for.
+    #[doc(hidden)]
+    #[serde(default, rename = "rest@2")]
+    pub rest: Option<Arc<Rest>>,
 }
 
-constructor! { Asked {
-    targets: Vec<Target>, is_forced: bool, settings: Option<Arc<StringMap>>,
-    request: Arc<RunRequest>, id: String, is_hook: bool
-} }
+impl Asked {
+    #[doc(hidden)]
+    pub fn new(
+        targets: Vec<Target>,
+        is_forced: bool,
+        settings: Option<Arc<StringMap>>,
+        request: Arc<RunRequest>,
+        id: String,
+        is_hook: bool,
+    ) -> Self {
+        Self { targets, is_forced, settings, request, id, is_hook, rest: None }
+    }
+}
 
 impl Plan {
     /// Returns the level that a cluster must have before this can be decided.

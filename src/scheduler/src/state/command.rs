@@ -380,6 +380,8 @@ pub enum LinkDecision {
     Wait,
     /// The step succeeds with these results.
     Succeed(Values),
+    /// The step starts a run with these parameters, on the nodes that lack a success.
+    CallOn(Values, Vec<NodeName>),
 }
 
 impl Placement {

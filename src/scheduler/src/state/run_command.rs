@@ -98,6 +98,19 @@ pub struct Repeat {
     pub(crate) mark: Option<Box<DoneMark>>,
 }
 
+/// The run that does the missing work of one time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct Rest {
+    /// Its time, its values and its nodes.
+    pub request: RunRequest,
+    /// The next round of a workflow, in place of a new run.
+    pub round: Option<Repeat>,
+    /// The last log entry before the history was read, unless newer results do not matter.
+    pub read_at: Option<LogIndex>,
+}
+
 /// A change of a backfill that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

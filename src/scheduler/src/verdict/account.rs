@@ -86,6 +86,13 @@ impl Account {
         let placed = self.whole_runs().find(|run| run.nodes.iter().all(|it| it.node.is_some()));
         let nodes: BTreeSet<_> =
             placed.into_iter().flat_map(|run| undone(run, &done)).map(|it| &it.node).collect();
+        let meant = self.regular().into_iter().flat_map(|run| &run.only);
+        let meant = meant.filter(|it| nodes.is_empty() && !done.contains_key(it));
+        let meant =
+            Vec::from_iter(meant.map(|it| Missing { node: Some(it.clone()), is_lost: false }));
+        if !meant.is_empty() {
+            return meant;
+        }
         if nodes.is_empty() {
             return vec![Missing { node: None, is_lost: !lost.is_empty() }];
         }
@@ -100,9 +107,18 @@ impl Account {
         self.counted().filter(|run| run.has_run).map(|run| run.id).max()
     }
 
-    /// Returns whether the history may have deleted the results of some nodes.
-    pub(crate) fn may_lack_nodes(&self) -> bool {
-        self.counted().any(|run| run.is_incomplete)
+    /// Returns whether a node has done its work, or the history may have deleted such a success.
+    pub(crate) fn has_work_to_keep(&self) -> bool {
+        self.counted().any(|run| {
+            (run.has_run && run.is_incomplete)
+                || !run.only.is_empty()
+                || run.done_nodes().next().is_some()
+        })
+    }
+
+    /// Returns whether the time has runs, and all of them count.
+    pub(crate) fn is_uniform(&self) -> bool {
+        !self.runs.is_empty() && self.runs.iter().all(|it| self.difference(it).is_none())
     }
 
     /// Returns whether a run that counts has begun, and has not succeeded.
@@ -140,7 +156,7 @@ impl Account {
     }
 
     fn whole_runs(&self) -> impl Iterator<Item = &RunResults> {
-        self.counted().filter(|run| run.only.is_empty())
+        self.counted().filter(|run| run.only.is_empty() || run.is_regular)
     }
 
     /// Returns the nodes on which later runs have succeeded, each with such a run.

@@ -23,6 +23,21 @@ pub(crate) struct RecordedRun {
     pub(crate) delay: Option<Duration>,
 }
 
+/// An account with the records of its runs, sorted by id.
+#[derive(Debug)]
+pub(crate) struct TimeRecords {
+    pub(crate) account: Account,
+    pub(crate) records: Vec<Arc<Execution>>,
+}
+
+impl TimeRecords {
+    /// Returns the first record of the [last run](Account::last_run).
+    pub(crate) fn last_run(&self) -> Option<&Execution> {
+        let id = self.account.last_run()?;
+        self.records.iter().map(|it| &**it).find(|it| it.id == id)
+    }
+}
+
 /// The runs of one job, by the scheduled times that they are for.
 #[derive(Debug)]
 pub struct Accounts {
@@ -107,6 +122,42 @@ impl Accounts {
             account.add(RunResults { is_regular: run.is_regular_for(time), ..run.results.clone() });
         }
         account
+    }
+
+    /// Returns the account of one run, with the later runs for its time. The runs that other steps
+    /// have called do other work than a called one. `None` if the run has no record.
+    pub(crate) fn since<'a>(
+        run: ExecutionId,
+        pages: &'a [Page],
+        open: impl Iterator<Item = &'a Arc<Execution>>,
+    ) -> Option<TimeRecords> {
+        let all = pages.iter().flat_map(|page| &page.rows).chain(open);
+        let all = all.filter(|it| it.course.step.is_none() && it.group >= run);
+        let all: BTreeMap<_, _> = all.map(|it| ((it.group, it.id), Arc::clone(it))).collect();
+        let first = Arc::clone(all.values().next().filter(|it| it.group == run)?);
+        let follows =
+            |it: &Execution| it.concerns_schedule() && first.caller().and(it.caller()).is_none();
+        let all = Vec::from_iter(all.into_values().filter(|it| it.group == run || follows(it)));
+        let scan = pages.iter().fold(Scan::default(), |all, page| all.and(page.scan));
+        let mut accounts = Self::new(&BTreeMap::new(), scan, Values::new());
+        for records in all.chunk_by(|one, other| one.group == other.group) {
+            accounts.add(records.to_vec(), records[0].group == run);
+        }
+        Some(accounts.with_records(first.time(), &Values::new()))
+    }
+
+    /// Returns the account of a time with its records. Other values in `given` than those of the
+    /// regular run ask for other work, which has an account of its own.
+    pub(crate) fn with_records(&self, time: Wall, given: &Values) -> TimeRecords {
+        let mut account = self.at(time);
+        if given.iter().any(|(name, it)| account.params.get(name).is_some_and(|own| own != it)) {
+            account.params.clone_from(&self.params);
+            account.runs.iter_mut().for_each(|run| run.is_regular = false);
+        }
+        // The last round of a run is its stored record.
+        let records = self.runs_for(time).into_iter().flat_map(|run| &run.records);
+        let records: BTreeMap<_, _> = records.map(|it| (it.id, Arc::clone(it))).collect();
+        TimeRecords { account, records: records.into_values().collect() }
     }
 
     /// Returns the account of a time that has no regular run, if a backfill has run it.

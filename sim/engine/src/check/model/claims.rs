@@ -22,7 +22,8 @@ impl Model {
             // The checker `steps` judges requests whose id is known.
             if let Some(Applied::Claimed(claims)) = &self.actual.answer
                 && let [answer] = claims[..]
-                && answer.map_or(asked.is_hook, |rows| rows.fate == Fate::Known)
+                && answer
+                    .map_or(asked.is_hook || asked.rest.is_some(), |rows| rows.fate == Fate::Known)
             {
                 return answer.is_ok();
             }

@@ -32,6 +32,7 @@ use cronclave_core::state::limits::OPEN_PER_JOB_MAX;
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
 use cronclave_scheduler::state::key_ring::KeyStep;
+use cronclave_scheduler::state::run_command::Rest;
 use cronclave_scheduler::state::run_command::{MarkDone, Rerun};
 use cronclave_scheduler::state::trust::{Enrolment, Proof, TokenId, TrustChange, TrustRefusal};
 
@@ -580,6 +581,9 @@ impl<'a> Promise<'a> {
                 locked.map(|it| &it.scope).find(|it| stops_part_of(self.state, it, &job.spec));
         }
         let is_skipped = !asked.is_forced && (self.is_paused() || is_forbidden);
+        if asked.rest.as_ref().is_some_and(|rest| self.continues(rest)) {
+            return;
+        }
         // Quotas and the limit of open executions also hold for a forced run.
         let quotas = self.state.teams().of_job(name).map(|it| it.1.quotas).unwrap_or_default();
         let most_open = self.state.open_count() + self.state.nodes().count();
@@ -614,6 +618,23 @@ impl<'a> Promise<'a> {
         });
     }
 
+    /// Adds the promises of a run for missing work. Returns whether that is a further round.
+    fn continues(&mut self, rest: &Rest) -> bool {
+        let is_outdated = rest.read_at < self.state.applied();
+        self.may_refuse(Reject::Changed, is_outdated);
+        let Some(round) = rest.round.as_ref().map(|it| Arc::clone(&it.round)) else { return false };
+        self.may_refuse(Reject::JobNotFound, is_outdated);
+        self.may_refuse(Reject::JobIsPaused, self.is_paused());
+        self.may_refuse(
+            Reject::RunIsActive,
+            self.job.is_some_and(|it| self.state.live_of(it).next().is_some()),
+        );
+        self.then("the next round is open", move |after, _| {
+            after.state.waiting().any(|it| it.course.workflow.as_ref() == Some(&round))
+        });
+        true
+    }
+
     fn cancel(&mut self, id: ExecutionId) {
         let record = self.state.cancellable(id);
         self.rank = Rank::Operator;
@@ -643,6 +664,10 @@ impl<'a> Promise<'a> {
 
     fn backfill(&mut self, plan: &'a BackfillTimes) {
         self.refuse(STALE, self.job.is_some_and(|job| job.revision != plan.revision));
+        self.may_refuse(
+            Reject::Changed,
+            plan.read_at.is_some_and(|at| Some(at) < self.state.applied()),
+        );
         self.then("the backfill runs these times", |after, _| {
             after.state.backfill_of(&plan.job).is_some_and(|it| {
                 let goes_on = it.status == BackfillStatus::Running || it.position > 0;

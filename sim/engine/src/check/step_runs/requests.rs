@@ -98,9 +98,19 @@ impl StepRuns {
             self.on_plan(applied.index, command, result);
         }
         let is_first = |it: &&Arc<Execution>| it.id == it.run() && it.trigger == Trigger::Manual;
-        for record in
-            actual.records.values().filter(|it| it.id.claim == applied.index).filter(is_first)
-        {
+        let is_new = |it: &&Arc<Execution>| match it.earlier_rounds().is_empty() {
+            true => it.id.claim == applied.index && is_first(it),
+            false => it.outcome.is_open() && actual.before.open_execution(it.id).is_none(),
+        };
+        for record in actual.records.values().filter(|it| !it.outcome.is_open()) {
+            // A mark, or the late result of a lost run.
+            let own = applied
+                .state
+                .backfill_of(&record.job)
+                .and_then(|it| self.requests.backfills.get_mut(&it.id));
+            own.into_iter().for_each(|times| times.taken.extend([record.time()]));
+        }
+        for record in actual.records.values().filter(is_new) {
             let wrong = match record.backfill() {
                 Some(_) if record.course.request.as_ref().is_some_and(|it| it.rerun.is_some()) => {
                     None

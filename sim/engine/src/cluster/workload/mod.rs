@@ -13,6 +13,7 @@
 mod changes;
 mod jobs;
 mod pauses;
+mod repairs;
 mod reruns;
 mod runs;
 mod settings;
@@ -26,15 +27,15 @@ use std::sync::Arc;
 use cronclave_core::dispatch::plan::restore::Backup;
 use cronclave_core::dispatch::plan::undo::Past;
 use cronclave_core::history::audit_entry::Author;
-use cronclave_core::history::query::Select;
+use cronclave_core::history::query::{Page, Select};
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::access::Credential;
-use cronclave_core::jobs::backfill::BackfillOptions;
 use cronclave_core::node::request::{Consistency, Reply, Request, Write};
 use cronclave_core::state::State;
 use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
+use cronclave_scheduler::dispatch::missing_work;
 use cronclave_scheduler::dispatch::reruns::Planner;
 
 pub(super) use self::pauses::Pauses;
@@ -72,8 +73,8 @@ pub(super) struct Workload {
 #[derive(Debug)]
 enum Purpose {
     Rerun,
-    Backfill(BackfillOptions),
-    ResumeBackfill,
+    /// A plan for one job.
+    Repair(Box<missing_work::Past>, repairs::Repair),
     /// A rerun of missing work, or with a job the mark for one of its times.
     Plan(Box<Planner>, Option<JobName>),
     Undo(Box<Past>),
@@ -133,8 +134,10 @@ impl Sim {
         let features = self.options.features.clone();
         self.ask_as_client((Requester::Nobody, via), (&features, &state), |client| match purpose {
             Purpose::Rerun => client.rerun(page),
-            Purpose::Backfill(options) => client.begin_backfill(&job, options, page),
-            Purpose::ResumeBackfill => client.resume_backfill(&job, page),
+            Purpose::Repair(mut past, repair) => {
+                past.read(Page::clone(page));
+                client.repair(&job, past, repair)
+            }
             Purpose::Plan(planner, marked) => client.continue_plan(planner, marked, page),
             Purpose::Undo(mut past) => {
                 past.read(page.deeds.clone()).ok()?;
@@ -294,6 +297,7 @@ impl Client<'_> {
             Kind::RunWith => {
                 Write::RunWith { name, is_forced: self.happens(50), settings: self.run_settings() }
             }
+            Kind::RunAs if self.is_careful() => return self.run_for(&name),
             Kind::RunAs => self.run_as(name)?,
             Kind::Cancel => self.cancel()?,
             Kind::Approve => self.approve()?,

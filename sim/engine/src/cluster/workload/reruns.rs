@@ -14,6 +14,7 @@ use cronclave_scheduler::dispatch::reruns::marks::Decision;
 use cronclave_scheduler::dispatch::reruns::{Planner, Selection};
 use serde_json::json;
 
+use super::repairs::Repair;
 use super::{Client, Purpose};
 
 impl Client<'_> {
@@ -82,10 +83,9 @@ impl Client<'_> {
             return Some(self.read_for(Purpose::Plan(planner, marked), job, select));
         }
         if let Some(job) = marked {
-            return Some(self.run_command(
-                "mark-done",
-                RunCommand::MarkDone(planner.mark(&job, decision()?).ok()?),
-            ));
+            let mark = planner.mark(&job, decision()?).ok()?;
+            let time = mark.request.time?;
+            return self.begin_repair(&job, (time, time), Repair::Mark(mark));
         }
         let plan = planner.finish();
         (plan.total > 0).then(|| self.run_command("rerun-missing", RunCommand::Rerun(plan.command)))

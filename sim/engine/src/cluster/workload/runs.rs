@@ -1,12 +1,10 @@
 //! Requests about runs: manual runs, cancels, approvals, reruns and backfills.
 
-use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::collections::string_map::StringMap;
-use cronclave_core::dispatch::backfills;
-use cronclave_core::dispatch::repeats::{self, Version};
+use cronclave_core::dispatch::repeats::Version;
 use cronclave_core::history::query::{Page, Select};
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::backfill::{BackfillOptions, BackfillStatus, Redo};
@@ -19,8 +17,10 @@ use cronclave_core::state::acknowledgements::Acknowledge;
 use cronclave_core::state::command::Counts;
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
+use cronclave_scheduler::dispatch::missing_work::Terms;
 use serde_json::{Value, json};
 
+use super::repairs::Repair;
 use super::steps::MODES;
 use super::{Client, Purpose, job_name};
 use crate::cluster::clients::NEWEST;
@@ -67,9 +67,6 @@ impl Client<'_> {
         let planned = backfill.and_then(|it| it.plan.times.get(it.position));
         if let Some(time) = planned.filter(|_| self.happens(70)) {
             options.time = time.to_string();
-        }
-        if self.is_careful() {
-            options.time = self.state.problems_of(&name).first()?.arrears.since?.to_string();
         }
         if self.happens(60) {
             options.id = format!("request-{}", self.op.0 / 100);
@@ -155,9 +152,9 @@ impl Client<'_> {
         let (run, version) =
             (page.rows.first()?, self.one_of([Version::Current, Version::Original]));
         let from = run.course.workflow.as_ref().and_then(|it| self.mark_step(it)).unwrap_or(from);
-        let plan = |from| repeats::plan(self.state, run, from, version).ok();
-        let repeat = plan(&from).or_else(|| plan(&RepeatFrom::Start).filter(|_| !is_careful))?;
-        Some(self.run_command("rerun", RunCommand::Repeat(repeat)))
+        let mut terms = Terms::new(!is_careful);
+        (terms.from, terms.version) = (from, version);
+        self.begin_repair(&run.job, (run.time(), run.time()), Repair::Run(Arc::clone(run), terms))
     }
 
     /// Prepares a backfill, or changes the one that the job has.
@@ -179,10 +176,11 @@ impl Client<'_> {
                         (self.state.last_stamp() - period * 6, self.state.last_stamp());
                     options.redo = Redo::Failed;
                 }
-                (options.clone(), Purpose::Backfill(options))
+                options.includes_lost = !self.is_careful();
+                (options.clone(), Repair::Backfill(options))
             }
             Some(it) if it.status == BackfillStatus::Paused && self.happens(80) => {
-                (it.plan.options.clone(), Purpose::ResumeBackfill)
+                (it.plan.options.clone(), Repair::Resume)
             }
             Some(it) => {
                 let (pause, cancel) = (Some(BackfillChange::Pause), Some(BackfillChange::Cancel));
@@ -191,27 +189,7 @@ impl Client<'_> {
                 return Some(self.run_command("backfill", command));
             }
         };
-        let select = Select::Scheduled { from: options.from, to: options.to, after: None };
-        Some(self.read_for(purpose, name, select))
-    }
-
-    pub(super) fn begin_backfill(
-        &mut self,
-        name: &JobName,
-        options: BackfillOptions,
-        page: &Page,
-    ) -> Option<Request> {
-        let (state, pages) = (self.state, slice::from_ref(page));
-        let plan = backfills::plan(state, state.job(name)?, options, pages, state.last_stamp());
-        Some(self.run_command("backfill", RunCommand::Backfill(plan.ok()?.runs)))
-    }
-
-    pub(super) fn resume_backfill(&mut self, name: &JobName, page: &Page) -> Option<Request> {
-        let (state, pages) = (self.state, slice::from_ref(page));
-        let (job, it) = (state.job(name)?, state.backfill_of(name)?);
-        let rest = backfills::plan_rest(state, job, it, pages, state.last_stamp()).ok()?;
-        let change = BackfillChange::Resume(it.position, rest.runs);
-        Some(self.run_command("backfill", RunCommand::ChangeBackfill(name.clone(), it.id, change)))
+        self.begin_repair(&name, (options.from, options.to), purpose)
     }
 
     pub(super) fn run_command(&mut self, feature: &'static str, command: RunCommand) -> Request {

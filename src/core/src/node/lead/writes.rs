@@ -328,17 +328,18 @@ impl Lead {
         };
         if let Plan::Run(targets) = &mut claim.plan {
             let targets = std::mem::take(targets);
-            let RunOptions { is_forced, settings, params, time, id, is_hook, .. } = options;
-            let is_partial = request.as_ref().is_some_and(|it| !it.nodes.is_empty());
+            let RunOptions { is_forced, settings, params, time, id, is_hook, rest, .. } = options;
+            let is_partial =
+                rest.is_some() || request.as_ref().is_some_and(|it| !it.nodes.is_empty());
             let has_more =
                 is_hook || is_partial || !(params.is_empty() && time.is_empty() && id.is_empty());
             let is_asked = matches!(write, Write::RunAs(..)) && (has_more || settings.is_none());
             claim.plan = match (request.filter(|_| is_asked), settings) {
                 (Some(request), settings) => {
                     let request = Arc::new(request);
-                    Plan::Asked(Box::new(Asked::new(
-                        targets, is_forced, settings, request, id, is_hook,
-                    )))
+                    let mut asked = Asked::new(targets, is_forced, settings, request, id, is_hook);
+                    asked.rest = rest;
+                    Plan::Asked(Box::new(asked))
                 }
                 (None, Some(settings)) => Plan::With { targets, is_forced, settings },
                 (None, None) if is_forced => Plan::Force(targets),

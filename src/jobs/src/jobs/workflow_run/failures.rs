@@ -77,8 +77,39 @@ pub struct FailedOutput {
     pub text: String,
 }
 
+impl Part {
+    /// Returns the nodes on which it has not succeeded, and for each whether the work was lost.
+    #[doc(hidden)]
+    pub fn failed_on(&self) -> impl Iterator<Item = (Option<&NodeName>, bool)> {
+        self.failures.iter().map(|it| (it.node.as_ref(), it.kind == FailureKind::Lost))
+    }
+
+    /// Returns whether it has failed, but may have had its effect.
+    #[doc(hidden)]
+    pub fn is_lost(&self) -> bool {
+        self.status == StepStatus::Failed && self.failed_on().any(|it| it.1)
+    }
+}
+
+impl StepProgress {
+    /// Returns whether it has failed, but a part may have had its effect.
+    #[doc(hidden)]
+    pub fn is_lost(&self) -> bool {
+        self.status == StepStatus::Failed && self.parts.iter().any(Part::is_lost)
+    }
+}
+
 /// Queries.
 impl WorkflowRun {
+    /// Returns whether a new run could repeat work that this one or its called runs have done.
+    #[doc(hidden)]
+    pub fn has_work_to_keep(&self) -> bool {
+        let is_begun = |part: &Part| !part.results.is_empty() || part.called.is_some();
+        self.steps
+            .iter()
+            .any(|it| it.status == StepStatus::Succeeded || it.parts.iter().any(is_begun))
+    }
+
     /// Returns the nodes on which the steps have failed that make the run fail.
     #[doc(hidden)]
     pub fn failed_nodes(&self) -> impl Iterator<Item = &NodeName> {

@@ -1,6 +1,7 @@
 //! Decides about the steps that run another job or wait for one.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -8,7 +9,7 @@ use serde_json::Value;
 use super::entry_size::EntrySize;
 use super::lookups::{Answer, Question};
 use super::{Leader, Step, wake_at};
-use crate::dispatch::repeats::{self, Version};
+use crate::dispatch::missing_work::{Terms, Work};
 use crate::dispatch::run_context;
 use crate::dispatch::run_times::period;
 use crate::dispatch::timing::time_zone_of;
@@ -17,11 +18,14 @@ use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::Job;
 use crate::jobs::options::steps::Link;
 use crate::jobs::run_values::{Datum, Values};
-use crate::jobs::workflow_run::RepeatFrom;
 use crate::schedule::format_go_duration;
 use crate::state::State;
 use crate::state::command::{LinkDecision, Placement};
+use crate::state::level::Level;
+use crate::state::run_command::Rest;
 use crate::time::Now;
+use crate::verdict::Verdict;
+use crate::verdict::recorded::TimeRecords;
 
 /// How long a timeout waits for a read of the history, if the awaited job keeps changing.
 const LAST_READ_WITHIN: Duration = Duration::from_secs(1);
@@ -113,13 +117,15 @@ impl Leader {
             None => return Ok(None),
             Some((Answer::Time(it), _)) => format!("its {}", it.describe(state, job)),
             Some((Answer::Error(why), _)) => why,
-            Some((Answer::Nothing | Answer::Run(_), _)) => format!("it has no run for {date}"),
+            Some((Answer::Nothing | Answer::Run(_) | Answer::Deleted, _)) => {
+                format!("it has no run for {date}")
+            }
         };
         Ok(Some((LinkDecision::Wait, format!("it waits for job {name}: {why}"))))
     }
 
-    /// In a further round, a step continues the workflow that it has called with the same
-    /// parameters. So steps that have succeeded there do not run twice.
+    /// In a further round, a step continues the run that it has called with the same parameters.
+    /// So steps and nodes that have succeeded there do not run twice.
     fn call_job(
         &mut self,
         at @ (_, state): (Now, &State),
@@ -133,40 +139,67 @@ impl Leader {
             state.workflow_run(it.run)?.step(it.position)?.1.parts.get(it.part)?.called
         });
         let call = Ok(Some((LinkDecision::Call(params.clone()), String::new())));
-        let Some(id) = earlier.filter(|_| job.spec.is_workflow()) else { return call };
-        if state.open_execution(id).is_some() {
-            let reason = format!("it waits for run {id} of job {}, which runs again", link.job);
-            return Ok(Some((LinkDecision::Wait, reason)));
-        }
-        let earlier = match self.look_up(
-            at,
-            job,
-            Question::Run(id, state.last_change_of_ended_run()),
-            step,
-        ) {
+        let can_continue = job.spec.is_workflow() || state.level() >= Level::MISSING_WORK;
+        let Some(id) = earlier.filter(|_| can_continue) else { return call };
+        let request = state.open_execution(record.run()).and_then(|it| it.course.request.as_ref());
+        let includes_lost = request.is_none_or(|it| !it.spares_lost);
+        let refusal = |why: &dyn Display| {
+            format!("run {id} of job {} cannot continue: {why}; {START_ANEW}", link.job)
+        };
+        let since = state.last_change_of_ended_run().max(record.id.claim);
+        let time = match self.look_up(at, job, Question::Run(id, record.time(), since), step) {
             None => return Ok(None),
             Some((Answer::Run(it), _)) => it,
             Some((Answer::Error(why), _)) => return Err(why),
-            Some((Answer::Nothing | Answer::Time(_), _)) => return call,
+            Some((Answer::Deleted, _)) if !includes_lost => {
+                return Err(refusal(&"the history has deleted it"));
+            }
+            Some((Answer::Nothing | Answer::Time(_) | Answer::Deleted, _)) => return call,
         };
-        let Some(run) = &earlier.course.workflow else { return call };
-        let old = job.spec.rules().params.with_defaults(run.params.clone());
+        let of_round =
+            time.last_run().and_then(|it| it.course.workflow.as_ref()).map(|it| &it.params);
+        let old =
+            job.spec.rules().params.with_defaults(of_round.unwrap_or(&time.account.params).clone());
         if params.iter().any(|(name, new)| old.get(name) != Some(new)) {
             return call;
         }
-        if earlier.outcome == Outcome::Succeeded {
-            let result = state.result_of_call(record, &earlier);
-            return match result.outcome == Outcome::Succeeded {
-                true => Ok(Some((LinkDecision::Succeed(result.results), result.reason))),
-                false => Err(format!("{}; {START_ANEW}", result.reason)),
-            };
+        let is_open = time.records.iter().any(|it| state.open_execution(it.id).is_some());
+        if is_open || time.account.verdict() == Verdict::Pending {
+            let reason = format!("it waits for run {id} of job {}, which runs again", link.job);
+            return Ok(Some((LinkDecision::Wait, reason)));
         }
-        match repeats::plan(state, &earlier, &RepeatFrom::Failures, Some(Version::Current)) {
-            Ok(repeat) => Ok(Some((LinkDecision::Continue(repeat), String::new()))),
-            Err(why) => {
-                Err(format!("run {id} of job {} cannot continue: {why}; {START_ANEW}", link.job))
-            }
+        if time.account.verdict().is_success() {
+            return adopted(state, record, &time);
         }
+        let work = Work::of(
+            state,
+            job,
+            &time,
+            &Terms { may_begin_anew: !job.spec.is_workflow(), ..Terms::new(includes_lost) },
+        );
+        let Rest { round, request, .. } =
+            work.and_then(Work::complete).map_err(|it| refusal(&it))?.rest;
+        let decision = match round {
+            Some(round) => LinkDecision::Continue(round),
+            None if !request.nodes.is_empty() => LinkDecision::CallOn(params, request.nodes),
+            None => LinkDecision::Call(params),
+        };
+        Ok(Some((decision, String::new())))
+    }
+}
+
+/// Returns the end of a step whose called run was repaired meanwhile.
+fn adopted(state: &State, step: &Execution, time: &TimeRecords) -> Decided {
+    let mut good = time
+        .records
+        .iter()
+        .filter(|it| it.outcome == Outcome::Succeeded && time.account.counts(it));
+    let mut end = Execution::clone(good.next_back().ok_or(START_ANEW)?);
+    end.course.results.take_if(|_| good.next().is_some());
+    let result = state.result_of_call(step, &end);
+    match result.outcome == Outcome::Succeeded {
+        true => Ok(Some((LinkDecision::Succeed(result.results), result.reason))),
+        false => Err(format!("{}; {START_ANEW}", result.reason)),
     }
 }
 

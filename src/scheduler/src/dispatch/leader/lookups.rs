@@ -11,11 +11,12 @@ use super::{Leader, Step, wake_at};
 use crate::dispatch::awaited_runs::{Awaited, in_period, last_unskipped};
 use crate::history::query::{Page, Query, Select};
 use crate::id::{ExecutionId, JobName, LogIndex, RequestId};
-use crate::jobs::execution::Execution;
+
 use crate::jobs::job::Job;
 use crate::state::State;
 use crate::time::{Mono, Now, TICK, Wall};
-use crate::verdict::Verdict;
+use crate::verdict::recorded::TimeRecords;
+use crate::verdict::{Accounts, Verdict};
 
 /// The most reads at the same time. Writes of the history and reads of clients wait behind them.
 const READS_AT_ONCE: usize = 32;
@@ -37,15 +38,17 @@ pub(super) enum Question {
     Last((Wall, Wall), Option<LogIndex>),
     /// Its time in this period that a run for the other time waits for.
     Period((Wall, Wall), Wall),
-    /// The record of this run, after the last entry that has changed an ended run.
-    Run(ExecutionId, LogIndex),
+    /// The records of this called run for this time, as they are after this entry.
+    Run(ExecutionId, Wall, LogIndex),
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Answer {
     Nothing,
     Time(Awaited),
-    Run(Arc<Execution>),
+    Run(Arc<TimeRecords>),
+    /// The limits of the history may have deleted the run.
+    Deleted,
     /// The history could not be read, for this reason.
     Error(String),
 }
@@ -78,7 +81,11 @@ impl Lookups {
             Question::Last((from, to), _) | Question::Period((from, to), _) => {
                 Select::Scheduled { from, to, after }
             }
-            Question::Run(run, _) => Select::One(run),
+            Question::Run(run, time, _) => {
+                let before =
+                    ExecutionId { claim: LogIndex(run.claim.0.saturating_sub(1)), slot: 0 };
+                Select::Scheduled { from: time, to: time, after: after.or(Some(before)) }
+            }
         };
         self.queries.push((id, Query { job: read.key.0.clone(), open: Vec::new(), select }));
         self.reads.insert(id, read);
@@ -166,7 +173,12 @@ impl Leader {
             Question::Period(period, own) => {
                 in_period((state, &mut self.schedules), job, pages, period, own).map(Answer::Time)
             }
-            Question::Run(..) => pages.first()?.rows.first().cloned().map(Answer::Run),
+            Question::Run(run, time, _) => {
+                let is_cut = job.created < run.claim
+                    && pages.iter().any(|it| it.scan.reruns_from > Some(time));
+                let found = Accounts::since(run, pages, state.open_of(job));
+                found.map(|it| Answer::Run(Arc::new(it))).or(is_cut.then_some(Answer::Deleted))
+            }
         }
     }
 
@@ -189,7 +201,7 @@ impl Leader {
         for from in self.schedules.before(state, job, time).into_iter().chain([Wall::EPOCH]) {
             return Some(
                 match self.look_up(at, job, Question::Last((from, time - TICK), rerun), step) {
-                    Some((Answer::Nothing | Answer::Run(_), _)) => continue,
+                    Some((Answer::Nothing | Answer::Run(_) | Answer::Deleted, _)) => continue,
                     Some((Answer::Time(it), _)) if it.verdict.is_success() => return None,
                     Some((Answer::Time(it), true)) => {
                         let why = format!("its {}", it.describe(state, job));

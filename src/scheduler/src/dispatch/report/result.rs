@@ -106,6 +106,9 @@ pub struct Line {
     /// All runs for the time, oldest first, if it has another one than its regular run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub runs: Vec<LineRun>,
+    /// The first 20 pieces of work that a failed or lost time lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<crate::verdict::MissingPiece>,
 }
 
 /// One run for a scheduled time. The rounds of a workflow's run have the same id.

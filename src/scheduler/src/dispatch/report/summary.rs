@@ -10,7 +10,7 @@ use super::timetable::Timetable;
 use super::{Options, ReportError};
 use crate::jobs::late_times::Span;
 use crate::time::{TICK, Wall};
-use crate::verdict::Accounts;
+use crate::verdict::{Accounts, MissingPiece};
 
 /// The longest range whose scheduled times get a line each.
 const LISTED_MAX: u64 = 100;
@@ -81,7 +81,12 @@ fn divided(timetable: &mut Timetable<'_>, span: Span) -> Vec<Span> {
 }
 
 fn line(options: &Options, accounts: &Accounts, span: Span, finding: &Finding) -> Line {
+    let missing = matches!(finding.verdict, Verdict::Failed | Verdict::Lost).then(|| {
+        let time = accounts.with_records(span.first, &Default::default());
+        MissingPiece::listed(MissingPiece::of(&time.account, time.last_run()))
+    });
     Line {
+        missing: missing.unwrap_or_default(),
         due: options.show(span.first),
         due_last: (span.count > 1).then(|| options.show(span.last)),
         count: span.count,

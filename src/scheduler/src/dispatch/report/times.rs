@@ -1,12 +1,12 @@
 //! The single scheduled times of a report, for those who act on them: [`ScheduledTime`].
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ReportError;
 use super::job_period::JobPeriod;
 use crate::id::JobName;
 use crate::jobs::execution::Execution;
+use crate::jobs::run_values::Values;
 use crate::time::TICK;
 use crate::verdict::Account;
 
@@ -43,14 +43,11 @@ pub(super) fn collect(
             if times.len() >= most {
                 return Err(ReportError::TooManyLines);
             }
-            // The last round of a run is its stored record.
-            let records = job.accounts.runs_for(time).into_iter().flat_map(|run| &run.records);
-            let records: BTreeMap<_, _> = records.map(|it| (it.id, Arc::clone(it))).collect();
             times.push(ScheduledTime {
                 job: job.life.spec.name.clone(),
                 account: job.account(time, piece.finding.verdict),
                 reason: piece.finding.reason.clone(),
-                records: records.into_values().collect(),
+                records: job.accounts.with_records(time, &Values::new()).records,
             });
             next = job.timetable.first(time + TICK, piece.last);
         }

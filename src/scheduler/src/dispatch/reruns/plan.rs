@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::entry::Entry;
 use super::parents::{Cycle, Matching, Unmatched};
 use super::result::{LeftOut, Line, RerunPlan};
-use super::times::Times;
-use super::work::Work;
+use super::times::{BAD, Times};
 use crate::codec::encode;
 use crate::dispatch::report::ScheduledTime;
 use crate::dispatch::timing::time_zone_of;
@@ -28,7 +28,7 @@ const RUNS_MAX: usize = 10_000;
 const JOBS_MAX: usize = 500;
 
 /// The most bytes of the runs of one rerun, which is one log entry.
-const LEN_MAX: usize = 2 << 20;
+pub(crate) const LEN_MAX: usize = 2 << 20;
 
 /// What a parent means for the skipped run of its child. The greatest of all parents decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,7 +87,9 @@ impl Draft<'_> {
         let is_handler = job.spec.is_child() && job.spec.rules().run_on == RunOn::Failure;
         let mut unread_skips = if is_handler { 0 } else { times.count(name, Verdict::Skipped) };
         let mut unknown = times.count(name, Verdict::Unknown);
-        for time in times.missing(name) {
+        for time in
+            times.missing(name).filter(|it| !times.selection.except.contains(&it.account.time))
+        {
             if times.selection.includes_lost && times.is_in_doubt(time) {
                 unknown = unknown.saturating_sub(1);
             } else if time.account.verdict() == Verdict::Unknown {
@@ -96,7 +98,7 @@ impl Draft<'_> {
             let is_skipped = time.account.verdict() == Verdict::Skipped;
             unread_skips = unread_skips.saturating_sub(u64::from(is_skipped));
             let mut work =
-                Work { times, job, time, line: Line::of(job, time, &zone), left_out: Vec::new() };
+                Entry { times, job, time, line: Line::of(job, time, &zone), left_out: Vec::new() };
             let is_wanted = is_selected && work.is_on_selected_node();
             let run = match times.is_passed_over(time) && job.spec.is_child() {
                 true if !is_handler => self.after_parents(&mut work, is_wanted),
@@ -116,7 +118,7 @@ impl Draft<'_> {
         }
     }
 
-    fn add_run(&mut self, work: &mut Work<'_>, mut run: PlannedRun) -> Option<()> {
+    fn add_run(&mut self, work: &mut Entry<'_>, mut run: PlannedRun) -> Option<()> {
         let name = &work.job.spec.name;
         run.decided = self
             .times
@@ -145,17 +147,14 @@ impl Draft<'_> {
     }
 
     /// Plans a time that no parent has prevented.
-    fn by_itself(&self, work: &mut Work<'_>) -> Option<PlannedRun> {
+    fn by_itself(&self, work: &mut Entry<'_>) -> Option<PlannedRun> {
         if is_intended(work.time) && !self.times.selection.includes_skipped {
             return work.leave_out(LeftOut::Skipped);
         }
         let (mut run, time) = (work.run()?, work.time.account.time);
         let name = &work.job.spec.name;
         if let Some(before) = self.times.predecessor(work.job, time)
-            && self
-                .times
-                .at(name, before)
-                .is_some_and(|it| super::BAD.contains(&it.account.verdict()))
+            && self.times.at(name, before).is_some_and(|it| BAD.contains(&it.account.verdict()))
             && self.planned(name, before).is_none_or(|it| it.is_partial)
         {
             return work
@@ -168,7 +167,7 @@ impl Draft<'_> {
     }
 
     /// Plans a skipped time of a child. Unless it `is_wanted`, it only follows planned parents.
-    fn after_parents(&mut self, work: &mut Work<'_>, is_wanted: bool) -> Option<PlannedRun> {
+    fn after_parents(&mut self, work: &mut Entry<'_>, is_wanted: bool) -> Option<PlannedRun> {
         let (times, spec, time) = (self.times, &work.job.spec, work.time.account.time);
         let cycle = match self.matching.cycle(&times.state, &spec.name, time) {
             Ok(cycle) => cycle,

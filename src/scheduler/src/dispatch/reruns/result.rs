@@ -12,6 +12,7 @@ use crate::jobs::job::Job;
 use crate::schedule::Zone;
 use crate::state::run_command::Rerun;
 use crate::time::Wall;
+use crate::verdict::MissingPiece;
 
 /// The most lines of each list in a plan. It counts all.
 const LISTED_MAX: usize = 1_000;
@@ -98,6 +99,8 @@ pub struct Line {
     pub job_changed: bool,
     /// The four fields before this one, in words.
     pub work: String,
+    /// The first 20 pieces of that work.
+    pub missing: Vec<MissingPiece>,
 }
 
 impl Line {
@@ -115,8 +118,30 @@ impl Line {
     /// Returns a line for times of which only the number was read.
     pub(super) fn of_many(job: &Job, verdict: Verdict, count: u64) -> Self {
         let (job, reason) = (job.spec.name.clone(), "cronclave report has the reasons".to_owned());
-        let (time, at, nodes, steps, after, job_changed, work) = Default::default();
-        Self { job, time, count, at, verdict, reason, nodes, steps, after, job_changed, work }
+        let (time, at, nodes, steps, after, job_changed, work, missing) = Default::default();
+        Self {
+            job,
+            time,
+            count,
+            at,
+            verdict,
+            reason,
+            nodes,
+            steps,
+            after,
+            job_changed,
+            work,
+            missing,
+        }
+    }
+
+    /// Returns this line for some pieces of its work.
+    pub(super) fn about(&self, pieces: &[MissingPiece]) -> Self {
+        let nodes =
+            pieces.iter().filter(|it| it.step.is_none()).filter_map(|it| it.node.clone()).collect();
+        let mut steps = Vec::from_iter(pieces.iter().filter_map(|it| it.step.clone()));
+        steps.dedup();
+        Self { nodes, steps, missing: MissingPiece::listed(pieces.to_vec()), ..self.clone() }
     }
 
     fn described(self) -> Self {

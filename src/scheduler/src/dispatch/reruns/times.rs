@@ -1,19 +1,24 @@
 //! What a client has selected, and what was read of the scheduled times of these jobs: [`Times`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::dispatch::report::ScheduledTime;
 use crate::dispatch::report::result::Report;
+use crate::dispatch::report::{PERIOD_MAX, ScheduledTime};
 use crate::dispatch::timing::Schedules;
 use crate::id::{JobName, NodeName};
 use crate::jobs::access::{Rank, Role};
+use crate::jobs::backfill::{BackfillOptions, BackfillTimes, Redo};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::wildcard::matches;
 use crate::state::State;
+use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 use crate::verdict::Verdict;
+
+pub(super) const BAD: [Verdict; 4] =
+    [Verdict::Failed, Verdict::Lost, Verdict::Missed, Verdict::Cancelled];
 
 /// The most runs of a rerun at the same time, unless its client sets another number.
 const AT_ONCE: u32 = 10;
@@ -40,12 +45,35 @@ pub struct Selection {
     pub at_once: u32,
     /// Whether unknown times are read one by one.
     pub(super) lists_unknown: bool,
+    /// The times for which the jobs follow a backfill instead.
+    pub(super) except: BTreeSet<Wall>,
 }
 
 impl Selection {
     /// Selects what has failed or was missed from `since` to `until`, both included.
     pub fn new(since: Wall, until: Wall) -> Self {
         Self { since, until, at_once: AT_ONCE, ..Self::default() }
+    }
+
+    /// Selects the jobs after that of a backfill with children, for the times that it leaves out.
+    pub fn for_children(state: &State, plan: &BackfillTimes, role: &Role) -> Option<Self> {
+        let BackfillOptions { from, to, has_children, redo, includes_lost, at_once, .. } =
+            plan.options;
+        let all = state.with_descendants([&plan.job].into_iter());
+        let all =
+            all.iter().skip(1).filter_map(|it| state.job(it)).filter(|it| role.covers(&it.spec));
+        let jobs = Vec::from_iter(all.map(|it| it.spec.name.to_string()));
+        let is_wanted = has_children && redo == Redo::Failed && from <= to && !jobs.is_empty();
+        (is_wanted && state.level() >= Level::RERUNS).then(|| {
+            let except = plan.times.iter().copied().collect();
+            Self {
+                jobs,
+                includes_lost,
+                at_once,
+                except,
+                ..Self::new(from.max(to - PERIOD_MAX), to)
+            }
+        })
     }
 
     /// Selects the times of a job that can be marked as done.

@@ -9,7 +9,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::turn::{Cause, Turn};
+use super::turn::Turn;
+use crate::codec::encode;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::backfill::{
     ALL_TIMES_MAX, AT_ONCE_MAX, BACKFILLS_MAX, Backfill, BackfillStatus, BackfillTimes, ChildRuns,
@@ -18,13 +19,13 @@ use crate::jobs::backfill::{
 use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::notifications::Occasion;
-use crate::jobs::rerun::RerunPart;
-use crate::jobs::run_details::RunRequest;
+use crate::jobs::rerun::{PlannedRun, RerunPart};
 use crate::state::State;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::level::Level;
 use crate::state::run_command::BackfillChange;
 use crate::time::Wall;
+use crate::verdict::may_have_effect;
 
 impl State {
     /// Begins a backfill for each plan, or none. The result has the id of the first.
@@ -51,13 +52,15 @@ impl State {
         Ok(Applied::Claimed(vec![Ok(Rows { first, count: 0, fate: Fate::Starts })]))
     }
 
-    /// Checks that a plan is for the present definition of its job.
+    /// Checks that a plan is for the present definition of its job, and for its present results.
     fn check_revision(&self, plan: &BackfillTimes) -> Result<(), Reject> {
         let job = self.job(&plan.job).ok_or(Reject::JobNotFound)?;
-        if job.revision == plan.revision {
-            Ok(())
-        } else {
+        if job.revision != plan.revision {
             Err(Reject::StaleRevision(job.revision))
+        } else if plan.read_at.is_some_and(|at| self.flows.is_amended(&plan.job, at)) {
+            Err(Reject::Changed)
+        } else {
+            Ok(())
         }
     }
 
@@ -107,8 +110,9 @@ impl State {
                     return Err(Reject::Changed);
                 }
                 self.check_revision(plan)?;
-                self.check_room((1, plan.times.len()), Some(id))?;
+                self.check_room((1, weight(plan, None)), Some(id))?;
                 let done = backfill.total.saturating_sub(backfill.remaining().len() as u64);
+                backfill.overtaken.clear();
                 backfill.total = done + plan.times.len() as u64;
                 (backfill.plan, backfill.position, backfill.failed_in_row) = (plan.clone(), 0, 0);
                 (backfill.status, backfill.reason) = (BackfillStatus::Running, String::new());
@@ -276,21 +280,41 @@ impl State {
         backfill: &mut Backfill,
         time: Wall,
     ) -> Option<Rows> {
-        if self.is_at_work(job, time) {
+        if backfill.overtaken.remove(&time) || self.is_at_work(job, time) {
             return None;
         }
         if backfill.rerun.is_some() {
-            return self.open_planned(turn, job, backfill, time);
+            let planned = Arc::clone(backfill.planned_run(time)?);
+            return self.open_planned(turn, job, backfill, &planned);
         }
-        let options = &backfill.plan.options;
-        let mut request = RunRequest::default();
-        request.time = Some(time);
-        request.params = options.params.clone();
-        request.backfill = Some(backfill.id);
+        let (options, mut planned) = (&backfill.plan.options, PlannedRun::default());
+        match backfill.plan.rests.get(&time) {
+            Some(rest) => planned.clone_from(rest),
+            None => planned.request.params = options.params.clone(),
+        }
+        let request = &mut planned.request;
+        (request.time, request.backfill) = (Some(time), Some(backfill.id));
         request.is_by_present_schedule = self.level >= Level::VERDICTS;
         request.is_without_children = !options.has_children;
-        let cause = Cause { request: Some(Arc::new(request)), ..Cause::default() };
-        Some(self.open_waiting(turn, job, Trigger::Manual, turn.stamp, cause))
+        self.open_planned(turn, job, backfill, &planned)
+    }
+
+    /// Keeps a backfill from a time for which another run has done work since its plan.
+    pub(super) fn overtake_backfill(&mut self, record: &Execution) -> Option<()> {
+        let time = record.time();
+        let backfill = self.backfill_of(&record.job).filter(|it| it.plan.read_at.is_some())?;
+        let mut params = record.course.request.iter().flat_map(|it| &it.params);
+        let is_same_work = record.course.with.is_none()
+            && params.all(|(name, it)| {
+                backfill.plan.options.params.get(name).is_none_or(|own| own == it)
+            });
+        let is_outdated =
+            backfill.plan.rests.contains_key(&time) || (is_same_work && may_have_effect(record));
+        let mut backfill =
+            (is_outdated && backfill.has_remaining(time)).then(|| Backfill::clone(backfill))?;
+        backfill.overtaken.insert(time);
+        self.flows.store_backfill(Arc::new(backfill));
+        Some(())
     }
 
     /// Adds the one notification of a backfill that has ended or paused itself.
@@ -318,5 +342,6 @@ impl State {
 
 /// Returns the memory that a backfill takes, as a number of scheduled times.
 fn weight(plan: &BackfillTimes, part: Option<&RerunPart>) -> usize {
-    plan.times.len() + part.map_or(0, |part| part.len / size_of::<Wall>())
+    plan.times.len()
+        + part.map_or_else(|| encode(&plan.rests).len(), |part| part.len) / size_of::<Wall>()
 }

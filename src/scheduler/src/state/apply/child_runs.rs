@@ -139,6 +139,10 @@ impl State {
         let mut lineage = Lineage::new(time, self.firsts_of(job).iter().map(origin).collect());
         lineage.purpose = self.purpose_for_children(turn, row);
         lineage.is_variant = self.is_variant(row);
+        let inherited = row.course.lineage.iter().flat_map(|it| &it.spared);
+        lineage
+            .spared
+            .extend(row.course.request.iter().flat_map(|it| &it.spared).chain(inherited).cloned());
         lineage.also_for = row.times().skip(1).collect();
         Some(self.flows.end(job, run, ending, Arc::new(lineage)))
     }
@@ -360,6 +364,8 @@ impl State {
         let rerun_for = cause.lineage.as_ref().filter(|it| it.purpose.is_rerun()).map(|it| it.time);
         let reason = if turn.follows_doubt(&cause) {
             MAY_HAVE_RUN.to_owned()
+        } else if cause.lineage.as_ref().is_some_and(|it| it.spared.contains(&spec.name)) {
+            "it has run for this time before: cronclave rerun does what is missing".to_owned()
         } else if spec.disabled {
             "the job is disabled".to_owned()
         } else if let Some(starts) = spec.starts_at.filter(|at| *at > turn.stamp) {

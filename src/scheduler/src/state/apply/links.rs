@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use super::turn::{Cause, Turn};
-use crate::id::ExecutionId;
+use crate::id::{ExecutionId, NodeName};
 use crate::jobs::execution::{Execution, Outcome, RunResult, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::options::steps::CALL_DEPTH_MAX;
@@ -40,10 +40,11 @@ impl State {
                     .extend(self.rerun_around(step).filter(|_| self.level >= Level::MISSING_WORK));
                 return self.edit_link(step.id, reason, |_| {});
             }
-            Some(LinkDecision::Call(params)) => self.call(turn, step, params),
+            Some(LinkDecision::Call(params)) => self.call(turn, step, params, &[]),
+            Some(LinkDecision::CallOn(params, nodes)) => self.call(turn, step, params, nodes),
             Some(LinkDecision::Continue(repeat)) => self.callee_of(step).map(|(job, caller)| {
                 // The leader prepares an outdated round again.
-                if self.repeat_for(turn, repeat, Some(caller)).is_ok() {
+                if self.open_round(turn, repeat, Some(caller), true).is_ok() {
                     self.note_call(turn, step, &job, repeat.record.id);
                 }
             }),
@@ -83,14 +84,20 @@ impl State {
     }
 
     /// Creates the run that a step calls. It waits for pauses, limits and other runs of its job.
-    fn call(&mut self, turn: &mut Turn, step: &Execution, params: &Values) -> Result<(), String> {
+    fn call(
+        &mut self,
+        turn: &mut Turn,
+        step: &Execution,
+        params: &Values,
+        nodes: &[NodeName],
+    ) -> Result<(), String> {
         let (job, caller) = self.callee_of(step)?;
         let name = &job.spec.name;
         let params = job.spec.rules().params.of_run(params);
         let params = params.map_err(|why| format!("job {name}: {why}"))?;
         let mut request = RunRequest::new(params, Values::new());
         (request.time, request.caller) = (Some(step.time()), Some(caller));
-        request.is_without_children = true;
+        (request.is_without_children, request.nodes) = (true, nodes.to_vec());
         let cause = Cause { request: Some(Arc::new(request)), ..Cause::default() };
         let rows = self.open_waiting(turn, &job, Trigger::Manual, turn.stamp, cause);
         if rows.fate == Fate::Ends {

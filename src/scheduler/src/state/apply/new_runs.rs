@@ -24,6 +24,7 @@ use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command_result::{Applied, Fate, REASON_LEN_MAX, Reject, Rows};
 use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::level::Level;
+use crate::state::run_command::Rest;
 use crate::state::writes::request_ids::{DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR};
 use crate::time::Wall;
 
@@ -61,7 +62,7 @@ impl State {
         claim: &Claim,
         asked: &Asked,
     ) -> Result<Rows, Reject> {
-        let Asked { targets, is_forced, settings, request, id, is_hook } = asked;
+        let Asked { targets, is_forced, settings, request, id, is_hook, rest } = asked;
         let job = self.job(&claim.job).ok_or(Reject::JobNotFound)?;
         let (spec, key) = (Arc::clone(&job.spec), (job.created, id.clone()));
         if let Some(first) = self.writes.request_ids().run_of(&key, turn.stamp) {
@@ -69,8 +70,16 @@ impl State {
         }
         let deliveries =
             is_hook.then(|| self.writes.next_delivery(&spec, turn.stamp)).transpose()?;
-        let rows =
-            self.claim_with(turn, claim, (targets, *is_forced), settings.as_ref(), Some(request))?;
+        let rows = match rest {
+            Some(rest) => self.claim_rest(turn, claim, asked, rest)?,
+            None => self.claim_with(
+                turn,
+                claim,
+                (targets, *is_forced),
+                settings.as_ref(),
+                Some(request),
+            )?,
+        };
         if let Some(count) = deliveries {
             self.writes.count_delivery(&claim.job, count);
         }
@@ -82,6 +91,35 @@ impl State {
             self.writes.forget_requests(self.proven_time());
         }
         Ok(rows)
+    }
+
+    /// Starts the missing work of one time, unless another run may have done some since its plan.
+    fn claim_rest(
+        &mut self,
+        turn: &mut Turn,
+        claim: &Claim,
+        asked: &Asked,
+        rest: &Rest,
+    ) -> Result<Rows, Reject> {
+        if let Some((job, read_at)) = self.job(&claim.job).zip(rest.read_at) {
+            let is_rival =
+                |it: &Arc<Execution>| it.id.claim > read_at && Some(it.time()) == rest.request.time;
+            if self.flows.is_amended(&claim.job, read_at) || self.open_of(job).any(is_rival) {
+                return Err(Reject::Changed);
+            }
+        }
+        if let Some(round) = &rest.round {
+            let rows = self.open_round(turn, round, None, asked.is_forced)?;
+            return Ok(if asked.is_forced { self.mark_forced(turn, rows) } else { rows });
+        }
+        let mut request = rest.request.clone();
+        request.time = asked.request.time;
+        // The remaining nodes get the values that the others had.
+        if request.nodes.is_empty() {
+            request.params.clone_from(&asked.request.params);
+        }
+        let (targets, request) = ((&asked.targets[..], asked.is_forced), Arc::new(request));
+        self.claim_with(turn, claim, targets, asked.settings.as_ref(), Some(&request))
     }
 
     /// Creates a manual run with its own settings, time or parameters.
@@ -161,7 +199,7 @@ impl State {
             }
             Plan::Skip(reason) => not_run(turn, &job, claim, Outcome::Skipped, reason),
             Plan::Miss(reason) => not_run(turn, &job, claim, Outcome::Missed, reason),
-            Plan::Force(targets) => self.force(turn, &job, claim, targets),
+            Plan::Force(targets) => self.force(turn, &job, claim, (!has_nodes).then_some(targets)),
             // `claim` has handled these cases.
             Plan::With { .. } | Plan::Asked(_) => return Err(Reject::NotDue(turn.stamp)),
             Plan::Wait { .. } => Rows { first: turn.next_id(), count: 0, fate: Fate::Waits },
@@ -193,14 +231,25 @@ impl State {
     }
 
     /// Creates a run in spite of pauses, limits and the concurrency policy, but not of quotas.
-    fn force(&mut self, turn: &mut Turn, job: &Job, claim: &Claim, targets: &[Target]) -> Rows {
+    /// Without `targets`, the leader places it later.
+    fn force(
+        &mut self,
+        turn: &mut Turn,
+        job: &Job,
+        claim: &Claim,
+        targets: Option<&[Target]>,
+    ) -> Rows {
         if let Some(hold) = AdmissionView::new(self, turn.stamp).quota(&job.spec) {
             return not_run(turn, job, claim, Outcome::Skipped, &hold.to_string());
         }
-        let rows = match job.spec.is_workflow() {
-            true => self.open_waiting(turn, job, claim.trigger, claim.due, Cause::default()),
-            false => self.open_all(turn, job, claim, targets),
+        let rows = match targets.filter(|_| !job.spec.is_workflow()) {
+            None => self.open_waiting(turn, job, claim.trigger, claim.due, Cause::default()),
+            Some(targets) => self.open_all(turn, job, claim, targets),
         };
+        self.mark_forced(turn, rows)
+    }
+
+    fn mark_forced(&mut self, turn: &mut Turn, rows: Rows) -> Rows {
         for id in rows.ids() {
             if let Some(mut record) = self.remove_open(turn, id) {
                 Arc::make_mut(&mut record).course.is_forced = true;

@@ -23,7 +23,7 @@ use crate::jobs::options::RunOn;
 use crate::jobs::rerun::{PlannedRun, RerunPart};
 use crate::jobs::run_values::Values;
 use crate::state::State;
-use crate::state::command_result::{Applied, Fate, Reject, Rows};
+use crate::state::command_result::{Applied, Reject, Rows};
 use crate::state::level::Level;
 use crate::state::run_command::{BackfillChange, Repeat, Rerun};
 use crate::time::Wall;
@@ -124,15 +124,14 @@ impl State {
         part.runs.get(&time).is_some_and(|run| run.awaits().any(is_coming))
     }
 
-    /// Creates the planned run for `time`. `None` if it is left out.
+    /// Creates a run of a rerun or a backfill. `None` if it is left out.
     pub(super) fn open_planned(
         &mut self,
         turn: &mut Turn,
         job: &Job,
         backfill: &mut Backfill,
-        time: Wall,
+        planned: &PlannedRun,
     ) -> Option<Rows> {
-        let planned = Arc::clone(backfill.planned_run(time)?);
         if planned.needs_parents
             && let Some(parent) = planned.awaited.first()
         {
@@ -141,7 +140,6 @@ impl State {
         }
         let rows = match planned.round.clone() {
             Some((record, round)) => {
-                let first = record.id;
                 let repeat = Repeat {
                     record,
                     round,
@@ -149,21 +147,21 @@ impl State {
                     read_at: turn.index,
                     mark: None,
                 };
-                self.repeat_run(turn, &repeat)
-                    .map_err(|it| backfill.reason = it.to_string())
-                    .ok()?;
-                Rows { first, count: 1, fate: Fate::Waits }
+                let opened = self.open_round(turn, &repeat, None, backfill.rerun.is_none());
+                opened.map_err(|it| backfill.reason = it.to_string()).ok()?
             }
             None => {
                 let request = Some(Arc::new(planned.request.clone()));
-                let cause =
-                    Cause { after: None, lineage: self.use_parents(job, &planned), request };
+                let cause = Cause { after: None, lineage: self.use_parents(job, planned), request };
                 self.open_waiting(turn, job, Trigger::Manual, turn.stamp, cause)
             }
         };
         self.runs.edit(rows.first, |record| {
             let request = Arc::make_mut(record.course.request.get_or_insert_default());
             (request.backfill, request.rerun) = (Some(backfill.id), backfill.rerun_id());
+            if backfill.rerun.is_none() {
+                request.is_without_children = planned.request.is_without_children;
+            }
         });
         Some(rows)
     }
@@ -268,6 +266,7 @@ impl State {
             return;
         }
         self.flows.amend(&record.job, turn.index);
+        self.overtake_backfill(record);
         if self.has_planned_run(record)
             && let Some(backfill) = self.backfill_of(&record.job)
         {

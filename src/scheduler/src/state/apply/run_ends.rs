@@ -53,7 +53,8 @@ impl State {
         // A caller needs the consent of a user to run lost work again.
         let failure = if has_lost { Outcome::Lost } else { end.outcome };
         let outcome = if end.is_done { Outcome::Succeeded } else { failure };
-        turn.note_called_end(&record, outcome, group.succeeded > 1);
+        let has_many_nodes = group.succeeded > 1 || !record.required_nodes().is_empty();
+        turn.note_called_end(&record, outcome, has_many_nodes);
         let (mut sets_status, mut for_children) = (true, group);
         if self.rerun_time(&record).is_some() {
             let hides_item = || {

@@ -170,16 +170,28 @@ impl State {
         turn: &mut Turn,
         repeat: &Repeat,
     ) -> Result<Applied, Reject> {
-        self.repeat_for(turn, repeat, None)
+        let Repeat { record, read_at, .. } = repeat;
+        // Its plan has counted on the other runs for its time.
+        let is_rival = |it: &Arc<Execution>| {
+            it.id.claim > *read_at && it.time() == record.time() && it.run() != record.id
+        };
+        if record.course.request.as_ref().is_some_and(|it| it.spares_lost && it.caller.is_none())
+            && let Some(job) = self.job(&record.job)
+            && (self.flows.is_amended(&record.job, *read_at) || self.open_of(job).any(is_rival))
+        {
+            return Err(Reject::Changed);
+        }
+        Ok(Applied::Claimed(vec![Ok(self.open_round(turn, repeat, None, false)?)]))
     }
 
-    /// As [`Self::repeat_run`]. The round of a `caller` is never skipped, and replaces no run.
-    pub(super) fn repeat_for(
+    /// Opens the next round of a run. One that `can_wait` is never skipped, and replaces no run.
+    pub(super) fn open_round(
         &mut self,
         turn: &mut Turn,
         repeat: &Repeat,
         caller: Option<Arc<Caller>>,
-    ) -> Result<Applied, Reject> {
+        can_wait: bool,
+    ) -> Result<Rows, Reject> {
         let Repeat { record, round, revision, read_at, .. } = repeat;
         let id = record.id;
         turn.check_claimed(id)?;
@@ -195,8 +207,7 @@ impl State {
         if *self.flows.repeat_ended() > *read_at {
             return Err(Reject::Changed);
         }
-        if caller.is_none()
-            && let Admission::Skip(hold) = self.admit_run(turn, &job, Some(record.time()))
+        if !can_wait && let Admission::Skip(hold) = self.admit_run(turn, &job, Some(record.time()))
         {
             let is_paused = matches!(hold, Hold::Paused(_));
             return Err(if is_paused { Reject::JobIsPaused } else { Reject::RunIsActive });
@@ -222,7 +233,7 @@ impl State {
         self.remove_lost(id);
         self.store_open(Arc::new(next));
         self.runs.begin_group(id, 1);
-        Ok(Applied::Claimed(vec![Ok(Rows { first: id, count: 1, fate: Fate::Waits })]))
+        Ok(Rows { first: id, count: 1, fate: Fate::Waits })
     }
 }
 

@@ -125,6 +125,11 @@ impl Decision {
             lineage.purpose = lineage.purpose.max(end.lineage.purpose);
             add_newer(&mut lineage.origins, &end.lineage.origins);
         }
+        if ends.iter().any(|end| !end.lineage.spared.is_empty()) {
+            let for_time = ends.iter().filter(|end| end.lineage.time == lineage.time);
+            let spared = BTreeSet::from_iter(for_time.flat_map(|end| &end.lineage.spared));
+            Arc::make_mut(&mut lineage).spared = spared.into_iter().cloned().collect();
+        }
         // Each of these parents has failed before, and left the child a record for its own time.
         let repairs =
             ends.iter().map(|end| &end.lineage).filter(|it| it.purpose == Purpose::Repair);

@@ -27,7 +27,7 @@ use crate::jobs::run_values::Values;
 use crate::state::claim::Asked;
 use crate::state::command::ClusterRule;
 use crate::state::command_result::{Reject, Rows};
-use crate::state::run_command::RunCommand;
+use crate::state::run_command::{Rest, RunCommand};
 
 /// A cluster of three nodes on 24 December 2026, whose processes end when a test says so.
 struct Cluster {
@@ -189,6 +189,10 @@ impl Cluster {
 
     /// Runs the job by hand. `asked` can have `params`, `for`, `id` and `force`.
     fn ask(&mut self, asked: &Value) -> Rows {
+        self.ask_for(asked, None)
+    }
+
+    fn ask_for(&mut self, asked: &Value, rest: Option<Arc<Rest>>) -> Rows {
         let (job, now) = (self.job(), self.bench.now.wall);
         let given = asked.get("params").map(values).unwrap_or_default();
         let time =
@@ -205,6 +209,7 @@ impl Cluster {
             request,
             id,
             is_hook: false,
+            rest,
         }));
         let Applied::Claimed(rows) = self.apply(Command::Claim(vec![claim])) else { panic!() };
         rows[0].unwrap()

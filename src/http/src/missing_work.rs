@@ -1,0 +1,127 @@
+//! Reads the history for the plan of one time, one run or one backfill.
+
+use std::sync::Arc;
+
+use cronclave_base::time::Wall;
+use cronclave_core::node::request::{Consistency, Reply, Request, RunOptions};
+use cronclave_jobs::jobs::backfill::BackfillOptions;
+use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::job::{Concurrency, Job};
+use cronclave_scheduler::dispatch::missing_work::{Past, Terms, Work};
+use cronclave_scheduler::dispatch::repeats::RepeatError;
+use cronclave_scheduler::dispatch::run_times::meant_by;
+use cronclave_scheduler::state::State;
+use cronclave_scheduler::state::level::Level;
+use cronclave_scheduler::verdict::MissingPiece;
+
+use super::computing::compute;
+use super::error::ApiError;
+use super::{ApiCall, mismatch, report};
+
+impl From<RepeatError> for ApiError {
+    fn from(error: RepeatError) -> Self {
+        match error == RepeatError::Changed {
+            true => Self::Changed(error.to_string()),
+            false => Self::Conflict(error.to_string()),
+        }
+    }
+}
+
+/// Reads the period of a backfill, which takes as much time and memory as a report.
+pub(super) async fn read_period(
+    asked: &ApiCall,
+    state: &State,
+    job: &Job,
+    options: &BackfillOptions,
+) -> Result<Past, ApiError> {
+    let past = Past::new(state, job, (options.from, options.to));
+    let past = if options.has_children { past.with_children(&asked.caller.role) } else { past };
+    let take = |past: &mut Past, page| {
+        past.read(page);
+        Ok(())
+    };
+    report::read(asked, past, Past::next_query, take).await
+}
+
+/// Reads one scheduled time, without waiting for reports.
+pub(super) async fn read_time(
+    asked: &ApiCall,
+    state: &State,
+    job: &Job,
+    time: Wall,
+) -> Result<Past, ApiError> {
+    let mut past = Past::new(state, job, (time, time)).with_children(&asked.caller.role);
+    while let Some((job, select)) = past.next_query() {
+        // The history of this server is at least as new as the state that it has returned.
+        let request = Request::Executions { job, select, consistency: Consistency::Stale };
+        let reply = asked.ask(ApiCall::deadline(), request).await?;
+        let Reply::Executions(page) = reply else { return Err(mismatch(&reply)) };
+        past.read(*page);
+    }
+    Ok(past)
+}
+
+/// Returns the work that the run of `record` has left, if all of it can run.
+pub(super) async fn of_run(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    record: &Arc<Execution>,
+    terms: &Terms,
+) -> Result<Work, ApiError> {
+    let work =
+        read_time(asked, state, job, record.time()).await?.of_run(record, terms)?.complete()?;
+    if !work.rest.request.nodes.is_empty() && state.level() < Level::RERUNS {
+        let text = "a run on the failed nodes needs version 0.6.0 on all servers";
+        return Err(ApiError::Conflict(text.to_owned()));
+    }
+    Ok(work)
+}
+
+/// Narrows a run for a chosen time to its missing work. Returns what its client should know.
+pub(super) async fn narrow_to_time(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    options: &mut RunOptions,
+) -> Result<Option<String>, ApiError> {
+    // The leader says what is wrong with a time.
+    let Ok(time) = meant_by(state, job, options.time.trim(), asked.begun) else { return Ok(None) };
+    let (past, is_forced) = (read_time(asked, state, job, time).await?, asked.params.flag("force"));
+    if !is_forced {
+        past.check_order(time)?;
+    }
+    let (given, includes_lost) = (options.params.clone(), asked.params.flag("lost"));
+    let work = compute(move || past.of_time(time, &given, includes_lost)).await;
+    let work = match work.expect("a plan only reads") {
+        Ok(Some(work)) => work,
+        Ok(None) => return Ok(Some("this time was done before, and runs again".to_owned())),
+        Err(RepeatError::Active) if is_forced || job.spec.concurrency == Concurrency::Replace => {
+            return Ok(None);
+        }
+        Err(why) => return Err(ApiError::Conflict(format!("{why}. To run all of it: --whole"))),
+    };
+    if state.level() < Level::MISSING_WORK {
+        let text = "finished steps and nodes run again until all servers have version 0.7.0";
+        return Ok(work.keeps_work().then(|| text.to_owned()));
+    }
+    let spared = Vec::from_iter(work.spared().iter().map(|it| it.as_str()).take(10)).join(", ");
+    let notes = [
+        work.keeps_work().then(|| {
+            format!("only the missing work runs: {}", MissingPiece::describe(&work.pieces))
+        }),
+        (!spared.is_empty()).then(|| format!("jobs that have run before do not follow: {spared}")),
+    ];
+    let notes = Vec::from_iter(notes.into_iter().flatten()).join("; ");
+    narrow(state, options, work);
+    // It travels in a header.
+    let notes = notes.replace(|it: char| !(' '..='~').contains(&it), "?");
+    Ok((!notes.is_empty()).then(|| format!("{notes}. To run all of it: --whole")))
+}
+
+/// Lets a run do only this work.
+pub(super) fn narrow(state: &State, options: &mut RunOptions, work: Work) {
+    if state.level() < Level::MISSING_WORK {
+        options.nodes = work.rest.request.nodes;
+    } else {
+        options.rest = Some(Arc::new(work.rest));
+    }
+}

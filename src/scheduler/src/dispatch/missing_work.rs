@@ -1,0 +1,21 @@
+//! Decides what runs again for one scheduled time: [`Work`].
+//!
+//! Each command selects its times, and says with [`Terms`] what its user insists on:
+//!
+//! | command | selects |
+//! |---|---|
+//! | `rerun --since` | the bad times in the report of a period: [`reruns`](super::reruns) |
+//! | `job backfill` | the times of a schedule: [`backfills`](super::backfills) |
+//! | `job run --for`, `rerun ID` | one time, or one run: [`Past`] |
+//! | a step that has called a job | the called run, when the step begins again |
+//!
+//! **Invariants**
+//! - Nothing runs that has succeeded or is marked as done, unless the terms ask for it, or it is a
+//!   step whose effect or input is gone.
+//! - Nothing runs that may have had its effect, unless the terms include lost work.
+
+mod past;
+mod work;
+
+pub use self::past::Past;
+pub use self::work::{Terms, Work};

@@ -1,0 +1,82 @@
+//! Sorts the missing work of one scheduled time into the lists of a plan: [`Entry`].
+
+use super::result::{LeftOut, Line};
+use super::times::Times;
+use crate::dispatch::missing_work::{Terms, Work};
+use crate::dispatch::report::ScheduledTime;
+use crate::jobs::job::Job;
+use crate::jobs::rerun::PlannedRun;
+use crate::verdict::recorded::TimeRecords;
+
+/// One scheduled time in a plan.
+pub(super) struct Entry<'a> {
+    pub(super) times: &'a Times,
+    pub(super) job: &'a Job,
+    pub(super) time: &'a ScheduledTime,
+    /// The description of the run.
+    pub(super) line: Line,
+    /// The parts of the work that do not run.
+    pub(super) left_out: Vec<(LeftOut, Line)>,
+}
+
+impl Entry<'_> {
+    /// Returns whether some of the work has failed on a selected node.
+    pub(super) fn is_on_selected_node(&self) -> bool {
+        let (selection, time) = (&self.times.selection, self.records());
+        let run = time.last_run().and_then(|record| record.course.workflow.as_ref());
+        self.time.account.missing().iter().any(|it| selection.has_node(it.node.as_ref()))
+            || run.is_some_and(|run| run.failed_nodes().any(|it| selection.has_node(Some(it))))
+    }
+
+    /// Returns the run that does as much of the work as can be done.
+    pub(super) fn run(&mut self) -> Option<PlannedRun> {
+        if let Some(obstacle) = self.obstacle() {
+            return self.block(obstacle);
+        }
+        let Times { state, selection, .. } = self.times;
+        let terms = Terms { nodes: selection.nodes.clone(), ..Terms::new(selection.includes_lost) };
+        let work = Work::of(state, self.job, &self.records(), &terms);
+        let work = work.map_or_else(|why| self.block(why.to_string()), Some)?;
+        let absent = Line { reason: Work::ABSENT.to_owned(), ..self.line.about(&work.absent) };
+        let others = [(LeftOut::Lost, self.line.about(&work.lost)), (LeftOut::Blocked, absent)];
+        self.left_out.extend(others.into_iter().filter(|(_, line)| !line.missing.is_empty()));
+        self.line = self.line.about(&work.pieces);
+        (!work.pieces.is_empty()).then(|| work.planned())
+    }
+
+    /// Leaves the work out.
+    pub(super) fn leave_out<T>(&mut self, cause: LeftOut) -> Option<T> {
+        self.left_out.push((cause, self.line.clone()));
+        None
+    }
+
+    /// Leaves the work out, because it cannot run now.
+    pub(super) fn block<T>(&mut self, reason: impl Into<String>) -> Option<T> {
+        self.line.reason = reason.into();
+        self.leave_out(LeftOut::Blocked)
+    }
+
+    fn records(&self) -> TimeRecords {
+        TimeRecords { account: self.time.account.clone(), records: self.time.records.clone() }
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        let (state, spec) = (&self.times.state, &self.job.spec);
+        Some(if !self.times.may_run(&spec.name) {
+            "it needs the role operator".to_owned()
+        } else if let Some(backfill) = state.backfill_of(&spec.name).filter(|it| it.is_busy()) {
+            let (kind, id) = backfill.name();
+            format!("{kind} {id} of the job has not ended: wait for it, or cancel it")
+        } else if spec.disabled {
+            "the job is disabled: enable it".to_owned()
+        } else if let Some(pause) = state.pauses().of(spec) {
+            format!("{}; resume it", pause.explain())
+        } else if spec.ephemeral {
+            "the job is ephemeral, so a success deletes it: use job run".to_owned()
+        } else if state.is_at_work(self.job, self.time.account.time) {
+            "an execution for this time has not ended".to_owned()
+        } else {
+            return None;
+        })
+    }
+}
