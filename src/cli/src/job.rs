@@ -75,6 +75,9 @@ pub(crate) enum JobCommand {
         /// Why it counts as done, for the report and the audit log
         #[arg(long)]
         note: String,
+        /// A result for its child jobs; repeatable
+        #[arg(long, value_name = "NAME=VALUE")]
+        result: Vec<String>,
     },
     /// Pause a job: no new runs start
     Pause {
@@ -236,8 +239,11 @@ pub(crate) fn run(
         JobCommand::Test(args) => apply::trial::run(args, asking),
         JobCommand::Edit { job } => edit::run(asking, job),
         JobCommand::Run(args) => start(asking, args),
-        JobCommand::MarkDone { job, time, note } => {
-            let body = json!({ "for": time, "note": note });
+        JobCommand::MarkDone { job, time, note, result } => {
+            let mut body = json!({ "for": time, "note": note });
+            if !result.is_empty() {
+                body["results"] = crate::run_params::results(result)?;
+            }
             let done = asking.change(&Method::POST, &["v1", "jobs", job, "done"], Some(&body))?;
             asking.show(&done, || format!("{} of {job} is marked as done\n", text(&done, "time")));
             Ok(())

@@ -29,3 +29,10 @@ impl RunParams {
         Ok((!all.is_empty()).then_some(Value::Object(all)))
     }
 }
+
+/// Reads the values of `--result`.
+pub(super) fn results(result: &[String]) -> Result<Value, ExitError> {
+    let wrong = |it| ExitError::Usage(format!("--result {it:?} is not valid: write NAME=VALUE"));
+    let results = result.iter().map(|it| it.split_once('=').ok_or_else(|| wrong(it)));
+    results.collect()
+}

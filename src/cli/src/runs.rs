@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list, plain, rows, table, text};
 use crate::local_time::elapsed;
+use crate::run_params::results;
 use crate::terminal::{Tone, paint};
 use crate::{complain, confirm, job, run_list};
 
@@ -155,9 +156,7 @@ fn decide(decision: &Decision, approved: bool, asking: &ClusterClient) -> Result
 
 fn mark_done(args: &MarkArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let MarkArgs { run, step, note, result } = args;
-    let wrong = |it| ExitError::Usage(format!("--result {it:?} is not valid: write NAME=VALUE"));
-    let results = result.iter().map(|it| it.split_once('=').ok_or_else(|| wrong(it)));
-    let body = json!({ "note": note, "results": results.collect::<Result<Value, _>>()? });
+    let body = json!({ "note": note, "results": results(result)? });
     let next = run.post(asking, &["steps", step, "done"], &body)?;
     let steps = Vec::from_iter(list(&next["steps"]).iter().filter_map(Value::as_str)).join(", ");
     let steps = if steps.is_empty() { steps } else { format!("runs now: {steps}\n") };

@@ -9,6 +9,7 @@ use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::node::request::Write;
+use cronclave_jobs::history::query::Select;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::missing_work::Terms;
 use cronclave_scheduler::dispatch::reruns::Selection;
@@ -27,6 +28,9 @@ use super::job_in_path::{find, named};
 use super::run_calls::{ATTEMPTS_MAX, begin_round, read, refusal};
 use super::{ApiCall, missing_work, reruns};
 
+/// The executions among which a job's last success shows the names of its results.
+const RECENT: Select = Select::WithoutSteps { skip: 0, limit: 100 };
+
 /// A scheduled time whose work is done.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -36,6 +40,9 @@ pub(super) struct TimeDoneBody {
     time: String,
     /// Why it counts as done: one line of at most 500 bytes.
     note: String,
+    /// The results that its child jobs get.
+    #[serde(default)]
+    results: BTreeMap<String, Value>,
 }
 
 /// A failed step whose work is done.
@@ -75,6 +82,10 @@ pub(super) async fn time(
         let planner =
             reruns::read_history(&asked, &view.state, Selection::for_mark(&name, period)).await?;
         let job = name.clone();
+        let recent = asked.executions(ApiCall::deadline(), &name, RECENT).await?;
+        let results =
+            body.results.iter().map(|(name, it)| (name.trim().to_ascii_lowercase(), it.into()));
+        let decision = decision.with_results(results.collect(), &recent.rows);
         let mark = compute(move || planner.mark(&job, decision)).await;
         let mut mark = mark.expect("a plan only reads").map_err(ApiError::Conflict)?;
         let (time, job) = (mark.request.time.unwrap_or_default(), find(&view.state, &name)?);

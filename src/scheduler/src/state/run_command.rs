@@ -11,6 +11,7 @@ use crate::jobs::backfill::BackfillTimes;
 use crate::jobs::execution::Execution;
 use crate::jobs::rerun::PlannedRuns;
 use crate::jobs::run_details::RunRequest;
+use crate::jobs::run_values::Values;
 use crate::jobs::workflow_run::{DoneMark, WorkflowRun};
 use crate::state::level::Level;
 
@@ -79,6 +80,9 @@ pub struct MarkDone {
     pub decided: Vec<JobName>,
     /// The last log entry that was applied before the history was read.
     pub read_at: LogIndex,
+    /// The results that the children get.
+    #[serde(default, rename = "results@2")]
+    pub(crate) results: Values,
 }
 
 /// Another round of the run of a workflow.
@@ -144,6 +148,7 @@ impl RunCommand {
     /// Returns the level that a cluster needs for the command.
     pub(super) fn level(&self) -> Level {
         match self {
+            Self::MarkDone(mark) if !mark.results.is_empty() => Level::MISSING_WORK,
             Self::Repeat(repeat) if repeat.mark.is_some() => Level::RERUNS,
             Self::Rerun(_) | Self::CancelRerun(..) | Self::MarkDone(_) => Level::RERUNS,
             Self::Approve { .. }

@@ -57,9 +57,11 @@ impl Client<'_> {
         {
             return None;
         }
-        let (step, _) =
+        let (step, progress) =
             self.one_of(run.iter().filter(|(_, it)| it.status == StepStatus::Failed))?;
-        let results = step.results.keys().map(|name| (name.clone(), Datum::from(&json!("1"))));
+        let count = progress.parts.iter().map(|it| it.results.len() + it.failed_on().count()).sum();
+        let value = if count > 1 { json!(vec!["1"; count]) } else { json!("1") };
+        let results = step.results.keys().map(|name| (name.clone(), Datum::from(&value)));
         Some(decision()?.about_step(step.name.clone(), results.collect()))
     }
 

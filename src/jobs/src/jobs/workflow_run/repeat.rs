@@ -9,8 +9,8 @@ use super::decisions::{decision_inputs, reads};
 use super::selection::{Facts, Selection};
 use super::{Edition, Part, StepProgress, StepStatus, WorkflowError, WorkflowRun};
 use crate::collections::string_map::StringMap;
-use crate::jobs::options::steps::{Source, Step};
-use crate::jobs::run_values::{self, Values};
+use crate::jobs::options::steps::{Source, Step, StepRunOn};
+use crate::jobs::run_values::{self, Datum, ValueRules, Values};
 
 /// The most bytes of the note of a [`DoneMark`].
 const NOTE_LEN_MAX: usize = 1_024;
@@ -150,6 +150,7 @@ impl WorkflowRun {
         if let Some(name) = mark.results.keys().find(|it| !facts.step.results.contains_key(*it)) {
             return Err(refuse(format!("it has no result {name:?}")));
         }
+        let results = self.whole_results(facts.step, failed, mark).map_err(refuse)?;
         let by = if mark.by.is_empty() { String::new() } else { format!(" by {}", mark.by) };
         let colon = if mark.note.is_empty() { "" } else { ": " };
         Ok(StepProgress {
@@ -157,9 +158,49 @@ impl WorkflowRun {
             reason: format!("marked as done{by}{colon}{}", mark.note),
             round: self.round,
             parts: failed.parts.clone(),
-            mark: Some(Box::new(DoneMark { step, ..mark.clone() })),
+            mark: Some(Box::new(DoneMark { step, results, ..mark.clone() })),
             ..StepProgress::default()
         })
+    }
+
+    /// Returns the results of a mark, if no later step would silently get too few.
+    fn whole_results(
+        &self,
+        step: &Step,
+        failed: &StepProgress,
+        mark: &DoneMark,
+    ) -> Result<Values, String> {
+        let (mut results, steps) = (mark.results.clone(), self.definition.all());
+        let done: usize = failed.parts.iter().map(|it| it.results.len()).sum();
+        let all = failed
+            .parts
+            .len()
+            .max(done + failed.parts.iter().map(|it| it.failures.len()).sum::<usize>());
+        for name in step.results.keys() {
+            let source = Source::Result(step.name.clone(), name.clone());
+            // The process of an only child gets all results as variables, and may read any.
+            let gets_variable = |it: &&Step| {
+                matches!(it.parents[..], [at] if steps[at].name == step.name)
+                    && it.needs_node()
+                    && it.run_on != StepRunOn::Failure
+                    && !reads(it).chain(decision_inputs(it)).any(|it| it.0 == source)
+            };
+            if done > 0 {
+                let list = results
+                    .get(name)
+                    .and_then(|it| it.elements(ValueRules::Exact))
+                    .filter(|it| it.len() == all);
+                let list = list.ok_or_else(|| {
+                    format!("give the result {name} as a JSON list for all {all} items or nodes")
+                })?;
+                results.insert(name.clone(), Datum::list(list.iter()));
+            } else if !results.contains_key(name)
+                && let Some(child) = steps.iter().find(gets_variable)
+            {
+                return Err(format!("step {} needs {source}: give it a value", child.name));
+            }
+        }
+        Ok(results)
     }
 
     /// Checks that the kept steps have given in `earlier` what the pending ones read.

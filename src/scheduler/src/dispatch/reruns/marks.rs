@@ -1,12 +1,18 @@
 //! Prepares the commands that mark a step or a scheduled time as done: [`Decision`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::times::Times;
+use crate::executors::references;
 use crate::id::JobName;
+use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::job::JobSpec;
+use crate::jobs::options::RunOn;
 use crate::jobs::run_details::{Mark, RunRequest};
-use crate::jobs::run_values::Values;
+use crate::jobs::run_values::{self, Values};
 use crate::jobs::workflow_run::{DoneMark, RepeatFrom};
+use crate::state::State;
 use crate::state::run_command::MarkDone;
 use crate::verdict::Verdict;
 
@@ -15,19 +21,60 @@ pub const NOTE_LEN_MAX: usize = 500;
 
 /// The decision of a person that some work is done.
 #[derive(Clone, Debug)]
-pub struct Decision(Mark);
+pub struct Decision {
+    mark: Mark,
+    results: Values,
+    /// The names of the results that the job's last success has given.
+    usual: BTreeSet<String>,
+}
+
+/// Returns the results of a job that the settings of its children name as variables.
+#[doc(hidden)]
+pub fn results_read_by_children(state: &State, job: &JobName) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for spec in heirs(state, job) {
+        let steps = spec.rules().steps.all().iter().filter(|it| it.parents.is_empty());
+        let settings = steps.map(|it| &it.executor_config).chain([&spec.executor_config]);
+        let variables =
+            settings.flat_map(|it| it.iter()).flat_map(|it| references::variables(it.1));
+        names.extend(
+            variables.filter_map(|it| Some(it.strip_prefix("CRONCLAVE_IN_")?.to_ascii_lowercase())),
+        );
+    }
+    names
+}
+
+/// Returns the children that get the results of a success of a job.
+fn heirs<'a>(state: &'a State, job: &'a JobName) -> impl Iterator<Item = &'a JobSpec> {
+    let children = state.children_of(job).filter_map(|it| Some(&*state.job(it)?.spec));
+    children.filter(|it| it.rules().parents.len() == 1 && it.rules().run_on == RunOn::Success)
+}
 
 impl Decision {
     /// Returns `None` unless the note is one line that is neither empty nor too long.
     pub fn new(by: String, note: &str) -> Option<Self> {
         let note = note.trim();
         let is_valid = (1..=NOTE_LEN_MAX).contains(&note.len()) && !note.contains(char::is_control);
-        is_valid.then(|| Self(Mark::new(by, note.to_owned())))
+        let (results, usual) = Default::default();
+        is_valid.then(|| Self { mark: Mark::new(by, note.to_owned()), results, usual })
+    }
+
+    /// Adds the results for the children of a job, whose newest records are `recent`.
+    #[doc(hidden)]
+    pub fn with_results(self, results: Values, recent: &[Arc<Execution>]) -> Self {
+        let last = recent.iter().find(|it| it.outcome == Outcome::Succeeded);
+        let usual = last
+            .iter()
+            .flat_map(|it| &it.course.results)
+            .flat_map(|it| it.keys())
+            .cloned()
+            .collect();
+        Self { results, usual, ..self }
     }
 
     /// Returns the start of a [repeat](crate::dispatch::repeats) in which a step counts as done.
     pub fn about_step(self, step: String, results: Values) -> RepeatFrom {
-        RepeatFrom::Done(DoneMark::new(step, self.0.by, self.0.note, results))
+        RepeatFrom::Done(DoneMark::new(step, self.mark.by, self.mark.note, results))
     }
 
     pub(super) fn about_time(self, times: &Times, name: &JobName) -> Result<MarkDone, String> {
@@ -48,8 +95,15 @@ impl Decision {
                 return Err("the job was not scheduled then, or that time is done".to_owned());
             }
         };
+        run_values::check_results(&self.results)?;
+        // A script can read a variable that no setting names.
+        let usual = self.usual.into_iter().filter(|_| heirs(state, name).next().is_some());
+        let mut needed = results_read_by_children(state, name).into_iter().chain(usual);
+        if let Some(it) = needed.find(|it| !self.results.contains_key(it)) {
+            return Err(format!("its child jobs need the result {it}: add --result {it}=VALUE"));
+        }
         let mut request = RunRequest::new(account.params.clone(), Values::new());
-        (request.time, request.mark) = (Some(account.time), Some(self.0));
+        (request.time, request.mark) = (Some(account.time), Some(self.mark));
         // A child that has run by itself does not follow once more.
         let is_decided = |child: &&JobName| {
             let skipped = times.at(child, account.time).map(|it| &it.account);
@@ -58,6 +112,7 @@ impl Decision {
             !state.hides(&times.role, child) && !is_blocked
         };
         Ok(MarkDone {
+            results: self.results,
             job: name.clone(),
             revision: job.revision,
             request: Arc::new(request),

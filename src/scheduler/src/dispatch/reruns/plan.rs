@@ -286,7 +286,8 @@ fn cause_of(time: &ScheduledTime) -> Option<ReasonKind> {
 
 /// Returns the results that a parent gives to its child: those of a run on one node.
 fn results_of(parent: &ScheduledTime) -> Option<Values> {
-    let run = parent.account.last_run()?;
+    let mark = parent.records.iter().rfind(|it| it.mark().is_some()).map(|it| it.id);
+    let run = mark.or(parent.account.last_run())?;
     let good =
         parent.records.iter().filter(|it| it.group == run && it.outcome == Outcome::Succeeded);
     let [only] = Vec::from_iter(good)[..] else { return None };

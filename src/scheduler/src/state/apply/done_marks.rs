@@ -32,6 +32,7 @@ impl State {
         (record.outcome, record.reason) =
             (Outcome::Succeeded, format!("marked as done{by}: {}", mark.note));
         record.course.request = Some(Arc::clone(&it.request));
+        record.course.results = (!it.results.is_empty()).then(|| Arc::new(it.results.clone()));
         let ended = Some(Group { id: first, open: 0, succeeded: 1, failed: 0 });
         self.limit_followers(turn, &record, &it.decided);
         self.end_in(turn, job, record, ended);

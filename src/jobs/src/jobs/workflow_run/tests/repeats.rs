@@ -114,7 +114,10 @@ impl World<'_> {
     }
 
     fn inputs(&self, at: usize) -> Vec<Values> {
-        self.graph.inputs(at).into_iter().map(|it| self.run.results_of(it)).collect()
+        // A marked step does not run again, so its results replace no work.
+        let results =
+            |it: usize| self.run.steps[it].mark.is_none().then(|| self.run.results_of(it));
+        self.graph.inputs(at).into_iter().map(|it| results(it).unwrap_or_default()).collect()
     }
 
     /// Plays a round to its end. Returns `None` if one of the `failing` steps does not run in it.

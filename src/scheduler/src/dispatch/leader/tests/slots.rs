@@ -458,6 +458,7 @@ fn mark_as_done_does_not_extend_the_deadline_of_a_scheduled_run() {
         revision: job.revision,
         request: Arc::new(request),
         decided: Vec::new(),
+        results: Default::default(),
         read_at: bench.state.applied().unwrap(),
     };
     bench.change(Command::Run(Box::new(RunCommand::MarkDone(mark))));
