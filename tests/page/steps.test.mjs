@@ -73,7 +73,7 @@ test("a run with parameters fails, is repeated, and is approved on the overview"
   await page.locator("#repeat").click();
   await shows(page, "#again", "transform: 2 of 3 items");
   await inspectBoth(page, "steps-repeat");
-  await button(page, "Repeat 5 steps").click();
+  await button(page, "Rerun 5 steps").click();
   await shows(page, "#approvals", HOSTILE);
   await shows(page, "#steps", "Kept from round 1");
   await inspectBoth(page, "steps-approval");
@@ -138,8 +138,8 @@ test("among 200 steps the running and then the failed one is open, and the graph
   assert.ok(await page.locator("#log").isHidden());
   await page.locator("#steps").getByRole("link", { name: long }).click();
   await shows(page, "#step h2", long);
-  await page.getByRole("link", { name: "Repeat from here" }).click();
-  await button(page, "Repeat 199 steps").waitFor();
+  await page.getByRole("link", { name: "Rerun from here" }).click();
+  await button(page, "Rerun 199 steps").waitFor();
 });
 
 test("a backfill is planned on a calendar, paused, resumed and cancelled", async () => {

@@ -282,7 +282,10 @@ fn described(run: &Value) -> String {
         all += &format!("to decide: cronclave run approve run-{id} {}\n", text(step, "name"));
     }
     if !is_open && outcome != "succeeded" {
-        all += &format!("to continue: cronclave run repeat run-{id}\n");
+        all += &format!("to continue: cronclave rerun run-{id}\n");
+        if steps.iter().any(|step| step["lost"] == true) {
+            all += "lost work may have had its effect: check it, then add --lost\n";
+        }
     }
     all
 }
@@ -297,6 +300,7 @@ fn row_of(step: &Value) -> Vec<String> {
     let outcome = match status.as_str() {
         "active" if executions.clone().any(is_started) => "running",
         "active" => "waiting",
+        "failed" if step["lost"] == true => "lost",
         "left_out" | "blocked" => "skipped",
         other => other,
     };

@@ -217,7 +217,7 @@ fn step(job: &Value) -> Value {
         "for_each": described(elements, "The list for whose items it runs."),
         "at_once": described(number(), "The most items, or nodes, at the same time."),
         "same_node_as": described(text(), "The step on whose nodes it runs."),
-        "undoes": described(list(), "The steps that a repeat has to run again after it."),
+        "undoes": described(list(), "The steps that a rerun has to do again after it."),
         "results": described(results, "The names of its results, or a JSON pointer for each."),
         "executor": { "type": "string", "examples": executors, "default": "shell" },
     });

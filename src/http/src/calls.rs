@@ -392,29 +392,19 @@ fn of_plans() -> Vec<Call> {
     ]
 }
 
+/// The parameters of the calls that run a job.
+const RUN: &[Param] = &[
+    WAIT,
+    FORCE,
+    Param::text("again", "Id of an execution whose settings, parameters and time the run gets."),
+    Param::flag("failed_nodes", "With `again`: only on the nodes where that run has failed."),
+    Param::flag("lost", "With `for` or `failed_nodes`: also work that may have had its effect."),
+    Param::flag("whole", "With `for`: also the steps, nodes and child jobs that are done."),
+    Param::header(run_options::IDEMPOTENCY_KEY, "The same key returns the first run for a day."),
+    Param::flag("replace", "Use env, headers and volumes of the body without those of the job."),
+];
+
 fn of_runs() -> Vec<Call> {
-    const RUN: &[Param] = &[
-        WAIT,
-        FORCE,
-        Param::text(
-            "again",
-            "Id of an execution whose settings, parameters and time the run gets.",
-        ),
-        Param::flag("failed_nodes", "With `again`: only on the nodes where that run has failed."),
-        Param::flag(
-            "lost",
-            "With `for` or `failed_nodes`: also work that may have had its effect.",
-        ),
-        Param::flag("whole", "With `for`: also the steps, nodes and child jobs that are done."),
-        Param::header(
-            run_options::IDEMPOTENCY_KEY,
-            "The same key returns the first run for a day.",
-        ),
-        Param::flag(
-            "replace",
-            "Use env, headers and volumes of the body without those of the job.",
-        ),
-    ];
     const RUNS: &str = "Run a job now, and with wait return its executions";
     vec![
         post("/v1/jobs/{job}", runs::run, RUNS)

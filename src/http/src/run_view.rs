@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use chrono::Timelike;
 use cronclave_base::time::Wall;
 use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::options::steps::Step;
+use cronclave_jobs::jobs::options::steps::{Step, StepRunOn};
 use cronclave_jobs::jobs::run_values::as_json;
 use cronclave_jobs::jobs::workflow_run::{StepProgress, WorkflowRun};
 use cronclave_schedule::schedule::Zone;
@@ -86,6 +86,8 @@ struct StepView<'a> {
     parents: Vec<&'a str>,
     /// `pending`, `active`, `succeeded`, `failed`, `left_out` or `blocked`.
     status: &'static str,
+    /// Whether it has failed because work was lost, which may have had its effect.
+    lost: bool,
     /// Why the step has failed or did not run.
     reason: &'a str,
     /// Whether its failure counts as a success for its children and for the run.
@@ -122,6 +124,8 @@ struct ItemView<'a> {
     item: Value,
     /// As the status of a step.
     status: &'static str,
+    /// Whether it has failed because its work was lost.
+    lost: bool,
     /// Why it has failed.
     reason: &'a str,
 }
@@ -214,11 +218,17 @@ fn steps<'a>(workflow: &'a WorkflowRun, run: &'a Run) -> Vec<StepView<'a>> {
         let parents = step.parents.iter().filter_map(|at| workflow.step(*at));
         let items = progress.parts.iter().filter_map(|part| {
             let (item, status) = (part.item.as_ref()?.value(), part.status.as_str());
-            Some(ItemView { item, status, reason: &part.reason })
+            Some(ItemView { item, status, lost: part.is_lost(), reason: &part.reason })
         });
         let approval = step.approval().map(|it| {
             let since = progress.began_at.filter(|_| !progress.status.has_ended());
-            let expires_at = text(since.map(|since| since + it.timeout));
+            let open = by_step
+                .get(step.name.as_str())
+                .and_then(|it| it.last())
+                .filter(|it| it.outcome.is_open());
+            let of_run = run.record.times_out_at().filter(|_| step.run_on != StepRunOn::Always);
+            let others = open.map(|it| it.not_before).into_iter().chain(of_run);
+            let expires_at = text(since.map(|since| others.fold(since + it.timeout, Wall::min)));
             ApprovalView { role: it.role, question: it.question, expires_at }
         });
         let executions = by_step.remove(step.name.as_str()).unwrap_or_default();
@@ -226,6 +236,7 @@ fn steps<'a>(workflow: &'a WorkflowRun, run: &'a Run) -> Vec<StepView<'a>> {
             name: &step.name,
             parents: parents.map(|(parent, _)| parent.name.as_str()).collect(),
             status: progress.status.as_str(),
+            lost: progress.is_lost(),
             reason: &progress.reason,
             may_fail: step.may_fail,
             round: progress.round,

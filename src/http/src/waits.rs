@@ -25,6 +25,10 @@ pub(super) fn add_reasons<'a>(
         if let Some(reason) = view.reason(row) {
             Arc::make_mut(row).reason = reason;
         }
+        if row.is_approval() && row.outcome.is_open() {
+            let deadline = state.approval_deadline(row);
+            Arc::make_mut(row).not_before = deadline;
+        }
     }
 }
 

@@ -39,7 +39,7 @@ impl Approvals {
     /// Finds the approvals among open executions.
     pub(super) fn among<'a>(look: &Look, open: impl Iterator<Item = &'a Arc<Execution>>) -> Self {
         let mut all: Vec<&Arc<Execution>> = open.filter(|row| row.is_approval()).collect();
-        all.sort_by_key(|row| (row.not_before, row.id));
+        all.sort_by_cached_key(|row| (look.view.state.approval_deadline(row), row.id));
         let shown = all.iter().take(SHOWN_MAX).filter_map(|row| Approval::new(look, row));
         Self { shown: shown.collect(), more: all.len().saturating_sub(SHOWN_MAX) }
     }
@@ -61,7 +61,7 @@ impl Approval {
             question: clipped(approval.question, QUESTION_LEN),
             params: assignments(&run.params, VALUE_LEN),
             time: Moment(row.time()),
-            until: Moment(row.not_before),
+            until: Moment(state.approval_deadline(row)),
             needs: match state.check_approver(&look.role, own.as_slice(), row.id) {
                 Ok(()) => String::new(),
                 Err(_) => denied(&format!("Needs the role {role}")),

@@ -15,7 +15,7 @@ use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::state::State;
 
 use super::formatting::Duration;
-use crate::{ANSWER_TIMEOUT, ApiCall, mismatch};
+use crate::{ANSWER_TIMEOUT, ApiCall};
 
 /// Number of executions from which the usual duration of a job is calculated.
 pub(super) const SAMPLE: u64 = 50;

@@ -71,7 +71,7 @@ fn body(from: &RepeatFrom, version: &str, has_lost: bool) -> String {
 
 /// Returns the label of a step. `is_planned` says that its progress is that of the next round.
 fn label((step, progress): (&Step, &StepProgress), is_planned: bool, link: String) -> Label {
-    let Mark { class, word } = Mark::of(step, progress.status);
+    let Mark { class, word } = Mark::of(step, progress.status).or_lost(progress.is_lost());
     let (class, text) = match (is_planned, progress.status == StepStatus::Pending) {
         (false, _) => (class, word.to_owned()),
         (true, false) => ("pending", format!("kept: {word}")),
@@ -130,7 +130,7 @@ pub(super) async fn show(
     let again: Vec<(String, String)> =
         steps.map(|(step, it)| (step.name.clone(), elements(it).unwrap_or_default())).collect();
     page(&Repeat {
-        frame: look.frame("jobs", &format!("Repeat {}, run {}", run.job, run.id), here.clone()),
+        frame: look.frame("jobs", &format!("Rerun {}, run {}", run.job, run.id), here.clone()),
         starts: starts.into_iter().flatten().collect(),
         versions: versions.map(|it| choice(it.1, link(step, all, it.0), it.0 == word)).collect(),
         graph: Graph::new(shown.definition.all(), labels),

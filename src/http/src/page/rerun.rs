@@ -4,7 +4,9 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::{IntoResponse, Redirect, Response};
+use cronclave_scheduler::dispatch::reruns::marks::results_read_by_children;
 use cronclave_scheduler::dispatch::reruns::result::{LeftOut, Line};
+use cronclave_scheduler::state::State;
 use serde_json::json;
 
 use super::backfill_progress::Progress;
@@ -51,6 +53,8 @@ struct Row {
     link: String,
     /// The scheduled time, and the body of the call that marks it as done.
     time: Option<(Moment, String)>,
+    /// The results for which the mark asks.
+    results: String,
 }
 
 #[derive(Template)]
@@ -63,12 +67,14 @@ struct ProgressPage {
 
 impl Section {
     fn new(
+        state: &State,
         (id, title, hint): (&'static str, String, &'static str),
         lines: Vec<Line>,
         total: u64,
     ) -> Self {
         let row = |line: Line| Row {
             link: link(&line.job),
+            results: Vec::from_iter(results_read_by_children(state, &line.job)).join(","),
             time: line.at.map(|at| (Moment(at), json!({ "for": at.to_string() }).to_string())),
             line,
         };
@@ -171,7 +177,10 @@ async fn sections(
         ..form.clone()
     };
     let start = (total > 0).then(|| (format!("Start {runs}"), json!(body).to_string()));
-    let mut all = vec![Section { start, ..Section::new(("runs", title, hint), plan.runs, total) }];
+    let mut all = vec![Section {
+        start,
+        ..Section::new(&view.state, ("runs", title, hint), plan.runs, total)
+    }];
     for (cause, lines) in plan.left_out {
         let (id, title, hint) = match cause {
             LeftOut::Lost => (
@@ -188,6 +197,7 @@ async fn sections(
             }
         };
         all.push(Section::new(
+            &view.state,
             (id, format!("{title}: {} left out", lines.total), hint),
             lines.times,
             lines.total,

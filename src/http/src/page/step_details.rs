@@ -115,7 +115,7 @@ impl Row {
             title: clipped(item.as_deref().unwrap_or("(empty)"), VALUE_LEN),
             log,
             called: called_link(step, part.called),
-            mark: Mark::of(step, part.status).with(own),
+            mark: Mark::of(step, part.status).or_lost(part.is_lost()).with(own),
             node: last.as_ref().map(|it| it.node.clone()).unwrap_or_default(),
             lasted: last.as_ref().and_then(|it| it.lasted),
             reason: last.map_or_else(|| part.reason.clone(), |it| it.reason),

@@ -44,6 +44,11 @@ impl Mark {
         Self { class, word }
     }
 
+    /// Returns the mark of a failure as a loss, if its work may have had its effect.
+    pub(super) fn or_lost(self, is_lost: bool) -> Self {
+        if is_lost { Self { word: "lost", ..self } } else { self }
+    }
+
     /// Returns the mark of a running step or element as waiting, if all its open executions lack a
     /// node or have another reason to wait.
     pub(super) fn with(self, executions: &[&Execution]) -> Self {

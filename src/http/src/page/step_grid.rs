@@ -78,7 +78,7 @@ fn cells(record: &Execution) -> BTreeMap<&str, (String, Mark)> {
     let link = run_link(&record.job, record.id);
     let cells = steps.map(|(step, progress)| {
         let link = format!("{link}?step={}#step", step.name);
-        (step.name.as_str(), (link, Mark::of(step, progress.status)))
+        (step.name.as_str(), (link, Mark::of(step, progress.status).or_lost(progress.is_lost())))
     });
     cells.collect()
 }

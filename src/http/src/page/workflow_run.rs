@@ -146,7 +146,7 @@ impl<'a> Round<'a> {
             link,
             markable: (has_failed && !self.record.outcome.is_open())
                 .then(|| Vec::from_iter(step.results.keys().cloned()).join(",")),
-            mark: Mark::of(step, progress.status).with(all),
+            mark: Mark::of(step, progress.status).or_lost(progress.is_lost()).with(all),
             elements: if step.for_each.is_some() { elements(progress) } else { String::new() },
             kept_from: Some(progress.round).filter(|round| (1..self.run.round).contains(round)),
             executions: all.len(),

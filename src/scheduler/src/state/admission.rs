@@ -143,7 +143,7 @@ impl<'a> AdmissionView<'a> {
             Phase::Running | Phase::Ended => None,
             _ if run.course.cancelled.is_some() => None,
             _ if run.kind() == ExecutionKind::Approval => {
-                Some(Hold::Approval { until: run.not_before })
+                Some(Hold::Approval { until: self.state.approval_deadline(run) })
             }
             // A called run shows its own hold.
             _ if run.kind() == ExecutionKind::Link => {

@@ -129,7 +129,7 @@ async fn executions_of_steps_are_not_shown_as_runs_of_their_job() {
     let step = bench.fake.start_step("extract");
     assert_has(&bench.page("/jobs").await, &["aria-label=\"1 failed, 1 running\""]);
     let overview = bench.page("/").await;
-    assert_has(&overview, &["1 job, 1 running", "At extract", "/repeat\">Repeat</a>"]);
+    assert_has(&overview, &["1 job, 1 running", "At extract", "/repeat\">Rerun</a>"]);
     assert!(!overview.contains("href=\"nodes/\""), "{overview}");
     assert_eq!(bench.page("/jobs/flow").await.matches("<rect class=\"bar ").count(), 2);
     assert_has(&bench.page("/nodes/alpha").await, &["Step extract", "Step transform (eu)"]);
@@ -267,10 +267,10 @@ async fn preview_of_a_repeat_names_what_runs_and_asks_for_the_version() {
     let bench = Bench::with_flow(pipeline()).await;
     let path = format!("/jobs/flow/runs/{}/repeat", bench.fake.fail_flow().0);
     let page = bench.page(&path).await;
-    assert_has(&page, &["extract, kept: succeeded", "transform: 1 of 2", "Repeat 3 steps"]);
+    assert_has(&page, &["extract, kept: succeeded", "transform: 1 of 2", "Rerun 3 steps"]);
     assert_has(&page, &["data-body=\"{}\""]);
     let page = bench.page(&format!("{path}?from=extract")).await;
-    assert_has(&page, &["Repeat 4 steps", "{&#34;from&#34;:&#34;extract&#34;}"]);
+    assert_has(&page, &["Rerun 4 steps", "{&#34;from&#34;:&#34;extract&#34;}"]);
 
     let mut changed = pipeline();
     changed["steps"].as_array_mut().unwrap().push(step("new", json!({})));
@@ -278,7 +278,7 @@ async fn preview_of_a_repeat_names_what_runs_and_asks_for_the_version() {
     let page = bench.page(&path).await;
     assert!(page.contains("?version=current") && !page.contains("data-body"), "{page}");
     let page = bench.page(&format!("{path}?all&version=current")).await;
-    assert_has(&page, &["Repeat 5 steps", "&#34;all&#34;:true", "&#34;version&#34;:&#34;current"]);
+    assert_has(&page, &["Rerun 5 steps", "&#34;all&#34;:true", "&#34;version&#34;:&#34;current"]);
 }
 
 #[tokio::test]

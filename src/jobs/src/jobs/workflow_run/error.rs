@@ -21,11 +21,11 @@ pub enum WorkflowError {
     TooLarge { max: usize },
     #[error("the run has had {0} rounds, which is the maximum")]
     TooManyRounds(u32),
-    #[error("no step has failed: choose a step to repeat from, or all steps")]
+    #[error("no step has failed: choose a step to rerun from, or all steps")]
     NothingFailed,
-    #[error("step {step} needs one node, but {other} ran on several: repeat from {other}")]
+    #[error("step {step} needs one node, but {other} ran on several: rerun from {other}")]
     SeveralNodes { step: String, other: String },
-    #[error("step {step} needs {value}, which this run lacks: repeat from {giver}")]
+    #[error("step {step} needs {value}, which this run lacks: rerun from {giver}")]
     ResultNotKept { step: String, value: Source, giver: String },
     #[error("step {step} cannot be marked as done: {why}")]
     NotMarkable { step: String, why: String },

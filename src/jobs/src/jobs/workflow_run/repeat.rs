@@ -141,7 +141,7 @@ impl WorkflowRun {
         let failed = facts.earlier.filter(|(_, it)| it.status == StepStatus::Failed);
         let (_, failed) = failed.ok_or_else(|| refuse("it has not failed".to_owned()))?;
         if facts.step.approval().is_some() {
-            return Err(refuse("it is an approval: repeat the run, and approve it".to_owned()));
+            return Err(refuse("it is an approval: rerun it, and approve it then".to_owned()));
         }
         if mark.note.len() > NOTE_LEN_MAX {
             return Err(refuse(format!("the note has more than {NOTE_LEN_MAX} bytes")));

@@ -35,7 +35,7 @@ const LOOKS_ALWAYS: u32 = 16;
 const PAUSE_PER_LOOK: Duration = Duration::from_micros(200);
 
 /// The advice for a step that cannot go on with the run that it has called before.
-const START_ANEW: &str = "for a new run, repeat from this step";
+const START_ANEW: &str = "for a new run, rerun from this step";
 
 /// A decision with its reason, or why the step fails. `Ok(None)` while the history is read.
 type Decided = Result<Option<(LinkDecision, String)>, String>;

@@ -1,13 +1,14 @@
-//! What a called run has in common with its callers: pauses, places in limits, and the result.
+//! What a called run has in common with its callers: deadlines, pauses, limits and the result.
 
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::JobSpec;
-use crate::jobs::options::steps::CALL_DEPTH_MAX;
+use crate::jobs::options::steps::{CALL_DEPTH_MAX, StepRunOn};
 use crate::jobs::workflow_run::StepStatus;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::pauses::Pause;
+use crate::time::Wall;
 
 impl State {
     /// Returns the open runs and steps that an execution is a part of, the nearest first.
@@ -20,6 +21,19 @@ impl State {
             self.open_execution(id?).map(|it| &**it)
         };
         std::iter::successors(Some(record), above).skip(1).take(2 * CALL_DEPTH_MAX + 1)
+    }
+
+    /// Returns when a waiting approval fails: at its timeout, or that of a run or call around it.
+    #[doc(hidden)]
+    pub fn approval_deadline(&self, approval: &Execution) -> Wall {
+        let is_cleanup = |it| self.step_of(it).is_some_and(|it| it.run_on == StepRunOn::Always);
+        let inner = [approval].into_iter().chain(self.enclosing(approval));
+        // A stop does not end a cleanup.
+        let outer = inner.zip(self.enclosing(approval)).take_while(|it| !is_cleanup(it.0));
+        let ends = outer.filter_map(|(_, it)| {
+            it.times_out_at().or_else(|| self.step_of(it)?.link()?.timeout.map(|_| it.not_before))
+        });
+        ends.fold(approval.not_before, Wall::min)
     }
 
     /// Returns the pause that keeps a run from beginning. One that also covers a caller does not,

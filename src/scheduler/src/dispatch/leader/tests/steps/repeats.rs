@@ -99,7 +99,7 @@ fn repeat_after_a_change_needs_a_version_and_the_results_that_it_reads() {
     cluster.put(job);
     assert_eq!(cluster.plan(run, RepeatFrom::Failures, None), Err(RepeatError::Changed));
     let error = cluster.plan(run, RepeatFrom::Failures, Some(Version::Current)).unwrap_err();
-    assert!(error.to_string().ends_with("repeat from extract"), "{error}");
+    assert!(error.to_string().ends_with("rerun from extract"), "{error}");
     cluster.repeat(run, RepeatFrom::Failures, Some(Version::Original));
     cluster.give("transform[us]", json!({ "file": "" }));
     cluster.succeed("start-db load");
@@ -118,7 +118,7 @@ fn repeat_does_not_pass_one_element_of_a_kept_list_for_the_whole_result() {
     cluster.fail("b");
     cluster.put(json!({ "steps": [{ "name": "a", "results": "n" }, b] }));
     let error = cluster.plan(run, RepeatFrom::Failures, Some(Version::Current)).unwrap_err();
-    assert!(error.to_string().ends_with("repeat from a"), "{error}");
+    assert!(error.to_string().ends_with("rerun from a"), "{error}");
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn repeat_does_not_run_a_step_for_one_node_on_all_nodes_of_a_kept_step() {
     cluster.fail("b");
     cluster.put(job("1:1"));
     let error = cluster.plan(run, RepeatFrom::Failures, Some(Version::Current)).unwrap_err();
-    assert!(error.to_string().ends_with("repeat from a"), "{error}");
+    assert!(error.to_string().ends_with("rerun from a"), "{error}");
 }
 
 #[test]
