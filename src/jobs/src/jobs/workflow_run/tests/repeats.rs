@@ -192,7 +192,9 @@ impl World<'_> {
             ways.extend([0, 1, 2].map(|failing| (RepeatFrom::Failures, failing)));
         }
         for at in failed.into_iter().filter(|at| self.graph.roles.get(*at) == Some(&Role::Plain)) {
-            let mark = DoneMark::new(format!("s{at}"), String::new(), String::new(), Values::new());
+            let declared = version.step(at).unwrap().0.results.keys();
+            let results = declared.map(|name| (name.clone(), (&json!(0)).into())).collect();
+            let mark = DoneMark::new(format!("s{at}"), String::new(), String::new(), results);
             ways.push((RepeatFrom::Done(mark), 0));
         }
         for mut next in ways.iter().filter_map(|(from, it)| self.repeat(version, from, *it)) {

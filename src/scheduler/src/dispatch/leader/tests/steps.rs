@@ -3,6 +3,7 @@
 mod backfills;
 mod bad_days;
 mod links;
+mod missing_work;
 mod repeats;
 mod reruns;
 mod runs;

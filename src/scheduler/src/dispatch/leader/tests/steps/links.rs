@@ -5,7 +5,7 @@ use crate::dispatch::backfills;
 use crate::jobs::backfill::{BackfillOptions, BackfillStatus};
 use crate::jobs::options::steps::CALL_DEPTH_MAX;
 
-fn call(job: &str) -> Value {
+pub(super) fn call(job: &str) -> Value {
     json!({ "name": "call", "executor": "job", "executor_config": { "job": job } })
 }
 
@@ -198,4 +198,68 @@ fn called_runs_get_a_node_that_was_drained_after_their_caller_began() {
         cluster.succeed("stop");
         assert_eq!(cluster.active(), "");
     }
+}
+
+#[test]
+fn called_runs_use_the_place_of_their_caller_one_at_a_time() {
+    for (max, is_in_step) in [(1, false), (2, false), (1, true)] {
+        let (mut step, labels) = (call("load"), json!({ "db": "a" }));
+        step["for_each"] = json!([1, 2, 3]);
+        let mut cluster = Cluster::new(json!({ "metadata": labels, "steps": [step] }));
+        let load = json!({ "name": "load", "metadata": labels, "tags": { "dc": "1:1" } });
+        cluster.put(if is_in_step { json!({ "name": "load", "steps": [load] }) } else { load });
+        cluster.apply(Command::Rule(ClusterRule::Limit { label: "db".into(), max: Some(max) }));
+        let run = cluster.run();
+        for left in [3, 2, 1] {
+            cluster.pass(MINUTE * 2_000);
+            assert_eq!(cluster.running.len(), left.min(max as usize));
+            cluster.succeed("load");
+        }
+        assert_eq!(cluster.outcome(run), "succeeded: succeeded");
+    }
+}
+
+#[test]
+fn only_a_pause_that_spares_the_caller_holds_a_called_run() {
+    use crate::jobs::pause_scope::Scope;
+    for (scope, active) in [(Scope::Cluster, "start"), (Scope::Job(job_name("start")), "")] {
+        let mut step = call("start");
+        step["run_on"] = json!("always");
+        let mut cluster = Cluster::new(json!({ "steps": [{ "name": "stop" }, step] }));
+        cluster.put(json!({ "name": "start", "tags": { "dc": "1:1" } }));
+        cluster.run();
+        let pause = ClusterRule::Pause { scope, reason: String::new(), allows_edits: true };
+        cluster.apply(Command::Rule(pause));
+        cluster.succeed("stop");
+        assert_eq!(cluster.active(), active);
+    }
+}
+
+#[test]
+fn called_job_recovers_only_with_its_last_item() {
+    let mut step = call("load");
+    step["for_each"] = json!([1, 2, 3]);
+    let mut cluster = Cluster::new(json!({ "steps": [step] }));
+    cluster.put(json!({ "name": "load", "tags": { "dc": "1:1" } }));
+    let has_recovered =
+        |it: &Cluster| it.bench.state.problems_of(&job_name("load"))[0].recovered_at.is_some();
+    let run = cluster.run();
+    (0..2).for_each(|_| cluster.fail("load"));
+    cluster.succeed("load");
+    cluster.repeat(run, Default::default(), None);
+    for _ in 0..2 {
+        assert!(!has_recovered(&cluster));
+        cluster.succeed("load");
+    }
+    assert!(has_recovered(&cluster));
+}
+
+#[test]
+fn approval_in_a_called_job_ends_with_the_timeout_of_its_caller() {
+    let mut cluster = Cluster::new(json!({ "timeout": "1m", "steps": [call("inner")] }));
+    cluster.put(json!({ "name": "inner", "steps": [{ "name": "ask", "executor": "approval" }] }));
+    cluster.run();
+    let state = &cluster.bench.state;
+    let approval = state.waiting().find(|it| it.is_approval()).unwrap();
+    assert_eq!(state.approval_deadline(approval), cluster.bench.now.wall + MINUTE);
 }

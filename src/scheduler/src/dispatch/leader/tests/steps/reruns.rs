@@ -8,19 +8,19 @@ use crate::jobs::access::{Rank, Role};
 use crate::jobs::nodes::{NodeNews, NodeProfile};
 use crate::jobs::pause_scope::Scope;
 
-const HOUR: Duration = Duration::from_secs(3_600);
+pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Returns a job for one node that runs each day at this hour.
-fn daily(name: &str, hour: u32) -> Value {
+pub(super) fn daily(name: &str, hour: u32) -> Value {
     json!({ "name": name, "schedule": format!("0 {hour} * * *"), "tags": { "dc": "1:1" } })
 }
 
-fn child(name: &str, parents: &[&str]) -> Value {
+pub(super) fn child(name: &str, parents: &[&str]) -> Value {
     json!({ "name": name, "parents": parents, "tags": { "dc": "1:1" } })
 }
 
 /// Returns a cluster with these jobs at 13:00.
-fn night(jobs: &[Value]) -> Cluster {
+pub(super) fn night(jobs: &[Value]) -> Cluster {
     let mut cluster = Cluster::new(jobs[0].clone());
     let describe = |it: &NodeView| {
         Arc::new(changed!(NodeProfile::new(it.name.clone(), it.id), tags = it.tags.clone()))
@@ -33,7 +33,7 @@ fn night(jobs: &[Value]) -> Cluster {
 }
 
 /// Returns the runs of a plan, and then what it leaves out.
-fn shown(plan: &RerunPlan) -> Vec<String> {
+pub(super) fn shown(plan: &RerunPlan) -> Vec<String> {
     let runs = plan.runs.iter().map(|it| format!("{}: {}", it.job, it.work));
     let rest = plan.left_out.iter().flat_map(|(cause, lines)| {
         lines.times.iter().map(move |it| format!("{cause:?} {}: {}", it.job, it.work))
@@ -42,7 +42,7 @@ fn shown(plan: &RerunPlan) -> Vec<String> {
 }
 
 impl Cluster {
-    fn planner(&self, selection: Selection) -> Planner {
+    pub(super) fn planner(&self, selection: Selection) -> Planner {
         let (role, now) = (Role::whole(Rank::Admin), self.bench.now.wall);
         let mut planner = Planner::new(&self.bench.state, selection, role, now).unwrap();
         while let Some((job, select)) = planner.next_query() {
@@ -53,19 +53,19 @@ impl Cluster {
         planner
     }
 
-    fn missing(&self, select: fn(&mut Selection)) -> RerunPlan {
+    pub(super) fn missing(&self, select: fn(&mut Selection)) -> RerunPlan {
         let mut selection = Selection::new(time("2026-12-24T12:30:00Z"), self.bench.now.wall);
         select(&mut selection);
         self.planner(selection).finish()
     }
 
-    fn rerun(&mut self, select: fn(&mut Selection)) -> Vec<String> {
+    pub(super) fn rerun(&mut self, select: fn(&mut Selection)) -> Vec<String> {
         let plan = self.missing(select);
         self.command(RunCommand::Rerun(plan.command.clone())).unwrap();
         shown(&plan)
     }
 
-    fn mark_of(&self, job: &str) -> Result<RunCommand, String> {
+    pub(super) fn mark_of(&self, job: &str) -> Result<RunCommand, String> {
         let (job, at) = (job_name(job), time("2026-12-24T13:00:00Z"));
         let decision = Decision::new("ada".to_owned(), "paid by phone").expect("it has a note");
         self.planner(Selection::for_mark(&job, (at, at)))
@@ -80,7 +80,7 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn assert_repaired(&self) {
+    pub(super) fn assert_repaired(&self) {
         assert_eq!((self.active(), shown(&self.missing(|_| ()))), Default::default());
         assert!(self.bench.state.backfills().all(|it| !it.is_busy()));
     }
