@@ -34,7 +34,7 @@ use super::job_in_path::{find, named};
 use super::query::invalid;
 use super::run_calls::{ATTEMPTS_MAX, read, refusal};
 use super::run_view::local_text;
-use super::{ApiCall, missing_work, reruns, run_options};
+use super::{ApiCall, missing_work, run_options};
 
 /// Maximum number of scheduled times that a plan lists. It counts all.
 const LISTED_MAX: usize = 1_000;
@@ -206,9 +206,8 @@ pub(super) async fn create(
         let plan = plan(&asked, &view, job, body.options(&zone, asked.begun)?, None).await?;
         let children = Selection::for_children(&view.state, &plan.runs, &asked.caller.role);
         let children_rerun = match children {
-            Some(it) => {
-                Some(reruns::plan_for(&asked, &view.state, it).await?).filter(|it| it.total > 0)
-            }
+            Some(it) => Some(missing_work::plan_for(&asked, &view.state, it).await?)
+                .filter(|it| it.total > 0),
             None => None,
         };
         if asked.params.flag("dry_run") {
@@ -222,7 +221,7 @@ pub(super) async fn create(
         }
         // These go first, because the runs of the backfill would outdate their plan.
         if let Some(mut rerun) = children_rerun.filter(|_| begun.is_none()) {
-            let Some(id) = reruns::start(&asked, &mut rerun).await? else { continue };
+            let Some(id) = missing_work::start(&asked, &mut rerun).await? else { continue };
             begun = Some(id.to_string());
         }
         if let Some(mut created) = send(&asked, RunCommand::Backfill(plan.runs)).await? {

@@ -26,7 +26,7 @@ use super::computing::compute;
 use super::error::{ApiError, rejected};
 use super::job_in_path::{find, named};
 use super::run_calls::{ATTEMPTS_MAX, begin_round, read, refusal};
-use super::{ApiCall, missing_work, reruns};
+use super::{ApiCall, missing_work};
 
 /// The executions among which a job's last success shows the names of its results.
 const RECENT: Select = Select::WithoutSteps { skip: 0, limit: 100 };
@@ -80,7 +80,8 @@ pub(super) async fn time(
         let period = period(&body.time, &zone, asked.begun);
         let period = period.map_err(|why| ApiError::BadRequest(format!("for {why}")))?;
         let planner =
-            reruns::read_history(&asked, &view.state, Selection::for_mark(&name, period)).await?;
+            missing_work::read_history(&asked, &view.state, Selection::for_mark(&name, period))
+                .await?;
         let job = name.clone();
         let recent = asked.executions(ApiCall::deadline(), &name, RECENT).await?;
         let results =
@@ -119,7 +120,7 @@ pub(super) async fn step(
     let results = results.iter().map(|(name, value)| (name.clone(), value.into())).collect();
     let mut terms = Terms::new(false);
     terms.from = decision(&asked, &note)?.about_step(step, results);
-    reruns::check_level(&asked.view(ApiCall::deadline()).await?.state)?;
+    missing_work::check_level(&asked.view(ApiCall::deadline()).await?.state)?;
     begin_round(&asked, (&name, &id), &terms).await
 }
 

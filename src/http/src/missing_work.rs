@@ -1,17 +1,22 @@
-//! Reads the history for the plan of one time, one run or one backfill.
+//! Reads the history for the plan of a rerun, a backfill, one time or one run.
 
 use std::sync::Arc;
 
 use cronclave_base::time::Wall;
-use cronclave_core::node::request::{Consistency, Reply, Request, RunOptions};
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, RunOptions, Write};
 use cronclave_jobs::jobs::backfill::BackfillOptions;
 use cronclave_jobs::jobs::execution::Execution;
 use cronclave_jobs::jobs::job::{Concurrency, Job};
+use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::dispatch::missing_work::{Past, Terms, Work};
 use cronclave_scheduler::dispatch::repeats::RepeatError;
+use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
+use cronclave_scheduler::dispatch::reruns::{Planner, Selection};
 use cronclave_scheduler::dispatch::run_times::meant_by;
 use cronclave_scheduler::state::State;
+use cronclave_scheduler::state::command_result::{Applied, Reject};
 use cronclave_scheduler::state::level::Level;
+use cronclave_scheduler::state::run_command::RunCommand;
 use cronclave_scheduler::verdict::MissingPiece;
 
 use super::computing::compute;
@@ -123,5 +128,57 @@ pub(super) fn narrow(state: &State, options: &mut RunOptions, work: Work) {
         options.nodes = work.rest.request.nodes;
     } else {
         options.rest = Some(Arc::new(work.rest));
+    }
+}
+
+/// Returns the plan of a rerun.
+pub(super) async fn plan_for(
+    asked: &ApiCall,
+    state: &State,
+    selection: Selection,
+) -> Result<RerunPlan, ApiError> {
+    let planner = read_history(asked, state, selection).await?;
+    Ok(compute(move || planner.finish()).await.expect("a plan only reads"))
+}
+
+/// Returns a planner that has read all that it needs.
+pub(super) async fn read_history(
+    asked: &ApiCall,
+    state: &State,
+    selection: Selection,
+) -> Result<Planner, ApiError> {
+    check_level(state)?;
+    let planner = Planner::new(state, selection, (*asked.caller.role).clone(), asked.begun);
+    report::read(asked, planner.map_err(report::refusal)?, Planner::next_query, Planner::read).await
+}
+
+/// Checks that all servers know reruns and marks.
+pub(super) fn check_level(state: &State) -> Result<(), ApiError> {
+    let text = "reruns and marks need version 0.6.0 on all servers: finish the upgrade";
+    if state.level() < Level::RERUNS { Err(ApiError::Conflict(text.to_owned())) } else { Ok(()) }
+}
+
+/// Starts a rerun, and returns its id. `None` if it has to be planned again.
+pub(super) async fn start(
+    asked: &ApiCall,
+    plan: &mut RerunPlan,
+) -> Result<Option<ExecutionId>, ApiError> {
+    let command = RunCommand::Rerun(std::mem::take(&mut plan.command));
+    let applied = asked.write(ApiCall::deadline(), Write::Run(Box::new(command))).await?;
+    if let Applied::Claimed(claims) = &applied
+        && let [Ok(rows)] = claims[..]
+    {
+        return Ok(Some(rows.first));
+    }
+    let refusal = if let Applied::Rejected(it) = applied { Some(it) } else { None };
+    match refusal {
+        Some(
+            Reject::Changed
+            | Reject::StaleRevision(_)
+            | Reject::JobNotFound
+            | Reject::BackfillIsActive,
+        ) => Ok(None),
+        Some(reject) => Err(reject.into()),
+        None => Err(RequestError::Unknown.into()),
     }
 }

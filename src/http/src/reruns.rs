@@ -15,21 +15,20 @@ use cronclave_jobs::jobs::access::Rank;
 use cronclave_jobs::jobs::backfill::{AT_ONCE_MAX, Backfill, BackfillStatus};
 use cronclave_schedule::id::ExecutionId;
 use cronclave_schedule::values;
+use cronclave_scheduler::dispatch::reruns::Selection;
 use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
-use cronclave_scheduler::dispatch::reruns::{Planner, Selection};
 use cronclave_scheduler::state::State;
-use cronclave_scheduler::state::command_result::{Applied, Reject};
-use cronclave_scheduler::state::level::Level;
+use cronclave_scheduler::state::command_result::Reject;
 use cronclave_scheduler::state::run_command::RunCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::ApiCall;
 use super::backfills::BackfillView;
-use super::computing::compute;
 use super::error::ApiError;
+use super::missing_work::{plan_for, start};
 use super::query::invalid;
 use super::run_calls::{ATTEMPTS_MAX, read, refusal};
-use super::{ApiCall, report};
 
 /// Maximum number of entries in each list of a selection.
 pub(super) const NAMES_MAX: usize = 1_000;
@@ -117,30 +116,6 @@ pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiEr
     ))
 }
 
-/// Starts a rerun, and returns its id. `None` if it has to be planned again.
-pub(super) async fn start(
-    asked: &ApiCall,
-    plan: &mut RerunPlan,
-) -> Result<Option<ExecutionId>, ApiError> {
-    let command = RunCommand::Rerun(std::mem::take(&mut plan.command));
-    let applied = asked.write(ApiCall::deadline(), Write::Run(Box::new(command))).await?;
-    if let Applied::Claimed(claims) = &applied
-        && let [Ok(rows)] = claims[..]
-    {
-        return Ok(Some(rows.first));
-    }
-    match refusal(&applied) {
-        Some(
-            Reject::Changed
-            | Reject::StaleRevision(_)
-            | Reject::JobNotFound
-            | Reject::BackfillIsActive,
-        ) => Ok(None),
-        Some(reject) => Err(reject.into()),
-        None => Err(RequestError::Unknown.into()),
-    }
-}
-
 /// `GET /v1/reruns`: the reruns of which a job still has its part, newest first.
 pub(super) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
     Ok(asked.answer_read(&all(&asked.view(ApiCall::deadline()).await?.state, |_| true)))
@@ -185,32 +160,6 @@ pub(super) async fn plan(
     body: &RerunBody,
 ) -> Result<RerunPlan, ApiError> {
     plan_for(asked, state, body.selection(state, asked.begun)?).await
-}
-
-pub(super) async fn plan_for(
-    asked: &ApiCall,
-    state: &State,
-    selection: Selection,
-) -> Result<RerunPlan, ApiError> {
-    let planner = read_history(asked, state, selection).await?;
-    Ok(compute(move || planner.finish()).await.expect("a plan only reads"))
-}
-
-/// Returns a planner that has read all that it needs.
-pub(super) async fn read_history(
-    asked: &ApiCall,
-    state: &State,
-    selection: Selection,
-) -> Result<Planner, ApiError> {
-    check_level(state)?;
-    let planner = Planner::new(state, selection, (*asked.caller.role).clone(), asked.begun);
-    report::read(asked, planner.map_err(report::refusal)?, Planner::next_query, Planner::read).await
-}
-
-/// Checks that all servers know reruns and marks.
-pub(super) fn check_level(state: &State) -> Result<(), ApiError> {
-    let text = "reruns and marks need version 0.6.0 on all servers: finish the upgrade";
-    if state.level() < Level::RERUNS { Err(ApiError::Conflict(text.to_owned())) } else { Ok(()) }
 }
 
 /// Returns the reruns that have a wanted part, newest first.

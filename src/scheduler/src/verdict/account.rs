@@ -104,7 +104,11 @@ impl Account {
 
     /// Returns the newest run that counts, and that got a node or began its steps.
     pub fn last_run(&self) -> Option<ExecutionId> {
-        self.counted().filter(|run| run.has_run).map(|run| run.id).max()
+        self.begun_runs().max()
+    }
+
+    pub(super) fn begun_runs(&self) -> impl Iterator<Item = ExecutionId> {
+        self.counted().filter(|run| run.has_run).map(|run| run.id)
     }
 
     /// Returns whether a node has done its work, or the history may have deleted such a success.

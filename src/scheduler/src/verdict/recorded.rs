@@ -31,10 +31,18 @@ pub(crate) struct TimeRecords {
 }
 
 impl TimeRecords {
-    /// Returns the first record of the [last run](Account::last_run).
+    /// Returns the first record of the newest run that has begun and counts. One that a step has
+    /// called lacks the work of the job's own runs, so these come first.
     pub(crate) fn last_run(&self) -> Option<&Execution> {
-        let id = self.account.last_run()?;
-        self.records.iter().map(|it| &**it).find(|it| it.id == id)
+        let was_called = |it: &Execution| {
+            it.course
+                .request
+                .as_ref()
+                .is_some_and(|it| it.is_without_children && !it.is_by_present_schedule)
+                && it.is_manual()
+        };
+        let record = |id| self.records.iter().map(|it| &**it).find(|it| it.id == id);
+        self.account.begun_runs().filter_map(record).max_by_key(|it| (!was_called(it), it.id))
     }
 }
 

@@ -32,6 +32,8 @@ pub(super) struct Repairs {
     attempts: BTreeMap<ExecutionId, ((Wall, Vec<Place>), ExecutionId)>,
     /// The entry with which each run has got its last round, if that is a rerun.
     requested: BTreeMap<ExecutionId, LogIndex>,
+    /// The step that has called each run. Its work stays that of the caller if a client reruns it.
+    callers: BTreeMap<ExecutionId, ExecutionId>,
 }
 
 /// A first attempt with its retries.
@@ -65,6 +67,7 @@ impl StepRuns {
             if is_new && record.id == record.run() && record.is_rerun() {
                 self.repairs.requested.insert(record.id, index);
             }
+            self.repairs.callers.extend(record.caller().map(|it| (record.run(), it.step)));
             let before = record.course.after.filter(|_| record.is_retry());
             if let Some(known) = self.repairs.attempts.get(&before.unwrap_or(record.id)).cloned() {
                 let tries = self.repairs.pieces.get_mut(&known.0);
@@ -89,11 +92,12 @@ impl StepRuns {
         let root = loop {
             let (run, step) = (self.records.get(&own.run())?, own.course.step.as_ref());
             if let Some((step, round)) = step.zip(run.course.workflow.as_ref()) {
-                stays_done(&round.definition, step.position).then_some(())?;
+                stays_done(&round.definition, round.definition.find(&step.name).ok()?)
+                    .then_some(())?;
             }
             places.push((own.job.clone(), own.revision, step.map(|it| (it.name.clone(), it.part))));
-            let Some(caller) = own.caller() else { break run };
-            own = self.records.get(&caller.step)?;
+            let Some(caller) = self.repairs.callers.get(&run.id) else { break run };
+            own = self.records.get(caller)?;
         };
         let rules = state.job(&root.job)?.spec.rules();
         // A handler runs for each failure, and independent parents each have their own times.

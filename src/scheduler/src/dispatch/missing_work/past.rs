@@ -189,7 +189,7 @@ impl Past {
         if !is_alone && time.account.verdict().is_success() {
             return refuse("its work is done: to do it again, use cronclave job run --for");
         }
-        if let Some(newer) = time.account.last_run().filter(|it| has_steps && *it != run) {
+        if let Some(newer) = time.last_run().map(|it| it.id).filter(|it| has_steps && *it != run) {
             return refuse(&format!("run {newer} has taken its place: rerun that one"));
         }
         if !record.is_for_now() {
