@@ -57,6 +57,10 @@ pub struct RunRequest {
     #[doc(hidden)]
     #[serde(default, rename = "spares_lost@2")]
     pub spares_lost: bool,
+    /// Whether an earlier round had a caller.
+    #[doc(hidden)]
+    #[serde(default, rename = "was_called@2")]
+    pub was_called: bool,
 }
 
 /// The step that has started a run of another job, and waits for it.

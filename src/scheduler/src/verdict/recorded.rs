@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::Verdict;
 use super::account::Account;
+use super::pieces::may_have_effect;
 use super::run::RunResults;
 use crate::history::query::{Page, Scan};
 use crate::id::ExecutionId;
@@ -31,19 +32,24 @@ pub(crate) struct TimeRecords {
 }
 
 impl TimeRecords {
-    /// Returns the first record of the newest run that has begun and counts. One that a step has
-    /// called lacks the work of the job's own runs, so these come first.
+    /// Returns the first record of the run to continue: the newest one that has had an effect. A
+    /// called run and one of the job's own lack each other's work, so each kind continues its own.
     pub(crate) fn last_run(&self) -> Option<&Execution> {
-        let was_called = |it: &Execution| {
-            it.course
-                .request
-                .as_ref()
-                .is_some_and(|it| it.is_without_children && !it.is_by_present_schedule)
-                && it.is_manual()
-        };
         let record = |id| self.records.iter().map(|it| &**it).find(|it| it.id == id);
-        self.account.begun_runs().filter_map(record).max_by_key(|it| (!was_called(it), it.id))
+        let is_for_call =
+            self.account.regular().and_then(|it| record(it.id)).is_some_and(is_called);
+        self.account.begun_runs().filter_map(record).max_by_key(|it| {
+            (
+                it.course.workflow.is_none() || may_have_effect(it),
+                is_called(it) == is_for_call,
+                it.id,
+            )
+        })
     }
+}
+
+fn is_called(record: &Execution) -> bool {
+    record.course.request.as_ref().is_some_and(|it| it.caller.is_some() || it.was_called)
 }
 
 /// The runs of one job, by the scheduled times that they are for.
@@ -144,7 +150,7 @@ impl Accounts {
         let all: BTreeMap<_, _> = all.map(|it| ((it.group, it.id), Arc::clone(it))).collect();
         let first = Arc::clone(all.values().next().filter(|it| it.group == run)?);
         let follows =
-            |it: &Execution| it.concerns_schedule() && first.caller().and(it.caller()).is_none();
+            |it: &Execution| it.concerns_schedule() && !(is_called(&first) && is_called(it));
         let all = Vec::from_iter(all.into_values().filter(|it| it.group == run || follows(it)));
         let scan = pages.iter().fold(Scan::default(), |all, page| all.and(page.scan));
         let mut accounts = Self::new(&BTreeMap::new(), scan, Values::new());

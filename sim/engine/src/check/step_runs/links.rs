@@ -185,6 +185,7 @@ impl StepRuns {
         let starts_anew = earlier.is_some_and(|it| {
             (&it.job, it.revision) == (&record.job, record.revision)
                 && it.id != record.id
+                && record.earlier_rounds().is_empty()
                 && it.course.workflow.as_ref().is_some_and(|it| it.params == *params)
         });
         broken([

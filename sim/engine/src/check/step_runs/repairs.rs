@@ -47,6 +47,8 @@ struct Try {
     /// The entry of the rerun that it belongs to.
     requested: Option<LogIndex>,
     follows_parent: bool,
+    /// Whether its group is for all nodes of the piece.
+    is_whole: bool,
 }
 
 /// Returns whether the manual names no reason to run a step again after its success.
@@ -111,7 +113,8 @@ impl StepRuns {
             ((root.time(), places), self.repairs.requested.get(&root.id).copied());
         let follows_parent = root.trigger == Trigger::Parent && root.earlier_rounds().is_empty();
         let (group, outcome) = (record.group, record.outcome);
-        let new = Try { group, node, outcome, since, requested, follows_parent };
+        let is_whole = record.required_nodes().is_empty();
+        let new = Try { group, node, outcome, since, requested, follows_parent, is_whole };
         self.repairs.pieces.entry(key.clone()).or_default().insert(record.id, new);
         self.repairs.attempts.insert(record.id, (key, record.id));
         Some(())
@@ -130,7 +133,9 @@ impl StepRuns {
             let mut group = tries.values().filter(|other| other.group == it.group);
             // Which children follow is decided before their parent runs.
             let is_known = it.since < requested && (!own.follows_parent || it.requested.is_none());
-            is_known && may_be_done(it) && (it.node == own.node || group.all(may_be_done))
+            is_known
+                && may_be_done(it)
+                && (it.node == own.node || (it.is_whole && group.all(may_be_done)))
         });
         self.count.check(judge, repeated.is_none(), || {
             format!("{id} starts {key:?} again, which nobody has asked for: {repeated:?}")

@@ -161,8 +161,6 @@ impl State {
             (request.backfill, request.rerun) = (Some(backfill.id), backfill.rerun_id());
             if backfill.rerun.is_none() {
                 request.is_without_children = planned.request.is_without_children;
-                request.is_by_present_schedule |=
-                    record.trigger == Trigger::Manual && planned.request.is_by_present_schedule;
             }
         });
         Some(rows)

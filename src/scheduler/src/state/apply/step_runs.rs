@@ -221,6 +221,7 @@ impl State {
         next.course.lineage.clone_from(&record.course.lineage);
         let mut request = record.course.request.as_deref().cloned().unwrap_or_default();
         (request.params, request.backfill) = (round.params.clone(), None);
+        request.was_called |= request.caller.is_some() && self.level >= Level::MISSING_WORK;
         request.caller = caller;
         let mark =
             |it: &DoneMark| Mark::new(it.by.clone(), format!("step {}: {}", it.step, it.note));
