@@ -170,11 +170,13 @@ pub(super) async fn claim(
         return Ok(None);
     }
     let Applied::Claimed(claims) = applied else { return Err(refused(name, &applied)) };
-    claims.into_iter().next().transpose().map_err(|reject| match reject == Reject::Changed {
-        true => {
-            ApiError::Changed("the runs of the job have changed meanwhile: try again".to_owned())
+    claims.into_iter().next().transpose().map_err(|reject| {
+        match matches!(reject, Reject::Changed | Reject::StaleRevision(_)) {
+            true => ApiError::Changed(
+                "the runs of the job have changed meanwhile: try again".to_owned(),
+            ),
+            false => rejected(name, reject),
         }
-        false => rejected(name, reject),
     })
 }
 

@@ -413,8 +413,12 @@ impl Clients {
         let is_toggle =
             |what: &What| matches!(what, What::Write { write: Write::ToggleJob(_), .. });
         let is_toggle = self.requests.get_mut(request).is_some_and(|open| is_toggle(&open.what));
-        // A repeat or a backfill names a revision itself. Only its client can prepare it anew.
-        let is_prepared = |what: &What| matches!(what, What::Write { write: Write::Run(_), .. });
+        // A rerun or a backfill names a revision itself. Only its client can prepare it anew.
+        let is_prepared = |what: &What| {
+            let What::Write { write, .. } = what else { return false };
+            matches!(write, Write::Run(_))
+                || matches!(write, Write::RunAs(_, it) if it.rest.is_some())
+        };
         let is_prepared = self.requests.get_mut(request).is_some_and(|it| is_prepared(&it.what));
         match result {
             // The client has named no revision, so the conflict is not its concern.
