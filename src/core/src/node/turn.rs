@@ -183,9 +183,7 @@ impl Node {
                     engine.set_now(now);
                     engine.on_disconnected(peer);
                 });
-                if self.peers.leader() == Some(peer) {
-                    self.clients.on_leader(None);
-                }
+                self.clients.on_session_end(peer);
                 self.repair.on_peer_lost(now, peer);
                 self.clients.on_peer_lost(&self.peers, peer);
                 self.lead.look_again();
@@ -195,7 +193,7 @@ impl Node {
             PeersEffect::Said { from, message } => self.on_message(from, message),
             PeersEffect::Gossiped => self.lead.look_again(),
             PeersEffect::Leader(leader) => {
-                self.clients.on_leader(leader);
+                self.clients.on_leader(leader, self.peers.leader_term());
                 if leader.is_some() {
                     self.agent.report_all();
                 }

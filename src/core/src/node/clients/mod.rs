@@ -22,7 +22,7 @@ use super::replica::Replica;
 use super::request::{Consistency, Reply, Request, RequestError, Transaction, Write};
 use crate::consensus::ProposeError;
 use crate::history::query::{Page, Query, Select};
-use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, NodeName, RequestId};
+use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, NodeName, RequestId, Term};
 use crate::planted::stress::{Rare, is_provoked};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
@@ -68,6 +68,8 @@ pub(super) struct Clients {
     me: NodeId,
     boot: Boot,
     requests: Requests,
+    last_leader: Option<(NodeId, Term)>,
+
     readers: Readers,
     effects: VecDeque<ClientsEffect>,
 }
@@ -84,6 +86,7 @@ impl Clients {
             me: config.id(),
             boot: config.boot,
             requests: Requests::default(),
+            last_leader: None,
             readers: Readers::new(config.boot),
             effects: VecDeque::new(),
         }
@@ -368,9 +371,19 @@ impl Clients {
     }
 
     /// Another node leads, or none. Requests that the one before has not answered are passed on
-    /// again.
-    pub(super) fn on_leader(&mut self, leader: Option<NodeId>) {
-        self.requests.recall(leader);
+    /// again. A leader that was only silent for a while still gets the writes that were sent to it.
+    pub(super) fn on_leader(&mut self, leader: Option<NodeId>, term: Term) {
+        let Some(leader) = leader else {
+            return self.requests.recall(|_, what| !matches!(what, What::Write { .. }));
+        };
+        if self.last_leader.replace((leader, term)) != Some((leader, term)) {
+            self.requests.recall(|node, what| node != leader || what.ends_with_term());
+        }
+    }
+
+    /// The session with a node has ended. The requests that were sent in it are passed on again.
+    pub(super) fn on_session_end(&mut self, peer: NodeId) {
+        self.requests.recall(|node, _| node == peer);
     }
 
     /// Handles that a leader did not accept a request. If no attempt may have acted, the client

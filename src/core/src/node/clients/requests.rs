@@ -124,11 +124,11 @@ pub(super) enum What {
 }
 
 impl What {
-    /// Returns whether the leader forgets the request when its term ends.
-    fn ends_with_term(&self) -> bool {
+    /// Returns whether the leader may forget the request when its term ends.
+    pub(super) fn ends_with_term(&self) -> bool {
         match self {
-            Self::Leave | Self::Remove { .. } => true,
-            Self::Write { .. } | Self::Read { .. } | Self::HandOver { .. } => false,
+            Self::Write { .. } | Self::Leave | Self::Remove { .. } => true,
+            Self::Read { .. } | Self::HandOver { .. } => false,
         }
     }
 }
@@ -342,12 +342,11 @@ impl Requests {
         self.open.iter().filter(|(_, open)| ready(open)).map(|(&id, _)| id).collect()
     }
 
-    /// Resets the requests that were given to another leader than `leader`, or in an earlier term
-    /// in which it forgets them, so that they are tried again.
-    pub(super) fn recall(&mut self, leader: Option<NodeId>) {
+    /// Resets the requests that are lost at the node to which they were given, so that they are
+    /// tried again.
+    pub(super) fn recall(&mut self, is_lost: impl Fn(NodeId, &What) -> bool) {
         for open in self.open.values_mut() {
-            let is_lost = |node| Some(node) != leader || open.what.ends_with_term();
-            if matches!(open.stage, Stage::With(node) if is_lost(node)) {
+            if matches!(open.stage, Stage::With(node) if is_lost(node, &open.what)) {
                 open.stage = Stage::Waiting;
             }
         }
@@ -424,9 +423,9 @@ mod tests {
         for id in ids {
             requests.get_mut(id).unwrap().begin_attempt(LEADER);
         }
-        requests.recall(Some(LEADER));
-        assert_eq!(requests.waiting(Mono::ZERO), [ids[1], ids[2]]);
-        requests.recall(None);
+        requests.recall(|_, what| what.ends_with_term());
+        assert_eq!(requests.waiting(Mono::ZERO), ids[..3]);
+        requests.recall(|node, _| node == LEADER);
         assert_eq!(requests.waiting(Mono::ZERO), ids);
     }
 }

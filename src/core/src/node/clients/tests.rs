@@ -110,7 +110,7 @@ fn a_write_keeps_its_id_until_it_is_answered() {
     bench.clients.on_forwarded(NOW, id, Err(Refusal::NotYet));
     assert_eq!(bench.pass_on(NOW).len(), 0, "the leader needs a moment");
     assert_eq!(id_of(&bench.pass_on(NOW + Duration::from_secs(1))), id);
-    bench.clients.on_leader(None);
+    bench.clients.on_session_end(bench.leader);
     assert_eq!(id_of(&bench.pass_on(NOW)), id);
     // The first of these attempts has changed nothing, but nobody knows about the second one.
     let invalid = RequestError::Invalid("no".to_owned());
@@ -170,4 +170,19 @@ fn answer_for_an_earlier_start_of_the_node_is_ignored() {
         assert!(!is_taken(&mut bench, &old), "{request:?}");
         assert!(is_taken(&mut bench, &new), "{request:?}");
     }
+}
+
+#[test]
+fn a_write_is_sent_again_in_a_new_term_and_not_after_mere_silence() {
+    let mut bench = Bench::start();
+    bench.clients.on_leader(Some(bench.leader), Term(1));
+    bench.request(delete());
+    let id = id_of(&bench.pass_on(NOW));
+    let mut after_silence = |term| {
+        bench.clients.on_leader(None, Term(1));
+        bench.clients.on_leader(Some(bench.leader), Term(term));
+        bench.pass_on(NOW)
+    };
+    assert!(after_silence(1).is_empty());
+    assert_eq!(id_of(&after_silence(2)), id);
 }
