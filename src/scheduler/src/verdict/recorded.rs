@@ -201,7 +201,9 @@ impl Accounts {
     fn may_outlive_reruns(&self, run: &RecordedRun) -> bool {
         let is_cut = |time: Wall| Some(time) < self.scan.complete_from;
         run.records.iter().any(|it| {
-            let seems_first = run.results.is_regular && it.trigger == Trigger::Parent;
+            // A backfill has asked for the work, whatever was done before.
+            let seems_first =
+                run.results.is_regular && it.trigger == Trigger::Parent && it.backfill().is_none();
             (has_late_result(it) && is_cut(it.claimed_at)) || (seems_first && is_cut(it.time()))
         })
     }

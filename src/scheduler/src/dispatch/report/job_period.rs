@@ -70,7 +70,9 @@ impl<'a> JobPeriod<'a> {
         records: &Records,
     ) -> Self {
         let mut scan = records.scan;
-        scan.complete_from = scan.complete_from.max(life.cleared);
+        // A job that is younger than the history has all its records, also those for earlier times.
+        let created = life.created.filter(|at| life.oldest().since >= *at);
+        scan.complete_from = scan.complete_from.filter(|at| created <= Some(*at)).max(life.cleared);
         let defaults = life.spec.rules().params.with_defaults(Values::new());
         let mut verdicts = Self {
             accounts: Accounts::new(&records.all, scan, defaults),
