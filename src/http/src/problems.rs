@@ -138,6 +138,7 @@ impl GroupView {
             Kind::Missed => "missed runs",
             Kind::Late => "did not start in time",
             Kind::Overdue => "did not end in time",
+            Kind::Waiting if problem.is_held_by_past() => "wait for an earlier run",
             Kind::Waiting => "wait for a node",
             Kind::NodeSilent => "got no answer while they ran",
         };

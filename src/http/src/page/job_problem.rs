@@ -95,6 +95,7 @@ impl Trouble {
             Kind::Missed => ("missed", true),
             Kind::Late => ("late", false),
             Kind::Overdue => ("overdue", false),
+            Kind::Waiting if problem.is_held_by_past() => ("waits for an earlier run", false),
             Kind::Waiting => ("waits for a node", false),
             Kind::NodeSilent => ("node does not answer", false),
         };

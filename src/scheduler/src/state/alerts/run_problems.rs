@@ -253,7 +253,16 @@ fn reason(record: &Execution, kind: Kind) -> String {
     format!("it is expected {}", limits.into_iter().flatten().collect::<Vec<_>>().join(" and "))
 }
 
+/// The start of the stored reason of a time that waits for the one before it.
+const HELD_BY_PAST: &str = "depends_on_past:";
+
 impl JobProblem {
+    /// Returns whether scheduled times wait because of `depends_on_past`, and not for a node.
+    #[doc(hidden)]
+    pub fn is_held_by_past(&self) -> bool {
+        self.kind == Kind::Waiting && self.reason.starts_with(HELD_BY_PAST)
+    }
+
     /// Returns what is wrong, in one sentence.
     pub fn text(&self) -> String {
         let Self { job, count, .. } = self;
@@ -267,6 +276,9 @@ impl JobProblem {
             Kind::Missed => format!("job {job} missed {runs}"),
             Kind::Late => format!("job {job} did not start in time{times}"),
             Kind::Overdue => format!("job {job} did not end in time{times}"),
+            Kind::Waiting if self.is_held_by_past() => {
+                format!("job {job} has {runs} waiting for an earlier one")
+            }
             Kind::Waiting => format!("job {job} has {runs} waiting for a node"),
             Kind::NodeSilent => {
                 let node = self.node.as_ref().map_or("a node", |node| node.as_str());
@@ -287,6 +299,9 @@ impl JobProblem {
             }
             (Kind::Failed | Kind::Overdue, None) | (Kind::Lost | Kind::Missed | Kind::Late, _) => {
                 format!("see its runs: cronclave job history {job}")
+            }
+            (Kind::Waiting, _) if self.is_held_by_past() => {
+                format!("rerun the earlier time, or mark it as done: cronclave job history {job}")
             }
             (Kind::Waiting, _) => "start a node with the job's tags, or correct them".to_owned(),
             (Kind::NodeSilent, _) => "start the node again; else the run ends as lost".to_owned(),
