@@ -10,6 +10,7 @@ use crate::cluster::{Cluster, wait};
 
 mod first_job;
 mod jobs;
+mod reruns;
 
 /// A shell of an operator who has named the servers once.
 struct Shell {

@@ -1,0 +1,124 @@
+//! Each command that repairs a day starts only the work that the day lacks.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::Shell;
+use crate::cluster::{Cluster, wait};
+
+/// Jobs whose processes note their start, and fail while a file with their name exists.
+struct Nights {
+    cluster: Cluster,
+    shell: Shell,
+}
+
+impl Nights {
+    fn start() -> Self {
+        let cluster = Cluster::start(1, 0);
+        Self { shell: Shell::of(&cluster), cluster }
+    }
+
+    fn work(&self, name: &str, notes: &str) -> Value {
+        let (log, broken) = (self.cluster.path("starts"), self.cluster.path(name));
+        let (log, broken) = (log.display(), broken.display());
+        let command = format!("echo {name} {notes} >> {log}; test ! -e {broken}");
+        json!({ "shell": "true", "command": command })
+    }
+
+    fn save(&self, job: &Value) {
+        let answer = self.cluster.post(0, "/v1/jobs", &job.to_string()).expect("it answers");
+        assert_eq!(answer.status, 201, "{job}");
+    }
+
+    fn set_broken(&self, name: &str, is_broken: bool) {
+        let path = self.cluster.path(name);
+        let done = if is_broken { fs::write(path, "") } else { fs::remove_file(path) };
+        done.expect("the directory is ours");
+    }
+
+    /// Runs a command, and checks its exit code and the processes that start because of it.
+    #[track_caller]
+    fn check(&self, line: &str, code: i32, starts: &[&str]) -> String {
+        let log = self.cluster.path("starts");
+        fs::write(&log, "").expect("the directory is ours");
+        let errors = self.shell.fail(&Vec::from_iter(line.split(' ')), code);
+        let read = || fs::read_to_string(&log).expect("it was written");
+        wait(line, || {
+            let is_idle =
+                || self.cluster.get(0, "/v1/busy").is_some_and(|it| it.text.trim() == "[]");
+            (read().lines().count() >= starts.len() && is_idle()).then_some(())
+        });
+        assert_eq!(Vec::from_iter(read().lines()), starts, "{line}");
+        errors
+    }
+
+    /// Returns the id of the newest record in a list of the API.
+    fn newest(&self, path: &str) -> String {
+        let list = self.cluster.get(0, path).expect("it answers").text;
+        let list: Value = serde_json::from_str(&list).expect("it is JSON");
+        list[0]["id"].as_str().expect("there is one").to_owned()
+    }
+}
+
+#[test]
+fn a_workflow_keeps_its_finished_steps_whichever_command_asks() {
+    let nights = Nights::start();
+    nights.save(&json!({
+        "name": "flow", "schedule": "@yearly", "executor": "steps",
+        "steps": [
+            { "name": "pay", "executor_config": nights.work("pay", "") },
+            { "name": "mail", "parents": ["pay"], "executor_config": nights.work("mail", "") },
+        ],
+    }));
+    nights.set_broken("mail", true);
+    let day = "job run flow --for 2026-01-01 --wait 20s";
+    nights.check(day, 1, &["pay", "mail"]);
+    nights.check(day, 1, &["mail"]);
+    nights.check("job backfill flow --from 2026-01-01 --to 2026-01-01 --yes", 1, &["mail"]);
+    nights.check(&format!("{day} --whole"), 1, &["pay", "mail"]);
+    nights.set_broken("mail", false);
+    let rerun = format!("rerun {} --yes", nights.newest("/v1/jobs/flow/runs"));
+    nights.check(&rerun, 0, &["mail"]);
+    nights.check("job backfill flow --from 2026-01-01 --to 2026-01-01 --yes", 0, &[]);
+}
+
+#[test]
+fn a_child_is_repaired_alone_and_never_gets_an_empty_result() {
+    let nights = Nights::start();
+    let (fetch, load) = (nights.work("fetch", ""), nights.work("load", "$CRONCLAVE_IN_FILE"));
+    nights.save(&json!({
+        "name": "fetch", "schedule": "@yearly", "executor": "shell", "executor_config": fetch,
+    }));
+    nights.save(&json!({
+        "name": "load", "parents": ["fetch"], "executor": "shell", "executor_config": load,
+    }));
+    let backfill = |day| format!("job backfill fetch --from {day} --to {day} --children --yes");
+    nights.set_broken("load", true);
+    nights.check(&backfill("2025-01-01"), 1, &["fetch", "load"]);
+    nights.set_broken("load", false);
+    nights.check(&backfill("2025-01-01"), 0, &["load"]);
+
+    nights.set_broken("fetch", true);
+    nights.check(&backfill("2026-01-01"), 1, &["fetch"]);
+    let failed = nights.newest("/v1/jobs/fetch/executions?_sort=id&_order=DESC");
+    nights.check(&format!("rerun {failed} --yes"), 0, &["fetch"]);
+    let mark = "job mark-done fetch --for 2026-01-01 --note copied";
+    let refusal = nights.check(mark, 1, &[]);
+    assert!(refusal.contains("--result"), "{refusal}");
+    nights.check(&format!("{mark} --result file=a.csv"), 0, &["load a.csv"]);
+}
+
+#[test]
+fn times_behind_a_failed_one_are_shown_with_their_cause() {
+    let nights = Nights::start();
+    nights.set_broken("book", true);
+    nights.save(&json!({
+        "name": "book", "schedule": "@every 2s", "depends_on_past": true, "concurrency": "forbid",
+        "executor": "shell", "executor_config": nights.work("book", ""),
+    }));
+    wait("held times", || nights.shell.say(&["running"]).contains("depends_on_past").then_some(()));
+    let status = nights.shell.say(&["status"]);
+    assert!(status.contains("runs waiting for an earlier one"), "{status}");
+    assert!(status.contains("-> rerun the earlier time"), "{status}");
+}
