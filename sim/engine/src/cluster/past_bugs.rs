@@ -174,6 +174,9 @@ impl Sim {
             self.note_if(WrongClocksOutvote, outvote);
             self.note_if(LaterServerLeadsCopied, is_later);
             self.machines[host].past.elected = self.now;
+        } else if let (Event::LeaderKnown { .. }, false) = (event, self.options.is_server(host)) {
+            let has_met = machines[host].past.met.contains(&self.leader()?);
+            self.note_if(LeaderKnownByHearsay, !has_met);
         } else if let Event::MemberDown { .. } = event {
             let is_member = self.checkers.written_log(host).last().is_some();
             self.note_if(RebornLostSessions, machines[host].lost_disks > 0 && !is_member);

@@ -265,7 +265,8 @@ situations! {
     ;
     // Rare ones, such as the preconditions of past bugs. Only their own plans have to reach them.
     AgentMetDoubt = "agent met a server whose log is in doubt",
-    CancelledRunFound = "cancelled and lost execution still runs",
+    LeaderKnownByHearsay = "agent knows a leader that it has not met",
+CancelledRunFound = "cancelled and lost execution still runs",
     HistoryFetched = "history fetched",
     SnapshotFetched = "snapshot fetched",
     LostRunStartsLate = "lost execution starts late",

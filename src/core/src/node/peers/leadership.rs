@@ -224,7 +224,9 @@ impl Peers {
     /// leads, because it may have lost all servers.
     pub(super) fn on_leader_down(&mut self, peer: NodeId) {
         self.leadership.on_down(peer);
-        if self.leader() == Some(peer) && !self.leadership.follows_raft {
+        // It may know the leader only from the word of this peer.
+        let is_lost = self.leader().is_some_and(|leader| leader == peer || !self.is_linked(leader));
+        if is_lost && !self.leadership.follows_raft {
             self.learn_leader(self.leadership.term, None);
         }
     }
