@@ -43,6 +43,11 @@ pub(super) fn scrub_interval(plan: &Plan) -> Duration {
     }
 }
 
+/// Returns the last entry that a snapshot file covers.
+pub(super) fn last_entry_in(snapshot: &DiskPath) -> Option<LogIndex> {
+    snapshot.name().trim_end_matches(".snap").parse().ok().map(LogIndex)
+}
+
 fn written(path: &DiskPath) -> bytes::Bytes {
     path.open(Mode::Read).and_then(|file| file.read_written()).unwrap_or_default()
 }
@@ -157,8 +162,7 @@ impl Sim {
         (machine.harm.is_any, machine.harm.was_any) = (true, true);
         machine.harm.is_promised |= !part.is_derived();
         if part == Part::Snapshot {
-            let index = path.name().trim_end_matches(".snap").parse().ok().map(LogIndex);
-            self.checkers.on_damaged_snapshot(machine.config.id(), index);
+            self.checkers.on_damaged_snapshot(machine.config.id(), last_entry_in(path));
         }
         if machine.host.is_none() && !part.is_derived() {
             let recovered = machine.read_disk();

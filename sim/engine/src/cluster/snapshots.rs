@@ -7,6 +7,7 @@ use cronclave_core::node::io::Input;
 use cronclave_disk::fs::Harm;
 use cronclave_disk::{Performed, is_full};
 
+use super::damage::last_entry_in;
 use super::history_thread::Task;
 use super::running_node::RunningNode;
 use super::situations::Origin;
@@ -80,7 +81,7 @@ impl Sim {
         {
             machine.harm.was_any = true;
             machine.fs.harm(path.as_path(), file.len - 1, Harm::ZeroedSector);
-            self.checkers.on_damaged_snapshot(machine.config.id(), None);
+            self.checkers.on_damaged_snapshot(machine.config.id(), last_entry_in(path));
         }
     }
 
