@@ -192,7 +192,7 @@ fn favour_repairs(options: &mut Options) {
         return;
     }
     let often = "steps job-step tags parents metadata limit concurrency depends_on_past run-as \
-                 rerun backfill rerun-missing mark-done";
+                 rerun backfill rerun-missing mark-done wait-step";
     for name in often.split(' ').filter(|_| draws.chance(700_000)) {
         options.features.set(name, 60);
     }

@@ -187,6 +187,10 @@ pub struct LinkProgress {
     pub called: Option<ExecutionId>,
     /// Whether the timeout of the step has cancelled that run.
     pub is_timed_out: bool,
+    /// Whether the leader has found that the awaited job has not succeeded yet.
+    #[doc(hidden)]
+    #[serde(default, rename = "is_blocked@2")]
+    pub is_blocked: bool,
 }
 
 /// The place of an execution among those of a run that go through their nodes in turns.

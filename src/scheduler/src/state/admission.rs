@@ -245,6 +245,11 @@ impl<'a> AdmissionView<'a> {
         if let Some(found) = self.found_beside(run) {
             return Some(found);
         }
+        if !run.is_approval()
+            && let Some(Reached { label, max }) = self.state.lacking_yielded(run)
+        {
+            return Some(Hold::Limit { label: label.to_owned(), max });
+        }
         let hold = self.earlier_run(job, run).or_else(|| {
             self.limit(&job.spec, run.group, &self.state.borrowed_labels(&job.spec, run))
         });

@@ -117,7 +117,9 @@ impl Model {
         own.any(|(label, limit)| {
             let waiting = self.executions.all_waiting().filter_map(|row| self.spec_of(row));
             let waiting = waiting.filter(|it| is_under(teams, it, label)).count();
-            limit.runs.len() + waiting >= limit.max as usize
+            let yielded =
+                self.actual.before.limits().yielded().values().filter(|it| it.contains(label));
+            limit.runs.len() + waiting + yielded.count() >= limit.max as usize
         })
     }
 

@@ -121,6 +121,15 @@ impl Model {
         for id in context.copies {
             self.copy(context, &actual.records[id]);
         }
+        // The checker `steps` judges when a run yields places, and that it takes them back.
+        for (run, labels) in
+            actual.before.limits().yielded().iter().chain(actual.after.limits().yielded())
+        {
+            for (label, limit) in self.rules.limits.iter_mut().filter(|it| labels.contains(it.0)) {
+                limit.runs.remove(run);
+                limit.runs.extend(actual.after.has_own_place(*run, label).then_some(*run));
+            }
+        }
         for &id in &actual.closed {
             let row = self.executions.get(id).filter(|_| self.is_copied(id));
             let Some(row) = row.cloned() else { continue };

@@ -235,7 +235,13 @@ impl Model {
         if is_alone && self.executions.open_of(job).any(comes_first) {
             return Some(Blocker::Busy);
         }
-        self.rules.is_full(spec, Some(row.group)).then_some(Blocker::Limited)
+        let mut around = copy.into_iter().flat_map(|it| state.yielding_runs(it));
+        let lacks_place = around.any(|it| {
+            state.job(&it.job).is_some_and(|job| {
+                job.revision != it.revision || self.rules.is_full(&job.spec, Some(it.id))
+            })
+        });
+        (lacks_place || self.rules.is_full(spec, Some(row.group))).then_some(Blocker::Limited)
     }
 
     /// Returns the job of an execution, unless it was deleted.

@@ -10,6 +10,7 @@
 //! | `order` | when a step may be decided, and how its run may end |
 //! | `processes` | what a process gets, and how many run at the same time |
 //! | `links` | steps that run other jobs or wait for them, and `depends_on_past` |
+//! | `places` | the limits of a run that waits for another job |
 //! | `settings` | its dates, image and variables |
 //! | `timeouts` | the time limit of a run |
 //! | `repairs` | work that is done or lost, whichever command asks for it again |
@@ -18,6 +19,7 @@
 mod conditions;
 mod links;
 mod order;
+mod places;
 mod processes;
 mod repairs;
 mod requests;
@@ -58,6 +60,8 @@ pub(crate) struct StepRuns {
     cancelled: BTreeSet<ExecutionId>,
     /// The runs that were active when the clock was set, which moves the starts of open steps.
     moved: BTreeSet<ExecutionId>,
+    /// The places in limits that the active runs have had.
+    places: BTreeSet<(ExecutionId, String)>,
     processes: Processes,
     requests: Requests,
     reruns: reruns::Reruns,
@@ -86,6 +90,7 @@ impl StepRuns {
             active: BTreeSet::new(),
             cancelled: BTreeSet::new(),
             moved: BTreeSet::new(),
+            places: BTreeSet::new(),
             processes: Processes::default(),
             requests: Requests::default(),
             reruns: reruns::Reruns::default(),
@@ -120,6 +125,7 @@ impl StepRuns {
         }
         self.on_steps(judge, &steps, &entry.command);
         self.follow_work(actual);
+        self.check_places(judge, actual);
         self.check_timeouts(judge, actual, entry);
         runs.iter().for_each(|record| self.check_start(judge, record));
         for record in runs.iter().filter(|it| !it.outcome.is_open()) {

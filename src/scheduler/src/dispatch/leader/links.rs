@@ -83,11 +83,19 @@ impl Leader {
             None if !is_over => self.call_job(at, record, &link, step),
             Some(_) | None => Ok(Some((LinkDecision::Wait, record.reason.clone()))),
         };
+        // A limit, a label or the level can change during the wait.
+        let has_to_yield = || {
+            !link.is_call
+                && state.level() >= Level::MISSING_WORK
+                && (!progress.is_blocked || !state.places_to_yield(record.run()).is_empty())
+        };
         let (link, reason) = match decided.transpose()? {
             Ok((LinkDecision::Wait, why)) if is_over => {
                 (None, format!("timeout after {}: {why}", format_go_duration(link.timeout?)))
             }
-            Ok((LinkDecision::Wait, why)) if why == record.reason => return None,
+            Ok((LinkDecision::Wait, why)) if why == record.reason && !has_to_yield() => {
+                return None;
+            }
             Ok((decision, reason)) => (Some(Box::new(decision)), reason),
             Err(reason) => (None, reason),
         };

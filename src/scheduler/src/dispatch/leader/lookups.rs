@@ -225,7 +225,7 @@ impl Leader {
 pub(super) enum HeldByPast {
     #[error("{AWAITS_PAST}")]
     Unread,
-    /// It can still become a success by itself.
+    /// The run for the previous time has not ended.
     #[error("depends_on_past: {0}")]
     Open(String),
     #[error("depends_on_past: {0}")]

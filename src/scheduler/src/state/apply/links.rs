@@ -36,9 +36,13 @@ impl State {
         let done = match placement.link.as_deref() {
             None => Err(reason.clone()),
             Some(LinkDecision::Wait) => {
-                turn.reruns
-                    .extend(self.rerun_around(step).filter(|_| self.level >= Level::MISSING_WORK));
-                return self.edit_link(step.id, reason, |_| {});
+                let is_blocked = self.level >= Level::MISSING_WORK;
+                if is_blocked {
+                    // Its rerun and its limits may have to make room for the other job.
+                    turn.reruns.extend(self.rerun_around(step));
+                    turn.runs.insert(step.run());
+                }
+                return self.edit_link(step.id, reason, |it| it.is_blocked = is_blocked);
             }
             Some(LinkDecision::Call(params)) => self.call(turn, step, params, &[]),
             Some(LinkDecision::CallOn(params, nodes)) => self.call(turn, step, params, nodes),
@@ -79,6 +83,7 @@ impl State {
         let own = self.job(&step.job).into_iter().flat_map(|it| it.spec.labels());
         let mut labels = Vec::from_iter(own.filter(|it| self.limits().max_of(it).is_none()));
         labels.extend(self.limits().held().get(&step.run()).into_iter().flat_map(|it| it.to_vec()));
+        labels.extend(self.limits().yielded().get(&step.run()).into_iter().flatten().cloned());
         labels.extend_from_slice(step.lent_labels());
         Ok((Arc::clone(job), Arc::new(Caller::new(step.id, step.run(), depth, labels))))
     }

@@ -105,6 +105,9 @@ impl State {
                 let result = result_of(&record);
                 self.close(turn, record, &result);
             }
+            for (run, labels) in self.places_to_yield(id) {
+                self.capacity.yield_places(run, labels);
+            }
             self.end_calls(turn);
         }
         self.advance_backfills(turn);

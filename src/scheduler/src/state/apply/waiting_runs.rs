@@ -133,6 +133,9 @@ impl State {
         {
             return;
         }
+        for run in Vec::from_iter(self.yielding_runs(&record).map(|it| it.id)) {
+            self.capacity.take_places_back(run);
+        }
         if !record.is_retry() {
             self.capacity.spend_start(&job.spec, turn.stamp, position);
         }

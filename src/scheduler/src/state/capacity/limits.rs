@@ -1,7 +1,8 @@
 //! Limits on how many runs of the jobs with a label are in progress at once: [`Limits`].
 //!
 //! A run, with all its executions on all its nodes, counts once. It counts from when it gets its
-//! nodes until its last execution has ended. New runs wait while a limit is reached.
+//! nodes until its last execution has ended. New runs wait while a limit is reached. A workflow
+//! that only waits for other jobs yields the places that these need, until it continues.
 //!
 //! **Invariants**
 //! - `count` is the number of runs in `held` with the label. It is derived from `held`.
@@ -37,6 +38,8 @@ pub struct Limits {
     max: OrdMap<String, u32>,
     /// The limited labels of each run. The key is the first execution of the run.
     held: OrdMap<ExecutionId, Arc<[String]>>,
+    /// The labels whose places each waiting workflow has to get back.
+    yielded: OrdMap<ExecutionId, Vec<String>>,
     pub(super) count: Counters<String>,
     /// The teams of the cluster. A limit that belongs to one counts only its jobs.
     pub(super) teams: Teams,
@@ -46,6 +49,8 @@ pub struct Limits {
 struct Image {
     max: Vec<(String, u32)>,
     held: Vec<(ExecutionId, Vec<String>)>,
+    #[serde(default, rename = "yielded@2")]
+    yielded: Vec<(ExecutionId, Vec<String>)>,
 }
 
 impl From<Limits> for Image {
@@ -53,6 +58,7 @@ impl From<Limits> for Image {
         Self {
             max: limits.max.into_iter().collect(),
             held: limits.held.into_iter().map(|(run, labels)| (run, labels.to_vec())).collect(),
+            yielded: limits.yielded.into_iter().collect(),
         }
     }
 }
@@ -60,6 +66,7 @@ impl From<Limits> for Image {
 impl From<Image> for Limits {
     fn from(image: Image) -> Self {
         let mut limits = Self { max: image.max.into_iter().collect(), ..Self::default() };
+        limits.yielded = image.yielded.into_iter().collect();
         for (run, labels) in image.held {
             limits.hold(run, labels);
         }
@@ -89,6 +96,12 @@ impl Limits {
     /// Returns the runs that count toward limits, each with their labels.
     pub(crate) fn held(&self) -> &OrdMap<ExecutionId, Arc<[String]>> {
         &self.held
+    }
+
+    /// Returns the workflows that have yielded places, each with the labels.
+    #[doc(hidden)]
+    pub fn yielded(&self) -> &OrdMap<ExecutionId, Vec<String>> {
+        &self.yielded
     }
 
     /// Returns the limit of a label.
@@ -149,11 +162,13 @@ impl Limits {
         shows: impl Fn(&str) -> bool,
         counts: impl Fn(ExecutionId) -> bool,
     ) -> Self {
-        let Image { mut max, mut held } = self.clone().into();
+        let Image { mut max, mut held, mut yielded } = self.clone().into();
         max.retain(|(label, _)| shows(label));
-        held.retain(|(run, _)| counts(*run));
-        held.iter_mut().for_each(|(_, labels)| labels.retain(|label| shows(label)));
-        Self { teams: self.teams.clone(), ..Image { max, held }.into() }
+        for runs in [&mut held, &mut yielded] {
+            runs.retain(|(run, _)| counts(*run));
+            runs.iter_mut().for_each(|(_, labels)| labels.retain(|label| shows(label)));
+        }
+        Self { teams: self.teams.clone(), ..Image { max, held, yielded }.into() }
     }
 
     /// Returns these limits in a cluster with `teams`.
@@ -180,6 +195,7 @@ impl Limits {
             .filter(|it| !lent.contains(it))
             .collect();
         if !labels.is_empty() {
+            self.edit_yielded(run, |own| own.retain(|it| !labels.contains(it)));
             self.relabel(run, |own| own.extend(labels));
         }
     }
@@ -191,8 +207,33 @@ impl Limits {
         self.held.insert(run, labels.into());
     }
 
+    /// Stops counting a run for these of its labels, until [`Self::take_back`].
+    pub(super) fn yield_places(&mut self, run: ExecutionId, labels: Vec<String>) {
+        self.relabel(run, |own| own.retain(|it| !labels.contains(it)));
+        self.edit_yielded(run, |own| own.extend(labels));
+    }
+
+    pub(super) fn take_back(&mut self, run: ExecutionId) {
+        if let Some(labels) = self.yielded.remove(&run) {
+            self.relabel(run, |own| own.extend(labels));
+        }
+    }
+
+    fn edit_yielded(&mut self, run: ExecutionId, change: impl FnOnce(&mut Vec<String>)) {
+        let mut labels = self.yielded.remove(&run).unwrap_or_default();
+        change(&mut labels);
+        if !labels.is_empty() {
+            self.yielded.insert(run, labels);
+        }
+    }
+
     /// Stops counting a run that has ended.
     pub(super) fn free(&mut self, run: ExecutionId) {
+        self.yielded.remove(&run);
+        self.release(run);
+    }
+
+    fn release(&mut self, run: ExecutionId) {
         let Some(labels) = self.held.remove(&run) else { return };
         for label in labels.iter() {
             self.count.add(label.clone(), -1);
@@ -218,6 +259,9 @@ impl Limits {
             }
             None => {
                 self.max.remove(label);
+                for run in Vec::from_iter(self.yielded.keys().copied()) {
+                    self.edit_yielded(run, |labels| labels.retain(|own| own != label));
+                }
                 let has = |labels: &Arc<[String]>| labels.iter().any(|own| own == label);
                 let runs: Vec<ExecutionId> =
                     self.held.iter().filter(|(_, own)| has(own)).map(|(run, _)| *run).collect();
@@ -230,7 +274,7 @@ impl Limits {
 
     fn relabel(&mut self, run: ExecutionId, change: impl FnOnce(&mut Vec<String>)) {
         let mut labels = self.held.get(&run).map(|labels| labels.to_vec()).unwrap_or_default();
-        self.free(run);
+        self.release(run);
         change(&mut labels);
         if !labels.is_empty() {
             self.hold(run, labels);

@@ -137,6 +137,14 @@ impl Capacity {
         self.limits.take(spec, run, lent);
     }
 
+    pub(crate) fn yield_places(&mut self, run: ExecutionId, labels: Vec<String>) {
+        self.limits.yield_places(run, labels);
+    }
+
+    pub(crate) fn take_places_back(&mut self, run: ExecutionId) {
+        self.limits.take_back(run);
+    }
+
     pub(crate) fn end_run(&mut self, run: ExecutionId) {
         self.limits.free(run);
     }

@@ -181,12 +181,15 @@ impl State {
         }
         let new = Holder { holds, needs: self.limits_of_steps(job, record) };
         new.needs.first()?;
-        let holders = limits.held().iter().filter_map(|(id, labels)| {
-            let run = self.open_execution(*id).filter(|it| it.course.workflow.is_some())?;
-            let job = self.job(&run.job)?;
-            let holds = labels.iter().map(String::as_str).collect();
-            Some(Holder { holds, needs: self.limits_of_steps(job, run) })
-        });
+        let holders =
+            limits.held().iter().filter(|it| *it.0 != record.id).filter_map(|(id, labels)| {
+                let run = self.open_execution(*id).filter(|it| it.course.workflow.is_some())?;
+                let job = self.job(&run.job)?;
+                let holds = labels.iter().map(String::as_str).collect();
+                let mut needs = self.limits_of_steps(job, run);
+                needs.extend(limits.yielded().get(id).into_iter().flatten().map(String::as_str));
+                Some(Holder { holds, needs })
+            });
         let others: Vec<Holder<'_>> = holders.collect();
         let label = self.unreachable_label(&new, &others)?;
         // If the others keep that label in any case, its waiting helps nobody.

@@ -16,6 +16,7 @@ use crate::jobs::options::CatchUp;
 use crate::jobs::options::steps::{CALL_DEPTH_MAX, Link, Step, Steps};
 use crate::jobs::run_values::Values;
 use crate::state::State;
+use crate::state::level::Level;
 
 /// Permissions.
 impl State {
@@ -173,6 +174,7 @@ impl State {
         let in_step = |label| other.is_workflow() && other.tasks().any(|it| it.1.has_label(label));
         let is_needed = |label| match is_call {
             true => other.concurrency != Concurrency::Allow && in_step(label),
+            false if self.level >= Level::MISSING_WORK => false,
             false => other.has_label(label) || in_step(label),
         };
         let is_known = self.is_same_team(&own.name, &other.name);

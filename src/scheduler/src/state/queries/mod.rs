@@ -36,3 +36,4 @@ pub mod secrets;
 pub(super) mod teams;
 pub mod transactions;
 pub mod workflows;
+mod yielded_places;

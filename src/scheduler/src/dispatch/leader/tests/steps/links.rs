@@ -44,9 +44,48 @@ fn called_run_shares_the_place_of_its_caller_and_passes_a_run_that_waits_for_it(
     }
     assert_eq!(cluster.outcome(run), "succeeded: succeeded succeeded");
     assert_eq!(cluster.active(), "load", "its scheduled run follows");
+}
+
+#[test]
+fn waiting_run_yields_the_place_that_its_dependency_needs_and_takes_it_back() {
+    let (labels, tags) = (json!({ "db": "a" }), json!({ "dc": "1:1" }));
+    let config = json!({ "job": "load", "timeout": "3m" });
+    let wait = json!({ "name": "wait", "executor": "wait", "executor_config": config });
+    let steps = json!([wait, { "name": "beside" }, { "name": "build", "run_on": "always" }]);
+    for (is_called, times_out) in [(false, false), (false, true), (true, false), (true, true)] {
+        let own = if is_called { json!([call("inner")]) } else { steps.clone() };
+        let mut cluster = Cluster::new(json!({ "metadata": labels, "steps": own }));
+        cluster.put(json!({ "name": "inner", "steps": steps }));
+        cluster.put(
+            json!({ "name": "fetch", "metadata": labels, "tags": tags, "schedule": "1 12 * * *" }),
+        );
+        cluster.put(json!({ "name": "load", "tags": tags, "parents": ["fetch"] }));
+        cluster.limit_label("db");
+        cluster.run();
+        cluster.pass(MINUTE);
+        assert_eq!(cluster.active(), "beside", "a run that works keeps its place");
+        cluster.succeed("beside");
+        cluster.pass(MINUTE * if times_out { 3 } else { 1 });
+        cluster.pass(MINUTE / 2);
+        assert_eq!(cluster.active(), "fetch");
+        cluster.succeed("fetch load");
+        cluster.pass(MINUTE / 4);
+        assert_eq!(cluster.active(), "build");
+        assert_eq!(Vec::from_iter(cluster.bench.state.limits().iter()), [("db", 1, 1)]);
+        cluster.succeed("build");
+        assert_eq!(Vec::from_iter(cluster.bench.state.limits().iter()), [("db", 1, 0)]);
+    }
+}
+
+#[test]
+fn waiting_run_yields_a_limit_that_is_set_during_its_wait() {
     let wait = json!({ "name": "wait", "executor": "wait", "executor_config": { "job": "load" } });
-    cluster.put(json!({ "metadata": labels, "steps": [wait] }));
-    assert!(cluster.bench.state.link_warnings(&cluster.job().spec).concat().contains("limit db"));
+    let mut cluster = Cluster::new(json!({ "metadata": { "db": "a" }, "steps": [wait] }));
+    cluster.put(json!({ "name": "load", "metadata": { "db": "a" }, "schedule": "9 12 * * *" }));
+    cluster.run();
+    cluster.limit_label("db");
+    cluster.pass(MINUTE);
+    assert_eq!(Vec::from_iter(cluster.bench.state.limits().iter()), [("db", 1, 0)]);
 }
 
 #[test]

@@ -1,0 +1,64 @@
+//! The places of a workflow in limits while it waits for another job.
+//!
+//! - A wait does not fail while its idle run keeps that job out of a limit.
+//! - A run that has given up a place has it back before any of its steps gets a node.
+
+use std::time::Duration;
+
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
+
+use super::StepRuns;
+use crate::check::model::actual::Actual;
+use crate::check::violations::Judge;
+
+impl StepRuns {
+    pub(super) fn check_places(&mut self, judge: &mut Judge, actual: &Actual) {
+        let (before, after) = (&actual.before, &actual.after);
+        self.places.retain(|(run, label)| {
+            after.open_execution(*run).is_some() && after.limits().max_of(label).is_some()
+        });
+        for (label, ..) in after.limits().iter() {
+            let label = label.to_owned();
+            let holders = self.active.iter().filter(|run| after.has_own_place(**run, &label));
+            self.places.extend(holders.map(|run| (*run, label.clone())));
+        }
+        for record in actual.records.values() {
+            let runs = [Some(record.run()), record.caller().map(|it| it.run)];
+            let mut own = self.places.iter().filter(|(run, _)| runs.contains(&Some(*run)));
+            let wrong = if record.outcome == Outcome::Claimed {
+                own.find(|(run, label)| !after.has_own_place(*run, label))
+                    .map(|it| format!("gets a node without the place {it:?}"))
+            } else {
+                withheld_label(before, record).map(|it| {
+                    format!("fails while its idle run keeps the job out of the limit {it}")
+                })
+            };
+            self.report(judge, record, wrong);
+        }
+    }
+}
+
+/// Returns a limit that the job of a failed wait needs, and that only the waiting run fills.
+fn withheld_label(state: &State, step: &Execution) -> Option<String> {
+    let old = state
+        .open_execution(step.id)
+        .filter(|_| step.outcome == Outcome::Failed && state.level() >= Level(11))?;
+    let link = state.step_of(old)?.link().filter(|it| !it.is_call)?;
+    let (own, other) = state.job(&step.job).zip(state.job(&link.job))?;
+    let is_idle = state.live().all(|it| {
+        it.job != own.spec.name || it.run() != step.run() || [step.id, step.run()].contains(&it.id)
+    });
+    // The leader has had time to look at the wait.
+    let is_known = old.link()?.is_blocked && step.due + Duration::from_secs(3) < state.last_stamp();
+    let is_held_up = state.open_of(other).any(|it| it.outcome == Outcome::Waiting);
+    other.spec.labels().find(|label| {
+        is_idle
+            && is_known
+            && is_held_up
+            && !state.teams().is_foreign(label, link.job.as_str())
+            && state.limits().max_of(label) == Some(1)
+            && state.has_own_place(step.run(), label)
+    })
+}
