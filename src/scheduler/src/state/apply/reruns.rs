@@ -262,7 +262,10 @@ impl State {
 
     /// Notes that a past time has got another result, which no plan so far knows.
     pub(super) fn note_amendment(&mut self, turn: &mut Turn, record: &Execution) {
-        if self.level < Level::RERUNS || self.job(&record.job).is_none() {
+        // The execution of a deleted job can end after another job has taken its name.
+        let is_own =
+            |job: &Arc<Job>| job.created == record.job_created || self.level < Level::MISSING_WORK;
+        if self.level < Level::RERUNS || !self.job(&record.job).is_some_and(is_own) {
             return;
         }
         self.flows.amend(&record.job, turn.index);

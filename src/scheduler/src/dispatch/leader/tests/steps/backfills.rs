@@ -218,3 +218,14 @@ fn backfill_that_cannot_work_is_rejected_with_the_reason() {
         assert!(found.contains(error), "{found}");
     }
 }
+
+#[test]
+fn run_of_a_deleted_job_takes_no_day_from_the_backfill_of_its_successor() {
+    let mut cluster = Cluster::new(daily("allow"));
+    cluster.backfill("2026-10-02", "2026-10-02", BackfillOptions::default()).unwrap();
+    cluster.apply(Command::DeleteJob { name: job_name("job") });
+    cluster.put(daily("allow"));
+    cluster.backfill("2026-10-01", "2026-10-02", BackfillOptions::default()).unwrap();
+    cluster.succeed("job job");
+    assert_eq!(cluster.variable("job", "DATE"), "2026-10-02");
+}
