@@ -443,7 +443,11 @@ impl Case<'_> {
                     .any(|it| it.id == id && it.status == BackfillStatus::Cancelled)
             };
             let is_dropped = parent.and_then(|it| it.backfill()).is_some_and(|id| {
-                active.any(|it| it.id == id && it.plan.options.has_children) && !is_cancelled(id)
+                active.any(|it| {
+                    it.id == id
+                        && it.plan.options.has_children
+                        && before.firsts_of(&record.job).contains(&it.plan.job)
+                }) && !is_cancelled(id)
             }) && before.level() >= Level::RERUNS
                 && record.reason.starts_with("concurrency");
             self.never(is_dropped, record, "is skipped in a backfill with children");
