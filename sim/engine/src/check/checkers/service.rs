@@ -1,6 +1,8 @@
 //! What the simulated cluster tells the checker `service`: which machines are well.
 
+use cronclave_core::state::State;
 use cronclave_core::time::{Mono, Wall};
+use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
 
 use super::Checkers;
 use crate::check::runs::service::{InService, duties};
@@ -44,6 +46,13 @@ impl Checkers {
     pub(crate) fn on_write_answer(&mut self, at: Mono, host: usize, has_failed: bool) {
         self.judge.at = at;
         self.service.on_write_answer(&mut self.judge, host, has_failed);
+    }
+
+    /// A client with `state` has planned a rerun of all jobs from `since` on.
+    pub(crate) fn on_rerun_plan(&mut self, (state, since): (&State, Wall), plan: &RerunPlan) {
+        if self.has_log() && self.setup.history == Default::default() {
+            self.step_runs.check_rerun_plan(&mut self.judge, (state, since), plan);
+        }
     }
 
     /// Returns a few facts about the work of the cluster, for an abstract state.

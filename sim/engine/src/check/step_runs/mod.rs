@@ -14,6 +14,7 @@
 //! | `settings` | its dates, image and variables |
 //! | `timeouts` | the time limit of a run |
 //! | `repairs` | work that is done or lost, whichever command asks for it again |
+//! | `rerun_plans`, `reruns` | a rerun has all missing work, and does it |
 //! | `requests` | runs by hand, and backfills |
 
 mod conditions;
@@ -23,6 +24,7 @@ mod places;
 mod processes;
 mod repairs;
 mod requests;
+mod rerun_plans;
 mod reruns;
 mod rounds;
 mod settings;

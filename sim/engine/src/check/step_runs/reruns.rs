@@ -4,12 +4,14 @@
 //! - A run for some nodes runs only there, and each run has the parameters of the regular one.
 //! - For each time, parents run before their children.
 //! - A rerun has no more runs at once than was asked, does not stand still, and counts each run.
+//! - A rerun that is done without a failure has had a run for each planned time of a root job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cronclave_core::history::change::Change;
 use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::backfill::BackfillStatus;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
@@ -24,9 +26,11 @@ use crate::check::violations::Judge;
 #[derive(Debug, Default)]
 pub(super) struct Reruns {
     /// The ended executions of each job and time, without those of steps.
-    ended: BTreeMap<JobName, BTreeMap<Wall, Vec<Arc<Execution>>>>,
+    pub(super) ended: BTreeMap<JobName, BTreeMap<Wall, Vec<Arc<Execution>>>>,
     /// The reruns that have not ended, each with the most runs at once.
     active: BTreeMap<ExecutionId, u32>,
+    /// The planned times of root jobs that have had no run since, by their rerun.
+    owed: BTreeSet<(ExecutionId, JobName, Wall)>,
 }
 
 fn rerun_of(record: &Execution) -> Option<ExecutionId> {
@@ -42,6 +46,25 @@ fn have_same_params(one: &Execution, other: &Execution) -> bool {
 }
 
 impl StepRuns {
+    fn check_owed(&mut self, judge: &mut Judge, Actual { after, records, .. }: &Actual) {
+        self.reruns.owed.retain(|(id, job, time)| {
+            let has_run = records
+                .values()
+                .chain(after.live())
+                .any(|it| it.job == *job && it.times().any(|it| it == *time));
+            let Some(part) =
+                after.backfill_of(job).filter(|it| it.rerun_id() == Some(*id) && !has_run)
+            else {
+                return false;
+            };
+            let is_done = part.status == BackfillStatus::Done && part.reason.is_empty();
+            self.count.check(judge, !is_done, || {
+                format!("rerun {id} is done without a run of {job} for {time}")
+            });
+            !part.status.has_ended()
+        });
+    }
+
     pub(super) fn check_reruns(
         &mut self,
         judge: &mut Judge,
@@ -56,7 +79,16 @@ impl StepRuns {
             && id.claim == applied.index
         {
             self.reruns.active.insert(id, rerun.at_once);
+            let roots = rerun
+                .parts
+                .iter()
+                .map(|it| &it.0)
+                .filter(|it| state.job(&it.job).is_some_and(|it| !it.spec.is_child()));
+            self.reruns.owed.extend(
+                roots.flat_map(|it| it.times.iter().map(|time| (id, it.job.clone(), *time))),
+            );
         }
+        self.check_owed(judge, actual);
         for record in
             actual.records.values().filter(|it| it.outcome.is_open() && rerun_of(it).is_some())
         {
@@ -104,7 +136,7 @@ impl Reruns {
         }
     }
 
-    fn ended(&self, job: &JobName, time: Wall) -> &[Arc<Execution>] {
+    pub(super) fn ended(&self, job: &JobName, time: Wall) -> &[Arc<Execution>] {
         self.ended.get(job).and_then(|it| it.get(&time)).map_or(&[], Vec::as_slice)
     }
 

@@ -37,6 +37,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 use cronclave_scheduler::dispatch::missing_work;
 use cronclave_scheduler::dispatch::reruns::Planner;
+use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
 
 pub(super) use self::pauses::Pauses;
 pub(super) use self::settings::{CALENDAR, LABELS, TODAY};
@@ -66,6 +67,8 @@ pub(super) struct Workload {
     preparing: BTreeMap<OpId, (State, JobName, Purpose)>,
     /// A violation that a client has found in its plan for `apply --prune`.
     wrong_pruning: Option<String>,
+    /// A client's plan for all missing work from this time on, which is still to be judged.
+    rerun_plan: Option<(Wall, RerunPlan)>,
     pub(super) usage: usage::Usage,
 }
 
@@ -75,8 +78,8 @@ enum Purpose {
     Rerun,
     /// A plan for one job.
     Repair(Box<missing_work::Past>, repairs::Repair),
-    /// A rerun of missing work, or with a job the mark for one of its times.
-    Plan(Box<Planner>, Option<JobName>),
+    /// A rerun of missing work, or a mark.
+    Plan(Box<Planner>, reruns::Goal),
     Undo(Box<Past>),
 }
 
@@ -138,7 +141,7 @@ impl Sim {
                 past.read(Page::clone(page));
                 client.repair(&job, past, repair)
             }
-            Purpose::Plan(planner, marked) => client.continue_plan(planner, marked, page),
+            Purpose::Plan(planner, goal) => client.continue_plan(planner, goal, page),
             Purpose::Undo(mut past) => {
                 past.read(page.deeds.clone()).ok()?;
                 client.undo(*past)
@@ -172,6 +175,9 @@ impl Sim {
             }
             request
         });
+        if let Some((since, plan)) = self.workload.rerun_plan.take() {
+            self.checkers.on_rerun_plan((state, since), &plan);
+        }
         if let Some(text) = self.workload.wrong_pruning.take() {
             self.violated("owners", &text);
         }

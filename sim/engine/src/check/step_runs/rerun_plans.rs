@@ -1,0 +1,145 @@
+//! One rerun leaves nothing missing, judged by the client's selection and the records of the log.
+//!
+//! - Its plan has each failed time with all failed nodes, and the children that this has blocked.
+//!   If job and nodes are well, the work runs; otherwise the plan may name it as left out.
+//! - No later plan has a time whose rerun has done all of its work.
+//!
+//! That each planned time gets its run, and that the rerun ends, is in [`super::reruns`].
+
+use std::sync::Arc;
+
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::options::RunOn;
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
+use cronclave_scheduler::dispatch::reruns::result::{Line, RerunPlan};
+
+use super::StepRuns;
+use crate::check::violations::Judge;
+
+impl StepRuns {
+    /// A client with `state` has asked for the missing work of all jobs from `since` on.
+    pub(crate) fn check_rerun_plan(
+        &mut self,
+        judge: &mut Judge,
+        (state, since): (&State, Wall),
+        plan: &RerunPlan,
+    ) {
+        for job in state.jobs() {
+            let all = self
+                .reruns
+                .ended
+                .get(&job.spec.name)
+                .into_iter()
+                .flat_map(|it| it.range(since..=state.last_stamp()));
+            for (time, records) in
+                all.filter(|(time, records)| is_plain(state, job, **time, records))
+            {
+                let wrong = self.wrong_plan((state, job), (*time, records), plan);
+                self.count.check(judge, wrong.is_none(), || {
+                    format!(
+                        "the plan of a rerun {} {} for {time}",
+                        wrong.unwrap_or_default(),
+                        job.spec.name
+                    )
+                });
+            }
+        }
+    }
+
+    fn wrong_plan(
+        &self,
+        (state, job): (&State, &Job),
+        (time, records): (Wall, &[Arc<Execution>]),
+        plan: &RerunPlan,
+    ) -> Option<&'static str> {
+        let spec = &job.spec;
+        let runs = plan.runs.iter().any(|it| it.job == spec.name && it.at == Some(time));
+        let is_mended = |it: &Execution| {
+            records.iter().any(|later| {
+                later.id >= it.id && later.node == it.node && later.outcome == Outcome::Succeeded
+            })
+        };
+        let failed = Vec::from_iter(records.iter().filter(|it| !is_mended(it)));
+        if failed.is_empty() {
+            return runs.then_some("has finished work of");
+        }
+        // A retry or a rerun may have done the work on another node.
+        if records
+            .iter()
+            .any(|it| it.outcome == Outcome::Succeeded && (it.is_retry() || it.is_rerun()))
+        {
+            return None;
+        }
+        let is_named = |record: &Execution| {
+            lines(plan, job, time).any(|it| {
+                it.nodes.is_empty()
+                    || record
+                        .node
+                        .as_ref()
+                        .is_some_and(|node| it.nodes.contains(&node.name.to_string()))
+            })
+        };
+        if !failed.iter().filter(|it| !it.is_retry() && !it.is_rerun()).all(|it| is_named(it)) {
+            return Some("lacks failed work of");
+        }
+        let is_well = !(spec.disabled
+            || spec.ephemeral
+            || spec.rules().depends_on_past
+            || spec.is_workflow())
+            && state.pauses().of(spec).is_none()
+            && state.backfill_of(&spec.name).is_none()
+            && state.teams().is_empty()
+            && failed.iter().flat_map(|it| &it.node).all(|it| {
+                state.known_node(&it.name).is_some_and(|it| {
+                    it.drain.is_none()
+                        && it.gone_since.is_none()
+                        && !it.profile.has_left
+                        && it.profile.max_runs.is_none()
+                        && !state.is_expelled(&it.profile.name)
+                })
+            });
+        if !runs {
+            return is_well.then_some("has no cause to leave out");
+        }
+        let is_forgotten = |child: &Arc<Job>| {
+            let rules = child.spec.rules();
+            let [only] = self.reruns.ended(&child.spec.name, time) else { return false };
+            (only.outcome, only.revision) == (Outcome::Skipped, child.revision)
+                && child.created < records[0].id.claim
+                && (rules.parents.len(), rules.run_on) == (1, RunOn::Success)
+                && state.open_of(child).all(|it| it.time() != time)
+                && lines(plan, child, time).next().is_none()
+        };
+        state
+            .children_of(&spec.name)
+            .filter_map(|it| state.job(it))
+            .any(is_forgotten)
+            .then_some("lacks a blocked child of")
+    }
+}
+
+/// Returns whether a time of an unchanged job has only had its regular run and planned reruns, and
+/// all of them had ended with a result when the client asked.
+fn is_plain(state: &State, job: &Job, time: Wall, records: &[Arc<Execution>]) -> bool {
+    let Some(regular) = records.first().filter(|it| it.trigger == Trigger::Schedule) else {
+        return false;
+    };
+    state.live().all(|it| it.job != job.spec.name || it.time() != time)
+        && records.iter().all(|it| {
+            let is_planned = it.course.request.as_ref().is_some_and(|it| it.rerun.is_some());
+            (is_planned || (it.group == regular.group && it.earlier_rounds().is_empty()))
+                && (it.job_created, it.revision) == (job.created, job.revision)
+                && matches!(it.outcome, Outcome::Succeeded | Outcome::Failed)
+                && it.started_at.is_some()
+                && Some(it.id.claim) <= state.applied()
+                && it.finished_at < Some(state.last_stamp())
+        })
+}
+
+/// Returns what a plan says about a time, whether it runs or not.
+fn lines<'a>(plan: &'a RerunPlan, job: &Job, time: Wall) -> impl Iterator<Item = &'a Line> {
+    let all = plan.runs.iter().chain(plan.left_out.values().flat_map(|it| &it.times));
+    all.filter(move |it| it.job == job.spec.name && it.at == Some(time))
+}
