@@ -3,6 +3,7 @@
 
 mod jobs;
 mod nodes;
+mod stalls;
 mod storage;
 
 use std::collections::BTreeSet;
@@ -13,18 +14,13 @@ use serde_json::{Value, json};
 use super::{OLD_KEY, assert_has, run};
 use crate::cluster::{Cluster, lines, wait, wait_for_phase};
 
-/// The problems that these tests cannot cause, or that need a set-up of their own.
-const ELSEWHERE: [(&str, &str); 6] = [
+/// The problems that need a set-up of their own.
+const ELSEWHERE: [(&str, &str); 5] = [
     ("keys/disasters.rs", "cluster_set_back times_unknown too_few_servers"),
     ("keys/years.rs", "certificate_ends"),
     ("confined.rs", "jobs_unconfined secrets_old_key teams_share_key"),
     ("damage.rs", "history_lost servers_differ storage_damaged"),
     ("half-broken", "disk_stalled peer_port_blocked"),
-    (
-        "simulations and unit tests",
-        "history_behind limit_reached log_in_doubt notifications_dropped overloaded \
-         runs_not_started schedule_late server_without_vote",
-    ),
 ];
 
 /// Returns encrypted nodes that are not started. The last one is the agent `a0`.
@@ -85,7 +81,9 @@ fn remedy(cluster: &Cluster, name: &str) -> String {
 fn follow(cluster: &Cluster, node: usize, advice: &str, start: &str) -> String {
     assert_has(advice, &format!("cronclave {start}"));
     let mut commands = advice.rsplit("cronclave ").filter(|it| it.starts_with(start));
-    let line = commands.find_map(|it| it.split(['`', ',', ';', '\n']).next()).expect("it has one");
+    let line = commands
+        .find_map(|it| it.split(['`', ',', ';', '\n']).next()?.split(": ").next())
+        .expect("it has one");
     let mut line = line.replace("DIR", "data").replace("FILE", "saved");
     if ["log repair", "log restore", "raft recover"].contains(&start) {
         line += &format!(" --yes {}", cluster.nodes[node].name);
@@ -137,7 +135,7 @@ fn assert_well(cluster: &Cluster) {
 #[test]
 fn each_problem_of_the_runbooks_is_followed_or_listed() {
     let read = |path: &str| fs::read_to_string(format!("{}/{path}", env!("CARGO_MANIFEST_DIR")));
-    let cases = ["jobs", "nodes", "storage"];
+    let cases = ["jobs", "nodes", "stalls", "storage"];
     let cases = cases.map(|it| read(&format!("tests/processes/keys/advice/{it}.rs")).unwrap());
     let runbooks = read("docs/guides/runbooks.md").unwrap();
     let names = runbooks.lines().filter_map(|it| it.strip_prefix("### "));

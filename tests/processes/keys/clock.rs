@@ -6,14 +6,21 @@ use std::process::Command;
 
 use crate::cluster::Cluster;
 
-/// Gives a node the cluster's adjustable clock from its next start on.
+/// Gives a node the cluster's adjustable clock from its next start on, and the syncs of `hang.c`.
 pub(super) fn install(cluster: &mut Cluster, node: usize) {
     let [library, file] = ["clock.so", "clock"].map(|name| cluster.path(name));
     if !library.exists() {
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/processes/keys/clock.c");
         let mut compiler = Command::new("cc");
-        compiler.args(["-shared", "-fPIC", source, "-ldl", "-o"]).arg(&library);
-        assert!(compiler.status().expect("Rust links with cc").success());
+        compiler.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests"));
+        compiler.args(["-shared", "-fPIC", "processes/keys/clock.c", "half-broken/hang.c"]);
+        assert!(
+            compiler
+                .args(["-ldl", "-o"])
+                .arg(&library)
+                .status()
+                .expect("Rust links with cc")
+                .success()
+        );
         fs::write(&file, [0; 8]).expect("the directory is ours");
     }
     let variables = [("LD_PRELOAD", library.into()), ("CLOCK_FILE", file.into())];

@@ -60,3 +60,26 @@ fn receiver_node_and_history_are_repaired() {
     run(cluster, 0, "job clear-history loud").unwrap();
     assert_well(cluster);
 }
+
+#[test]
+fn crowded_job_is_cancelled_and_a_wrong_mail_address_is_corrected() {
+    let mut cluster = prepare(1, &[]);
+    let host = format!("--mail-host={}", cluster.addr_of(0));
+    cluster.nodes[0].args.extend([host, "--mail-port=2525".to_owned()]);
+    let cluster = &start(cluster);
+    run(cluster, 0, "limit set db 0").unwrap();
+    let items = json!({ "name": "a", "command": ":", "metadata": { "db": "a" }, "for_each": Vec::from_iter(0..1_000), "at_once": 1_000 });
+    cluster.put_job(0, &json!({ "name": "many", "schedule": "@manually", "steps": [items] }));
+    (0..9).for_each(|_| drop(run(cluster, 0, "job run many").unwrap()));
+    assert_has(&follow(cluster, 0, &remedy(cluster, "limit_reached"), "job explain"), "db");
+    run(cluster, 0, "job cancel many").unwrap();
+
+    let rule = "notify set owners --by mail --on success --job mailed --gap 0s";
+    run(cluster, 0, rule).unwrap();
+    save(cluster, "mailed", ":", json!({ "owner_email": "no address" }));
+    run(cluster, 0, "job run mailed --wait 20s").unwrap();
+    assert_has(&remedy(cluster, "notifications_dropped"), "owner_email");
+    save(cluster, "mailed", ":", json!({ "owner_email": "ada@a.test" }));
+    run(cluster, 0, rule).unwrap();
+    assert_well(cluster);
+}

@@ -547,13 +547,21 @@ impl Found {
         let is_overloaded = self.in_overload(known, state);
         self.in_catch_up(known, state, is_overloaded);
         if let Some((at, name)) = due.filter(|(at, _)| is_late(*at) && !is_overloaded) {
+            let remedy = match known.status.observed.history_behind
+                || known.status.disk_full.is_some()
+            {
+                true => "solve the problem of the disk first",
+                false => {
+                    "transfer the leadership with cronclave raft transfer, and read the log of the \
+                     old leader"
+                }
+            };
             self.add(
                 ("schedule_late", Severity::Critical),
                 format!(
                     "the leader does not start runs that are due: {name} has been due since {at}"
                 ),
-                "transfer the leadership with cronclave raft transfer, and read the log of the old \
-                 leader",
+                remedy,
             );
         }
         let missed = state.failing_jobs().filter(|job| job.misses_runs());
