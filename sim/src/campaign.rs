@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use cronclave_sim_engine::check::coverage::{Coverage, Situation};
+use cronclave_sim_engine::check::exemptions::Exemption;
 use cronclave_sim_engine::plan::Options;
 use cronclave_sim_engine::run::{Report, all_features};
 
@@ -67,6 +68,8 @@ pub struct Campaign {
     pub days: BTreeMap<usize, Size>,
     /// How often each situation occurred.
     pub coverage: Coverage,
+    /// How often each exemption has applied.
+    pub exemptions: BTreeMap<Exemption, u64>,
     /// Number of comparisons of each checker.
     pub comparisons: BTreeMap<String, u64>,
     /// For each feature, those that a run has used together with it.
@@ -83,7 +86,7 @@ pub struct Campaign {
     pub in_both_worlds: u64,
     /// Number of runs under madsim.
     pub in_madsim: u64,
-    /// Number of short runs with aimed faults. Only their failures and situations are added.
+    /// Number of short runs with aimed faults. Only failures, situations and exemptions count.
     pub aimed: u64,
     /// Turns of nodes in all runs.
     pub turns: u64,
@@ -106,6 +109,9 @@ impl Campaign {
             self.days.entry(options.servers).or_default().add(&run);
         }
         self.coverage.add(&report.coverage);
+        for (exemption, count) in &report.exemptions {
+            *self.exemptions.entry(*exemption).or_default() += count;
+        }
         for (checker, count) in &report.comparisons {
             *self.comparisons.entry(checker.clone()).or_default() += count;
         }
@@ -133,6 +139,9 @@ impl Campaign {
             }
         }
         self.coverage.add(&other.coverage);
+        for (exemption, count) in &other.exemptions {
+            *self.exemptions.entry(*exemption).or_default() += count;
+        }
         for (checker, count) in &other.comparisons {
             *self.comparisons.entry(checker.clone()).or_default() += count;
         }
@@ -218,10 +227,16 @@ impl fmt::Display for Campaign {
         for (checker, count) in &self.comparisons {
             writeln!(f, "{count:>14}  {checker}")?;
         }
-        writeln!(f, "\nsituations")?;
-        for &situation in Situation::ALL {
-            writeln!(f, "{:>14}  {}", self.coverage.count(situation), situation.as_str())?;
+        writeln!(f, "\nexemptions")?;
+        for (exemption, page, _) in Exemption::ALL {
+            let count = self.exemptions.get(exemption).unwrap_or(&0);
+            writeln!(f, "{count:>14}  {exemption:?} ({page})")?;
         }
+        writeln!(f, "\nsituations")?;
+        let (met, never): (Vec<_>, Vec<_>) = self.coverage.counts().partition(|it| it.1 > 0);
+        met.iter().try_for_each(|(it, count)| writeln!(f, "{count:>14}  {}", it.as_str()))?;
+        writeln!(f, "\n{} of {} situations never occurred", never.len(), Situation::ALL.len())?;
+        never.iter().try_for_each(|(it, _)| writeln!(f, "    {}", it.as_str()))?;
         let (unmet, count) = (self.unmet_pairs(), all_features().count());
         let pairs = count * (count - 1) / 2;
         writeln!(f, "\n{} of the {pairs} pairs of {count} features never met", unmet.len())?;

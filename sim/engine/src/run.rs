@@ -8,6 +8,7 @@ use bytes::Bytes;
 use cronclave_core::time::Mono;
 
 use crate::check::coverage::Coverage;
+use crate::check::exemptions::Exemption;
 use crate::cluster::Sim;
 pub use crate::cluster::workload::usage::all_features;
 pub use crate::cluster::{Counts, Detail};
@@ -97,6 +98,8 @@ pub struct Report {
     pub comparisons: Vec<(String, u64)>,
     /// How often each situation occurred.
     pub coverage: Coverage,
+    /// How often each exemption has applied.
+    pub exemptions: BTreeMap<Exemption, u64>,
     /// Hashes of the abstract states that the run has reached, for a search.
     pub states: BTreeSet<u64>,
     /// How often each branch of the core was passed, in a build that counts them.
@@ -245,6 +248,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
         violations,
 
         comparisons,
+        exemptions: Exemption::take_counts(),
         coverage,
         states,
         branches,

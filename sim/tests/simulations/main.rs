@@ -2,6 +2,8 @@
 
 #[cfg(feature = "sim")]
 mod determinism;
+#[cfg(feature = "sim")]
+mod exemptions;
 mod guard;
 #[cfg(feature = "sim")]
 mod lattice;

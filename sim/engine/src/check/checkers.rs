@@ -41,6 +41,7 @@ use crate::check::clients::owners::Owners;
 use crate::check::clients::transactions::Transactions;
 use crate::check::clients::views::Views;
 use crate::check::coverage::cluster::ClusterSituations;
+use crate::check::exemptions::Exemption;
 use crate::check::fleet::Fleet;
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
@@ -550,18 +551,6 @@ impl Checkers {
         image
     }
 
-    /// A disk that was not lost is read again: it must still hold what it held.
-    fn compare_image(&mut self, host: usize, image: &Image) {
-        let machine = self.disks.machine(host);
-        let is_excused = machine.is_damaged || (self.setup.may_rot && image.in_doubt);
-        self.election.on_reread(&mut self.judge, machine, image, is_excused);
-        if self.is_one_log {
-            self.committed_entries.on_reread(&mut self.judge, machine, image, is_excused);
-            let foreign = machine.foreign_in(image);
-            self.log_matching.on_reread(&mut self.judge, machine.id, foreign);
-        }
-    }
-
     fn on_boot(
         &mut self,
         host: usize,
@@ -588,14 +577,9 @@ impl Checkers {
         self.situations.on_boot(&self.disks, host);
     }
 
-    /// The disk of a server has damaged a snapshot that it sends.
-    pub(crate) fn on_damaged_snapshot(&mut self, sender: NodeId, file: Option<LogIndex>) {
-        self.committed_entries.damaged_snapshots.extend(file.map(|index| (sender, index)));
-        self.halts.damaged_senders.insert(sender);
-    }
-
     fn on_down(&mut self, host: usize, durable: Option<&Recovered>, loss: Loss) {
         let is_wiped = loss == Loss::Disk;
+        self.ledger.on_down(host);
         self.halts.set_back.extend(is_wiped.then_some(host));
         self.situations.on_down(&self.judge, &self.disks, host);
         self.availability.on_down(self.judge.at, host, is_wiped);
@@ -603,7 +587,7 @@ impl Checkers {
             self.availability.on_power_lost(self.judge.at, host);
         }
         let id = self.disks.machine(host).id;
-        if is_wiped && self.setup.may_lose {
+        if is_wiped && Exemption::MajorityOfDisksLost.allows(self.setup.may_lose) {
             self.is_one_log = false;
         }
         let image = durable.map(|recovered| self.read_image(id, recovered));
@@ -631,6 +615,7 @@ impl Checkers {
             }
             if let Some(id) = end_in(record) {
                 self.ledger.on_end_noted(&mut self.judge, id, host);
+                self.ledger.unsynced_ends.push((host, write, id));
             }
             let Some(op) = Op::of(record) else { continue };
             let machine = self.disks.machine(host);
@@ -678,6 +663,7 @@ impl Checkers {
     }
 
     fn on_synced(&mut self, host: usize, write: u64) {
+        self.ledger.on_synced(host, write);
         while let Some(ops) = self.disks.take_synced(host, write) {
             for op in ops {
                 let cut = self.committed_at_cut(host, &op);

@@ -51,6 +51,7 @@
 //! | `clients` | checkers of the answers that clients get |
 //! | `promises` | what each request promises |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
+//! | [`exemptions`] | the exceptions to rules that the manual allows |
 //! | [`coverage`] | situations that a campaign must have met |
 //!
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
@@ -62,6 +63,7 @@ mod applied_entry;
 mod checkers;
 pub(crate) mod clients;
 pub mod coverage;
+pub mod exemptions;
 pub(crate) mod fleet;
 mod model;
 pub(crate) mod nodes;

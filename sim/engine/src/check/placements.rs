@@ -20,6 +20,7 @@ use cronclave_scheduler::dispatch::plan::placements::{JobPlacement, compare};
 use super::model::actual::Actual;
 use super::model::teams::{is_for, refuses};
 use super::violations::{Count, Judge};
+use crate::check::exemptions::Exemption;
 
 /// A leader may have decided by jobs, teams and nodes that were changed this long ago.
 const OUTDATED_FOR: Duration = Duration::from_secs(2);
@@ -90,7 +91,8 @@ impl Placements {
             // A run for all nodes fails on one that is too small.
             false => {
                 shown.nodes.contains(name)
-                    || node.profile.max_runs.is_some_and(|max| max < spec.slots())
+                    || Exemption::NodeTooSmall
+                        .allows(node.profile.max_runs.is_some_and(|max| max < spec.slots()))
             }
         };
         Some(count.check(judge, is_right && shown.is_confined == state.is_confined(spec), || {

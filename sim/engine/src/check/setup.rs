@@ -30,6 +30,8 @@ pub struct Setup {
     /// Whether synced bytes may become corrupt in this run. Then a log that was cut at a start may
     /// have lost synced entries.
     pub may_rot: bool,
+    /// Whether older files may take the place of newer ones in this run.
+    pub may_set_back: bool,
     /// Whether a majority of disks may be lost in this run. After the first lost disk, everything
     /// that relies on one common log is no longer checked.
     pub may_lose: bool,
@@ -60,6 +62,7 @@ impl Default for Setup {
             history: Limits::default(),
             may_rot: false,
             may_lose: false,
+            may_set_back: false,
             forbids_rejections: false,
             takes_over: false,
             is_careful: false,

@@ -16,6 +16,7 @@ use cronclave_core::time::Mono;
 
 use super::protocol::is_majority;
 use super::{Event, Sim};
+use crate::check::exemptions::Exemption;
 use crate::check::observations::FinalState;
 use crate::plan::{Action, Setting};
 
@@ -66,7 +67,10 @@ impl Sim {
         match missing {
             None => self.is_over = true,
             // Such a run has no final state to check.
-            Some(_) if passed >= SETTLES_MAX && self.needs_recovery() => {
+            Some(_)
+                if passed >= SETTLES_MAX
+                    && Exemption::QuorumLostForGood.allows(self.needs_recovery()) =>
+            {
                 (self.is_over, self.is_watched) = (true, false);
             }
             Some(missing) if passed >= SETTLES_MAX => {

@@ -102,6 +102,7 @@ pub(super) fn setup(plan: &Plan) -> Setup {
             matches!(action, Action::Rot(..) | Action::Damage(_, crate::plan::Part::Log, _))
         }),
         may_lose: may_lose(plan),
+        may_set_back: actions().any(|it| matches!(it, Action::SetBack(_) | Action::Lose(..))),
         history: options.history,
         takes_over: options.live_restore,
         is_careful: options.features.get(crate::plan::CAREFUL) > 0,

@@ -19,6 +19,7 @@ use cronclave_core::time::Mono;
 
 use super::Sim;
 use super::sessions::{ConnId, Packet};
+use crate::check::exemptions::Exemption;
 
 const CHECKER: &str = "protocol";
 /// A leader's lease with the default timeouts.
@@ -378,7 +379,10 @@ impl Sim {
         // No commit has needed the log of a server that has never heard of its vote.
         let me = self.machines[voter].config.id();
         let is_learner = self.status_of(voter).is_some_and(|it| it.learners.contains(&me));
-        require(call.last >= least || is_learner, "votes for a candidate with an older log")?;
+        require(
+            call.last >= least || Exemption::LearnerVotes.allows(is_learner),
+            "votes for a candidate with an older log",
+        )?;
         require(call.term >= term, "votes in an earlier term")?;
         let doubt = self.protocol.servers.get(&voter).and_then(|it| it.doubt.as_ref());
         let may_vote = doubt.is_none_or(|it| self.have_all_voters_spoken(voter, it));

@@ -22,6 +22,7 @@ use super::network::Kind;
 use super::sessions::{GOSSIP_PORT, Links, Packet};
 use super::{Event, NewIdentity, Sim};
 use crate::check::coverage::Situation;
+use crate::check::exemptions::Exemption;
 use crate::check::observations::{Answer, Observation, OpId};
 use crate::plan::Range;
 use crate::story::What;
@@ -623,7 +624,8 @@ impl Sim {
         let machine = &mut self.machines[index];
         let has_failed = machine.sync_failed == Some(machine.boots);
         let is_too_old = machine.level < Level::KNOWN && reason.starts_with(TOO_OLD);
-        let is_excused = has_failed || machine.disk_faults.is_corrupt || is_too_old;
+        let is_excused = Exemption::HaltOfOldVersion.allows(is_too_old)
+            || Exemption::HaltOnBadDisk.allows(has_failed || machine.disk_faults.is_corrupt);
         machine.was_too_old = is_too_old.then_some(machine.boots);
         self.see(&Observation::Halted { host: index, reason, is_excused });
         self.tell(index, || What::Event(format!("it halts: {reason}")));

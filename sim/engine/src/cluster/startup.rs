@@ -16,6 +16,7 @@ use super::machine::{Machine, host_name};
 use super::running_node::{AfterStop, LINKS_EVERY, RunningNode};
 use super::{Event, Sim};
 use crate::check::coverage::Situation;
+use crate::check::exemptions::Exemption;
 use crate::check::observations::{Loss, NodeProfile, Observation};
 use crate::story::What;
 
@@ -151,7 +152,8 @@ impl Sim {
         if disk_faults.fails_sync {
             machine.sync_failed = Some(machine.boots);
         }
-        let is_excused = disk_faults.fails_read || disk_faults.fails_sync || disk_faults.is_corrupt;
+        let is_excused = Exemption::HaltOnBadDisk
+            .allows(disk_faults.fails_read || disk_faults.fails_sync || disk_faults.is_corrupt);
         self.see(&Observation::Halted { host, reason, is_excused });
         let why = reason.to_owned();
         self.tell(host, || What::Down { why: format!("cannot start: {why}") });
@@ -214,7 +216,7 @@ impl Sim {
         let Some(reason) = rejoins else { return };
         self.checkers.note(Situation::CorruptRecordFound);
         self.tell(host, || What::Event(format!("it starts again with an empty disk: {reason}")));
-        if !is_excused {
+        if !Exemption::RejoinAfterLoss.allows(is_excused) {
             let name = host_name(host);
             self.violated(
                 CHECKER,

@@ -195,8 +195,14 @@ impl Hunt {
             {
                 println!("{}: {error}\n{plan}", file.display());
             }
-            let Campaign { coverage, failures, .. } = own;
-            all.merge(&Campaign { coverage, failures, aimed: 1, ..Campaign::default() });
+            let Campaign { coverage, exemptions, failures, .. } = own;
+            all.merge(&Campaign {
+                coverage,
+                exemptions,
+                failures,
+                aimed: 1,
+                ..Campaign::default()
+            });
         }
         begun.elapsed()
     }

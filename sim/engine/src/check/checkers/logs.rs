@@ -27,6 +27,25 @@ impl Checkers {
         self.is_one_log && self.disks.machine(host).is_up
     }
 
+    /// A disk that was not lost is read again: it must still hold what it held.
+    pub(super) fn compare_image(&mut self, host: usize, image: &Image) {
+        let machine = self.disks.machine(host);
+        let is_excused = machine.is_damaged || (self.setup.may_rot && image.in_doubt);
+        // A cut never loses a vote.
+        self.election.on_reread(&mut self.judge, machine, image, machine.is_damaged);
+        if self.is_one_log {
+            self.committed_entries.on_reread(&mut self.judge, machine, image, is_excused);
+            let foreign = machine.foreign_in(image);
+            self.log_matching.on_reread(&mut self.judge, machine.id, foreign);
+        }
+    }
+
+    /// The disk of a server has damaged a snapshot that it sends.
+    pub(crate) fn on_damaged_snapshot(&mut self, sender: NodeId, file: Option<LogIndex>) {
+        self.committed_entries.damaged_snapshots.extend(file.map(|index| (sender, index)));
+        self.halts.damaged_senders.insert(sender);
+    }
+
     /// Returns the synced part of a machine's log.
     pub(crate) fn durable_log(&self, host: usize) -> &Image {
         &self.disks.machine(host).durable

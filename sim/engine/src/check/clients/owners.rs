@@ -8,6 +8,7 @@ use cronclave_core::state::command::Stamped;
 
 use super::transactions::{differences, is_detached, is_pause_after_failures};
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::exemptions::Exemption;
 use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]
@@ -35,10 +36,14 @@ impl Owners {
             );
             let is_right = match (owner, after.definition.exists()) {
                 // A job loses a parent that is no longer shared with its team.
-                _ if is_detached(&edit) && after.owner() == before.owner() => true,
+                _ if Exemption::ChildDetached
+                    .allows(is_detached(&edit) && after.owner() == before.owner()) =>
+                {
+                    true
+                }
                 // The pause of a job ends with the job.
                 _ if is_pause_of_deleted => true,
-                _ if is_pause_after_failures(&edit) => true,
+                _ if Exemption::PausedByFailures.allows(is_pause_after_failures(&edit)) => true,
                 ("", _) => after.owner() == before.owner(),
                 (_, false) => before.owner() == owner,
                 (_, true) => {

@@ -38,6 +38,7 @@ use cronclave_core::state::parts::Part;
 
 use super::linearizability::token;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::exemptions::Exemption;
 use crate::check::observations::{Answer, OpId};
 use crate::check::violations::{Count, Judge, Verdict};
 use crate::plan::CHANGING_ZONE;
@@ -145,7 +146,8 @@ impl Transactions {
             let is_renamed =
                 sent.edits.iter().any(|it| it.renames().is_some() && it.after == *wanted);
             saved == *wanted
-                || ended_pause(&wanted.definition, state.last_stamp()).is_some()
+                || Exemption::PauseIsOver
+                    .allows(ended_pause(&wanted.definition, state.last_stamp()).is_some())
                 || (is_renamed && saved.job().map(confined) == wanted.job().map(confined))
                 || (has_token && wanted.job().map(confined) == Some(saved))
         };
@@ -229,7 +231,8 @@ impl Transactions {
         let mut runs = runs.filter(|it| it.backfill().is_none_or(|id| id.claim == applied.index));
         let run = runs.find(|it| !may(Rank::Operator, spec_of(&it.job))).map(|it| &it.job);
         let (index, holds) = (applied.index, forbidden.is_none() && run.is_none());
-        self.roles.check(judge, holds || before.level() < Level::TRANSACTIONS, || {
+        let holds = holds || Exemption::OlderLevel.allows(before.level() < Level::TRANSACTIONS);
+        self.roles.check(judge, holds, || {
             format!(
                 "entry {index} of {by:?} with the role {role:?} makes {forbidden:?}, runs {run:?}"
             )
@@ -291,12 +294,18 @@ impl Transactions {
         let mut left = differences(before, &plan.after);
         // The undo names the secrets whose values it cannot bring back; a new key stays as well.
         left.retain(|edit| {
-            edit.after.key().kind != DefinitionKind::Secret || !edit.before.definition.exists()
+            edit.after.key().kind != DefinitionKind::Secret
+                || !Exemption::UndoKeepsSecret.allows(edit.before.definition.exists())
         });
-        left.retain(|edit| !undo.kept.iter().any(|(key, _)| *key == edit.after.key()));
+        left.retain(|edit| {
+            !Exemption::UndoKeepsSecret
+                .allows(undo.kept.iter().any(|(key, _)| *key == edit.after.key()))
+        });
         // A run that the change has made fail stays failed, and so does its job stay paused.
-        left.retain(|edit| !is_pause_after_failures(edit));
-        left.retain(|edit| ended_pause(&edit.before.definition, plan.now).is_none());
+        left.retain(|edit| !Exemption::PausedByFailures.allows(is_pause_after_failures(edit)));
+        left.retain(|edit| {
+            !Exemption::PauseIsOver.allows(ended_pause(&edit.before.definition, plan.now).is_some())
+        });
 
         // Like any change, it is refused if it deletes a job whose steps are running.
         let is_active = |(key, _): &(Key, String)| {
@@ -306,8 +315,14 @@ impl Transactions {
         // Below level 10, it may detach children, and meet a quota halfway.
         let is_old = state.level() < Level(10)
             && (left.iter().all(is_detached)
-                || plan.rejected.iter().any(|it| it.1.contains("quota")));
-        let holds = left.is_empty() || plan.rejected.iter().any(is_active) || is_old;
+                || plan.rejected.iter().filter_map(|it| state.teams().owner_of(&it.0.name)).any(
+                    |name| {
+                        state.teams().iter().any(|it| it.0 == name && it.1.quotas.jobs.is_some())
+                    },
+                ));
+        let holds = left.is_empty()
+            || Exemption::UndoOfActiveJob.allows(plan.rejected.iter().any(is_active))
+            || Exemption::OlderLevel.allows(is_old);
         self.undo.check(judge, is_planned && holds, || {
             format!("an undo of entry {index} leaves {left:?}, and is refused {:?}", plan.rejected)
         });
@@ -383,9 +398,11 @@ impl Transactions {
             let next = new.as_ref().and_then(|(.., next)| *next);
             let is_set_back =
                 job.anchor > now || next.is_some_and(|next| job.served.until(next).is_some());
-            self.restore.check(judge, old == new || is_set_back, || {
-                format!("{old:?} is restored as {new:?}")
-            });
+            self.restore.check(
+                judge,
+                old == new || Exemption::ClockSetBack.allows(is_set_back),
+                || format!("{old:?} is restored as {new:?}"),
+            );
         }
     }
 

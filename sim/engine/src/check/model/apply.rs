@@ -38,6 +38,9 @@ impl Model {
             }
             WriteResult::Repeated | WriteResult::Rejected => false,
         };
+        if let Command::SetClock { .. } = entry.command {
+            self.rules.waited_across_jump.extend(self.executions.all_waiting().map(|it| it.id));
+        }
         self.copy_records(&mut context, &entry.command);
         self.correct_workflows(&mut context);
         self.follow_all(&mut context);

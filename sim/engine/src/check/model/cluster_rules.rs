@@ -52,6 +52,8 @@ pub(crate) struct ClusterRules {
     pub(super) misfire_before: Vec<(Misfire, Wall)>,
     /// The latest time to which the clock was set back.
     put_back_to: Option<Wall>,
+    /// The executions that were waiting when the clock was set back.
+    pub(super) waited_across_jump: BTreeSet<ExecutionId>,
     /// When the entry that is being applied was committed.
     pub(crate) at: Mono,
 }
@@ -222,11 +224,6 @@ impl ClusterRules {
             false => own.or(cluster.grace).unwrap_or(MISFIRE_GRACE),
         };
         self.recent_misfires(stamp).map(by).fold(by(self.misfire), Duration::min)
-    }
-
-    /// Returns whether the clock was ever set back.
-    pub(crate) fn was_put_back(&self) -> bool {
-        self.put_back_to.is_some()
     }
 
     /// The job was deleted, and its pauses with it.

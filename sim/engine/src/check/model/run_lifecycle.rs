@@ -273,7 +273,7 @@ impl Model {
                 spec,
                 reason: placement.reason.clone(),
                 stamp: context.stamp,
-                is_unclear: self.rules.was_put_back(),
+                is_unclear: self.rules.waited_across_jump.contains(&row.id),
                 lost_on: before.filter(|_| row.lost_first.is_some()).and_then(|before| before.node),
                 next: self.job_of(&row).and_then(|job| job.next),
             };

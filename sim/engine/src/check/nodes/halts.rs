@@ -7,6 +7,7 @@ use cronclave_core::consensus::Inadmissible;
 use cronclave_core::id::NodeId;
 use cronclave_core::node::io::Event;
 
+use crate::check::exemptions::Exemption;
 use crate::check::setup::Setup;
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -57,7 +58,9 @@ impl Halts {
                 && *reason == Inadmissible::DamagedSnapshot.to_string();
             self.count.check(
                 judge,
-                is_forgotten || is_damaged || !setup.forbids_rejections,
+                !setup.forbids_rejections
+                    || Exemption::OwnVoteForgotten.allows(is_forgotten)
+                    || Exemption::SnapshotDamaged.allows(is_damaged),
                 || format!("n{} rejects a message of {peer:?}: {reason}", host + 1),
             );
         }

@@ -49,6 +49,7 @@ use super::nodes::availability::Availability;
 use super::observations::{Answer, OpId};
 use super::runs::targets::Wants;
 use super::violations::{Count, Judge, Verdict, say};
+use crate::check::exemptions::Exemption;
 
 /// The number of the newest facts that are followed, and of past states that can explain a refusal.
 const FACTS_MAX: usize = 32;
@@ -180,9 +181,11 @@ impl Requests {
         let is_old = before.level() < Level(10);
         let is_own_conflict =
             is_old && refusal == Some(Reject::Changed) && edits_unshared_child(before, command);
-        self.count.check(judge, kept.is_ok() || is_own_conflict, || {
-            format!("entry {index} breaks a promise: {}", say(kept.as_ref().err()))
-        });
+        self.count.check(
+            judge,
+            kept.is_ok() || Exemption::OlderLevel.allows(is_own_conflict),
+            || format!("entry {index} breaks a promise: {}", say(kept.as_ref().err())),
+        );
         if let (Some(Reject::QuotaOfJobs(_)), Command::Transaction(_)) = (refusal, command) {
             let edits = || before.edits_of(command).map(|it| &it.0);
             let is_over = |team: &Team| {
@@ -193,7 +196,8 @@ impl Requests {
             };
             self.count.check(
                 judge,
-                is_old || before.teams().iter().any(|it| is_over(it.1)),
+                before.teams().iter().any(|it| is_over(it.1))
+                    || Exemption::OlderLevel.allows(is_old),
                 || format!("a quota refuses entry {index}, after which no team would exceed it"),
             );
         }

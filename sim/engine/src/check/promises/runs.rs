@@ -19,6 +19,7 @@ use cronclave_core::time::{Mono, Wall};
 
 use super::{ended, suits};
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::exemptions::Exemption;
 use crate::check::model::absences::ABSENCES;
 use crate::check::model::cluster_rules::STEP_DETAILS;
 use crate::check::nodes::availability::Availability;
@@ -142,7 +143,7 @@ impl Runs {
                 && is_confined(before, from).zip(is_confined(after.state, to))
                     == Some((true, false));
             let is_old = before.level() < Level(10) && before.teams().of_job(from).is_some();
-            self.count.check(judge, !gains || is_old, || {
+            self.count.check(judge, !gains || Exemption::OlderLevel.allows(is_old), || {
                 format!("{from} gets the rights of its node as {to}")
             });
         }
@@ -203,7 +204,11 @@ impl Case<'_> {
                 let cancels = later.any(|it| after.find(it.id).is_some_and(|it| is_cancelled(it)));
                 // A backfill can go on after the claimed run has replaced another one.
                 let cancels = cancels && !(is_claim && new.backfill().is_some());
-                self.never(cancels && self.has_verdicts(), new, "cancels a run for a later time");
+                self.never(
+                    cancels && !Exemption::OlderLevel.allows(!self.has_verdicts()),
+                    new,
+                    "cancels a run for a later time",
+                );
             }
             if let (Some(earlier), Some(next)) = (earlier, &new.course.workflow) {
                 self.on_rerun(new, &earlier, next);
@@ -249,7 +254,7 @@ impl Case<'_> {
             let is_paused =
                 pauses.any(|it| matches!(&it.scope, Scope::Label(it) if job.spec.has_label(it)));
             return self.never(
-                is_paused && self.before.level() >= Level(10),
+                is_paused && !Exemption::OlderLevel.allows(self.before.level() < Level(10)),
                 record,
                 "starts while its label is paused",
             );
@@ -336,7 +341,7 @@ impl Case<'_> {
             let is_away =
                 !(nodes.is_surely_there(at, id) && nodes.has_steady_leader(at, after.term));
             self.never(
-                is_expected && (!is_away || state.level() >= ABSENCES),
+                is_expected && !Exemption::OlderLevel.allows(is_away && state.level() < ABSENCES),
                 record,
                 "leaves out a node without a record",
             );
@@ -357,7 +362,9 @@ impl Case<'_> {
             && steps.any(|it| it.outcome == Outcome::Succeeded)
             && before.open_execution(record.id).is_none();
         self.never(
-            erases && !is_late_success && !(is_rerun && is_old),
+            erases
+                && !Exemption::LateResult.allows(is_late_success)
+                && !Exemption::OlderLevel.allows(is_rerun && is_old),
             record,
             "loses its earlier result",
         );
@@ -490,7 +497,7 @@ impl Case<'_> {
                 })
         });
         self.never(
-            is_early && self.has_verdicts(),
+            is_early && !Exemption::OlderLevel.allows(!self.has_verdicts()),
             child,
             "follows a parent's run for an older time",
         );
@@ -534,7 +541,9 @@ impl Case<'_> {
         };
 
         self.never(
-            is_cycle && holders.iter().all(|it| was_admitted(it)) && was_admitted(record),
+            is_cycle
+                && !Exemption::DeadlockAfterChange
+                    .allows(!was_admitted(record) || holders.iter().any(|it| !was_admitted(it))),
             record,
             "waits for a run that waits for its own",
         );

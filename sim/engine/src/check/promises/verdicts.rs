@@ -23,6 +23,7 @@ use cronclave_core::time::Wall;
 use super::ended;
 use super::periods::Periods;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::exemptions::Exemption;
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// The overview lists a time that is not made up for this long.
@@ -33,8 +34,9 @@ pub(crate) struct Verdicts {
     count: Count,
     jobs: BTreeMap<JobName, Nights>,
     periods: Periods,
-    /// If so, a time can have a run of its own and also begin a range of missed ones.
-    was_clock_set: bool,
+    /// The latest time from or to which the clock was set. An earlier time can have a run of its
+    /// own and also begin a range of missed ones.
+    clock_set: Option<Wall>,
 }
 
 /// The scheduled times of a job that have a regular run of their own.
@@ -81,7 +83,7 @@ impl Verdicts {
             count: Count::new("verdicts"),
             jobs: BTreeMap::new(),
             periods: Periods::default(),
-            was_clock_set: false,
+            clock_set: None,
         }
     }
 
@@ -103,7 +105,8 @@ impl Verdicts {
                 .for_each(|it| self.begin(it));
         } else if let Command::SetClock { .. } = command {
             self.jobs.clear();
-            self.was_clock_set = true;
+            self.clock_set =
+                self.clock_set.max(Some(before.last_stamp().max(after.state.last_stamp())));
         }
         for change in after.changes {
             match change {
@@ -240,9 +243,9 @@ impl Verdicts {
                 // A range of missed times keeps its first one as a lower bound.
                 is_done
                     && is_settled
-                    && !self.was_clock_set
                     && night.records.values().all(|it| it.span.is_none())
-                    && arrears().any(|it| it.since == Some(time)),
+                    && arrears().any(|it| it.since == Some(time))
+                    && !Exemption::ClockSetBack.allows(Some(time) <= self.clock_set),
                 "the overview lists it",
             ),
         ];

@@ -7,6 +7,7 @@ use cronclave_core::id::{LogIndex, NodeId, Term};
 use super::committed_log::CommittedLog;
 use super::disks::{Image, Machine, Op, ServerStatus};
 use super::log_entries::{Mark, say_entry};
+use crate::check::exemptions::Exemption;
 use crate::check::violations::{Count, Judge, Verdict, say};
 
 #[derive(Debug)]
@@ -142,18 +143,22 @@ impl CommittedEntries {
     ) {
         let Some(id) = machine.id else { return };
         let missing = machine.missing_in(image);
-        self.count.check(judge, missing.is_none() || is_excused, || {
+        self.count.check(judge, missing.is_none() || Exemption::LogCut.allows(is_excused), || {
             format!("{id} had synced {}, which is missing on its disk now", say_entry(missing))
         });
         let (had, has) = (machine.durable.covered, image.covered);
         let is_damaged = had.is_some_and(|index| self.damaged_snapshots.contains(&(id, index)));
-        self.count.check(judge, has >= had || is_excused || is_damaged, || {
-            format!(
-                "{id} had a durable snapshot up to {}, but now only up to {}",
-                say(had),
-                say(has)
-            )
-        });
+        self.count.check(
+            judge,
+            has >= had || Exemption::SnapshotDamaged.allows(is_damaged),
+            || {
+                format!(
+                    "{id} had a durable snapshot up to {}, but now only up to {}",
+                    say(had),
+                    say(has)
+                )
+            },
+        );
     }
 
     /// At the end, the disk of a member has the committed entries.

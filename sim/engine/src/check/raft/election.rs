@@ -12,6 +12,7 @@ use cronclave_core::id::{NodeId, Term};
 
 use super::disks::{Ballot, Image, Machine};
 use super::log_entries::Config;
+use crate::check::exemptions::Exemption;
 use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]
@@ -108,7 +109,7 @@ impl Election {
     ) {
         let (Some(id), Some(before)) = (machine.id, machine.durable.vote) else { return };
         let kept = image.vote.is_some_and(|vote| vote == before || vote.may_follow(before));
-        self.count.check(judge, kept || is_excused, || {
+        self.count.check(judge, kept || Exemption::RejoinAfterLoss.allows(is_excused), || {
             format!("{id} had durably voted {before:?}, but its disk now has {:?}", image.vote)
         });
     }

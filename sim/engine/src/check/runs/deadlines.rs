@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use cronclave_core::id::ExecutionId;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
-use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::jobs::job::{Concurrency, Job};
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 
+use crate::check::exemptions::Exemption;
 use crate::check::model::cluster_rules::{ONE_DEADLINE, lateness_by};
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -19,7 +20,7 @@ use crate::check::violations::{Count, Judge, Verdict};
 pub(crate) struct Deadlines {
     count: Count,
     /// The longest grace that each waiting run has had. The leader may have decided by any of them.
-    waiting: BTreeMap<ExecutionId, Duration>,
+    waiting: BTreeMap<ExecutionId, (Duration, Option<Exemption>)>,
 }
 
 impl Deadlines {
@@ -33,13 +34,24 @@ impl Deadlines {
         for run in state.open().filter(|run| run.trigger == Trigger::Schedule) {
             let known = before.get(&run.id).copied();
             if run.outcome == Outcome::Waiting || run.course.awaits_slots {
-                let grace = grace_of(state, run).unwrap_or(Duration::MAX);
-                self.waiting.insert(run.id, grace.max(known.unwrap_or_default()));
-            } else if let Some(grace) = known {
+                // The rerun of a workflow keeps its trigger, but its time is long past.
+                let job = state.job(&run.job).filter(|_| run.course.workflow.is_none());
+                let (grace, exemption) = known.unwrap_or_default();
+                self.waiting.extend(job.map(|job| {
+                    let grace = grace.max(lateness_by(state.misfire(), &job.spec).grace);
+                    (run.id, (grace, exemption.or_else(|| exemption_of(state, job, run))))
+                }));
+            } else if let Some((grace, exemption)) = known {
                 let (late, Execution { id, job, .. }) = (stamp.saturating_since(run.due), &**run);
-                self.count.check(judge, late <= grace, || {
-                    format!("{id} of {job} starts {late:?} late, but may be at most {grace:?} late")
-                });
+                self.count.check(
+                    judge,
+                    late <= grace || exemption.is_some_and(|it| it.allows(true)),
+                    || {
+                        format!(
+                            "{id} of {job} starts {late:?} late, but may be at most {grace:?} late"
+                        )
+                    },
+                );
             }
         }
     }
@@ -50,17 +62,15 @@ impl Deadlines {
     }
 }
 
-/// Returns how late a waiting run may start. Nothing is promised for a rerun, for the turns of
-/// `at_once`, with `concurrency: replace`, beside a backfill, and behind a rerun or a called run.
-fn grace_of(state: &State, run: &Execution) -> Option<Duration> {
-    let job = state.job(&run.job)?;
+/// Returns why a waiting run may start after its grace, if it may.
+fn exemption_of(state: &State, job: &Job, run: &Execution) -> Option<Exemption> {
     let is_behind_rerun =
         job.spec.concurrency != Concurrency::Allow && state.open_of(job).any(|it| it.is_rerun());
-    let is_promised = !is_behind_rerun
-        && state.level() >= ONE_DEADLINE
-        && run.course.workflow.is_none()
-        && run.course.in_turn.is_none()
-        && job.spec.concurrency != Concurrency::Replace
-        && state.backfill_of(&run.job).is_none();
-    is_promised.then(|| lateness_by(state.misfire(), &job.spec).grace)
+    let all = [
+        (state.level() < ONE_DEADLINE, Exemption::OlderLevel),
+        (run.course.in_turn.is_some(), Exemption::LateByTurns),
+        (job.spec.concurrency == Concurrency::Replace, Exemption::LateReplacement),
+        (is_behind_rerun || state.backfill_of(&run.job).is_some(), Exemption::LateBesideRerun),
+    ];
+    all.into_iter().find(|it| it.0).map(|it| it.1)
 }

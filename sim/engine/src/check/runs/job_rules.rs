@@ -24,6 +24,7 @@ use super::ledger_end::BOOKED_MAX;
 use super::targets::{Wants, placed_as};
 use super::workflow_runs::WorkflowRuns;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::exemptions::Exemption;
 use crate::check::model::actual::Actual;
 use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::state::Model;
@@ -154,8 +155,8 @@ impl JobRules {
             };
             let is_kept = count <= max
                 || !has_grown
-                || applied.state.found().any(|it| is_back(it))
-                || records.values().any(|it| it.course.is_forced);
+                || Exemption::FoundBeyondLimit.allows(applied.state.found().any(|it| is_back(it)))
+                || Exemption::Forced.allows(records.values().any(|it| it.course.is_forced));
             self.check(judge, Rule::Limit, is_kept, || {
                 format!(
                     "entry {} starts run {count} of the {max} that {label} allows",

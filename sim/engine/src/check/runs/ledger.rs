@@ -21,6 +21,7 @@ use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::late_times::Span;
 use cronclave_core::time::{Mono, Wall};
 
+use crate::check::exemptions::Exemption;
 use crate::check::model::absences::ABSENCES;
 use crate::check::model::job::Served;
 use crate::check::model::schedule::{Next, Schedule};
@@ -44,6 +45,8 @@ pub(crate) struct Ledger {
     terms: BTreeMap<NodeId, Term>,
     pub(crate) starts: BTreeMap<ExecutionId, (usize, Mono)>,
     pub(crate) ends: BTreeMap<ExecutionId, End>,
+    /// The results on their way to a disk, each with its machine and its write.
+    pub(crate) unsynced_ends: Vec<(usize, u64, ExecutionId)>,
     /// When each open execution was created.
     pub(crate) opened: BTreeMap<ExecutionId, Mono>,
 }
@@ -105,6 +108,10 @@ pub(crate) struct End {
     pub(crate) at: Mono,
     pub(crate) outcome: Outcome,
     pub(crate) is_heard: bool,
+    /// Whether its node has synced the result.
+    pub(crate) is_synced: bool,
+    /// Whether its node has gone down since. What the next one writes is not this result.
+    is_orphaned: bool,
 }
 
 impl Ledger {
@@ -116,6 +123,7 @@ impl Ledger {
             terms: BTreeMap::new(),
             starts: BTreeMap::new(),
             ends: BTreeMap::new(),
+            unsynced_ends: Vec::new(),
             opened: BTreeMap::new(),
         }
     }
@@ -156,6 +164,7 @@ impl Ledger {
                 *host == start.host
                     && availability.was_wiped_since(*host, *at)
                     && model.executions.get(id).is_some_and(|it| it.started_at.is_none())
+                    && Exemption::StartForgotten.allows(setup.may_set_back)
             })
         });
         self.count.check(judge, again.is_none(), || {
@@ -191,9 +200,11 @@ impl Ledger {
         });
         self.count.check(judge, fits, || format!("{start:?} differs from its claim {row:?}"));
         let end = row.filter(|row| !row.outcome.is_open() && row.outcome != Outcome::Lost);
-        self.count.check(judge, end.is_none() || model.level < ABSENCES, || {
-            format!("{id} starts after its end was recorded: {end:?}")
-        });
+        self.count.check(
+            judge,
+            end.is_none() || Exemption::OlderLevel.allows(model.level < ABSENCES),
+            || format!("{id} starts after its end was recorded: {end:?}"),
+        );
         let before = row.filter(|row| row.trigger == Trigger::Retry).and_then(|row| row.cause);
         let beside = before.filter(|before| self.goes_on(*before, start, availability));
         self.count.check(judge, beside.is_none(), || {
@@ -221,7 +232,8 @@ impl Ledger {
             format!("{id} ends on n{}, but started on {started:?}", host + 1)
         });
         let (at, outcome) = (judge.at, result.outcome);
-        self.ends.insert(id, End { host, at, outcome, is_heard });
+        self.ends
+            .insert(id, End { host, at, outcome, is_heard, is_synced: false, is_orphaned: false });
     }
 
     /// A node writes the end of an execution to its journal, and will report it.
@@ -231,6 +243,18 @@ impl Ledger {
         self.count.check(judge, !runs, || {
             format!("n{} records the end of {id}, but its process still runs", host + 1)
         });
+    }
+
+    pub(crate) fn on_down(&mut self, host: usize) {
+        self.unsynced_ends.retain(|it| it.0 != host);
+        self.ends.values_mut().for_each(|end| end.is_orphaned |= end.host == host);
+    }
+
+    /// The writes of a machine are durable up to this one.
+    pub(crate) fn on_synced(&mut self, host: usize, write: u64) {
+        for (.., id) in self.unsynced_ends.extract_if(.., |it| it.0 == host && it.1 <= write) {
+            self.ends.entry(id).and_modify(|end| end.is_synced |= !end.is_orphaned);
+        }
     }
 
     /// A log entry was applied to the reference model.

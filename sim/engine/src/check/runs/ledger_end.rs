@@ -10,6 +10,7 @@ use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::time::{Mono, Wall};
 
 use super::ledger::{End, Ledger, Plan};
+use crate::check::exemptions::Exemption;
 use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::schedule::Next;
 use crate::check::model::state::Model;
@@ -110,7 +111,8 @@ impl Ledger {
             .find_map(|row| {
                 // Its node gets the time to connect again, before `check_ends` wants the result.
                 let is_returning = |node| availability.is_returning(BOOKED_MAX, now.0, node);
-                let is_given_up = row.outcome == Outcome::Lost && !row.reason.contains("stopped");
+                let is_given_up =
+                    row.outcome == Outcome::Lost && model.unreported.contains(&row.id);
                 if (is_given_up || row.outcome.is_open())
                     && self.ends.get(&row.id).is_some_and(|it| it.at + BOOKED_MAX <= now.0)
                     && row.node.is_some_and(is_returning)
@@ -161,7 +163,7 @@ impl Ledger {
         ending: &FinalState,
     ) {
         for (id, end) in &self.ends {
-            let End { host, at, outcome, is_heard } = *end;
+            let End { host, at, outcome, is_heard, is_synced, .. } = *end;
             let is_wiped = availability.was_wiped_since(host, at);
             let Some(row) = model.executions.get(*id).filter(|row| row.is_of(&model.jobs)) else {
                 continue;
@@ -175,20 +177,26 @@ impl Ledger {
             let is_kept = setup.takes_over
                 && back.is_some_and(|back| back + BOOKED_MAX <= ending.at)
                 && !availability.lost_power_since(host, started);
-            if !(is_heard || is_kept) || is_wiped || at + BOOKED_MAX > ending.at {
+            if !(is_heard || is_kept) || at + BOOKED_MAX > ending.at {
                 continue;
             }
-            let fell = !is_kept && availability.fell_between(host, at, at + JOURNALED_MAX);
-            // If a lost execution was deleted from the history, the cluster does not remember it.
-            let fell = fell || row.forgotten_by.is_some();
+            let can_report = is_synced && back.is_some_and(|back| back + BOOKED_MAX <= ending.at);
+            let fell =
+                !is_kept && !can_report && availability.fell_between(host, at, at + JOURNALED_MAX);
             // The leader waits a while for a node that has gone for good with the result.
             let is_awaited = row.outcome.is_open() && back.is_none();
-            let was_forgotten = (row.outcome == Outcome::Lost || is_awaited) && fell;
+            let is_unknown = row.outcome == Outcome::Lost || is_awaited;
             let was_ended = row.outcome == Outcome::Cancelled && outcome == Outcome::Failed;
             let was_ended = was_ended && row.cancelled.is_some();
             // A step fails without the results that it has declared.
             let lacks_results = row.is_step() && row.exit_code == Some(0);
-            let kept = row.outcome == outcome || lacks_results || was_forgotten || was_ended;
+            let kept = row.outcome == outcome
+                || was_ended
+                || Exemption::ResultMissing.allows(lacks_results)
+                || Exemption::ResultLostWithDisk.allows(is_wiped)
+                || Exemption::ResultNotSynced.allows(is_unknown && fell)
+                || Exemption::ResultOfDeletedHistory
+                    .allows(is_unknown && row.forgotten_by.is_some());
             self.count.check(judge, kept, || {
                 format!(
                     "{id} ended on n{} as {}, but is recorded as {row:?}",

@@ -28,6 +28,7 @@ use super::happenings::Happening;
 use super::open_alerts::OpenAlerts;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
+use crate::check::exemptions::Exemption::{NoticeDropped, NoticeRepeated, OlderLevel};
 use crate::check::model::cluster_rules::has_label;
 use crate::check::model::state::Model;
 use crate::check::model::teams::reaches;
@@ -196,11 +197,10 @@ impl Notifications {
             {
                 let lost = deliveries.take_lost(Some(new));
                 let counted = if is_full { new.dropped.saturating_sub(old.dropped) } else { 0 };
-                self.count.check(judge, lost.len() as u64 <= counted, || {
-                    format!(
-                        "entry {} drops {lost:?} of {name}, and counts {counted}",
-                        applied.index
-                    )
+                let holds = lost.is_empty() || NoticeDropped.allows(lost.len() as u64 <= counted);
+                let index = applied.index;
+                self.count.check(judge, holds, || {
+                    format!("entry {index} drops {lost:?} of {name}, and counts {counted}")
                 });
             }
         }
@@ -277,9 +277,17 @@ impl Notifications {
                 let causes = self.elections.iter().skip(1).chain(&deliveries.changes);
                 let most = 1 + unconfirmed + causes.filter(explains).count();
                 let count = replies.iter().map(|it| it.accepted).max().unwrap_or(0);
-                self.count.check(judge, count <= most || deliveries.shared.contains(key), || {
-                    format!("a recipient of {name} got {key:?} of {job} {count} times, not {most}")
-                });
+                self.count.check(
+                    judge,
+                    count <= 1
+                        || NoticeRepeated.allows(count <= most)
+                        || OlderLevel.allows(deliveries.shared.contains(key)),
+                    || {
+                        format!(
+                            "a recipient of {name} got {key:?} of {job} {count} times, not {most}"
+                        )
+                    },
+                );
             }
         }
     }

@@ -24,6 +24,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::exemptions::Exemption;
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
 use crate::check::violations::{Count, Judge, Verdict};
@@ -112,12 +113,15 @@ impl PlannedRuns {
             matches!(job.spec.concurrency, Concurrency::Forbid | Concurrency::Replace)
         });
         let is_excused = is_skipped && (span.count == 1 || runs_alone);
-        if span.first <= *from || span.last > *until || is_excused {
+        if span.first <= *from || span.last > *until {
             return;
         }
-        self.count.check(judge, planned == if is_skipped { 0 } else { span.count }, || {
-            format!("{planned} runs of {job} were planned for {span:?}, which is {outcome:?}")
-        });
+        self.count.check(
+            judge,
+            planned == if is_skipped { 0 } else { span.count }
+                || Exemption::PlannedRunSkipped.allows(is_excused),
+            || format!("{planned} runs of {job} were planned for {span:?}, which is {outcome:?}"),
+        );
     }
 
     fn on_batch(
@@ -146,7 +150,8 @@ impl PlannedRuns {
         let is_whole = match old == new {
             true => changes.is_empty(),
             false => {
-                edits.iter().map(|it| &it.0.after).eq(&new) && (audited.eq(replaced) || is_old)
+                edits.iter().map(|it| &it.0.after).eq(&new)
+                    && (audited.eq(replaced) || Exemption::OlderLevel.allows(is_old))
             }
         };
         self.count.check(judge, is_whole, || format!("entry {index} is saved or audited in part"));

@@ -11,6 +11,7 @@ use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::exemptions::Exemption;
 use crate::check::model::actual::waits_to_begin;
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -62,12 +63,12 @@ impl Promises {
         let is_outside = row.due < pause.from || pause.until.is_some_and(|until| until <= row.due);
         let has_waited = row.id.claim < applied.index;
         let is_on_time = row.trigger == Trigger::Schedule && is_outside && !has_waited;
-        let is_allowed = row.course.is_forced
-            || row.attempt > 1
-            || row.course.step.is_some()
-            || is_on_time
-            || (row.caller().is_some()
-                && before.pauses().get(&Scope::Job(row.job.clone())).is_none());
+        let is_called =
+            row.caller().is_some() && before.pauses().get(&Scope::Job(row.job.clone())).is_none();
+        let is_allowed = Exemption::Forced.allows(row.course.is_forced)
+            || Exemption::BegunBeforePause.allows(row.attempt > 1 || row.course.step.is_some())
+            || Exemption::DueOutsidePause.allows(is_on_time)
+            || Exemption::CalledInPause.allows(is_called);
         self.pauses.check(judge, is_allowed, || {
             format!("entry {} starts {row:?} during {pause:?}", applied.index)
         });

@@ -20,6 +20,7 @@ use cronclave_core::time::Wall;
 
 use super::decision_context::DecisionContext;
 use super::targets::{Wants, placed_as};
+use crate::check::exemptions::Exemption;
 use crate::check::model::steps::{Decision, GivenUp};
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -143,7 +144,8 @@ fn wrong_in_giving_up(
 ) -> Option<&'static str> {
     let GivenUp { row, spec, reason, stamp, .. } = given;
     let waited = stamp.saturating_since(row.not_before.max(row.due));
-    let is_early = |wait: Duration| waited < truly(wait) && !given.is_unclear;
+    let is_early =
+        |wait: Duration| waited < truly(wait) && !Exemption::ClockSetBack.allows(given.is_unclear);
     let is_past_grace = reason.contains("misfire grace");
     // Only the grace period also ends a wait for a limit, a pause or an earlier run.
     if (!is_past_grace || reason.contains("no node")) && has_node(context, given) {

@@ -15,6 +15,7 @@ use cronclave_core::id::{JobName, LogIndex};
 use cronclave_core::jobs::secrets::Secret;
 use cronclave_core::jobs::wildcard::matches;
 
+use crate::check::exemptions::Exemption;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{RuleEffect, Step};
 use crate::check::model::teams::reaches;
@@ -133,9 +134,11 @@ impl StartedCommands {
             let is_good = all[claimed.saturating_sub(1)..].iter().any(is_it);
             // The checker `teams` sees to it that it is withheld.
             let is_withheld = told.is_none() && !reaches(&model.rules.teams, name, &start.job);
-            self.count.check(judge, is_good || is_withheld, || {
-                format!("{start:?} gets {told:?} as the secret {name}, which was {all:?}")
-            });
+            self.count.check(
+                judge,
+                is_good || Exemption::SecretOfOtherTeam.allows(is_withheld),
+                || format!("{start:?} gets {told:?} as the secret {name}, which was {all:?}"),
+            );
         }
     }
 

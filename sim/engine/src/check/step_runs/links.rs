@@ -16,6 +16,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use super::StepRuns;
+use crate::check::exemptions::Exemption;
 use crate::check::model::actual::Actual;
 use crate::check::violations::Judge;
 
@@ -224,9 +225,6 @@ impl StepRuns {
             let mut open = actual.after.open().filter(|it| it.group == run).peekable();
             let is_stopped = is_over || record.course.cancelled.is_some();
             let mut good = self.of_run(run).map(|it| it.outcome == Outcome::Succeeded);
-            // A run has no record if its job is deleted in the entry that creates it.
-            let has_excuse = ["result", "another team"].iter().any(|it| record.reason.contains(it))
-                || (self.of_run(run).next().is_none() && actual.after.job(&link.job).is_none());
             let id = record.course.results.as_ref().and_then(|it| it.get("id"));
             let plain = self.of_run(run).filter(|it| it.node.is_some());
             let mut given = plain.map(|it| self.processes.given.get(&it.id)?.get("id")).peekable();
@@ -238,7 +236,10 @@ impl StepRuns {
                 ),
                 (is_good && !good.clone().any(|it| it), "succeeds although its run has not"),
                 (
-                    !is_good && !has_excuse && !is_stopped && good.all(|it| it),
+                    !is_good
+                        && !is_stopped
+                        && good.all(|it| it)
+                        && !self.may_fail_after_success(actual, record, run),
                     "fails although its run has succeeded",
                 ),
                 (
@@ -267,6 +268,23 @@ impl StepRuns {
             (is_good && is_foreign, "learns the result of a job that is not shared"),
             (is_in_vain, "times out although the job has succeeded"),
         ])
+    }
+
+    fn may_fail_after_success(&self, actual: &Actual, call: &Execution, run: ExecutionId) -> bool {
+        let (before, after) = (&actual.before, &actual.after);
+        let Some(step) = before.open_execution(call.id).and_then(|it| before.step_of(it)) else {
+            return false;
+        };
+        let team = |it: &Execution| after.teams().owner_of(it.job.as_str());
+        let ends = Vec::from_iter(self.of_run(run));
+        let has_all =
+            matches!(ends[..], [only] if only.course.results.is_some() && only.node.is_some());
+        // A run has no record if its job is deleted in the entry that creates it.
+        let is_deleted =
+            ends.is_empty() && step.link().is_some_and(|it| after.job(&it.job).is_none());
+        Exemption::CalledJobDeleted.allows(is_deleted)
+            || Exemption::CalledInOtherTeam.allows(ends.iter().any(|it| team(it) != team(call)))
+            || Exemption::ResultMissing.allows(!step.results.is_empty() && !has_all)
     }
 
     /// With `depends_on_past`, a run for a scheduled time begins only after a success for the last

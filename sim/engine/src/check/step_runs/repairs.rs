@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use cronclave_core::history::change::Change;
 use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeName, Revision};
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::options::RunOn;
@@ -63,6 +64,12 @@ impl StepRuns {
     /// Notes what an entry says about pieces of work.
     pub(super) fn follow_work(&mut self, actual: &Actual) {
         let (state, index) = (&actual.after, actual.after.applied().unwrap_or_default());
+        for change in &actual.changes {
+            // A client that deletes the history of a job gives up the knowledge of what is done.
+            if let Change::Forget(job) = change {
+                self.repairs.pieces.retain(|(_, places), _| places.iter().all(|it| it.0 != *job));
+            }
+        }
         for record in actual.records.values() {
             let is_new =
                 record.outcome.is_open() && actual.before.open_execution(record.id).is_none();
@@ -122,7 +129,7 @@ impl StepRuns {
 
     /// The process of an execution starts.
     pub(crate) fn check_repair(&mut self, judge: &mut Judge, id: ExecutionId) -> Option<()> {
-        let (key, _) = self.repairs.attempts.get(&id).filter(|_| self.forgotten.is_empty())?;
+        let (key, _) = self.repairs.attempts.get(&id)?;
         let tries = self.repairs.pieces.get(key)?;
         let (own, (job, revision, _)) = (tries.get(&id)?, key.1.last()?);
         let requested = own.requested?;

@@ -22,6 +22,7 @@ use cronclave_core::time::Wall;
 
 use super::StepRuns;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::exemptions::Exemption;
 use crate::check::model::actual::Actual;
 use crate::check::observations::{Answer, OpId};
 use crate::check::violations::Judge;
@@ -197,7 +198,9 @@ impl Times {
             Command::Run(_) | Command::Place(_) | Command::Finished { .. } | Command::Cancel { .. }
         );
         let earlier = before.job(&job.spec.name).map(|job| (job.next, job.cursor));
-        let is_missing = |it: &&Wall| !self.created.contains(it) && !self.taken.contains(it);
+        let is_missing = |it: &&Wall| {
+            !self.created.contains(it) && !Exemption::TimeTaken.allows(self.taken.contains(it))
+        };
         let is_second = |new: &&Arc<Execution>| {
             Some(new.run().claim) == state.applied()
                 && state.live_of(job).any(|it| it.run() < new.run() && it.time() == new.time())
@@ -216,8 +219,8 @@ impl Times {
         {
             Some("stands still".to_owned())
         } else {
-            let missing = self.planned.iter().find(is_missing);
-            let missing = missing.filter(|_| backfill.status == BackfillStatus::Done);
+            let is_done = backfill.status == BackfillStatus::Done;
+            let missing = self.planned.iter().filter(|_| is_done).find(is_missing);
             missing.map(|time| format!("is done without a run for {time}"))
         }
     }

@@ -20,6 +20,7 @@ use cronclave_core::time::Wall;
 
 use super::StepRuns;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::exemptions::Exemption;
 use crate::check::model::actual::Actual;
 use crate::check::violations::Judge;
 
@@ -189,12 +190,12 @@ fn wrong_progress(state: &State, id: ExecutionId, at_once: u32) -> Option<String
     // A run that has waited for another job may have lent its place to that.
     let has_links =
         |it: &Execution| it.course.workflow.iter().any(|it| it.definition.links().next().is_some());
-    let runs: BTreeSet<_> = open()
-        .filter(|it| rerun_of(it) == Some(id))
-        .filter(|it| !has_links(it))
-        .map(|it| it.group)
-        .collect();
-    if runs.len() > at_once as usize {
+    let own = || open().filter(|it| rerun_of(it) == Some(id));
+    let runs = BTreeSet::from_iter(own().map(|it| it.group));
+    let working = BTreeSet::from_iter(own().filter(|it| !has_links(it)).map(|it| it.group));
+    if runs.len() > at_once as usize
+        && !Exemption::RerunBeyondAtOnce.allows(working.len() <= at_once as usize)
+    {
         return Some(format!("has the runs {runs:?} at once"));
     }
     if open().next().is_none() && parts.iter().any(|it| !it.status.has_ended()) {
