@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use cronclave_core::state::level::Level;
-use cronclave_sim_engine::plan::{Action, Aim, Plan, Range, Step, Strike, Trigger};
+use cronclave_sim_engine::plan::{Action, Aim, Plan, Range, Slowest, Step, Strike, Trigger};
 use cronclave_sim_engine::run::{Look, World, run};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -109,6 +109,7 @@ impl Script {
         let mut plan = self.plan(seed, servers);
         plan.options.sync = Range::micros(200, pick(rng, &[1_000, 5_000, 20_000]));
         plan.options.latency = Range::micros(100, pick(rng, &[500, 1_500, 8_000]));
+        plan.options.slowest = Slowest::draw(seed, plan.options.machines());
         // Any operation can meet compaction, and a server that catches up by a snapshot.
         if rng.random_ratio(1, 4) && !self.lines.contains("snapshot-kb") {
             (plan.options.snapshot_kb, plan.options.clients) = (1, 3);

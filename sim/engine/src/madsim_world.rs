@@ -70,7 +70,7 @@ pub(crate) fn run(plan: &Plan, look: Look) -> Report {
     let thread = thread.spawn(move || {
         let _planted = crate::planted::plant(&plan);
         let mut config = Config::default();
-        let latency = plan.options.latency;
+        let latency = crate::cluster::network::common_latency(&plan.options);
         let micros = Duration::from_micros;
         config.net.send_latency = micros(latency.from)..micros(latency.to.max(latency.from + 1));
         let mut runtime = Runtime::with_seed_and_config(plan.options.seed, config);
@@ -208,7 +208,7 @@ impl World {
             }
         }
         for Sent { from, to, packet } in todo.sent {
-            let Fate { first, again } = sim.net().delay(from, to, packet.kind());
+            let Fate { first, again } = sim.net().delay(from, to, &packet);
             // madsim decides when it arrives, so the log shows when it leaves.
             sim.tell_packet(from, to, &packet, first.map(|by| now() + by));
             for by in [again, first].into_iter().flatten() {

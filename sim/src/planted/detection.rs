@@ -460,6 +460,9 @@ impl From<OpenraftFault> for Detection {
             OpenraftFault::LeaderCountsUnflushed => {
                 by(&["committed on quorum"]).seen_in("openraft a9f696a9")
             }
+            OpenraftFault::PreVoteEndsAtEqualVote => {
+                by(&["resumption"]).plan("scenarios/rejections_overtake_grants").seen_in(CRONCLAVE)
+            }
             OpenraftFault::QuorumTooLarge => by(&["progress", "service", "settles"]),
             OpenraftFault::QuorumTooSmall => {
                 by(&["protocol", "election", "committed on quorum", "stands still"])

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use cronclave_core::time::Mono;
 
-use super::network::Kind;
 use super::{Event, Sim};
 use crate::check::coverage::Situation;
 use crate::plan::Action;
@@ -90,7 +89,7 @@ impl Sim {
         let mut way = Duration::from_micros(self.options.latency.to);
         for (to, packet) in resets {
             let (to, packet) = self.tunnels.route(host, to, packet);
-            if let Some(by) = self.net.fate(host, to, Kind::Stream).first {
+            if let Some(by) = self.net.fate(host, to, &packet).first {
                 way = way.max(by);
                 self.after(by, Event::Packet { from: host, to, packet });
             }

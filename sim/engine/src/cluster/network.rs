@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::plan::{Options, Range};
+use super::sessions::Packet;
+use crate::plan::{Options, Range, Slowest};
 use crate::random::RandomStream;
 
 /// The longest delay of a late packet, as a multiple of the longest latency.
@@ -51,7 +52,11 @@ pub(crate) struct Net {
     distances: Vec<Duration>,
     /// The rate of each narrow part, in bytes per second.
     rates: BTreeMap<Bottleneck, u64>,
+    /// The latency that a world adds to every packet.
     latency: Range,
+    /// The longest latency of the plan in microseconds, and the packets that always have it.
+    longest: u64,
+    slowest: Option<Slowest>,
     loss: u32,
     duplicate: u32,
     tail: u32,
@@ -68,6 +73,12 @@ pub(crate) struct Fate {
     pub(crate) again: Option<Duration>,
 }
 
+/// Returns the latency of all packets. The slowest ones take longer.
+pub(crate) fn common_latency(options: &Options) -> Range {
+    let Range { from, to } = options.latency;
+    Range::micros(from, if options.slowest.is_some() { from + (to - from) / 8 } else { to })
+}
+
 impl Net {
     pub(crate) fn new(options: &Options) -> Self {
         let count = options.machines();
@@ -78,7 +89,9 @@ impl Net {
                 .map(|at| options.distance(at / count, at % count))
                 .collect(),
             rates: BTreeMap::new(),
-            latency: options.latency,
+            latency: common_latency(options),
+            longest: options.latency.to,
+            slowest: options.slowest,
             loss: options.loss,
             duplicate: options.duplicate,
             tail: options.tail,
@@ -142,9 +155,7 @@ impl Net {
     /// Returns the longest usual round trip between two machines, without the time in queues.
     pub(super) fn round_trip(&self, a: usize, b: usize) -> Duration {
         let way = |at: usize| self.links[at].lag + self.distances[at];
-        way(a * self.count + b)
-            + way(b * self.count + a)
-            + Duration::from_micros(self.latency.to) * 2
+        way(a * self.count + b) + way(b * self.count + a) + Duration::from_micros(self.longest) * 2
     }
 
     /// Sets an additional delay.
@@ -175,8 +186,8 @@ impl Net {
     }
 
     /// Decides the fate of the next packet.
-    pub(crate) fn fate(&mut self, from: usize, to: usize, kind: Kind) -> Fate {
-        let Fate { first, again } = self.delay(from, to, kind);
+    pub(crate) fn fate(&mut self, from: usize, to: usize, packet: &Packet) -> Fate {
+        let Fate { first, again } = self.delay(from, to, packet);
         if self.is_cut(from, to) {
             return Fate::default();
         }
@@ -186,7 +197,8 @@ impl Net {
 
     /// Returns the delays that madsim's network does not have: configured delays, a long tail,
     /// packets that arrive twice, and losses that spare streams.
-    pub(crate) fn delay(&mut self, from: usize, to: usize, kind: Kind) -> Fate {
+    pub(crate) fn delay(&mut self, from: usize, to: usize, packet: &Packet) -> Fate {
+        let kind = packet.kind();
         let loss = match kind {
             Kind::Datagram => self.loss,
             Kind::Stream => self.loss / STREAM_SPARED,
@@ -195,7 +207,13 @@ impl Net {
             return Fate::default();
         }
         let mut by = self.link(from, to).lag + self.distances[from * self.count + to];
-        let longest = self.latency.to;
+        let longest = self.longest;
+        if self.slowest.is_some_and(|it| match it {
+            Slowest::Machine(host) => host == to,
+            Slowest::Kind(kind) => packet.is(kind),
+        }) {
+            by += Duration::from_micros(longest - self.latency.to);
+        }
         if self.draws.chance(self.tail) {
             by += self.draws.span(Range::micros(longest, longest * TAIL_FACTOR));
         }
@@ -209,5 +227,23 @@ impl Net {
     /// Returns a hash of all random numbers so far.
     pub(crate) fn hash(&self) -> u64 {
         self.draws.hash()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slowest_packets_lose_every_race_within_the_latency_of_the_plan() {
+        for slowest in ["reset", "n2"] {
+            let options = Options { slowest: slowest.parse().ok(), ..Options::default() };
+            let mut net = Net::new(&options);
+            for _ in 0..100 {
+                let slow = net.fate(0, 1, &Packet::Reset { conn: 1 }).first.unwrap();
+                assert!(slow > net.fate(0, 2, &Packet::Open { conn: 1 }).first.unwrap() * 3);
+                assert!(slow <= Duration::from_micros(options.latency.to));
+            }
+        }
     }
 }

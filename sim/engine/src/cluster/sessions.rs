@@ -21,6 +21,8 @@ use cronclave_core::node::io::{CONNECT_TIMEOUT, DialId, Input, KEEP_ALIVE, SILEN
 use cronclave_core::node::message::{Envelope, Message};
 use cronclave_core::time::Mono;
 
+use crate::plan::Traffic;
+
 /// Port for gossip on every node.
 pub(crate) const GOSSIP_PORT: u16 = 8946;
 
@@ -65,6 +67,23 @@ impl Packet {
         }
     }
 
+    /// Returns whether it is of this kind.
+    pub(crate) fn is(&self, kind: Traffic) -> bool {
+        let label = self.label();
+        match self {
+            Self::Data { frames, .. } if label == "vote" => {
+                let grants = messages(frames)
+                    .any(|it| matches!(it, Message::Raft(Raft::VoteReply { granted: true, .. })));
+                kind == if grants { Traffic::Grant } else { Traffic::Vote }
+            }
+            Self::Data { .. }
+            | Self::Datagram { .. }
+            | Self::Open { .. }
+            | Self::Reset { .. }
+            | Self::Relayed { .. } => label == kind.to_string(),
+        }
+    }
+
     /// Returns the connection to which it belongs.
     pub(crate) fn conn(&self) -> Option<ConnId> {
         match self {
@@ -103,8 +122,12 @@ fn label_of_frames(frames: &[Bytes]) -> &'static str {
             | Raft::SnapshotReply { .. } => "snapshot",
         })
     };
+    messages(frames).find_map(label).unwrap_or("data")
+}
+
+fn messages(frames: &[Bytes]) -> impl Iterator<Item = Message> {
     let envelopes = frames.iter().filter_map(|frame| decode::<Envelope>("envelope", frame).ok());
-    envelopes.flat_map(|envelope| envelope.messages).find_map(label).unwrap_or("data")
+    envelopes.flat_map(|envelope| envelope.messages)
 }
 
 /// Returns the machine with this address.

@@ -110,6 +110,7 @@ fn machines(seed: u64, rng: &mut StdRng, density: f64, is_for_runs: bool) -> Opt
         spares: pick(rng, &[1, 1, 2]),
         raft_multiplier: if rng.random_ratio(1, 20) { 3 } else { 1 },
         latency: Range::micros(rng.random_range(50..=latency / 2), latency),
+        slowest: super::Slowest::draw(seed, servers + agents),
         loss: rare(rng, 20_000),
         duplicate: rare(rng, 200_000),
         tail: rare(rng, 10_000),

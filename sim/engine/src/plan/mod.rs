@@ -28,6 +28,7 @@ mod options;
 mod options_text;
 mod outages;
 mod slow_period;
+mod slowest;
 mod stress;
 mod text;
 
@@ -45,6 +46,7 @@ pub(crate) use self::features::{CAREFUL, CERTIFICATES, RECOVERY, RequestKind};
 pub use self::generate::{generate, mutate};
 pub(crate) use self::options::ALERTS_MAX;
 pub use self::options::{Options, Range};
+pub use self::slowest::{Slowest, Traffic};
 pub use self::text::ParseError;
 
 /// A step of a plan.

@@ -52,6 +52,8 @@ pub struct Options {
     pub raft_multiplier: u8,
     /// Duration of a packet's way.
     pub latency: Range,
+    /// The packets that always take the longest latency, while all others are fast.
+    pub slowest: Option<super::Slowest>,
     /// Number of regions, over which the machines are spread in turn.
     pub regions: usize,
     /// Additional round trip between two regions, in milliseconds.
@@ -150,6 +152,7 @@ impl Default for Options {
             spares: 0,
             raft_multiplier: 1,
             latency: Range::micros(200, 1_500),
+            slowest: None,
             regions: 1,
             round_trip: 0,
             loss: 0,

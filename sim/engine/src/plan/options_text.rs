@@ -70,6 +70,7 @@ impl Options {
         let pairs = pairs.chain(self.live_restore.then(|| ("live-restore", "true".to_owned())));
         let max_runs: Vec<String> = self.max_runs.iter().map(u32::to_string).collect();
         let pairs = pairs.chain((!max_runs.is_empty()).then(|| ("max-runs", max_runs.join(","))));
+        let pairs = pairs.chain(self.slowest.map(|it| ("slowest", it.to_string())));
         let features = self.features.to_string();
         let pairs = pairs.chain((!features.is_empty()).then_some(("features", features)));
         let pairs = pairs.chain(stress::pairs(&self.stress));
@@ -90,6 +91,7 @@ impl Options {
             "spares" => self.spares = number(value).map_err(told)?,
             "raft-multiplier" => self.raft_multiplier = number(value).map_err(told)?,
             "latency" => self.latency = value.parse().map_err(told)?,
+            "slowest" => self.slowest = Some(value.parse().map_err(told)?),
             "regions" => self.regions = number(value).map_err(told)?,
             "round-trip" => self.round_trip = number(value).map_err(told)?,
             "loss" => self.loss = number(value).map_err(told)?,

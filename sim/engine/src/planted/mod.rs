@@ -49,6 +49,8 @@ cronclave_core::faults! {
         JointCountsNewHalf = "joint-counts-new-half",
         /// A leader counts its own entries before they are on its disk.
         LeaderCountsUnflushed = "leader-counts-unflushed",
+        /// A rejection with the committed form of a server's own vote ends its pre-vote.
+        PreVoteEndsAtEqualVote = "pre-vote-ends-at-equal-vote",
         /// A quorum is floor(n/2) + 2 voters.
         QuorumTooLarge = "quorum-too-large",
         /// A quorum is floor(n/2) voters.
