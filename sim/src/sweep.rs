@@ -39,11 +39,15 @@ pub fn scripts() -> Vec<Script> {
 }
 
 /// The faults that a sweep tries at every event, each with its duration in milliseconds.
-const SWEPT: [(Trigger, &[Strike], u64); 4] = [
+const SWEPT: [(Trigger, &[Strike], u64); 8] = [
     (Trigger::Disk, &[Strike::Crash, Strike::Tear, Strike::Kill, Strike::FailSync], 50),
     (Trigger::Packet, &[Strike::Drop], 0),
     (Trigger::Change, &Strike::ALL, 700),
     (Trigger::Install, &Strike::ALL, 50),
+    (Trigger::Start, &[Strike::Crash, Strike::Rot, Strike::KillLeader], 50),
+    (Trigger::End, &[Strike::Crash, Strike::Rot, Strike::KillLeader], 50),
+    (Trigger::Report, &[Strike::Crash, Strike::Rot, Strike::KillLeader], 50),
+    (Trigger::Ack, &[Strike::Crash, Strike::Rot, Strike::KillLeader], 50),
 ];
 
 impl Script {
@@ -132,9 +136,13 @@ impl Script {
             (Trigger::Packet, 50),
             (Trigger::Change, 3),
             (Trigger::Change, 10),
+            (Trigger::Ack, 3),
         ];
         if self.name.starts_with("snapshot") {
             triggers.extend([(Trigger::Install, 1); 3]);
+        }
+        if self.name.starts_with("run") {
+            triggers.extend(Trigger::EFFECTS.map(|it| (it, 3)).repeat(4));
         }
         let aim = |_| {
             let (trigger, most) = pick(rng, &triggers);

@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 
+use super::sessions::Packet;
 use super::{Event, Sim};
-use crate::plan::{Action, Aim, Disk, Keep, Strike, Target, Trigger, Way};
+use crate::plan::{Action, Aim, Disk, Keep, Place, Strike, Target, Traffic, Trigger, Way};
 
 /// The aims that have not struck yet.
 #[derive(Debug, Default)]
@@ -34,8 +35,43 @@ impl Sim {
 
     /// Lets an aim strike right after the present event.
     pub(super) fn offer_to_aim(&mut self, trigger: Trigger, host: usize) {
-        if !self.aims.waiting.is_empty() {
+        if self.aims.waiting.iter().any(|it| it.trigger == trigger) {
             self.at(self.now, Event::Reached(trigger, host));
+        }
+    }
+
+    /// A server may lose synced data if no other one does, and all voters are there to replace it.
+    fn tolerates_rot(&self, host: usize) -> bool {
+        use Action::{Damage, ForceRemove, Leave, Lose, Remove, Rot, SetBack, Wipe};
+        let loses = |it: &Action| {
+            matches!(
+                it,
+                Damage(..)
+                    | ForceRemove(_)
+                    | Leave(_)
+                    | Lose(..)
+                    | Remove(_)
+                    | Rot(..)
+                    | SetBack(_)
+                    | Wipe(_)
+            )
+        };
+        let is_intact = |it: usize| {
+            !self.options.is_server(it)
+                || (self.machines[it].lost_disks == 0 && !self.machines[it].disk_faults.is_corrupt)
+        };
+        !self.options.is_server(host)
+            || (self.status_of(host).is_some_and(|it| it.voters.len() >= 3 && !it.is_joint)
+                && (0..self.machines.len()).all(is_intact)
+                && !self.steps.iter().any(|it| loses(&it.action)))
+    }
+
+    /// A machine sends a packet, which may tell of an execution.
+    pub(super) fn offer_packet(&mut self, host: usize, packet: &Packet) {
+        if self.aims.waiting.front().is_some_and(|it| it.trigger == Trigger::Report)
+            && packet.is(Traffic::Job)
+        {
+            self.offer_to_aim(Trigger::Report, host);
         }
     }
 
@@ -65,7 +101,11 @@ impl Sim {
         };
         for victim in victims {
             let (fault, repairs) = actions(strike, Target::Host(victim), from.map(Target::Host));
+            let rots = strike == Strike::Rot && self.tolerates_rot(victim);
             self.carry_out(&fault);
+            if rots {
+                self.carry_out(&Action::Rot(Target::Host(victim), Place::End));
+            }
             self.at(self.end.min(self.now + lasts), Event::Repair(repairs));
         }
         true
@@ -76,7 +116,7 @@ impl Sim {
 fn actions(strike: Strike, it: Target, sender: Option<Target>) -> (Action, Vec<Action>) {
     let (restart, well) = (Action::Restart(it), Action::Disk(it, Disk::Well));
     match (strike, sender) {
-        (Strike::Crash, _) => (Action::Crash(it, Keep::None), vec![restart]),
+        (Strike::Crash | Strike::Rot, _) => (Action::Crash(it, Keep::None), vec![restart]),
         (Strike::Tear | Strike::Blackout, _) => (Action::Crash(it, Keep::Torn), vec![restart]),
         (Strike::Kill | Strike::KillLeader, _) => (Action::KillAndReset(it), vec![restart]),
         (Strike::FailSync, _) => (Action::Disk(it, Disk::FailSync), vec![well, restart]),

@@ -14,7 +14,7 @@ use cronclave_core::time::Mono;
 
 use super::{Counts, Event, Sim};
 use crate::check::observations::{Answer, Observation, OpId};
-use crate::plan::{Options, Range};
+use crate::plan::{Options, Range, Trigger};
 use crate::story::What;
 use crate::words;
 
@@ -292,6 +292,7 @@ impl Sim {
         if is_granted && is_write {
             self.clients.granted += u64::from(is_workload);
             self.clients.counts.acked += 1;
+            self.offer_to_aim(Trigger::Ack, via);
         } else if is_granted && requester != Requester::Operator {
             self.clients.counts.read += 1;
         }

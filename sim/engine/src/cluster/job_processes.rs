@@ -17,7 +17,7 @@ use super::{Event, Sim};
 use crate::check::fleet::NO_PROGRAM;
 use crate::check::observations::{Observation, Start};
 use crate::check::runs::ledger_end::BOOKED_MAX;
-use crate::plan::Range;
+use crate::plan::{Range, Trigger};
 use crate::story::What;
 
 /// The output that each process writes at its start.
@@ -78,6 +78,7 @@ impl Sim {
             wall,
         };
         self.starts += 1;
+        self.offer_to_aim(Trigger::Start, host);
         self.check_start(spec);
         self.check_start_after_recovery(spec);
         self.note_usage(host, spec);
@@ -227,6 +228,7 @@ impl Sim {
         let is_awaited = machine.host.is_some() && process.awaited == Some(machine.life);
         self.see(&Observation::Ended { execution, host, result: &result, is_heard });
         self.tell(host, || What::Process(format!("{execution} ends, {}", result.outcome.as_str())));
+        self.offer_to_aim(Trigger::End, host);
         if self.options.live_restore {
             self.machines[host].kept.insert(execution, result.clone());
         }

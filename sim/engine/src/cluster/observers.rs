@@ -100,6 +100,7 @@ pub(super) fn setup(plan: &Plan) -> Setup {
         grace: Duration::from_secs(u64::from(options.grace)),
         may_rot: actions().any(|action| {
             matches!(action, Action::Rot(..) | Action::Damage(_, crate::plan::Part::Log, _))
+                || matches!(action, Action::Aim(it) if it.strike == crate::plan::Strike::Rot)
         }),
         may_lose: may_lose(plan),
         may_set_back: actions().any(|it| matches!(it, Action::SetBack(_) | Action::Lose(..))),

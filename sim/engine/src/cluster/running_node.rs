@@ -434,6 +434,7 @@ impl Sim {
         let Some(host) = &mut self.machines[index].host else { return };
         for (to, packet) in host.links.flush(now) {
             self.check_packet(index, to, &packet);
+            self.offer_packet(index, &packet);
             self.send(index, to, packet);
         }
     }

@@ -65,6 +65,14 @@ words! {
         Change = "change",
         /// A snapshot of another server has become durable.
         Install = "install",
+        /// A node has started a process.
+        Start = "start",
+        /// A process has ended.
+        End = "end",
+        /// A node has sent an order or a report about an execution.
+        Report = "report",
+        /// A server has acknowledged a write to its client.
+        Ack = "ack",
     }
 }
 
@@ -94,14 +102,23 @@ words! {
         Isolate = "isolate",
         /// The packet is lost, and its link is cut. At other events the machine receives nothing.
         Drop = "drop",
+        /// The power fails, and the end of the synced log is damaged. A server keeps its log if
+        /// the cluster would not tolerate that.
+        Rot = "rot",
     }
+}
+
+impl Trigger {
+    /// The events that cannot be taken back, because the world outside a node has seen them.
+    pub const EFFECTS: [Self; 4] = [Self::Start, Self::End, Self::Report, Self::Ack];
 }
 
 impl Strike {
     /// Returns the faults that are allowed. Beside a lost disk, no log may be cut: its server
     /// could rightly wait for ever.
     pub fn allowed(loses_disk: bool) -> Vec<Self> {
-        let cuts = |it: &Self| matches!(it, Self::Tear | Self::Blackout | Self::FailSync);
+        let cuts =
+            |it: &Self| matches!(it, Self::Tear | Self::Blackout | Self::FailSync | Self::Rot);
         Self::ALL.into_iter().filter(|it| !(loses_disk && cuts(it))).collect()
     }
 }

@@ -28,7 +28,7 @@ macro_rules! fault_kinds {
 }
 
 fault_kinds! {
-    Crash Ambush Kill Restart Pause Suspend Move Jump Drift
+    Crash Ambush AtEffect Kill Restart Pause Suspend Move Jump Drift
     Isolate Partition Cut Hang Lag Break Loss FallBehind
     DiskFull DiskHang DiskSlow FailSync FailRead FailExec Wipe Rot Forget Lose
     Lead Join Leave Remove Expel
@@ -160,7 +160,7 @@ impl Outages<'_> {
             Jump if self.rng.random_ratio(1, 3) => return hosts(0..nodes),
             Join => (hosts(nodes..self.options.machines()), true),
             Expel | FailExec => (hosts(servers..nodes), false),
-            Ambush => (vec![Target::After(0)], false),
+            Ambush | AtEffect => (vec![Target::After(0)], false),
             Lead | Loss | Partition | FailSync => (hosts(0..servers), false),
             _ => match self.rng.random_range(0..8) {
                 0 | 1 => (vec![Target::After(0)], false),
@@ -198,6 +198,21 @@ impl Outages<'_> {
         let crash = Action::Crash(it, keep);
         match kind {
             FaultKind::Crash => two(crash, restart),
+            FaultKind::AtEffect => {
+                let mut strikes = Strike::allowed(!self.fragile.is_empty());
+                strikes
+                    .extend([if self.fragile.is_empty() { Strike::Rot } else { Strike::Kill }; 4]);
+                let (trigger, lasts) = (pick(rng, &Trigger::EFFECTS), millis(rng, 1, 8_000));
+                two(
+                    Action::Aim(Aim::new(
+                        trigger,
+                        rng.random_range(0..3),
+                        pick(rng, &strikes),
+                        lasts,
+                    )),
+                    Action::NoAmbush,
+                )
+            }
             FaultKind::Ambush if rng.random() => {
                 let strike = pick(rng, &Strike::allowed(!self.fragile.is_empty()));
                 let aim = Aim::new(
