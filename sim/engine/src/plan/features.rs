@@ -47,9 +47,10 @@ const JOB_FIELDS: &str = "tags retries concurrency metadata ephemeral disabled s
 /// Habits of clients: their jobs belong to teams, they call with any token, create a job that they
 /// miss, give a pause an end, send requests that are planned on the same state, and name a wrong
 /// parent or parameter. Their processes take seconds to end when they are killed, or run for long.
-/// Their notification rules wait for several failures.
+/// Their notification rules wait for several failures. Steps give lists of up to 20 items. Even a
+/// few jobs belong to three teams.
 const HABITS: &str = "team any-token recreate timed-pause race mistake slow-kill long-run \
-                      after-failures";
+                      after-failures long-list three-teams";
 
 /// With any number above 0, nodes join, renew their certificates, and rotate their keys.
 pub(crate) const CERTIFICATES: &str = "certificates";

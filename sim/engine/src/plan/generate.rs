@@ -231,7 +231,7 @@ fn feature_value(rng: &mut StdRng, name: &str) -> u32 {
         "disabled" | "ephemeral" | "after" | "starts_at" | "expires_at" | "any-token" | "race" => {
             &[10, 25]
         }
-        "mistake" | "long-run" => &[10, 25],
+        "mistake" | "long-run" | "long-list" => &[10, 25],
         // These often find nothing to do.
         "approve" | "rerun" | "backfill" | "save" | "slow-kill" => &[30, 90],
         _ if RequestKind::ALL.iter().any(|kind| kind.1 == name) => &[5, 10, 25],

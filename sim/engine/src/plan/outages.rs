@@ -246,9 +246,9 @@ impl Outages<'_> {
                 [
                     vec![
                         Action::Isolate(it, Way::Both),
-                        Action::Burst(it, rng.random_range(1..=20)),
+                        Action::Burst(it, wide(rng, 1, 20) as u32),
                     ],
-                    vec![Action::Burst(other, pick(rng, &[5, 80]))],
+                    vec![Action::Burst(other, pick(rng, &[1, 2, 5, 80, 80]))],
                     ambush.into_iter().chain([Action::Rejoin(it)]).collect(),
                 ]
             }

@@ -197,7 +197,7 @@ impl Sim {
 
 /// Returns the number of teams.
 fn teams(options: &Options) -> usize {
-    (options.jobs / 3).clamp(2, 4)
+    (options.jobs / 3).clamp(2 + usize::from(options.features.get("three-teams") > 0), 4)
 }
 
 /// Returns the team of the job with this number.
@@ -355,6 +355,7 @@ impl Client<'_> {
         } else {
             let name = format!("t{}/ci", self.own_team_mostly()?);
             self.used.push("team");
+            self.used.extend((self.team >= Some(2)).then_some("three-teams"));
             Some(tokens.iter().find(|token| *token.0 == name)?)
         };
         let name = token.map(|token| token.0.clone()).unwrap_or_default();

@@ -34,8 +34,9 @@ struct Drawn {
 impl Sim {
     /// Returns the results of a process of a step. Seldom it forgets them.
     pub(in crate::cluster) fn some_results(&mut self, execution: ExecutionId) -> Values {
+        let most = if self.process_uses("long-list") { 20 } else { 3 };
         let draws = &mut self.draws.run;
-        let count = draws.number(0..=3);
+        let count = draws.number(0..=most);
         let list: Value = (0..count).map(|at| format!("x{execution}.{at}")).collect();
         let all = [("id", json!(format!("x{execution}"))), ("count", json!(count)), ("list", list)];
         let all = all.iter().map(|(name, value)| ((*name).to_owned(), Datum::from(value)));
@@ -165,6 +166,10 @@ impl Client<'_> {
                 let name = if single.is_some() { "list" } else { "id" };
                 step["for_each"] = match giver.filter(|_| self.happens(60)) {
                     Some(at) => json!({ "result": format!("s{at}.{name}") }),
+                    // Around the default of `at_once`, and beyond the items with one digit.
+                    None if self.uses("long-list", Level::STEPS) => {
+                        (0..self.pick(&[9, 10, 11, 20])).map(|at| format!("i{at}")).collect()
+                    }
                     None if self.happens(50) => json!({ "param": "items" }),
                     None => json!(["eu", "us", "asia"]),
                 };
