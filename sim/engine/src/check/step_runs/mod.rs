@@ -11,6 +11,7 @@
 //! | `processes` | what a process gets, and how many run at the same time |
 //! | `links` | steps that run other jobs or wait for them, and `depends_on_past` |
 //! | `places` | the limits of a run that waits for another job |
+//! | `prohibitions` | runs and retries that the manual rules out |
 //! | `settings` | its dates, image and variables |
 //! | `timeouts` | the time limit of a run |
 //! | `repairs` | work that is done or lost, whichever command asks for it again |
@@ -22,6 +23,7 @@ mod links;
 mod order;
 mod places;
 mod processes;
+mod prohibitions;
 mod repairs;
 mod requests;
 mod rerun_plans;
@@ -127,6 +129,7 @@ impl StepRuns {
         }
         self.on_steps(judge, &steps, &entry.command);
         self.follow_work(actual);
+        self.check_prohibitions(judge, actual);
         self.check_places(judge, actual);
         self.check_timeouts(judge, actual, entry);
         runs.iter().for_each(|record| self.check_start(judge, record));

@@ -22,6 +22,9 @@ use super::settings::wrong_settings;
 use super::{Run, StepRuns};
 use crate::check::violations::Judge;
 
+/// The default of `at_once` for the items of a step.
+const ITEMS_AT_ONCE: u32 = 10;
+
 /// The default of references to results, in the jobs of clients.
 const NONE: &str = "none";
 
@@ -57,7 +60,9 @@ impl StepRuns {
                 .or_else(|| wrong_for_step(round, place, spec))
                 .or_else(|| self.wrong_after_stop(round, place, spec))
                 .or_else(|| wrong_settings(spec, round.has_defaults));
-            most = round.named(&place.name).and_then(|(step, _)| step.at_once);
+            most = round.named(&place.name).and_then(|(step, _)| {
+                step.at_once.or(step.for_each.as_ref().map(|_| ITEMS_AT_ONCE))
+            });
         }
         let step = |it: &Execution| it.course.step.as_ref().map(|it| (it.round, it.name.clone()));
         let running = self.processes.running.iter().filter_map(|id| self.records.get(id));
