@@ -63,7 +63,9 @@ impl Class {
         match checker {
             "halts" | "unwinds" => Self::Crash,
             "progress" | "service" | "settles" | "answers" | "writes" | "workload" | "spins"
-            | "failover" | "promptness" | "dialling out" | "slow commits" => Self::Liveness,
+            | "failover" | "promptness" | "resumption" | "dialling out" | "slow commits" => {
+                Self::Liveness
+            }
             _ => Self::Correctness,
         }
     }

@@ -55,7 +55,7 @@
 //! | [`coverage`] | situations that a campaign must have met |
 //!
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
-//! `protocol`, `voter changes`, `member requests`,
+//! `protocol`, `voter changes`, `member requests`, `resumption`,
 //! `spins`, `levels`, `workload`, `failover`, `promptness`, `reports`, `history queries`, `copies`,
 //! `dialling out`, `cluster clock`, `failed syncs`, `slow commits`, `wasted traffic` and `stops`.
 

@@ -50,6 +50,7 @@ impl Sim {
         self.workload.usage.on_step(action);
         self.act(action);
         self.transmit();
+        self.note_delays();
         self.update_health();
         self.failover.on_action(self.now, action);
     }

@@ -25,6 +25,7 @@
 //! | `credentials` | join tokens, certificates and keys, with their checker |
 //! | `copies` | copies of data directories |
 //! | `failover`, `promptness`, `node_checks` | checkers that know machines, links and clocks |
+//! | `resumption` | the checker of the first election, commit and start after a fault |
 //! | `slow_commits`, `wasted_traffic` | checkers of clusters with slow disks and narrow links |
 //! | `operator`, `history_queries` | whether nodes report the truth, and answer each query |
 //! | `tolerance` | whether the cluster can lose as many servers as it says |
@@ -74,6 +75,7 @@ mod promptness;
 mod protocol;
 mod receiver;
 pub mod rehearsed;
+mod resumption;
 mod rollouts;
 mod running_node;
 mod send_queue;
@@ -378,6 +380,7 @@ pub(crate) struct Sim {
     states: abstract_states::AbstractStates,
     health: health::Health,
     failover: failover::Failover,
+    resumption: resumption::Resumption,
     slow_commits: slow_commits::SlowCommits,
     /// The time between two checks of all files, and between two comparisons of digests.
     scrub_interval: Duration,
@@ -430,9 +433,8 @@ impl Sim {
         let options = plan.options.clone();
         let count = options.machines();
         let mut draws = Streams::new(options.seed);
-        let machines =
-            (0..count).map(|host| Machine::new(&options, host, &mut draws.boot)).collect();
         Self {
+            machines: (0..count).map(|it| Machine::new(&options, it, &mut draws.boot)).collect(),
             net: Net::new(&options),
             bandwidth: bandwidth::Bandwidth::default(),
             tunnels: tunnels::Tunnels::default(),
@@ -456,6 +458,7 @@ impl Sim {
             states: abstract_states::AbstractStates::default(),
             health: health::Health::default(),
             failover: failover::Failover::default(),
+            resumption: resumption::Resumption::default(),
             slow_commits: slow_commits::SlowCommits::default(),
             scrub_interval: damage::scrub_interval(plan),
             wasted_traffic: wasted_traffic::WastedTraffic::default(),
@@ -470,7 +473,6 @@ impl Sim {
             steps_done: 0,
             end: MONO_BEGIN + plan.end,
             now: MONO_BEGIN,
-            machines,
             ambush: None,
             output_len: 0,
             mark: expectations::Mark::default(),

@@ -492,6 +492,7 @@ impl Sim {
             self.give_all(index, inputs);
             self.send_all(index);
         }
+        self.check_resumption();
         self.after(LINKS_EVERY, Event::Links { host: index, life });
     }
 

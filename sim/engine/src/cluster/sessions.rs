@@ -373,6 +373,20 @@ impl Links {
         self.conns.values().any(|conn| conn.peer == peer && matches!(conn.stage, Stage::Open(_)))
     }
 
+    /// Returns an open session with `peer`, whose links are `theirs`, if no packet of it is missing
+    /// that was sent by `sent`.
+    pub(crate) fn sound_session(&self, peer: usize, theirs: &Self, sent: Mono) -> Option<ConnId> {
+        let arrives = |from: &Conn, to: &Conn| {
+            matches!(to.stage, Stage::Open(_))
+                && (to.recv_next == from.send_next || from.spoke > sent)
+        };
+        let mut own = self.conns.iter().filter(|(_, conn)| conn.peer == peer);
+        let found = own.find(|(id, own)| {
+            theirs.conns.get(id).is_some_and(|it| arrives(own, it) && arrives(it, own))
+        });
+        found.map(|(id, _)| *id)
+    }
+
     /// Returns the number of frames that wait to be sent or delivered.
     pub(crate) fn waiting(&self) -> usize {
         let frames = |conn: &Conn| conn.waiting.len() + conn.held.len() + conn.early.len();

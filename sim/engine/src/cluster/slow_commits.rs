@@ -182,12 +182,12 @@ impl Sim {
         Duration::from_micros(self.options.sync.to) * self.machines[host].disk_faults.slow.max(1)
     }
 
-    fn step_of(&self, a: usize, b: usize) -> Duration {
+    pub(super) fn step_of(&self, a: usize, b: usize) -> Duration {
         let way = if a == b { Duration::ZERO } else { self.net.round_trip(a, b) };
         self.sync_of(a).max(self.sync_of(b)) + way
     }
 
-    fn backlog_of(&self, a: usize, b: usize) -> Duration {
+    pub(super) fn backlog_of(&self, a: usize, b: usize) -> Duration {
         self.time_in_queue(a, b) + self.time_in_queue(b, a)
     }
 }

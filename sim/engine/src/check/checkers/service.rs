@@ -5,7 +5,7 @@ use cronclave_core::time::{Mono, Wall};
 use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
 
 use super::Checkers;
-use crate::check::runs::service::{InService, duties};
+use crate::check::runs::service::{Duty, InService, duties};
 
 impl Checkers {
     /// A machine has been in service for long enough that no earlier fault excuses it any more.
@@ -25,12 +25,16 @@ impl Checkers {
         self.fleet.on_machines_changed();
     }
 
+    /// Returns what users wait for, as far as these machines can do it.
+    pub(crate) fn duties_of(&self, hosts: &[usize], wall: Wall) -> Vec<Duty> {
+        let (world, runs) = ((&self.model, &self.availability), (&self.ledger, &self.job_rules));
+        duties(world, runs, if self.has_log() { hosts } else { &[] }, wall)
+    }
+
     /// Checks what users wait for at this moment.
     pub(crate) fn on_service(&mut self, (at, wall): (Mono, Wall), in_service: &InService) {
         (self.judge.at, self.judge.wall) = (at, wall);
-        let (world, runs) = ((&self.model, &self.availability), (&self.ledger, &self.job_rules));
-        let hosts = if self.has_log() { &*in_service.hosts } else { &[] };
-        let duties = duties(world, runs, hosts, wall);
+        let duties = self.duties_of(&in_service.hosts, wall);
         self.service.on_duties(&mut self.judge, in_service, duties);
         if self.has_log() {
             let cluster = (&self.model.actual.after, &self.availability);

@@ -1,0 +1,190 @@
+//! The checker `resumption`: a quorum gets back to work as fast as its timeouts and links allow.
+//!
+//! It needs no time of calm. Each [`Stage`] is timed from the moment in which the one before it is
+//! reached, and begins anew with each fault and each broken session.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::time::Duration;
+
+use cronclave_core::id::LogIndex;
+use cronclave_core::planted::stress::Stress;
+use cronclave_core::time::Mono;
+
+use super::Sim;
+use super::clients::TICK;
+use super::machine::host_name;
+use super::running_node::LINKS_EVERY;
+use super::sessions::ConnId;
+use crate::check::runs::service::Duty;
+
+const CHECKER: &str = "resumption";
+
+/// For this long, a slow link or disk may keep the timeouts of servers raised.
+const REMEMBERED_FOR: Duration = Duration::from_secs(60);
+
+/// A leader replaces a damaged snapshot after ten seconds, at its next attempt to send it.
+const REPAIR: Duration = Duration::from_secs(15);
+
+/// Something that a cluster without a fault is about to do.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    /// A connected quorum has no leader.
+    Election,
+    /// The leader has entries after this one.
+    Commit(Option<LogIndex>),
+    /// A server lacks committed entries. It has applied this one, and got this much of a snapshot.
+    CatchUp(usize, Option<LogIndex>, u64),
+    Run(Duty),
+}
+
+impl fmt::Display for Stage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Election => write!(f, "no leader is elected"),
+            Self::Commit(_) => write!(f, "the leader commits nothing"),
+            Self::CatchUp(host, ..) => write!(f, "{} does not catch up", host_name(*host)),
+            Self::Run(duty) => duty.fmt(f),
+        }
+    }
+}
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct Resumption {
+    checked: Mono,
+    /// The sessions among the machines in service at that time.
+    sessions: Vec<ConnId>,
+    since: BTreeMap<Stage, Mono>,
+    /// The longest recent delays of links and disks, each with its time. Later ones are shorter.
+    delays: VecDeque<(Mono, Duration)>,
+}
+
+impl Sim {
+    /// Notes how slow the slowest link and disk are now.
+    pub(super) fn note_delays(&mut self) {
+        let servers = || (0..self.machines.len()).filter(|it| self.options.is_server(*it));
+        let pairs = servers().flat_map(|a| servers().map(move |b| (a, b)));
+        let delay = pairs
+            .map(|(a, b)| self.step_of(a, b) + self.backlog_of(a, b))
+            .max()
+            .unwrap_or_default();
+        let (now, delays) = (self.now, &mut self.resumption.delays);
+        delays.retain(|it| it.1 > delay && now < it.0 + REMEMBERED_FOR);
+        delays.push_back((now, delay));
+    }
+
+    pub(super) fn check_resumption(&mut self) {
+        let now = self.now;
+        if !self.is_watched || now < self.resumption.checked + LINKS_EVERY {
+            return;
+        }
+        self.note_delays();
+        let hosts = Vec::from_iter((0..self.machines.len()).filter(|it| self.health.serves(*it)));
+        let servers =
+            Vec::from_iter(hosts.iter().copied().filter(|it| self.options.is_server(*it)));
+        let pairs = servers.iter().flat_map(|a| hosts.iter().map(move |b| (*a, *b)));
+        let sessions = Vec::from_iter(pairs.filter_map(|(a, b)| self.session_between(a, b)));
+        let mut before = std::mem::take(&mut self.resumption.since);
+        if sessions != self.resumption.sessions || self.failover.changed >= self.resumption.checked
+        {
+            before.clear();
+        }
+        (self.resumption.checked, self.resumption.sessions) = (now, sessions);
+        for stage in self.stages(&hosts, &servers) {
+            let (since, bound) =
+                (before.get(&stage).copied().unwrap_or(now), self.bound_of(&stage));
+            self.own_checks.compared(CHECKER, 1);
+            if since + bound < now {
+                self.violated(
+                    CHECKER,
+                    &format!("{stage} for {bound:.2?}, though a quorum is well and connected"),
+                );
+            }
+            self.resumption.since.insert(stage, since);
+        }
+    }
+
+    /// Returns a session in which both sides have got all that the other has sent a while ago.
+    fn session_between(&self, a: usize, b: usize) -> Option<ConnId> {
+        let (one, other) = self.machines[a].host.as_ref().zip(self.machines[b].host.as_ref())?;
+        one.links.sound_session(b, &other.links, self.now - self.hop())
+    }
+
+    /// Returns what the machines in service owe now.
+    fn stages(&self, hosts: &[usize], servers: &[usize]) -> Vec<Stage> {
+        let reaches = |a: usize, b: usize| a == b || self.session_between(a, b).is_some();
+        let Some((leader, status)) = self
+            .leader()
+            .filter(|it| hosts.contains(it))
+            .and_then(|it| Some((it, self.status_of(it)?)))
+        else {
+            // A broken server that is heard can stay the leader for a while, or win the election.
+            let is_silent = |it: usize| {
+                !self.options.is_server(it)
+                    || self.machines[it].host.is_none()
+                    || servers.iter().all(|to| self.net.is_cut(it, *to))
+            };
+            let can_elect = self.has_quorum(servers)
+                && self.checkers.committed().is_some()
+                && servers.iter().all(|a| servers.iter().all(|b| reaches(*a, *b)))
+                && (0..self.machines.len()).all(|it| hosts.contains(&it) || is_silent(it));
+            return Vec::from_iter(can_elect.then_some(Stage::Election));
+        };
+        let hosts = Vec::from_iter(hosts.iter().copied().filter(|it| reaches(leader, *it)));
+        let options = &self.options;
+        // Small limits and provoked branches make a cluster wait for its timers on purpose.
+        let is_plain = options.stress == Stress::default()
+            && (options.stock, options.job_bytes, options.work, options.history_work)
+                == (0, 0, 0, 0);
+        if !is_plain || !self.has_quorum(&hosts) {
+            return Vec::new();
+        }
+        let mut stages = Vec::from_iter(hosts.iter().filter_map(|host| {
+            let node = self.machines[*host]
+                .host
+                .as_ref()
+                .filter(|it| status.members.contains_key(&it.id))?;
+            let applied = node.status().applied;
+            (applied < status.committed).then_some(Stage::CatchUp(*host, applied, node.received))
+        }));
+        stages.extend((status.last > status.committed).then_some(Stage::Commit(status.committed)));
+        let duties =
+            self.checkers.duties_of(&hosts, self.wall()).into_iter().filter(|duty| match duty {
+                Duty::Claim(job, _) => job.as_str() == TICK && !self.node_checks.had_wrong_clock,
+                Duty::Start(_) => !self.node_checks.had_wrong_clock,
+                Duty::Record(_) => true,
+                Duty::Place(_)
+                | Duty::Recover(_)
+                | Duty::GiveUp(_)
+                | Duty::List(_)
+                | Duty::Settle(_) => false,
+            });
+        stages.extend(duties.map(Stage::Run));
+        stages
+    }
+
+    /// Returns the longest recent time for a round trip, a sync and a turn.
+    fn hop(&self) -> Duration {
+        let tail = self.options.latency.to * if self.options.tail > 0 { 20 } else { 0 };
+        self.resumption.delays.front().map_or(Duration::ZERO, |it| it.1)
+            + Duration::from_micros(self.options.turn.to + tail)
+    }
+
+    fn bound_of(&self, stage: &Stage) -> Duration {
+        let (timeout, hop) = (Duration::from_millis(250) * self.slowness(), self.hop());
+        let repair = REPAIR * u32::from(self.machines.iter().any(|it| it.harm.was_any));
+        match stage {
+            // The lease of the last leader runs out, and votes can be split several times.
+            Stage::Election => timeout * 6 + hop * 24,
+            // A leader pauses before it tries a follower again.
+            Stage::Commit(_) | Stage::CatchUp(..) => timeout * 4 + hop * 12 + repair,
+            // A new leader gives nodes a second to report.
+            Stage::Run(_) => {
+                Duration::from_millis(1_000 + 2 * u64::from(self.options.skew))
+                    + timeout * 2
+                    + hop * 12
+            }
+        }
+    }
+}
