@@ -31,6 +31,8 @@ scenarios! {
     backlog_without_collapse,
     calm_cluster,
     careful_repairs,
+    rejections_overtake_grants,
+    waits_under_one_limit,
     changes_in_steps,
     changes_of_many_jobs,
     clock_of_a_leader_of_five_ahead,
