@@ -226,8 +226,8 @@ pub struct Leader {
     /// For further attempts of lost executions: the session in which the node of the lost attempt
     /// is back, and since when.
     back: BTreeMap<ExecutionId, (SessionId, Mono)>,
-    /// When nodes were last told to end cancelled executions.
-    cancelled: BTreeMap<ExecutionId, Mono>,
+    /// In which session and when nodes were last told to end cancelled executions.
+    cancelled: BTreeMap<ExecutionId, (Option<SessionId>, Mono)>,
     /// Notifications that were sent and have no result in the log yet, by the names of their rules.
     telling: BTreeMap<String, Flight>,
     /// The same for mail that was sent again to a deferred recipient.

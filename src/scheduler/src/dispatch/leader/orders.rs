@@ -3,7 +3,7 @@
 //! A step looks at the executions that have got their node since the last one. It looks at all of
 //! them only as often as their number allows, so a step costs no more with a long backlog.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::backlog::Backlog;
 use super::{
@@ -39,6 +39,8 @@ pub(super) struct OrderScan {
     placing: Vec<ExecutionId>,
     /// Executions whose placements were applied since the last step.
     placed: Vec<ExecutionId>,
+    /// Executions whose nodes refuse orders because of a full disk.
+    refused: BTreeSet<ExecutionId>,
 }
 
 impl OrderScan {
@@ -103,6 +105,7 @@ impl Leader {
     fn order_all(&mut self, now: Now, state: &State, pass: &mut Pass<'_>, step: &mut Step) {
         self.sent.retain(|id, _| state.live_execution(*id).is_some());
         self.cancelled.retain(|id, _| state.live_execution(*id).is_some());
+        self.order_scan.refused.retain(|id| state.live_execution(*id).is_some());
         self.heard.retain(|_, at| now.mono < *at + self.patience.lost_after);
         let (mut looks, mut backlog) = (0, Backlog::default());
         for execution in state.assigned().chain(state.found()) {
@@ -140,7 +143,7 @@ impl Leader {
             Some((_, node))
                 if old_levels::can_cancel(node) && execution.course.cancelled.is_some() =>
             {
-                self.end_cancelled(now, execution, target, step);
+                self.end_cancelled(now, execution, node, step);
             }
             // In a new session, the node may be back with an older disk that lacks the execution.
             Some(&(session, node)) if execution.outcome == Outcome::Running => {
@@ -168,10 +171,13 @@ impl Leader {
         if self.reporting.contains(&(execution.id, true)) {
             return;
         }
+        self.order_scan.refused.extend(node.disk_full.then_some(execution.id));
+        let has_room_again = !node.disk_full && self.order_scan.refused.remove(&execution.id);
         if let Some(&(to, at)) = self.sent.get(&execution.id)
             && to == session
             && now.mono < at + ORDER_REPEAT
             && !is_provoked(Rare::RepeatedOrder)
+            && !has_room_again
         {
             wake_at(step, at + ORDER_REPEAT);
             return;

@@ -534,17 +534,18 @@ impl Leader {
         &mut self,
         now: Now,
         execution: &Execution,
-        target: &Target,
+        node: &NodeView,
         step: &mut Step,
     ) {
         let Some(reason) = &execution.course.cancelled else { return };
-        let again = self.cancelled.get(&execution.id).map(|at| *at + ORDER_REPEAT);
+        let sent = self.cancelled.get(&execution.id).filter(|(to, _)| *to == node.session);
+        let again = sent.map(|(_, at)| *at + ORDER_REPEAT);
         if let Some(again) = again.filter(|again| now.mono < *again) {
             return wake_at(step, again);
         }
-        self.cancelled.insert(execution.id, now.mono);
+        self.cancelled.insert(execution.id, (node.session, now.mono));
         wake_at(step, now.mono + ORDER_REPEAT);
-        step.cancels.push((target.id, execution.id, reason.clone()));
+        step.cancels.push((node.id, execution.id, reason.clone()));
     }
 
     /// Marks executions that have not started or ended as early as their jobs expect, and runs
