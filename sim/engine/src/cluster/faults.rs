@@ -351,7 +351,10 @@ impl Sim {
     }
 
     fn heal_disk(&mut self, host: usize) {
-        self.protocol.on_repair(host, self.now);
+        // What has begun on a slow disk still takes its time.
+        let rest =
+            Duration::from_micros(self.options.sync.to) * self.machines[host].disk_faults.slow;
+        self.protocol.on_repair(host, self.now + rest);
         let machine = &mut self.machines[host];
         let is_corrupt = machine.disk_faults.is_corrupt;
         machine.disk_faults = super::machine::DiskFaults { is_corrupt, ..Default::default() };

@@ -117,8 +117,9 @@ impl Protocol {
         self.servers.entry(host).or_default()
     }
 
-    pub(super) fn on_repair(&mut self, host: usize, now: Mono) {
-        self.server(host).repaired = now;
+    pub(super) fn on_repair(&mut self, host: usize, at: Mono) {
+        let server = self.server(host);
+        server.repaired = at.max(server.repaired);
     }
 
     /// Returns since when and until when the server on `host` has answered every heartbeat in time.

@@ -33,6 +33,8 @@ pub(crate) struct Durability {
     waiting: VecDeque<(OpId, JobName, LogIndex)>,
     /// All puts.
     puts: BTreeSet<OpId>,
+    /// The runs whose clients have planned them for a revision of the job.
+    planned: BTreeSet<OpId>,
     /// The last entry that an acknowledgement names.
     acknowledged: Option<LogIndex>,
 }
@@ -69,12 +71,15 @@ impl Durability {
             defined: BTreeSet::new(),
             waiting: VecDeque::new(),
             puts: BTreeSet::new(),
+            planned: BTreeSet::new(),
             acknowledged: None,
         }
     }
 
     pub(crate) fn on_asked(&mut self, op: OpId, request: &Request) {
         let (Request::Write(write) | Request::WriteBy(_, write)) = request else { return };
+        self.planned
+            .extend(matches!(write, Write::RunAs(_, it) if it.rest.is_some()).then_some(op));
         let (kind, job) = match write {
             Write::PutJob(spec) => (WriteKind::Put, &spec.name),
             Write::DeleteJob(name) => (WriteKind::Delete, name),
@@ -139,7 +144,7 @@ impl Durability {
             self.count.check(judge, false, || refused_is_there(op, *index));
         }
         if let Answer::Reply(Reply::Written(applied)) = answer {
-            let wrong = wrong_in(op, applied);
+            let wrong = wrong_in(op, applied).filter(|_| !self.planned.contains(&op));
             self.count.check(judge, wrong.is_none(), || format!("write {} {}", op.0, say(wrong)));
         }
         if let Answer::Reply(Reply::Written(applied)) = answer
