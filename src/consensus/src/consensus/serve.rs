@@ -66,7 +66,14 @@ impl<M: Machine> Engine<M> {
     /// their senders try again. The same happens to requests beyond [`HELD_MAX`].
     fn hold(&mut self, peer: NodeId, session: u64, message: Message) {
         if self.is_disk_full() {
-            self.held.clear();
+            for (peer, session, message) in self.held.drain(..).chain([(peer, session, message)]) {
+                // The sender of a snapshot would try again only after its long timeout.
+                if let Message::SnapshotBegin { rpc, .. } | Message::SnapshotChunk { rpc, .. } =
+                    message
+                {
+                    self.upkeep.unanswered = Some((session, peer, rpc));
+                }
+            }
         } else if self.held.len() < HELD_MAX {
             self.held.push_back((peer, session, message));
         } else {
