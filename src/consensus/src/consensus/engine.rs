@@ -124,6 +124,8 @@ pub(crate) struct Upkeep {
     pub(super) next_snapshot: Mono,
     /// Last entry for which a purge was requested.
     pub(super) purged_upto: Option<u64>,
+    /// When that purge should have been done.
+    pub(super) purge_due: Mono,
     /// The term of the leadership transfer that is under way.
     pub(super) transfer: Option<Term>,
     /// Earliest time of the next leadership transfer because of a slow disk.

@@ -215,7 +215,14 @@ impl<M: Machine> Engine<M> {
             self.status.voters.len() < REPAIRING_VOTERS_MIN || self.now < self.upkeep.history_until;
         let lacks_history = needs_history && current.is_some_and(|file| self.net.is_withheld(file));
         let damaged = self.damaged_upto();
+        // A leader postpones a purge while it sends these entries. If it stops leading meanwhile,
+        // openraft returns to the purge only after a newer snapshot.
+        let is_purge_stuck = damaged.is_some_and(|it| Some(it.0) <= self.upkeep.purged_upto)
+            && self.status.role != Role::Leader
+            && self.now >= self.upkeep.purge_due.max(self.upkeep.next_snapshot)
+            && covered < Some(index_of(&applied));
         let is_repair = std::mem::take(&mut self.upkeep.wants_rewrite)
+            || is_purge_stuck
             || (covered < damaged && damaged <= Some(index_of(&applied)));
         if !is_grown && !is_rewritten && !lacks_history && !is_repair {
             return;
@@ -246,6 +253,7 @@ impl<M: Machine> Engine<M> {
             return;
         }
         self.upkeep.purged_upto = Some(upto);
+        self.upkeep.purge_due = self.now + RETRY_AFTER;
         let Some(raft) = self.raft() else { return };
         self.host.spawn(async move {
             drop(raft.trigger().purge_log(upto).await);
