@@ -68,18 +68,26 @@ fn crowded_job_is_cancelled_and_a_wrong_mail_address_is_corrected() {
     cluster.nodes[0].args.extend([host, "--mail-port=2525".to_owned()]);
     let cluster = &start(cluster);
     run(cluster, 0, "limit set db 0").unwrap();
-    let items = json!({ "name": "a", "command": ":", "metadata": { "db": "a" }, "for_each": Vec::from_iter(0..1_000), "at_once": 1_000 });
+    let items = json!({ "name": "a", "command": ":", "metadata": { "db": "a" },
+                        "for_each": Vec::from_iter(0..1_000), "at_once": 1_000 });
     cluster.put_job(0, &json!({ "name": "many", "schedule": "@manually", "steps": [items] }));
     (0..9).for_each(|_| drop(run(cluster, 0, "job run many").unwrap()));
     assert_has(&follow(cluster, 0, &remedy(cluster, "limit_reached"), "job explain"), "db");
-    run(cluster, 0, "job cancel many").unwrap();
-
-    let rule = "notify set owners --by mail --on success --job mailed --gap 0s";
-    run(cluster, 0, rule).unwrap();
-    save(cluster, "mailed", ":", json!({ "owner_email": "no address" }));
-    run(cluster, 0, "job run mailed --wait 20s").unwrap();
-    assert_has(&remedy(cluster, "notifications_dropped"), "owner_email");
-    save(cluster, "mailed", ":", json!({ "owner_email": "ada@a.test" }));
-    run(cluster, 0, rule).unwrap();
+    let rows: Vec<Value> =
+        serde_json::from_str(&run(cluster, 0, "running --json").unwrap()).unwrap();
+    for row in rows.iter().filter(|it| it["job_name"] == "many") {
+        run(cluster, 0, &format!("job cancel many {}", row["id"].as_str().unwrap())).unwrap();
+    }
     assert_well(cluster);
+
+    let mail = |address| {
+        save(cluster, "mailed", ":", json!({ "owner_email": address }));
+        run(cluster, 0, "job run mailed --wait 20s").unwrap();
+    };
+    mail("no address");
+    assert_has(&remedy(cluster, "notifications_dropped"), "owner_email");
+    // This one is kept for the mail server, which does not run.
+    mail("ada@a.test");
+    remedy(cluster, "notifications_fail");
+    assert_has(&json!(problems(cluster, 0)).to_string(), "has dropped 1 in all");
 }

@@ -40,7 +40,9 @@ fn node_that_starts_nothing_is_named_and_late_runs_are_dropped() {
     let (cluster, switch) = &with_bad_disk(1, 1, "data/log");
     let items =
         json!({ "name": "a", "command": ":", "for_each": Vec::from_iter(0..520), "at_once": 520 });
-    cluster.put_job(0, &json!({ "name": "many", "schedule": "@manually", "tags": { "name": "a0:1" }, "steps": [items] }));
+    let job = json!({ "name": "many", "schedule": "@manually", "tags": { "name": "a0:1" },
+                      "steps": [items] });
+    cluster.put_job(0, &job);
     fs::write(switch, "").unwrap();
     run(cluster, 0, "job run many").unwrap();
     let_a_time_pass();
@@ -67,9 +69,9 @@ fn server_gets_its_vote_when_its_disk_works_and_when_its_peers_are_back() {
     (0..3).for_each(|server| cluster.kill(server));
     let segment = cluster.nodes[0].dir.join("data/log/00000000000000000001.log");
     let mut bytes = fs::read(&segment).unwrap();
-    let end = bytes.iter().rposition(|it| *it != 0).unwrap() + 9;
-    bytes.resize(bytes.len().max(end + 40), 0);
-    bytes[end..][..40].fill(7);
+    let end = bytes.iter().rposition(|it| *it != 0).unwrap();
+    // The next write would have begun in the end frame.
+    bytes[end] ^= 0xff;
     fs::write(segment, bytes).unwrap();
     cluster.spawn(0);
     assert_has(&remedy(cluster, "log_in_doubt"), "start the servers");

@@ -95,8 +95,8 @@ impl Found {
             self.add(
                 ("runs_not_started", Severity::Warning),
                 format!("executions have waited for more than a minute for their start on {nodes}"),
-                "see them with cronclave running: a node starts nothing while it stops, while its \
-                 disk is full, or while it has too many executions",
+                "see them with cronclave running --waiting: a node starts nothing while it stops, \
+                 while its disk is full, or while it has too many executions",
             );
         }
     }
