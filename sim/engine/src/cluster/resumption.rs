@@ -90,6 +90,7 @@ impl Sim {
         {
             before.clear();
         }
+        self.note_reached(&hosts);
         (self.resumption.checked, self.resumption.sessions) = (now, sessions);
         for stage in self.stages(&hosts, &servers) {
             let (since, bound) =
@@ -102,6 +103,26 @@ impl Sim {
                 );
             }
             self.resumption.since.insert(stage, since);
+        }
+    }
+
+    /// Notes with which of `hosts` the leader has kept its session since the last check.
+    fn note_reached(&mut self, hosts: &[usize]) {
+        let has_committed =
+            |it: usize| self.status_of(it).is_some_and(|it| self.checkers.has_commit_in(it.term));
+        let Some(leader) = self.leader().filter(|it| hosts.contains(it) && has_committed(*it))
+        else {
+            return;
+        };
+        // The leader's clock may run fast.
+        let patience = Duration::from_secs(self.options.lost_after.into()) * 2 / 3;
+        for host in hosts {
+            let session = self.session_between(leader, *host);
+            if session.is_some_and(|it| self.resumption.sessions.contains(&it))
+                && let Some(node) = &self.machines[*host].host
+            {
+                self.checkers.on_reached(self.since_begin(), node.id, patience);
+            }
         }
     }
 

@@ -341,6 +341,15 @@ impl Outages<'_> {
             let is_replaced = host > 0 && back == Action::Restart(it) && draws.chance(300_000);
             self.push(at, [away].into_iter().chain(is_replaced.then_some(Action::Wipe(it))));
             self.push(at + lasts, [back]);
+            // A short absence after a long one must cost nothing.
+            let mut again = RandomStream::new(self.options.seed ^ host as u64, "second absence");
+            if host > 0 && again.chance(500_000) {
+                let at = at + lasts + Duration::from_millis(again.number(3_000..=6_000));
+                self.push(
+                    at,
+                    [Action::Break(it, Target::Host(0)), Action::Break(Target::Host(0), it)],
+                );
+            }
         }
     }
 
@@ -377,6 +386,22 @@ impl Outages<'_> {
             }
             1..=7 => recovered + millis(self.rng, 4_000, 16_000),
             _ if is_early => at + secs(7),
+            // Each of two servers hands over, gets the leadership back and hands over again.
+            8 | 9 if options.servers > 1 => {
+                let pause = secs(3) * options.slowness();
+                for turn in 0..4 {
+                    let next = Target::Host(turn as usize % 2);
+                    self.push(at + pause * (turn + 1), [Action::Lead(next)]);
+                }
+                at + pause * 5
+            }
+            10..=12 if options.agents > 1 && options.leave_drain > 0 => {
+                let last = Target::Host(options.servers + options.agents - 1);
+                let asked = recovered + millis(self.rng, 1_000, 3_000);
+                self.push(asked, [Action::Leave(last)]);
+                asked + secs(5)
+            }
+
             _ => at + millis(self.rng, 200, 3_000),
         }
     }

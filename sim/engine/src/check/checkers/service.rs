@@ -1,5 +1,8 @@
 //! What the simulated cluster tells the checker `service`: which machines are well.
 
+use std::time::Duration;
+
+use cronclave_core::id::NodeId;
 use cronclave_core::state::State;
 use cronclave_core::time::{Mono, Wall};
 use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
@@ -18,6 +21,11 @@ impl Checkers {
     /// Notes whether all nodes that run are well and reach each other.
     pub(crate) fn on_network(&mut self, at: Mono, is_sound: bool) {
         self.availability.set_sound(at, is_sound);
+    }
+
+    /// The leader has a working session with this node.
+    pub(crate) fn on_reached(&mut self, at: Mono, id: NodeId, patience: Duration) {
+        self.availability.on_reached(at, id, patience);
     }
 
     /// The plan changes a machine or a link.

@@ -45,6 +45,8 @@ pub(crate) struct Availability {
     power_lost: BTreeMap<usize, Mono>,
     /// Since when all nodes that run are well and reach each other, if they do.
     sound_since: Option<Mono>,
+    /// For each node: before when the leader cannot take it for silent, and when it last could.
+    reached: BTreeMap<NodeId, (Mono, Mono)>,
     /// The leader of each term, and when it became the leader.
     leaders: BTreeMap<Term, (NodeId, Mono)>,
 }
@@ -118,6 +120,17 @@ impl Availability {
     /// takes a moment.
     pub(crate) fn on_unheard(&mut self, at: Mono, name: &NodeName) {
         self.unheard.entry(name.clone()).and_modify(|it| *it = at.max(*it)).or_insert(at);
+    }
+
+    /// The leader has a working session with this node, and has to wait for `patience` without.
+    pub(crate) fn on_reached(&mut self, at: Mono, id: NodeId, patience: Duration) {
+        let silent = self.reached.get(&id).filter(|it| at < it.0).map_or(at, |it| it.1);
+        self.reached.insert(id, (at + patience, silent));
+    }
+
+    /// Returns whether the leader may have run out of patience with this node between these times.
+    pub(crate) fn was_silent(&self, id: NodeId, from: Mono, to: Mono) -> bool {
+        self.reached.get(&id).is_none_or(|(until, silent)| *until <= to || *silent >= from)
     }
 
     /// A server has become the leader.

@@ -8,7 +8,8 @@
 //!   record in the history.
 //! - An execution does not start after its end is recorded, unless that end is `lost`.
 //! - A retry does not start while the previous attempt runs on the same node.
-//! - An execution is given up as lost only if a fault has affected its node.
+//! - An execution is given up as lost only if a fault has affected its node, and for silence only
+//!   if the node was away for that long.
 //! - No node reports the end of an execution while its process runs there.
 //!
 //! What has to hold at the end is in [`ledger_end`](super::ledger_end).
@@ -419,6 +420,12 @@ impl Ledger {
         self.count.check(judge, excused, || {
             format!("{row:?} is given up as lost, but no fault affected its node")
         });
+        if let Some(node) = row.node.filter(|_| row.reason.contains("did not answer")) {
+            let was_silent = availability.was_silent(node, opened, judge.at);
+            self.count.check(judge, was_silent, || {
+                format!("{id} is lost because {}, but it was never away for so long", row.reason)
+            });
+        }
     }
 
     /// Returns the scheduled times of all enabled jobs.

@@ -240,7 +240,10 @@ fn wrong_in(context: &DecisionContext<'_>, decision: &Decision) -> Option<&'stat
                 .then_some("it could still wait"),
             Cause::Changed => decision.knows_late.then_some("the change of the job records it"),
             Cause::Misfire => (!gives_way).then_some("no later one runs instead"),
-            Cause::TooManyLate => (!too_many).then_some("misfire_max is not exceeded"),
+            Cause::TooManyLate if !too_many => Some("misfire_max is not exceeded"),
+            Cause::TooManyLate => (Some(decision.waited.saturating_sub(decision.span.count))
+                < rule.max)
+                .then_some("fewer late times remain than misfire_max allows"),
             Cause::Forbidden | Cause::Replaced | Cause::Paused | Cause::Unknown => {
                 Some("this is no valid reason to miss it")
             }
@@ -330,6 +333,8 @@ mod tests {
         assert!(wrong(&with(CatchUp::All, 9, Some(2)), run()), "three wait, and two may run");
         assert!(!wrong(&with(CatchUp::All, 9, Some(2)), miss("misfire_max 2: only the newest")));
         assert!(wrong(&with(CatchUp::All, 9, Some(3)), miss("misfire_max 3: only the newest")));
+        let two = Decision { span: Span { count: 2, ..span }, ..with(CatchUp::All, 9, Some(2)) };
+        assert!(wrong(&two, miss("misfire_max 2: only the newest")), "one of three is left");
         let skip = || Plan::Skip("the job was paused at 2026".to_owned());
         assert!(wrong(&late, skip()));
         assert!(!wrong(&Decision { was_in_pause: true, ..late.clone() }, skip()));
