@@ -72,7 +72,7 @@ mod placements;
 mod promises;
 mod raft;
 pub(crate) mod runs;
-mod setup;
+pub(crate) mod setup;
 mod step_runs;
 pub(crate) mod teams;
 #[cfg(test)]

@@ -17,6 +17,8 @@ use cronclave_core::jobs::teams::Teams;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
+use crate::check::setup::BEGIN;
+
 /// How late a run may start if no rule says otherwise.
 const MISFIRE_GRACE: Duration = Duration::from_secs(3_600);
 
@@ -31,6 +33,11 @@ const ON_TIME: Duration = Duration::from_secs(5);
 
 /// The longest time from the calculation of a claim to its log entry.
 const UNDER_WAY_MAX: Duration = Duration::from_secs(3);
+
+/// Returns whether the entry with this `stamp` followed a change that was not committed yet.
+fn is_before_commit(stamp: Wall, (stamped, committed): (Wall, Mono)) -> bool {
+    (stamped..=BEGIN + committed.saturating_since(Mono::ZERO)).contains(&stamp)
+}
 
 /// All rules, and what the checkers need to know about their past.
 #[derive(Debug, Default)]
@@ -48,8 +55,8 @@ pub(crate) struct ClusterRules {
     pub(crate) calendars: BTreeMap<String, Arc<Calendar>>,
     pub(crate) secrets: BTreeMap<String, Arc<Secret>>,
     pub(super) misfire: Misfire,
-    /// The earlier misfire policies of the cluster, each with the time at which it was replaced.
-    pub(super) misfire_before: Vec<(Misfire, Wall)>,
+    /// The earlier misfire policies of the cluster, each with the stamp and the commit of its end.
+    pub(super) misfire_before: Vec<(Misfire, (Wall, Mono))>,
     /// The latest time to which the clock was set back.
     put_back_to: Option<Wall>,
     /// The executions that were waiting when the clock was set back.
@@ -140,7 +147,10 @@ impl ClusterRules {
     pub(crate) fn were_nearly_in_pause(&self, spec: &JobSpec, first: Wall, stamp: Wall) -> bool {
         self.pauses.iter().any(|pause| {
             let is_recent = |until: Wall| stamp.saturating_since(until) <= UNDER_WAY_MAX;
-            let is_known = |over: Mono| self.at.saturating_since(over) <= UNDER_WAY_MAX;
+            let is_known = |over: Mono| {
+                self.at.saturating_since(over) <= UNDER_WAY_MAX
+                    || pause.until.is_some_and(|until| is_before_commit(stamp, (until, over)))
+            };
             let has_just_ended =
                 pause.until.is_some_and(is_recent) || pause.over_at.is_some_and(is_known);
             pause.from <= first && has_just_ended && self.covers(&pause.scope, spec)
@@ -206,7 +216,10 @@ impl ClusterRules {
     /// Returns the policies that were replaced so recently that the entry with this `stamp` may
     /// have been calculated by them. Several changes may have been on their way into the log.
     fn recent_misfires(&self, stamp: Wall) -> impl Iterator<Item = Misfire> {
-        let is_recent = move |at: Wall| at <= stamp && stamp <= at + UNDER_WAY_MAX;
+        let is_recent = move |change: (Wall, Mono)| {
+            (change.0..=change.0 + UNDER_WAY_MAX).contains(&stamp)
+                || is_before_commit(stamp, change)
+        };
         self.misfire_before.iter().rev().take_while(move |it| is_recent(it.1)).map(|it| it.0)
     }
 

@@ -48,7 +48,7 @@ impl Model {
             }
             ClusterRule::Misfire(misfire) => {
                 let before = std::mem::replace(&mut self.rules.misfire, *misfire);
-                self.rules.misfire_before.push((before, context.stamp));
+                self.rules.misfire_before.push((before, (context.stamp, self.rules.at)));
             }
             // Notifications follow from the results of runs: see `notifications`.
             ClusterRule::Notify { .. } => {}
