@@ -86,7 +86,7 @@ impl From<WorldFault> for Detection {
             WorldFault::RowDropped => by(&["retention", "run ledger", "lists of executions"]),
             WorldFault::StaleReads => by(&["linearizability", "lists of executions"]),
             WorldFault::SlowToReturn => {
-                by(&["service"]).plan("scenarios/quorum_is_back_long_before_the_rest")
+                by(&["resumption", "service"]).plan("scenarios/quorum_is_back_long_before_the_rest")
             }
             WorldFault::NoFaults => Self {
                 found_by: FoundBy::Gates(&["coverage"]),

@@ -300,7 +300,8 @@ fn a_synced_entry_or_vote_that_a_crash_takes_is_found() {
     };
     assert_eq!(forget(Setup::default(), false), (1, 1));
     assert_eq!(forget(Setup::default(), true), (1, 1), "nothing rots in this run");
-    assert_eq!(forget(Setup { may_rot: true, ..Setup::default() }, true), (0, 0));
+    let rotting = Setup { may_rot: true, ..Setup::default() };
+    assert_eq!(forget(rotting, true), (0, 1), "a cut takes entries, but no vote");
 }
 
 #[test]
