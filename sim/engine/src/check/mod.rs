@@ -51,6 +51,7 @@
 //! | `clients` | checkers of the answers that clients get |
 //! | `promises` | what each request promises |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
+//! | `terms` | the terms of the manual, such as the team or the pause of a job |
 //! | [`exemptions`] | the exceptions to rules that the manual allows |
 //! | [`coverage`] | situations that a campaign must have met |
 //!
@@ -75,6 +76,7 @@ pub(crate) mod runs;
 pub(crate) mod setup;
 mod step_runs;
 pub(crate) mod teams;
+mod terms;
 #[cfg(test)]
 mod test_cluster;
 #[cfg(test)]

@@ -18,7 +18,7 @@ use cronclave_core::time::Mono;
 use cronclave_scheduler::dispatch::plan::placements::{JobPlacement, compare};
 
 use super::model::actual::Actual;
-use super::model::teams::{is_for, refuses};
+use super::terms::{is_for, refuses};
 use super::violations::{Count, Judge};
 use crate::check::exemptions::Exemption;
 

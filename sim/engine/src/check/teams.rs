@@ -27,12 +27,11 @@ use cronclave_core::state::pauses::Pause;
 
 use crate::check::clients::transactions::{differences, is_reattached, is_relinked};
 use crate::check::model::actual::Actual;
-use crate::check::model::cluster_rules::is_under;
 use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::run_lifecycle::Blocker;
 use crate::check::model::state::Model;
-use crate::check::model::teams::{is_for, owner, owner_of_node, reaches, team_of};
 use crate::check::placements::Placements;
+use crate::check::terms::{is_for, is_under, owner, owner_of_node, reaches, team_of};
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// How often another team may get a shared limit while a run waits for it. The leader may have

@@ -14,7 +14,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
 use super::{Entry, Fleet, NO_PROGRAM, NOTICED_MAX, is_for_one_node};
-use crate::check::model::teams::{owner, owner_of_node};
+use crate::check::terms::{owner, owner_of_node};
 use crate::check::violations::Judge;
 
 /// The number of different jobs that show a node to be broken.

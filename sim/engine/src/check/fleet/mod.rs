@@ -28,7 +28,7 @@ use cronclave_core::time::{Mono, Wall};
 
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::state::Model;
-use crate::check::model::teams::{is_for, refuses};
+use crate::check::terms::{is_for, refuses};
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// Why a job does not start on a machine with the fault `fail-exec`.

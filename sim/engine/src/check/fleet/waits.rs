@@ -14,8 +14,8 @@ use cronclave_core::time::Mono;
 
 use super::{Entry, Fleet, free, is_for_one_node, is_on, slots_at, suits};
 use crate::check::model::state::Model;
-use crate::check::model::teams::owner;
 use crate::check::runs::ledger_end::BOOKED_MAX;
+use crate::check::terms::owner;
 use crate::check::violations::Judge;
 
 /// The number of entries that may overtake a run. The leader may have decided them before it knew

@@ -27,11 +27,10 @@ use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_core::state::level::Level;
 
-use super::cluster_rules::is_under;
 use super::executions::ExpectedExecution;
 use super::state::Model;
 use super::steps::EntryContext;
-use super::teams::{is_for, refuses, team_of};
+use crate::check::terms::{is_for, is_under, refuses, team_of};
 
 /// A leader may have decided by drains and teams that were changed this long ago.
 const OUTDATED_FOR: Duration = Duration::from_secs(3);

@@ -18,7 +18,7 @@ use super::job_times::retime;
 use super::run_counts::{Group, RunCounts};
 use super::state::Model;
 use super::steps::{EntryContext, Step, WriteKind, WriteResult};
-use super::teams::{owner, team_of};
+use crate::check::terms::{owner, team_of};
 
 impl Model {
     /// Applies the command at `index`, and appends its effects to `steps`.

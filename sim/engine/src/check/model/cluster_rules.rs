@@ -18,6 +18,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
 use crate::check::setup::BEGIN;
+use crate::check::terms::{has_label, is_under};
 
 /// How late a run may start if no rule says otherwise.
 const MISFIRE_GRACE: Duration = Duration::from_secs(3_600);
@@ -98,19 +99,6 @@ impl Default for Lateness {
     }
 }
 
-/// Returns whether a job has this label: a key of its metadata, or a key with its value.
-pub(crate) fn has_label(spec: &JobSpec, label: &str) -> bool {
-    spec.metadata.iter().any(|(key, value)| match label.split_once('=') {
-        Some((named, wanted)) => (key, value) == (named, wanted),
-        None => key == label,
-    })
-}
-
-/// Returns whether the limit of a label applies to a job or step.
-pub(crate) fn is_under(teams: &Teams, spec: &JobSpec, label: &str) -> bool {
-    has_label(spec, label) && super::teams::reaches(teams, label, &spec.name)
-}
-
 impl ClusterRules {
     /// Returns whether a pause applies to a job.
     pub(crate) fn covers(&self, scope: &Scope, spec: &JobSpec) -> bool {
@@ -118,7 +106,9 @@ impl ClusterRules {
             Scope::Cluster => true,
             Scope::Label(label) => has_label(spec, label),
             Scope::Job(name) => *name == spec.name,
-            Scope::Team(team) => super::teams::owner(&self.teams, spec.name.as_str()) == Some(team),
+            Scope::Team(team) => {
+                crate::check::terms::owner(&self.teams, spec.name.as_str()) == Some(team)
+            }
         }
     }
 

@@ -16,7 +16,7 @@ use super::run_counts::Group;
 use super::run_lifecycle::StartDecision;
 use super::state::Model;
 use super::steps::{EntryContext, Step};
-use super::teams::owner;
+use crate::check::terms::owner;
 
 impl Model {
     pub(super) fn runs_itself(&self, spec: &JobSpec) -> bool {

@@ -18,7 +18,7 @@
 //! | `child_runs`, `joins` | which runs of its parents a child job follows |
 //! | `job_times`, `rule_commands` | changes of scheduled times and of cluster-wide rules |
 //! | `access`, `history` | tokens, roles and expelled agents; the records that the history keeps |
-//! | `schedule`, `teams` | when a job is due; whose a name or a node is |
+//! | `schedule` | when a job is due |
 
 pub(crate) mod absences;
 pub(crate) mod access;
@@ -40,7 +40,7 @@ pub(crate) mod run_lifecycle;
 pub(crate) mod schedule;
 pub(crate) mod state;
 pub(crate) mod steps;
-pub(crate) mod teams;
+
 mod transactions;
 mod write_dedup;
 pub(crate) mod zone_rules;

@@ -10,11 +10,12 @@ use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
-use super::cluster_rules::{Limit, Pause, is_under};
+use super::cluster_rules::{Limit, Pause};
 use super::executions::ExpectedExecution;
 use super::job_times::ask_anew;
 use super::state::Model;
 use super::steps::{EntryContext, RuleEffect, Step};
+use crate::check::terms::is_under;
 
 impl Model {
     /// Changes a rule of the cluster. Returns false if the change is not allowed.

@@ -24,8 +24,8 @@ use super::job::Job;
 use super::job_times::ask_anew;
 use super::state::Model;
 use super::steps::{EntryContext, RuleEffect, Step};
-use super::teams::{owner, reaches};
 use crate::check::clients::transactions::is_reattached;
+use crate::check::terms::{owner, reaches};
 
 /// How long staged parts wait for the next one.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);

@@ -44,10 +44,10 @@ use self::writes::{Promise, has_room};
 use super::applied_entry::AppliedEntry;
 use super::clients::linearizability::token;
 use super::model::actual::Actual;
-use super::model::teams;
 use super::nodes::availability::Availability;
 use super::observations::{Answer, OpId};
 use super::runs::targets::Wants;
+use super::terms;
 use super::violations::{Count, Judge, Verdict, say};
 use crate::check::exemptions::Exemption;
 
@@ -344,7 +344,7 @@ pub(super) fn suits(state: &State, nodes: &Availability, node: &KnownNode, spec:
     Wants::of(spec).zip(nodes.profile_of(it.id)).is_some_and(|(wants, node)| wants.fits(node))
         && !(it.has_left || node.drain.is_some() || state.is_expelled(&it.name))
         && it.runs_jobs
-        && !teams::refuses(state.teams(), node, &spec.name)
-        && teams::is_for(state.teams(), it.name.as_str(), &spec.name)
+        && !terms::refuses(state.teams(), node, &spec.name)
+        && terms::is_for(state.teams(), it.name.as_str(), &spec.name)
         && it.max_runs.is_none_or(|max| spec.slots() <= max)
 }

@@ -29,10 +29,9 @@ use super::open_alerts::OpenAlerts;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
 use crate::check::exemptions::Exemption::{NoticeDropped, NoticeRepeated, OlderLevel};
-use crate::check::model::cluster_rules::has_label;
 use crate::check::model::state::Model;
-use crate::check::model::teams::reaches;
 use crate::check::observations::Receipt;
+use crate::check::terms::{has_label, reaches};
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// The most notifications that a rule queues.

@@ -18,9 +18,9 @@ use cronclave_core::jobs::wildcard::matches;
 use crate::check::exemptions::Exemption;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{RuleEffect, Step};
-use crate::check::model::teams::reaches;
 use crate::check::observations::Start;
 use crate::check::raft::log_entries::hash;
+use crate::check::terms::reaches;
 use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]

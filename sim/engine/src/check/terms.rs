@@ -1,6 +1,7 @@
-//! The team that owns a name or a node, by the rules in `docs/guides/teams.md`.
+//! The terms of the manual, such as the team of a job or the labels that it has.
 
 use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::jobs::teams::{Team, Teams};
 use cronclave_core::jobs::wildcard::matches;
@@ -39,4 +40,17 @@ pub(crate) fn refuses(teams: &Teams, node: &KnownNode, job: &JobName) -> bool {
     node.profile.restrictions.as_ref().is_some_and(|it| it.is_unprivileged)
         && owner(teams, job.as_str()).is_some()
         && owner_of_node(teams, node.profile.name.as_str()).is_none()
+}
+
+/// Returns whether a job has this label: a key of its metadata, or a key with its value.
+pub(crate) fn has_label(spec: &JobSpec, label: &str) -> bool {
+    spec.metadata.iter().any(|(key, value)| match label.split_once('=') {
+        Some((named, wanted)) => (key, value) == (named, wanted),
+        None => key == label,
+    })
+}
+
+/// Returns whether the limit of a label applies to a job or step.
+pub(crate) fn is_under(teams: &Teams, spec: &JobSpec, label: &str) -> bool {
+    has_label(spec, label) && reaches(teams, label, &spec.name)
 }
