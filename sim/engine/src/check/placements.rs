@@ -18,9 +18,9 @@ use cronclave_core::time::Mono;
 use cronclave_scheduler::dispatch::plan::placements::{JobPlacement, compare};
 
 use super::model::actual::Actual;
-use super::terms::{is_for, refuses};
 use super::violations::{Count, Judge};
 use crate::check::exemptions::Exemption;
+use crate::check::terms::{is_confined, is_for, refuses};
 
 /// A leader may have decided by jobs, teams and nodes that were changed this long ago.
 const OUTDATED_FOR: Duration = Duration::from_secs(2);
@@ -95,7 +95,7 @@ impl Placements {
                         .allows(node.profile.max_runs.is_some_and(|max| max < spec.slots()))
             }
         };
-        Some(count.check(judge, is_right && shown.is_confined == state.is_confined(spec), || {
+        Some(count.check(judge, is_right && shown.is_confined == is_confined(state, spec), || {
             format!("{} of {} goes to {name}, but was planned {shown}", record.id, record.job)
         }))
     }

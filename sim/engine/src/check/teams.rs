@@ -6,20 +6,21 @@
 //! - A member lets a job follow one of another team only if that is shared with it.
 //! - A member neither ends nor changes a pause or a drain that the cluster's admin has set, and
 //!   forces no run through such a pause.
-//! - No team exceeds its quotas of runs, and teams take turns at a limit that they share.
+//! - No team exceeds its quotas of runs, or is shown to use more of them than it does.
+//! - Teams take turns at a limit that they share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::history::change::Change;
-use cronclave_core::id::{JobName, LogIndex, NodeName};
+use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeName};
 use cronclave_core::jobs::definitions::{Definition, Edit, Item};
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::nodes::Drain;
 use cronclave_core::jobs::pause_scope::Scope;
-use cronclave_core::jobs::teams::Teams;
+use cronclave_core::jobs::teams::{Team, Teams};
 use cronclave_core::state::State;
 use cronclave_core::state::command::{ClusterRule, Command, Stamped};
 use cronclave_core::state::level::Level;
@@ -31,7 +32,7 @@ use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::run_lifecycle::Blocker;
 use crate::check::model::state::Model;
 use crate::check::placements::Placements;
-use crate::check::terms::{is_for, is_under, owner, owner_of_node, reaches, team_of};
+use crate::check::terms::{covers, is_for, is_under, owner, owner_of_node, owns, reaches, team_of};
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// How often another team may get a shared limit while a run waits for it. The leader may have
@@ -40,8 +41,15 @@ const TURNS_MAX: u32 = 2;
 
 /// Returns whether a pause stops a job, or one of its steps.
 pub(crate) fn stops_part_of(state: &State, pause: &Scope, spec: &JobSpec) -> bool {
-    let covers = |it: &JobSpec| pause.covers_in(state.teams(), it);
-    covers(spec) || spec.tasks().any(|(_, it)| covers(&it))
+    let stops = |it: &JobSpec| covers(state.teams(), pause, it);
+    stops(spec) || spec.tasks().any(|(_, it)| stops(&it))
+}
+
+/// Returns the runs and steps of a team that are in progress.
+fn runs_of(model: &Model, team: &Team) -> BTreeSet<ExecutionId> {
+    let begun = model.executions.open_rows().filter(|it| it.node.is_some() || it.attempt > 1);
+    let found = model.actual.after.found().filter_map(|it| model.executions.get(it.id));
+    begun.chain(found).filter(|it| owns(team, it.job.as_str())).map(|it| it.group).collect()
 }
 
 #[derive(Debug)]
@@ -87,7 +95,7 @@ impl TeamRules {
             self.versions.push((index, teams.clone()));
             self.starts.retain(|(team, _), _| teams.get(team).is_some());
         }
-        if model.last_stamp < before.last_stamp() {
+        if model.last_stamp.as_secs() / 60 < before.last_stamp().as_secs() / 60 {
             self.starts.clear();
         }
         if teams.is_empty() {
@@ -110,6 +118,24 @@ impl TeamRules {
                 self.check_quotas(judge, model, record);
                 self.check_turns(judge, model, record, &has_node);
             }
+        }
+        self.check_usage(judge, model);
+    }
+
+    /// Checks that a team is not shown to use more of its quotas than it does. Its runs would wait
+    /// without need.
+    fn check_usage(&mut self, judge: &mut Judge, model: &Model) {
+        let all = model.rules.teams.iter();
+        for (name, team) in
+            all.filter(|it| it.1.quotas.runs.or(it.1.quotas.runs_per_minute).is_some())
+        {
+            let (now, runs) = (model.last_stamp, runs_of(model, team));
+            let starts = *self.starts.get(&(name.to_owned(), now.as_secs() / 60)).unwrap_or(&0);
+            let shown = model.actual.after.usage(name, now);
+            let holds = shown.runs as usize <= runs.len() && shown.runs_this_minute <= starts;
+            self.count.check(judge, holds, || {
+                format!("{name} has the runs {runs:?} and {starts} starts, but is shown {shown:?}")
+            });
         }
     }
 
@@ -242,11 +268,7 @@ impl TeamRules {
     /// Checks the quotas of a team after the run or step of `record` has got its nodes.
     fn check_quotas(&mut self, judge: &mut Judge, model: &Model, record: &Execution) {
         let Some((name, team)) = team_of(&model.rules.teams, record.job.as_str()) else { return };
-        let begun = model.executions.open_rows().filter(|it| it.node.is_some() || it.attempt > 1);
-        let begun =
-            begun.chain(model.actual.after.found().filter_map(|it| model.executions.get(it.id)));
-        let runs: BTreeSet<_> =
-            begun.filter(|it| team.owns(it.job.as_str())).map(|it| it.group).collect();
+        let runs = runs_of(model, team);
         let starts = self.starts.entry((name.to_owned(), model.last_stamp.as_secs() / 60));
         let (starts, quotas) = (*starts.and_modify(|it| *it += 1).or_insert(1), team.quotas);
         let is_within = quotas.runs.is_none_or(|most| runs.len() <= most as usize)

@@ -1,15 +1,33 @@
-//! The terms of the manual, such as the team of a job or the labels that it has.
+//! The terms of the manual, such as the team or the pause of a job.
+//!
+//! Checkers read the records that users can read: jobs, executions, pauses, teams and nodes. What
+//! follows from these records they compute here. If they asked the product, a wrong answer would
+//! excuse the run that it has caused. A test lists the product's functions that checkers may call
+//! only to compare their results.
 
-use cronclave_core::id::JobName;
+use std::collections::BTreeSet;
+
+use cronclave_core::history::audit_entry::Author;
+use cronclave_core::id::{JobName, NodeName};
+use cronclave_core::jobs::access::{Access, Credential, Rank, Role};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::nodes::KnownNode;
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::teams::{Team, Teams};
 use cronclave_core::jobs::wildcard::matches;
+use cronclave_core::state::State;
+use cronclave_core::state::pauses::Pause;
+use cronclave_core::time::Wall;
 
 /// Returns the team of a job or setting, with its name.
 pub(crate) fn team_of<'a>(teams: &'a Teams, name: &str) -> Option<(&'a str, &'a Team)> {
     let mut all = teams.iter().map(|(name, team)| (name, &**team));
-    all.find(|(_, team)| team.prefixes.iter().any(|prefix| name.starts_with(prefix)))
+    all.find(|(_, team)| owns(team, name))
+}
+
+/// Returns whether the name of a job or setting belongs to a team.
+pub(crate) fn owns(team: &Team, name: &str) -> bool {
+    team.prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Returns the name of the team of a job or setting.
@@ -53,4 +71,108 @@ pub(crate) fn has_label(spec: &JobSpec, label: &str) -> bool {
 /// Returns whether the limit of a label applies to a job or step.
 pub(crate) fn is_under(teams: &Teams, spec: &JobSpec, label: &str) -> bool {
     has_label(spec, label) && reaches(teams, label, &spec.name)
+}
+
+/// Returns the labels of a job: each key of its metadata, alone and with its value.
+pub(crate) fn labels(spec: &JobSpec) -> impl Iterator<Item = String> {
+    spec.metadata.iter().flat_map(|(key, value)| [key.to_owned(), format!("{key}={value}")])
+}
+
+/// Returns whether a pause with this scope applies to a job.
+pub(crate) fn covers(teams: &Teams, scope: &Scope, spec: &JobSpec) -> bool {
+    match scope {
+        Scope::Cluster => true,
+        Scope::Label(label) => has_label(spec, label),
+        Scope::Job(name) => *name == spec.name,
+        Scope::Team(team) => owner(teams, spec.name.as_str()) == Some(team),
+    }
+}
+
+/// Returns the pauses that apply to a job.
+pub(crate) fn pauses_of<'a>(state: &'a State, spec: &JobSpec) -> impl Iterator<Item = &'a Pause> {
+    state.pauses().open().filter(|pause| covers(state.teams(), &pause.scope, spec))
+}
+
+/// Returns whether a pause applies to a job.
+pub(crate) fn is_paused(state: &State, spec: &JobSpec) -> bool {
+    pauses_of(state, spec).next().is_some()
+}
+
+/// Returns whether a job has to run without the rights of its node.
+pub(crate) fn is_confined(state: &State, spec: &JobSpec) -> bool {
+    spec.rules().confined || owner(state.teams(), spec.name.as_str()).is_some()
+}
+
+/// Returns whether a node was ever expelled. It may have joined again since.
+pub(crate) fn was_expelled(state: &State, node: &NodeName) -> bool {
+    state.access().expelled.contains_key(node)
+}
+
+/// Returns the parents of a job.
+pub(crate) fn parents_of<'a>(state: &'a State, job: &JobName) -> &'a [JobName] {
+    state.job(job).map_or(&[], |job| &job.spec.rules().parents)
+}
+
+/// Returns the children of a job. It reads all jobs.
+pub(crate) fn children_of<'a>(
+    state: &'a State,
+    job: &JobName,
+) -> impl Iterator<Item = &'a JobName> {
+    let all = state.jobs().map(|it| &it.spec);
+    all.filter(|it| it.rules().parents.contains(job)).map(|it| &it.name)
+}
+
+/// Returns `job` and all jobs that `next` leads to from there.
+pub(crate) fn reached<'a, I: IntoIterator<Item = &'a JobName>>(
+    job: &'a JobName,
+    next: impl Fn(&'a JobName) -> I,
+) -> BTreeSet<&'a JobName> {
+    let (mut found, mut open) = (BTreeSet::new(), vec![job]);
+    while let Some(job) = open.pop() {
+        if found.insert(job) {
+            open.extend(next(job));
+        }
+    }
+    found
+}
+
+/// Returns the root jobs from which a job descends. A job without parents is its own.
+pub(crate) fn roots_of<'a>(state: &'a State, job: &'a JobName) -> Vec<&'a JobName> {
+    let all = reached(job, |job| parents_of(state, job));
+    all.into_iter().filter(|job| parents_of(state, job).is_empty()).collect()
+}
+
+/// Returns the role of a client, unless its credential is not valid at `now`.
+pub(crate) fn role_of(access: &Access, by: &Author, now: Wall) -> Option<Role> {
+    let Some(shown) = by.credential else { return Some(Role::whole(Rank::Admin)) };
+    if shown == Credential::NoToken {
+        return access.tokens.is_empty().then(|| Role::whole(Rank::Admin));
+    }
+    let token = access.tokens.get(&by.name)?;
+    let is_valid =
+        shown == Credential::of(&token.hash) && token.expires.is_none_or(|end| now < end);
+    if is_valid { access.role(&token.role) } else { None }
+}
+
+/// Returns the rank of a role in the team that owns the name of a job or setting.
+pub(crate) fn rank_in_team(role: &Role, name: &str) -> Option<Rank> {
+    let mut teams = role.teams.iter();
+    teams.find(|it| it.prefixes.iter().any(|prefix| name.starts_with(prefix))).map(|it| it.rank)
+}
+
+/// Returns the rank of a role for a job, if the role applies to it.
+pub(crate) fn rank_for(role: &Role, spec: &JobSpec) -> Option<Rank> {
+    if !role.teams.is_empty() {
+        return rank_in_team(role, spec.name.as_str());
+    }
+    let has_name = role.jobs.iter().any(|it| matches(it, spec.name.as_str()));
+    let is_labelled = role.labels.iter().any(|it| has_label(spec, it));
+    let applies = (role.jobs.is_empty() || has_name) && (role.labels.is_empty() || is_labelled);
+    applies.then_some(role.rank)
+}
+
+/// Returns whether the quota of a team allows `more` jobs.
+pub(crate) fn has_room(state: &State, team: &Team, more: i64) -> bool {
+    let own = state.jobs().filter(|job| owns(team, job.spec.name.as_str()));
+    team.quotas.jobs.is_none_or(|most| own.count() as i64 + more <= most.into())
 }

@@ -22,7 +22,7 @@ use cronclave_core::history::audit_entry::{AuditEntry, Author};
 use cronclave_core::history::change::Change;
 use cronclave_core::id::JobName;
 use cronclave_core::id::LogIndex;
-use cronclave_core::jobs::access::{Credential, Rank, Role};
+use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Edit, Item, Key};
 use cronclave_core::jobs::execution::{Outcome, Trigger};
 use cronclave_core::jobs::job::{Job, JobSpec};
@@ -40,6 +40,7 @@ use super::linearizability::token;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::exemptions::Exemption;
 use crate::check::observations::{Answer, OpId};
+use crate::check::terms::{has_room, owner, pauses_of, rank_for, rank_in_team, role_of};
 use crate::check::violations::{Count, Judge, Verdict};
 use crate::plan::CHANGING_ZONE;
 
@@ -171,18 +172,12 @@ impl Transactions {
         (before, applied): (&State, &AppliedEntry<'_>),
         by: &Author,
     ) {
-        let (access, now) = (before.access(), applied.state.last_stamp());
-        let token = access.tokens.get(&by.name).filter(|token| {
-            by.credential == Some(Credential::of(&token.hash))
-                && token.expires.is_none_or(|end| now < end)
-        });
-        let role = match by.credential == Some(Credential::NoToken) {
-            true => access.tokens.is_empty().then(|| Role::whole(Rank::Admin)),
-            false => token.and_then(|token| access.role(&token.role)),
-        };
+        let role = role_of(before.access(), by, applied.state.last_stamp());
         let may = |rank: Rank, job: Option<&Arc<JobSpec>>| {
-            let has_job = |role: &Role| job.map_or(!role.is_narrow(), |job| role.covers(job));
-            role.as_ref().is_some_and(|role| role.rank >= rank && has_job(role))
+            role.as_ref().is_some_and(|role| match job {
+                Some(job) => rank_for(role, job) >= Some(rank),
+                None => role.rank >= rank && !role.is_narrow(),
+            })
         };
         let spec_of =
             |job: &JobName| before.job(job).or(applied.state.job(job)).map(|job| &job.spec);
@@ -210,14 +205,14 @@ impl Transactions {
                     || old.job().into_iter().chain(new.job()).all(|spec| may(rank, Some(spec)))
             } else if let Definition::Pause(Scope::Team(team), _) = &new.definition {
                 may(Rank::Operator, None)
-                    || role.as_ref().and_then(|it| it.rank_in(team)) >= Some(Rank::Operator)
+                    || role
+                        .iter()
+                        .flat_map(|it| &it.teams)
+                        .any(|it| it.team == *team && it.rank >= Rank::Operator)
             } else if let Definition::Pause(scope, _) = &new.definition {
                 may(Rank::Operator, if let Scope::Job(job) = scope { spec_of(job) } else { None })
             } else {
-                let rank = role
-                    .as_ref()
-                    .filter(|it| it.is_of_teams())
-                    .and_then(|it| it.rank_for_name(&new.key().name));
+                let rank = role.as_ref().and_then(|it| rank_in_team(it, &new.key().name));
                 // A setting that names a job follows its rename.
                 let follows =
                     |it: &Change| matches!(it, Change::Rename { from, .. } if names(old, from));
@@ -315,7 +310,7 @@ impl Transactions {
         // Below level 10, it may detach children, and meet a quota halfway.
         let is_old = state.level() < Level(10)
             && (left.iter().all(is_detached)
-                || plan.rejected.iter().filter_map(|it| state.teams().owner_of(&it.0.name)).any(
+                || plan.rejected.iter().filter_map(|it| owner(state.teams(), &it.0.name)).any(
                     |name| {
                         state.teams().iter().any(|it| it.0 == name && it.1.quotas.jobs.is_some())
                     },
@@ -336,8 +331,9 @@ impl Transactions {
         by: &Arc<Author>,
     ) {
         let (AppliedEntry { index, state, .. }, stamp) = (*applied, applied.state.last_stamp());
-        let Ok(role) = state.role_of(by, stamp) else { return };
-        let is_foreign = |it: &Edit| it.before.job().is_some_and(|it| !role.covers(it));
+        let Some(role) = role_of(state.access(), by, stamp) else { return };
+        let is_foreign =
+            |it: &Edit| it.before.job().is_some_and(|it| rank_for(&role, it).is_none());
         let detaches =
             || differences(before, state).iter().any(|it| is_foreign(it) && is_detached(it));
         let has_records = applied.created().any(|it| it.trigger == Trigger::Parent);
@@ -378,9 +374,7 @@ impl Transactions {
         let restore = backup_of(state, |_| true).plan(&new, now, &Role::whole(Rank::Admin), false);
         let left_out = restore.as_ref().map(|it| &it.left_out);
         let is_whole = left_out.is_ok_and(BTreeMap::is_empty);
-        let is_over = state.teams().iter().any(|(name, team)| {
-            team.quotas.jobs.is_some_and(|most| state.usage(name, now).jobs > most)
-        });
+        let is_over = state.teams().iter().any(|(_, team)| !has_room(state, team, 0));
         let is_old = is_over && state.level() < Level(10);
         self.restore
             .check(judge, is_whole || is_old, || format!("a restore leaves out {left_out:?}"));
@@ -388,7 +382,8 @@ impl Transactions {
         for job in state.jobs() {
             let [old, new] = [state, &restore.plan.after].map(|state| {
                 let job = state.job(&job.spec.name)?;
-                let is_paused = state.pauses().at(&job.spec, now).is_some();
+                let is_paused =
+                    pauses_of(state, &job.spec).any(|it| it.until.is_none_or(|end| now < end));
                 // New rules are a change of the clocks, which a new cluster does not go through.
                 let next =
                     next_after(state, job, now).filter(|_| *job.spec.timezone != CHANGING_ZONE);

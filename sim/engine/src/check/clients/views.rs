@@ -22,6 +22,7 @@ use cronclave_core::time::{TICK, Wall};
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::steps::Step;
 use crate::check::runs::ledger::Ledger;
+use crate::check::terms::is_paused;
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// All jobs are looked at after one entry in this many, unless there are more than [`JOBS_MAX`].
@@ -97,7 +98,7 @@ impl Views {
             listed.is_sorted_by_key(|due| due.at) && until == now + AHEAD,
             || format!("the forecast from {now} to {until} is {listed:?}"),
         );
-        for job in state.jobs().filter(|job| state.pauses().of(&job.spec).is_none()) {
+        for job in state.jobs().filter(|job| !is_paused(state, &job.spec)) {
             let name = &job.spec.name;
             let times = ledger.plan_of(name).map_or(Some(Vec::new()), |it| it.upcoming(now, until));
             let Some(times) = times.filter(|_| job.next.is_none_or(|next| next > now)) else {

@@ -91,7 +91,7 @@ fn advantage(
         return has_it.then_some(why);
     }
     let share = |node: &KnownNode, more: u32| {
-        let used = state.slots_in_use(node.profile.id) + more;
+        let used = super::shown_slots(state, node.profile.id) + more;
         f64::from(used) / f64::from(node.profile.max_runs.unwrap_or(1))
     };
     let is_less = |more: u32| share(other, more) < share(chosen, more);

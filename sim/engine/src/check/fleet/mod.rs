@@ -186,7 +186,7 @@ impl Fleet {
         let state = entry.applied.state;
         let large = entry.started.iter().filter(|it| it.slots() > 1);
         self.slots.extend(large.map(|it| (it.id, it.slots())));
-        if entry.started.is_empty() {
+        if entry.started.is_empty() && entry.ended.is_empty() {
             return;
         }
         let mut used: BTreeMap<NodeId, u32> = BTreeMap::new();
@@ -197,7 +197,7 @@ impl Fleet {
             let (id, name) = (node.profile.id, &node.profile.name);
             let used = used.get(&id).copied().unwrap_or(0);
             let lost: u32 = self.lost.values().filter(|it| it.0 == id).map(|it| it.1).sum();
-            let shown = state.slots_in_use(id);
+            let shown = shown_slots(state, id);
             self.count.check(judge, (used..=used + lost).contains(&shown), || {
                 format!("{name} is shown with {shown} slots in use, but its runs take {used}")
             });
@@ -270,7 +270,12 @@ fn suits(state: &State, node: &KnownNode, job: &Job) -> bool {
         && node.profile.max_runs.is_none_or(|max| job.spec.slots() <= max)
 }
 
+/// Returns the slots that a node is shown to have in use, which `check_slots` has judged.
+fn shown_slots(state: &State, node: NodeId) -> u32 {
+    state.slots_in_use(node)
+}
+
 /// Returns the number of free slots of a node.
 fn free(state: &State, node: &KnownNode) -> u32 {
-    node.profile.max_runs.unwrap_or(u32::MAX).saturating_sub(state.slots_in_use(node.profile.id))
+    node.profile.max_runs.unwrap_or(u32::MAX).saturating_sub(shown_slots(state, node.profile.id))
 }

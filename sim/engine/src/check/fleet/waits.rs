@@ -15,7 +15,7 @@ use cronclave_core::time::Mono;
 use super::{Entry, Fleet, free, is_for_one_node, is_on, slots_at, suits};
 use crate::check::model::state::Model;
 use crate::check::runs::ledger_end::BOOKED_MAX;
-use crate::check::terms::owner;
+use crate::check::terms::{is_paused, owner};
 use crate::check::violations::Judge;
 
 /// The number of entries that may overtake a run. The leader may have decided them before it knew
@@ -166,7 +166,7 @@ fn may_start(state: &State, (record, job): (&Execution, &Job), node: &KnownNode)
         && record.course.step.is_none()
         && record.backfill().is_none()
         && record.not_before <= state.last_stamp()
-        && state.pauses().of(&job.spec).is_none()
+        && !is_paused(state, &job.spec)
 }
 
 /// Returns whether the first execution surely has its turn before the second.

@@ -30,7 +30,7 @@ use cronclave_core::state::level::Level;
 use super::executions::ExpectedExecution;
 use super::state::Model;
 use super::steps::EntryContext;
-use crate::check::terms::{is_for, is_under, refuses, team_of};
+use crate::check::terms::{has_label, is_for, is_under, refuses, team_of};
 
 /// A leader may have decided by drains and teams that were changed this long ago.
 const OUTDATED_FOR: Duration = Duration::from_secs(3);
@@ -81,7 +81,8 @@ impl Model {
         team.is_some_and(|(_, it)| it.quotas.runs.or(it.quotas.runs_per_minute).is_some())
     }
 
-    /// Returns whether the team of a job is shown to have used up a quota of runs.
+    /// Returns whether the team of a job is shown to have used up a quota of runs. The checker
+    /// `teams` judges what is shown.
     pub(crate) fn is_at_quota(&self, job: &JobName) -> bool {
         team_of(&self.rules.teams, job.as_str()).is_some_and(|(name, team)| {
             let used = self.actual.after.usage(name, self.last_stamp);
@@ -132,9 +133,9 @@ impl Model {
         self.rules.limits.iter().any(|(label, limit)| {
             let mut holders = limit.runs.iter().filter_map(|id| self.executions.get(*id));
             let is_held = holders.any(ExpectedExecution::runs_steps) || self.declined.is_in_entry;
-            (is_held || spec.has_label(label))
+            (is_held || has_label(spec, label))
                 && steps.iter().any(|it| {
-                    spec.of_step(it).has_label(label) || it.link().is_some_and(|it| it.is_call)
+                    has_label(&spec.of_step(it), label) || it.link().is_some_and(|it| it.is_call)
                 })
         })
     }

@@ -18,7 +18,7 @@ use super::job_times::retime;
 use super::run_counts::{Group, RunCounts};
 use super::state::Model;
 use super::steps::{EntryContext, Step, WriteKind, WriteResult};
-use crate::check::terms::{owner, team_of};
+use crate::check::terms::{owner, owns, team_of};
 
 impl Model {
     /// Applies the command at `index`, and appends its effects to `steps`.
@@ -251,7 +251,7 @@ impl Model {
     /// Returns whether the team of a new job has as many as it may have, and that counts now.
     pub(super) fn is_full_of_jobs(&self, job: &JobName) -> bool {
         team_of(&self.rules.teams, job.as_str()).is_some_and(|(_, team)| {
-            let own = self.jobs.keys().filter(|it| team.owns(it.as_str()));
+            let own = self.jobs.keys().filter(|it| owns(team, it.as_str()));
             self.edited.is_none()
                 && team.quotas.jobs.is_some_and(|most| own.count() >= most as usize)
         })

@@ -18,7 +18,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
 use crate::check::setup::BEGIN;
-use crate::check::terms::{has_label, is_under};
+use crate::check::terms::{covers, has_label, is_under};
 
 /// How late a run may start if no rule says otherwise.
 const MISFIRE_GRACE: Duration = Duration::from_secs(3_600);
@@ -102,14 +102,7 @@ impl Default for Lateness {
 impl ClusterRules {
     /// Returns whether a pause applies to a job.
     pub(crate) fn covers(&self, scope: &Scope, spec: &JobSpec) -> bool {
-        match scope {
-            Scope::Cluster => true,
-            Scope::Label(label) => has_label(spec, label),
-            Scope::Job(name) => *name == spec.name,
-            Scope::Team(team) => {
-                crate::check::terms::owner(&self.teams, spec.name.as_str()) == Some(team)
-            }
-        }
+        covers(&self.teams, scope, spec)
     }
 
     /// Returns whether a label of a step is paused now.

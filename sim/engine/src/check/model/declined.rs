@@ -44,7 +44,7 @@ impl Declined {
 /// Returns the parents and the children of a job.
 fn relatives(state: &State, job: &JobName) -> Vec<JobName> {
     let parents = state.job(job).into_iter().flat_map(|job| &job.spec.rules().parents);
-    parents.chain(state.children_of(job)).cloned().collect()
+    parents.chain(crate::check::terms::children_of(state, job)).cloned().collect()
 }
 
 /// Returns whether a new manual run is for an older time than a run that it would replace.

@@ -25,7 +25,7 @@ use super::job_times::ask_anew;
 use super::state::Model;
 use super::steps::{EntryContext, RuleEffect, Step};
 use crate::check::clients::transactions::is_reattached;
-use crate::check::terms::{owner, reaches};
+use crate::check::terms::{owner, owns, rank_for, reaches};
 
 /// How long staged parts wait for the next one.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
@@ -80,7 +80,7 @@ impl Model {
     }
 
     pub(super) fn may(&self, role: &Role, rank: Rank, job: &JobName) -> bool {
-        role.rank >= rank && self.jobs.get(job).is_none_or(|job| role.covers(&job.spec))
+        self.jobs.get(job).map_or(Some(role.rank), |job| rank_for(role, &job.spec)) >= Some(rank)
     }
 
     fn may_edit(&self, edit @ Edit { before, after, progress }: &Edit) -> bool {
@@ -91,7 +91,7 @@ impl Model {
             let rank = if is_toggle && progress.is_none() { Rank::Operator } else { Rank::Editor };
             let specs = || before.job().into_iter().chain(new);
             // The checker `roles` judges whose parent a job may get back.
-            (self.may(role, rank, name) && specs().all(|spec| role.covers(spec)))
+            (self.may(role, rank, name) && specs().all(|spec| rank_for(role, spec).is_some()))
                 || (role.is_narrow() && is_reattached(edit))
         } else if let Definition::Pause(Scope::Job(job), _) = &after.definition {
             self.may(role, Rank::Operator, job)
@@ -181,7 +181,7 @@ impl Model {
     fn outgrows_quota(&self, before: &Self) -> bool {
         self.rules.teams.iter().any(|(name, team)| {
             let [had, has] = [before, self]
-                .map(|it| it.jobs.keys().filter(|job| team.owns(job.as_str())).count());
+                .map(|it| it.jobs.keys().filter(|job| owns(team, job.as_str())).count());
             let old = before.rules.teams.get(name).and_then(|it| it.quotas.jobs);
             old == team.quotas.jobs && old.is_some_and(|most| has > had.max(most as usize))
         })

@@ -14,6 +14,7 @@ use super::writes::Promise;
 use super::{PAST_MAX, Requests, Sent, is_allowed, refusal_in, suits};
 use crate::check::nodes::availability::Availability;
 use crate::check::observations::Answer;
+use crate::check::terms::rank_for;
 use crate::check::violations::Judge;
 
 /// A leader refuses a write by the state that it has applied, which can be this old.
@@ -112,7 +113,7 @@ impl Requests {
                 is_list(job, *consistency, &|it| it.job(job).map(|_| true))
             }
             Request::ExecutionsAs(role, job, _, consistency) => {
-                is_list(job, *consistency, &|it| Some(role.covers(&it.job(job)?.spec)))
+                is_list(job, *consistency, &|it| Some(rank_for(role, &it.job(job)?.spec).is_some()))
             }
             // `reports`: what they say comes true. Neither needs a leader.
             Request::Members => matches!(reply, Reply::Members(_) | Reply::Failed(Stopping)),

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use cronclave_core::history::audit_entry::Author;
 use cronclave_core::history::change::Change;
 use cronclave_core::id::{CommandId, LogIndex, NodeId};
-use cronclave_core::jobs::access::{Credential, Rank, Role};
+use cronclave_core::jobs::access::Rank;
 use cronclave_core::jobs::definitions::{Edit, Item};
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::job::JobSpec;
@@ -40,16 +40,19 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
 use self::facts::Fact;
-use self::writes::{Promise, has_room};
+use self::writes::Promise;
 use super::applied_entry::AppliedEntry;
 use super::clients::linearizability::token;
 use super::model::actual::Actual;
 use super::nodes::availability::Availability;
 use super::observations::{Answer, OpId};
 use super::runs::targets::Wants;
-use super::terms;
+
 use super::violations::{Count, Judge, Verdict, say};
 use crate::check::exemptions::Exemption;
+use crate::check::terms::{
+    has_room, is_for as is_node_for, owner, owns, rank_for, refuses, role_of, was_expelled,
+};
 
 /// The number of the newest facts that are followed, and of past states that can explain a refusal.
 const FACTS_MAX: usize = 32;
@@ -190,7 +193,7 @@ impl Requests {
             let edits = || before.edits_of(command).map(|it| &it.0);
             let is_over = |team: &Team| {
                 let own =
-                    |it: &Item| i64::from(it.job().is_some_and(|it| team.owns(it.name.as_str())));
+                    |it: &Item| i64::from(it.job().is_some_and(|it| owns(team, it.name.as_str())));
                 let more: i64 = edits().map(|it| own(&it.after) - own(&it.before)).sum();
                 more > 0 && !has_room(before, team, more)
             };
@@ -216,7 +219,7 @@ fn judge_write(
     answer: &Applied,
 ) -> Result<Vec<Fact>, String> {
     let now = after.state.last_stamp();
-    let role = by.and_then(|by| before.role_of(by, now).ok());
+    let role = by.and_then(|by| role_of(before.access(), by, now));
     let promise = Promise::of(write, role, before, now);
     let is_allowed = is_allowed(&promise, by, before, now);
     if let Some(refusal) = refusal_in(answer) {
@@ -245,18 +248,13 @@ fn is_allowed(
     state: &State,
     now: Wall,
 ) -> Option<bool> {
-    let Some(Author { name, credential: Some(shown), .. }) = by else { return Some(true) };
+    let Some(by) = by.filter(|it| it.credential.is_some()) else { return Some(true) };
     if state.level() < Level::TRANSACTIONS {
         return None;
     }
-    let access = state.access();
-    let token = access.tokens.get(name).filter(|it| Credential::of(&it.hash) == *shown);
-    let token = token.filter(|it| it.expires.is_none_or(|end| now < end));
-    let Some(role): Option<Role> = token.and_then(|token| access.role(&token.role)) else {
-        return Some(*shown == Credential::NoToken && access.tokens.is_empty());
-    };
-    let rank = promise.job.map_or(Some(role.rank), |job| role.rank_for(&job.spec));
-    let rank = promise.jobs.iter().map(|job| role.rank_for(&job.spec)).fold(rank, Ord::min);
+    let Some(role) = role_of(state.access(), by, now) else { return Some(false) };
+    let rank = promise.job.map_or(Some(role.rank), |job| rank_for(&role, &job.spec));
+    let rank = promise.jobs.iter().map(|job| rank_for(&role, &job.spec)).fold(rank, Ord::min);
     // The checker `teams` knows who has set a pause.
     let may_be_locked =
         role.is_of_teams() && promise.pause.is_some_and(|it| state.pauses().get(it).is_some());
@@ -274,7 +272,7 @@ fn edits_unshared_child(state: &State, command: &Command) -> bool {
         let teams =
             old.rules().shared_with.iter().filter(|it| !new.rules().shared_with.contains(it));
         unshared.extend(teams.map(|team| (&old.name, Some(team.as_str()))));
-        let team = state.teams().owner_of(old.name.as_str());
+        let team = owner(state.teams(), old.name.as_str());
         old.rules().parents.iter().any(|parent| unshared.contains(&(parent, team)))
     })
 }
@@ -342,9 +340,9 @@ fn ended<'a>(entry: &AppliedEntry<'a>) -> impl Iterator<Item = &'a Arc<Execution
 pub(super) fn suits(state: &State, nodes: &Availability, node: &KnownNode, spec: &JobSpec) -> bool {
     let it = &node.profile;
     Wants::of(spec).zip(nodes.profile_of(it.id)).is_some_and(|(wants, node)| wants.fits(node))
-        && !(it.has_left || node.drain.is_some() || state.is_expelled(&it.name))
+        && !(it.has_left || node.drain.is_some() || was_expelled(state, &it.name))
         && it.runs_jobs
-        && !terms::refuses(state.teams(), node, &spec.name)
-        && terms::is_for(state.teams(), it.name.as_str(), &spec.name)
+        && !refuses(state.teams(), node, &spec.name)
+        && is_node_for(state.teams(), it.name.as_str(), &spec.name)
         && it.max_runs.is_none_or(|max| spec.slots() <= max)
 }

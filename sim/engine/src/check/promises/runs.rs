@@ -24,6 +24,7 @@ use crate::check::model::absences::ABSENCES;
 use crate::check::model::cluster_rules::STEP_DETAILS;
 use crate::check::nodes::availability::Availability;
 use crate::check::runs::targets::Wants;
+use crate::check::terms::{has_label, is_confined, is_paused, is_under, owner, roots_of, team_of};
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// A node that was up this long ago is only briefly away.
@@ -130,7 +131,7 @@ impl Runs {
             _ => {}
         }
         ended(after).for_each(|record| case.on_end(record));
-        if ended(after).any(|it| before.children_of(&it.job).next().is_some()) {
+        if ended(after).next().is_some() {
             let children =
                 after.created().filter(|it| it.trigger == Trigger::Parent && it.begins_run());
             children.filter(|it| it.outcome.is_open()).for_each(|it| case.on_child(it));
@@ -138,11 +139,11 @@ impl Runs {
         // A rename gives a job no rights. Further edits may do so on purpose.
         let mut edits = before.edits_of(command).map(|it| it.0.renames());
         if let (Some(Some((from, to))), None) = (edits.next(), edits.next()) {
-            let is_confined = |it: &State, job| it.job(job).map(|job| it.is_confined(&job.spec));
+            let confined = |it: &State, job| it.job(job).map(|job| is_confined(it, &job.spec));
             let gains = before.job(to).is_none()
-                && is_confined(before, from).zip(is_confined(after.state, to))
-                    == Some((true, false));
-            let is_old = before.level() < Level(10) && before.teams().of_job(from).is_some();
+                && confined(before, from).zip(confined(after.state, to)) == Some((true, false));
+            let is_old =
+                before.level() < Level(10) && owner(before.teams(), from.as_str()).is_some();
             self.count.check(judge, !gains || Exemption::OlderLevel.allows(is_old), || {
                 format!("{from} gets the rights of its node as {to}")
             });
@@ -252,7 +253,7 @@ impl Case<'_> {
         if record.course.step.is_some() {
             let mut pauses = self.before.pauses().open();
             let is_paused =
-                pauses.any(|it| matches!(&it.scope, Scope::Label(it) if job.spec.has_label(it)));
+                pauses.any(|it| matches!(&it.scope, Scope::Label(it) if has_label(&job.spec, it)));
             return self.never(
                 is_paused && !Exemption::OlderLevel.allows(self.before.level() < Level(10)),
                 record,
@@ -277,22 +278,23 @@ impl Case<'_> {
     fn on_slots(&mut self, record: &Execution) {
         let (state, teams) = (self.after.state, self.after.state.teams());
         let node = record.node.as_ref().and_then(|it| state.known_node(&it.name));
-        let Some((node, served)) = node.zip(teams.owner_of(record.job.as_str())) else { return };
+        let Some((node, served)) = node.zip(owner(teams, record.job.as_str())) else { return };
         let could_start = |it: &&Arc<Execution>| {
-            let Some((job, (name, team))) = state.job_of(it).zip(teams.of_job(&it.job)) else {
+            let Some((job, (name, team))) = state.job_of(it).zip(team_of(teams, it.job.as_str()))
+            else {
                 return false;
             };
             let has_rule = team.quotas != Default::default()
                 || job.spec.concurrency != Concurrency::Allow
-                || state.pauses().of(&job.spec).is_some()
-                || state.limits().concerns(&job.spec);
+                || is_paused(state, &job.spec)
+                || state.limits().iter().any(|it| is_under(teams, &job.spec, it.0));
             let is_plain = it.begins_run()
                 && !job.spec.is_workflow()
                 && Wants::of(&job.spec).is_some_and(|it| it.most == Some(1));
             name != served && is_plain && !has_rule && suits(state, self.nodes, node, &job.spec)
         };
         let waiting =
-            state.waiting().filter(could_start).filter_map(|it| teams.owner_of(it.job.as_str()));
+            state.waiting().filter(could_start).filter_map(|it| owner(teams, it.job.as_str()));
         let waiting: BTreeSet<&str> = waiting.collect();
         self.runs.overtaken.retain(|(team, _), _| waiting.contains(&**team));
         if node.profile.max_runs.is_none() || node.avoided.is_some() || record.course.awaits_slots {
@@ -453,7 +455,7 @@ impl Case<'_> {
                 active.any(|it| {
                     it.id == id
                         && it.plan.options.has_children
-                        && before.firsts_of(&record.job).contains(&it.plan.job)
+                        && roots_of(before, &record.job).contains(&&it.plan.job)
                 }) && !is_cancelled(id)
             }) && before.level() >= Level::RERUNS
                 && record.reason.starts_with("concurrency");
@@ -552,7 +554,8 @@ impl Case<'_> {
 
 /// Returns the executions that fill the limits for which `record` waits.
 fn holders_for<'a>(state: &'a State, record: &Execution) -> Vec<&'a Arc<Execution>> {
-    let has = |it: &Execution, label| state.job_of(it).is_some_and(|job| job.spec.has_label(label));
+    let has =
+        |it: &Execution, label| state.job_of(it).is_some_and(|job| has_label(&job.spec, label));
     let full =
         || state.limits().iter().filter(|(label, max, used)| used >= max && has(record, label));
     state

@@ -40,6 +40,7 @@ use super::facts::Fact;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::dependencies::runs_itself;
 use crate::check::teams::stops_part_of;
+use crate::check::terms::{children_of, covers, has_room, owner, rank_for, reached, team_of};
 
 /// Refusals are compared without their values.
 const STALE: Reject = Reject::StaleRevision(Revision(0));
@@ -509,7 +510,8 @@ impl<'a> Promise<'a> {
             Reject::RuleNotFound,
             rules.calendars.iter().any(|it| state.calendar(it).is_none()),
         );
-        let team = state.teams().of_job(name).filter(|(_, team)| !has_room(state, team, 1));
+        let team =
+            team_of(state.teams(), name.as_str()).filter(|(_, team)| !has_room(state, team, 1));
         self.refuse(Reject::QuotaOfJobs(0), is_new && team.is_some());
         let kept = self.job.map(counters).unwrap_or_default();
         self.then("the job is saved, and keeps its counters", move |after, answer| {
@@ -527,11 +529,11 @@ impl<'a> Promise<'a> {
         let state = self.state;
         self.on_job(Rank::Editor, name);
         // The jobs of other teams and roles stay, unless the client may delete them too.
-        let team = |job: &JobName| state.teams().owner_of(job.as_str());
+        let team = |job: &JobName| owner(state.teams(), job.as_str());
         let all = tree(state, name);
         let may_edit = |job: &JobName| {
             let both = self.role.as_ref().zip(state.job(job));
-            both.is_none_or(|(role, job)| role.rank_for(&job.spec) >= Some(Rank::Editor))
+            both.is_none_or(|(role, job)| rank_for(role, &job.spec) >= Some(Rank::Editor))
         };
         let is_own = all.iter().all(|job| team(job) == team(name) && may_edit(job));
         for job in all {
@@ -585,7 +587,8 @@ impl<'a> Promise<'a> {
             return;
         }
         // Quotas and the limit of open executions also hold for a forced run.
-        let quotas = self.state.teams().of_job(name).map(|it| it.1.quotas).unwrap_or_default();
+        let quotas =
+            team_of(self.state.teams(), name.as_str()).map(|it| it.1.quotas).unwrap_or_default();
         let most_open = self.state.open_count() + self.state.nodes().count();
         let is_full = quotas.runs.or(quotas.runs_per_minute).is_some()
             || most_open >= limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX);
@@ -758,7 +761,7 @@ impl<'a> Promise<'a> {
         let is_over = |end| end <= self.now && self.state.level() >= Level::TEAM_PAUSES;
         let mut lasting = self.state.pauses().open().filter(|it| !it.until.is_some_and(is_over));
         self.job
-            .is_some_and(|job| lasting.any(|it| it.scope.covers_in(self.state.teams(), &job.spec)))
+            .is_some_and(|job| lasting.any(|it| covers(self.state.teams(), &it.scope, &job.spec)))
     }
 }
 
@@ -766,18 +769,7 @@ fn counters(job: &Job) -> (u64, u64, Option<Wall>, Option<Wall>) {
     (job.success_count, job.error_count, job.last_success, job.last_error)
 }
 
-/// Returns whether the quota of a team allows `more` jobs.
-pub(super) fn has_room(state: &State, team: &Team, more: i64) -> bool {
-    team.quotas
-        .jobs
-        .is_none_or(|most| state.jobs_under(&team.prefixes).count() as i64 + more <= most.into())
-}
-
 /// Returns a job and all jobs after it.
 fn tree<'a>(state: &'a State, root: &'a JobName) -> BTreeSet<&'a JobName> {
-    let (mut all, mut next) = (BTreeSet::from([root]), vec![root]);
-    while let Some(job) = next.pop() {
-        next.extend(state.children_of(job).filter(|child| all.insert(child)));
-    }
-    all
+    reached(root, |job| children_of(state, job))
 }

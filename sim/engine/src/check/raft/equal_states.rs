@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use cronclave_core::id::{JobName, LogIndex};
 use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 use cronclave_core::state::command::Stamped;
 
@@ -20,6 +21,7 @@ use crate::check::model::actual::Actual;
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
 use crate::check::raft::log_entries::hash;
+use crate::check::terms::pauses_of;
 use crate::check::twins::Twins;
 use crate::check::violations::{Count, Judge, Verdict, say};
 
@@ -87,7 +89,8 @@ impl EqualStates {
         if let Some(state) = &after_pass {
             let due = applied.due_until(state.last_stamp() + AHEAD);
             let mut due = due.filter_map(|(_, name)| state.job(name)).map(|job| &job.spec);
-            let paused = due.find(|spec| state.pauses().of_job(spec).is_some());
+            let paused =
+                due.find(|spec| pauses_of(state, spec).any(|it| it.scope != Scope::Cluster));
             self.states.check(judge, paused.is_none(), || {
                 format!(
                     "after entry {index}, {} is due in its pause",

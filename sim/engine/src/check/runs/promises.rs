@@ -9,10 +9,12 @@ use cronclave_core::history::change::Change;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
+use cronclave_core::state::pauses::Pause;
 
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::exemptions::Exemption;
 use crate::check::model::actual::waits_to_begin;
+use crate::check::terms::{is_paused, pauses_of};
 use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]
@@ -38,7 +40,11 @@ impl Promises {
                 before.open_execution(row.id).is_some_and(|old| old.node.is_some())
             };
             for row in applied.state.assigned().filter(|row| !had_node(row)) {
-                self.check_pause(judge, (before, applied), row);
+                let job = before.job(&row.job);
+                let pauses = job.into_iter().flat_map(|job| pauses_of(before, &job.spec));
+                for pause in pauses.filter(|it| applied.state.pauses().get(&it.scope).is_some()) {
+                    self.check_pause(judge, (before, applied), row, pause);
+                }
             }
         }
         for change in applied.changes {
@@ -48,18 +54,14 @@ impl Promises {
         }
     }
 
-    /// An execution has got its node.
+    /// An execution has got its node during a pause of its job.
     fn check_pause(
         &mut self,
         judge: &mut Judge,
         (before, applied): (&State, &AppliedEntry<'_>),
         row: &Execution,
+        pause: &Pause,
     ) {
-        let Some(job) = before.job(&row.job) else { return };
-        let pause = before.pauses().of(&job.spec);
-        let Some(pause) = pause.filter(|it| applied.state.pauses().get(&it.scope).is_some()) else {
-            return;
-        };
         let is_outside = row.due < pause.from || pause.until.is_some_and(|until| until <= row.due);
         let has_waited = row.id.claim < applied.index;
         let is_on_time = row.trigger == Trigger::Schedule && is_outside && !has_waited;
@@ -95,7 +97,7 @@ impl Promises {
         };
         let retries = applied.created().filter(|next| is_next(next)).count();
         let mut jobs = before.job(&row.job).into_iter().chain([&job]);
-        if waits_to_begin(before, row.id) && jobs.any(|it| before.pauses().of(&it.spec).is_some()) {
+        if waits_to_begin(before, row.id) && jobs.any(|it| is_paused(before, &it.spec)) {
             // A later step goes on. `same job` compares a first one with a job without steps.
             self.pauses.check(judge, retries == 0 || row.course.step.is_some(), || {
                 format!("{row:?} has not begun, and its retry passes the pause")

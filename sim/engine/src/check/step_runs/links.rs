@@ -18,6 +18,7 @@ use cronclave_core::time::Wall;
 use super::StepRuns;
 use crate::check::exemptions::Exemption;
 use crate::check::model::actual::Actual;
+use crate::check::terms::{has_label, is_confined, labels, owner, reaches};
 use crate::check::violations::Judge;
 
 /// A leader's decision may not know of a result that is this new.
@@ -54,10 +55,9 @@ fn exceeded_limit(Actual { before, after, .. }: &Actual, record: &Execution) -> 
     let beside = after.open_of(job).filter(|it| has_begun(it) && it.revision == job.revision);
     let beside = beside.filter(|it| it.caller().is_some_and(|it| it.run == caller));
     let runs = BTreeSet::from_iter(beside.map(|it| it.group));
-    let mut labels =
-        job.spec.labels().filter(|it| !after.teams().is_foreign(it, record.job.as_str()));
+    let mut own = labels(&job.spec).filter(|it| reaches(after.teams(), it, &record.job));
     let label =
-        labels.find(|it| after.limits().max_of(it).is_some_and(|max| runs.len() > max as usize))?;
+        own.find(|it| after.limits().max_of(it).is_some_and(|max| runs.len() > max as usize))?;
     Some(format!("makes {runs:?} exceed the limit of {label}"))
 }
 
@@ -146,7 +146,7 @@ impl StepRuns {
             let is_own = |label| record.reason.contains(&format!("label {label} is reached"));
             let is_behind = record.outcome == Outcome::Missed
                 && run.revision == own.revision
-                && own.spec.labels().any(is_own);
+                && labels(&own.spec).any(is_own);
             let mut drains = before.known_nodes().filter_map(|it| Some(it.drain.as_ref()?.since));
             let is_stranded = record.outcome == Outcome::Missed
                 && record.reason.contains("drained")
@@ -174,11 +174,11 @@ impl StepRuns {
         let link = after.step_of(step)?.link()?;
         let params = &record.course.request.as_ref()?.params;
         let has_mode = link.params()?.is_empty() || params.get("mode") == run.params.get("mode");
-        let team = |job: &Job| after.teams().owner_of(job.spec.name.as_str());
+        let team = |job: &Job| owner(after.teams(), job.spec.name.as_str());
         let is_held = |it: &String| {
             run.revision != own.revision
                 || place.round > 1
-                || own.spec.has_label(it)
+                || has_label(&own.spec, it)
                 || step.lent_labels().contains(it)
         };
         let earlier =
@@ -194,7 +194,7 @@ impl StepRuns {
             (record.time() != step.time() || !has_mode, "lacks the time or a value of its step"),
             (team(own) != team(job), "is called by another team"),
             (
-                after.is_confined(&own.spec) && !after.is_confined(&job.spec),
+                is_confined(after, &own.spec) && !is_confined(after, &job.spec),
                 "has more rights than its caller",
             ),
             (job.spec.disabled, "is called although its job is disabled"),
@@ -254,7 +254,7 @@ impl StepRuns {
             if link.date == "${run:time}" { time..=time } else { time - DAY * 2..=time + DAY * 2 };
         let mut all = self.of_job(state, job).filter(|it| it.times().any(|it| near.contains(&it)));
         let has_success = all.any(|it| has_succeeded(it));
-        let team = |name: &str| state.teams().owner_of(name);
+        let team = |name: &str| owner(state.teams(), name);
         let is_foreign = team(record.job.as_str()).is_some_and(|own| {
             team(link.job.as_str()) != Some(own)
                 && job.spec.rules().shared_with.iter().all(|it| it != own)
@@ -275,7 +275,7 @@ impl StepRuns {
         let Some(step) = before.open_execution(call.id).and_then(|it| before.step_of(it)) else {
             return false;
         };
-        let team = |it: &Execution| after.teams().owner_of(it.job.as_str());
+        let team = |it: &Execution| owner(after.teams(), it.job.as_str());
         let ends = Vec::from_iter(self.of_run(run));
         let has_all =
             matches!(ends[..], [only] if only.course.results.is_some() && only.node.is_some());

@@ -11,6 +11,7 @@ use cronclave_core::state::level::Level;
 
 use super::StepRuns;
 use crate::check::model::actual::Actual;
+use crate::check::terms::{labels, reaches};
 use crate::check::violations::Judge;
 
 impl StepRuns {
@@ -53,11 +54,11 @@ fn withheld_label(state: &State, step: &Execution) -> Option<String> {
     // The leader has had time to look at the wait.
     let is_known = old.link()?.is_blocked && step.due + Duration::from_secs(3) < state.last_stamp();
     let is_held_up = state.open_of(other).any(|it| it.outcome == Outcome::Waiting);
-    other.spec.labels().find(|label| {
+    labels(&other.spec).find(|label| {
         is_idle
             && is_known
             && is_held_up
-            && !state.teams().is_foreign(label, link.job.as_str())
+            && reaches(state.teams(), label, &link.job)
             && state.limits().max_of(label) == Some(1)
             && state.has_own_place(step.run(), label)
     })

@@ -17,6 +17,7 @@ use cronclave_core::time::Wall;
 
 use super::StepRuns;
 use crate::check::model::actual::Actual;
+use crate::check::terms::roots_of;
 use crate::check::violations::Judge;
 
 /// A job, and one of its steps with the position of an item.
@@ -111,7 +112,7 @@ impl StepRuns {
         let rules = state.job(&root.job)?.spec.rules();
         // A handler runs for each failure, and independent parents each have their own times.
         if rules.run_on == RunOn::Failure
-            || state.firsts_of(&root.job).len() > 1
+            || roots_of(state, &root.job).len() > 1
             || root.course.with.is_some()
         {
             return None;

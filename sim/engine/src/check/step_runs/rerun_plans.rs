@@ -16,6 +16,7 @@ use cronclave_core::time::Wall;
 use cronclave_scheduler::dispatch::reruns::result::{Line, RerunPlan};
 
 use super::StepRuns;
+use crate::check::terms::{children_of, is_paused, was_expelled};
 use crate::check::violations::Judge;
 
 impl StepRuns {
@@ -88,7 +89,7 @@ impl StepRuns {
             || spec.ephemeral
             || spec.rules().depends_on_past
             || spec.is_workflow())
-            && state.pauses().of(spec).is_none()
+            && !is_paused(state, spec)
             && state.backfill_of(&spec.name).is_none()
             && state.teams().is_empty()
             && failed.iter().flat_map(|it| &it.node).all(|it| {
@@ -97,7 +98,7 @@ impl StepRuns {
                         && it.gone_since.is_none()
                         && !it.profile.has_left
                         && it.profile.max_runs.is_none()
-                        && !state.is_expelled(&it.profile.name)
+                        && !was_expelled(state, &it.profile.name)
                 })
             });
         if !runs {
@@ -112,8 +113,7 @@ impl StepRuns {
                 && state.open_of(child).all(|it| it.time() != time)
                 && lines(plan, child, time).next().is_none()
         };
-        state
-            .children_of(&spec.name)
+        children_of(state, &spec.name)
             .filter_map(|it| state.job(it))
             .any(is_forgotten)
             .then_some("lacks a blocked child of")

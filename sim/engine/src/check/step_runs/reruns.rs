@@ -22,6 +22,7 @@ use super::StepRuns;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::exemptions::Exemption;
 use crate::check::model::actual::Actual;
+use crate::check::terms::children_of;
 use crate::check::violations::Judge;
 
 #[derive(Debug, Default)]
@@ -170,7 +171,7 @@ impl Reruns {
             return Some(format!("has other parameters than {}", regular.id));
         }
         let parents = spec.rules().parents.iter().filter_map(|it| state.job(it));
-        let children = state.children_of(&run.job).filter_map(|it| state.job(it));
+        let children = children_of(state, &run.job).filter_map(|it| state.job(it));
         let children = children.flat_map(|it| {
             state
                 .open_of(it)

@@ -31,6 +31,7 @@ use cronclave_core::time::{Mono, Now, Wall};
 use self::trial::{Bench, Form, Trial};
 
 use super::violations::{Count, Judge, Verdict, say};
+use crate::check::terms::{has_label, labels};
 use crate::random::RandomStream;
 
 /// A limit that no run reaches.
@@ -132,14 +133,14 @@ impl Twins {
     /// Gives a label of a waiting run a spare limit, and compares which runs start.
     fn add_limit(&mut self, judge: &mut Judge, state: &State, seed: u64) {
         let jobs: Vec<_> = state.waiting().filter_map(|run| state.job_of(run)).collect();
-        let labels = jobs.iter().flat_map(|job| job.spec.labels());
-        let free = labels.filter(|label| state.limits().max_of(label).is_none());
+        let all = jobs.iter().flat_map(|job| labels(&job.spec));
+        let free = all.filter(|label| state.limits().max_of(label).is_none());
         let Some(label) = free.min_by_key(|label| RandomStream::new(seed, label).hash()) else {
             return;
         };
         // Below level 10, a retry whose run counts toward one limit passes all others.
         let retries = state.waiting().filter(|it| it.is_retry() && state.level() < Level(10));
-        if retries.filter_map(|it| state.job_of(it)).any(|job| job.spec.has_label(&label)) {
+        if retries.filter_map(|it| state.job_of(it)).any(|job| has_label(&job.spec, &label)) {
             return;
         }
         let (mut twin, now) = (state.clone(), state.last_stamp());
