@@ -96,11 +96,6 @@ impl Model {
                 late.filter_map(|id| after.live_execution(id)).filter(|it| !it.awaits_node())
             {
                 self.executions.start_late(record, context.stamp);
-                if before.open_execution(record.id).is_none() {
-                    let run = self.executions.all().filter(|it| it.group == record.group);
-                    let lost = run.filter(|it| it.outcome == Outcome::Lost);
-                    self.workflows.late.extend(lost.map(|it| it.id));
-                }
             }
         }
     }

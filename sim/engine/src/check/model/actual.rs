@@ -6,6 +6,7 @@
 //! | choice | checker |
 //! |---|---|
 //! | the executions of steps, and the result and lateness of their run | `steps`, `same job` |
+//! | which children are decided, and whether their parents let them run | `workflows` |
 //! | whether a workflow waits to avoid a deadlock | `runs` |
 //! | the runs of a job with a backfill or a rerun: see [`declined`](super::declined) | `steps` |
 //! | whether slots or a drain hold a run back; when failures pause a job | `fleet` |

@@ -165,9 +165,7 @@ impl Model {
         if level >= Level::CLOCK && self.level < Level::CLOCK {
             self.take_all_for_served();
         }
-        if level >= Level::JOINS && self.level < Level::JOINS {
-            self.begin_joins();
-        }
+
         self.level = self.level.max(level);
         self.rules.counts_new_labels = self.level >= Level(10);
         true
@@ -338,7 +336,7 @@ impl Model {
         context.steps.push(Step::Defined { job: name.clone(), revision: None });
         self.relate(name, &job.spec.rules().parents, &[]);
         self.rules.forget(name);
-        self.workflows.forget(name);
+
         for row in self.executions.drop_waiting(&job, context.index) {
             self.executions.leave_group(row.group, row.outcome);
             if !self.executions.has_open(row.group) {

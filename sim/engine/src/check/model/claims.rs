@@ -15,10 +15,10 @@ use super::state::Model;
 use super::steps::{Decision, EntryContext, Step, Track};
 
 impl Model {
-    /// Applies a claim. A run with its own executor settings or time is handled like any other, and
+    /// Applies a claim. A run with its own executor settings is handled like any other, and
     /// then gets them.
     pub(super) fn decide_all(&mut self, context: &mut EntryContext<'_>, claim: &Claim) -> bool {
-        let (targets, is_forced, settings, time) = if let Plan::Asked(asked) = &claim.plan {
+        let (targets, is_forced, settings) = if let Plan::Asked(asked) = &claim.plan {
             // The checker `steps` judges requests whose id is known.
             if let Some(Applied::Claimed(claims)) = &self.actual.answer
                 && let [answer] = claims[..]
@@ -27,9 +27,9 @@ impl Model {
             {
                 return answer.is_ok();
             }
-            (&asked.targets, &asked.is_forced, asked.settings.as_ref(), asked.request.time)
+            (&asked.targets, &asked.is_forced, asked.settings.as_ref())
         } else if let Plan::With { targets, is_forced, settings } = &claim.plan {
-            (targets, is_forced, Some(settings), None)
+            (targets, is_forced, Some(settings))
         } else {
             return self.decide(context, claim);
         };
@@ -39,7 +39,6 @@ impl Model {
         for step in &context.steps[before..] {
             if let Step::Opened(id) = step {
                 self.executions.give(*id, settings);
-                self.workflows.asked.extend(time.map(|time| (*id, time)));
             }
         }
         // A skipped run keeps them too.
@@ -185,9 +184,7 @@ impl Model {
             ids.iter().for_each(|id| self.executions.force(*id));
         }
         context.steps.extend(ids.into_iter().map(Step::Opened));
-        if trigger == Trigger::Manual {
-            self.on_manual_run(&claim.job, first, context.stamp);
-        }
+
         first
     }
 

@@ -1,11 +1,10 @@
 //! The executions that the reference model copies instead of predicting them: [`Declined`].
 //!
 //! These are the executions of steps, and those of a declined job. A job is declined while it has a
-//! backfill or a rerun. If it has parents or children then, or when it is renamed, all these jobs
-//! are declined until they are deleted. Their definitions and scheduled times are still predicted,
-//! and a copy is compared with processes, histories and answers like any other execution.
+//! backfill or a rerun. Its definition and its scheduled times are still predicted, and a copy is
+//! compared with processes, histories and answers like any other execution.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cronclave_core::id::{ExecutionId, JobName, LogIndex};
@@ -23,8 +22,7 @@ use super::steps::{EntryContext, RuleEffect, Step};
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Declined {
-    /// The jobs, each with whether it has had parents or children since.
-    jobs: BTreeMap<JobName, bool>,
+    jobs: BTreeSet<JobName>,
     /// All that were ever declined, with the entries that created them.
     pub(crate) ever: BTreeSet<(JobName, LogIndex)>,
     /// Whether the last entry has changed a copy.
@@ -33,18 +31,12 @@ pub(crate) struct Declined {
 
 impl Declined {
     pub(crate) fn has(&self, job: &JobName) -> bool {
-        self.jobs.contains_key(job)
+        self.jobs.contains(job)
     }
 
-    fn covers(&self, record: &Execution) -> bool {
+    pub(super) fn covers(&self, record: &Execution) -> bool {
         record.course.step.is_some() || self.has(&record.job)
     }
-}
-
-/// Returns the parents and the children of a job.
-fn relatives(state: &State, job: &JobName) -> Vec<JobName> {
-    let parents = state.job(job).into_iter().flat_map(|job| &job.spec.rules().parents);
-    parents.chain(crate::check::terms::children_of(state, job)).cloned().collect()
 }
 
 /// Returns whether a new manual run is for an older time than a run that it would replace.
@@ -65,9 +57,7 @@ impl Model {
     pub(super) fn decline(&mut self, command: &Command) -> Vec<ExecutionId> {
         let actual = Arc::clone(&self.actual);
         let (before, after) = (&actual.before, &actual.after);
-        self.declined.jobs.retain(|job, has_relatives| {
-            (*has_relatives && self.jobs.contains_key(job)) || self.executions.open_named(job) > 0
-        });
+        self.declined.jobs.retain(|job| self.executions.open_named(job) > 0);
         let is_beyond = |it: &&Arc<Execution>| {
             let is_rerun = it.course.workflow.as_ref().is_some_and(|run| run.round > 1)
                 || ((it.is_rerun() || is_for_older_time(before, it))
@@ -75,7 +65,7 @@ impl Model {
             it.course.step.is_none()
                 && (is_rerun || it.backfill().is_some() || self.is_copied(it.id))
         };
-        let mut open: Vec<JobName> = self.declined.jobs.keys().cloned().collect();
+        let mut open: Vec<JobName> = self.declined.jobs.iter().cloned().collect();
         open.extend(actual.records.values().filter(is_beyond).map(|it| it.job.clone()));
         // A lost execution of a rerun can turn up after its run has ended.
         let found = before.found().chain(after.found());
@@ -91,23 +81,13 @@ impl Model {
         }
         let renames = before.edits_of(command).filter_map(|(edit, _)| edit.renames());
         for (from, to) in renames.filter(|_| actual.refusal().is_none()) {
-            if open.contains(from)
-                || self.workflows.knows(from)
-                || !relatives(before, from).is_empty()
-            {
-                self.declined.jobs.insert(to.clone(), true);
-                open.extend([from.clone(), to.clone()]);
+            if open.contains(from) {
+                open.push(to.clone());
             }
         }
-        let mut seen = BTreeSet::new();
-        while let Some(job) = open.pop() {
-            if seen.insert(job.clone()) {
-                let others = [relatives(before, &job), relatives(after, &job)].concat();
-                let is_related = !others.is_empty() || self.workflows.knows(&job);
-                self.declined.ever.extend(self.jobs.get(&job).map(|it| (job.clone(), it.created)));
-                *self.declined.jobs.entry(job).or_default() |= is_related;
-                open.extend(others);
-            }
+        for job in open {
+            self.declined.ever.extend(self.jobs.get(&job).map(|it| (job.clone(), it.created)));
+            self.declined.jobs.insert(job);
         }
         let copies = actual.records.values().filter(|it| self.declined.covers(it));
         let copies: Vec<ExecutionId> = copies.map(|it| it.id).collect();

@@ -1,21 +1,12 @@
-//! Workflows in the reference model: jobs that run after other jobs.
-//!
-//! The rule for children here is that of clusters below level 9; `child_runs` has the later one.
+//! The parents and children of jobs in the reference model.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::execution::{Outcome, Trigger};
+use cronclave_core::id::JobName;
 use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::options::RunOn;
 use cronclave_core::jobs::teams::Teams;
 
-use super::executions::{NotRun, alone};
-use super::run_counts::Group;
-use super::run_lifecycle::StartDecision;
 use super::state::Model;
-use super::steps::{EntryContext, Step};
 use crate::check::terms::owner;
 
 impl Model {
@@ -60,115 +51,6 @@ impl Model {
         for parent in after {
             self.children.entry(parent.clone()).or_default().insert(name.clone());
         }
-        self.met.remove(name);
-        self.workflows.rewired.insert(name.clone());
-    }
-
-    /// A run of `parent` has ended. Each child runs, or gets an execution with the reason why not.
-    pub(super) fn follow(
-        &mut self,
-        context: &mut EntryContext<'_>,
-        parent: &JobName,
-        run: (ExecutionId, Group),
-    ) {
-        let (run, is_well) = (run.0, run.1.failed == 0);
-        for child in self.children_of(parent) {
-            let Some(job) = self.jobs.get(&child) else { continue };
-            let is_wanted = match job.spec.rules().run_on {
-                RunOn::Success => is_well,
-                RunOn::Failure => !is_well,
-                RunOn::Completion => true,
-            };
-            let met = self.met.entry(child.clone()).or_default();
-            met.retain(|(name, _)| name != parent);
-            if is_wanted {
-                met.push((parent.clone(), run));
-                self.start_complete(context, &child, run);
-            } else {
-                self.pass_child(context, &child, run, "its parent");
-            }
-        }
-    }
-
-    /// A run that counted as failed has succeeded after all. Children with `run_on: success` run
-    /// now.
-    pub(super) fn follow_late(
-        &mut self,
-        context: &mut EntryContext<'_>,
-        parent: &JobName,
-        run: ExecutionId,
-    ) {
-        for child in self.children_of(parent) {
-            let Some(job) = self.jobs.get(&child) else { continue };
-            if job.spec.rules().run_on == RunOn::Success {
-                let met = self.met.entry(child.clone()).or_default();
-                met.retain(|(name, _)| name != parent);
-                met.push((parent.clone(), run));
-                self.start_complete(context, &child, run);
-            }
-        }
-    }
-
-    /// Starts a child if all its parents have ended as `run_on` requires.
-    pub(super) fn start_complete(
-        &mut self,
-        context: &mut EntryContext<'_>,
-        child: &JobName,
-        run: ExecutionId,
-    ) {
-        let Some(job) = self.jobs.get(child) else { return };
-        if self.met.get(child).map_or(0, Vec::len) == job.spec.rules().parents.len() {
-            self.met.remove(child);
-            self.start_child(context, child, run);
-        }
-    }
-
-    /// Starts a child unless its own rules skip it. Returns its execution.
-    pub(super) fn start_child(
-        &mut self,
-        context: &mut EntryContext<'_>,
-        child: &JobName,
-        run: ExecutionId,
-    ) -> ExecutionId {
-        let spec = Arc::clone(&self.jobs[child].spec);
-        let reason = if spec.disabled {
-            "is disabled"
-        } else if spec.starts_at.is_some_and(|at| at > context.stamp) {
-            "starts at"
-        } else if spec.expires_at.is_some_and(|at| at < context.stamp) {
-            "has expired"
-        } else {
-            match self.judge(context, child) {
-                StartDecision::Skipped(reason) => reason,
-                StartDecision::Starts | StartDecision::Waits => self.queued(context, child).1,
-            }
-        };
-        if !reason.is_empty() {
-            return self.pass_child(context, child, run, reason);
-        }
-        let id = context.draw();
-        if let Some(job) = self.jobs.get(child) {
-            self.executions.wait(id, job, (Trigger::Parent, context.stamp), context.stamp);
-            self.executions.set_cause(id, run);
-            context.steps.push(Step::Opened(id));
-        }
-        id
-    }
-
-    /// Skips a child. Returns its record.
-    pub(super) fn pass_child(
-        &mut self,
-        context: &mut EntryContext<'_>,
-        child: &JobName,
-        run: ExecutionId,
-        reason: &str,
-    ) -> ExecutionId {
-        let job = &self.jobs[child];
-        let (id, span) = (context.draw(), alone(context.stamp));
-        let passed = NotRun { trigger: Trigger::Parent, span, outcome: Outcome::Skipped, reason };
-        self.executions.not_run(id, job, passed, context.stamp);
-        self.executions.set_cause(id, run);
-        id
     }
 }
 

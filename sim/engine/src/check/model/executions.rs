@@ -255,8 +255,6 @@ pub(crate) struct ExpectedExecutions {
     /// Open executions without a node.
     waiting: BTreeSet<ExecutionId>,
     groups: BTreeMap<ExecutionId, Group>,
-    /// The runs of first jobs that have ended in this entry without a start.
-    pub(super) unbegun: Vec<ExecutionId>,
 }
 
 impl ExpectedExecutions {
@@ -333,9 +331,7 @@ impl ExpectedExecutions {
         row.has_row = true;
         row.finished_at = Some(stamp);
         reason.clone_into(&mut row.reason);
-        if trigger == Trigger::Schedule {
-            self.unbegun.push(id);
-        }
+
         self.insert(row);
     }
 
@@ -344,7 +340,7 @@ impl ExpectedExecutions {
         let all = self.open_rows().map(|it| (it.id, it.clone())).collect();
         let (open, waiting, groups) =
             (self.open.clone(), self.waiting.clone(), self.groups.clone());
-        Self { all, by_job: open.clone(), open, waiting, groups, unbegun: Vec::new() }
+        Self { all, by_job: open.clone(), open, waiting, groups }
     }
 
     /// Moves all executions of a job to its new name.

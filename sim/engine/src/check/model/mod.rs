@@ -5,6 +5,9 @@
 //! every entry. The effects of each command are returned as [`Step`](steps::Step)s, for the
 //! checkers of runs and clients.
 //!
+//! The model is frozen. A new rule gets a property in the user's words, and the model takes the
+//! product's choice: see [`actual`].
+//!
 //! | module | contents |
 //! |---|---|
 //! | `state` | the state of the model |
@@ -14,8 +17,8 @@
 //! | `actual`, `declined` | the choices and the executions that it takes from the product |
 //! | `absences` | lost executions that still run or start late; nodes that a run waits for |
 //! | `transactions` | many edits, all or none; renames; permissions |
-//! | `claims`, `run_lifecycle`, `dependencies` | starts and ends of runs, and workflows |
-//! | `child_runs`, `joins` | which runs of its parents a child job follows |
+//! | `claims`, `run_lifecycle` | starts and ends of runs |
+//! | `dependencies`, `child_runs` | parents and children of jobs; the runs of children |
 //! | `job_times`, `rule_commands` | changes of scheduled times and of cluster-wide rules |
 //! | `access`, `history` | tokens, roles and expelled agents; the records that the history keeps |
 //! | `schedule` | when a job is due |
@@ -24,7 +27,7 @@ pub(crate) mod absences;
 pub(crate) mod access;
 pub(crate) mod actual;
 mod apply;
-mod child_runs;
+pub(crate) mod child_runs;
 mod claims;
 pub(crate) mod cluster_rules;
 mod declined;
@@ -33,7 +36,7 @@ pub(crate) mod executions;
 pub(crate) mod history;
 pub(crate) mod job;
 mod job_times;
-mod joins;
+
 mod rule_commands;
 pub(crate) mod run_counts;
 pub(crate) mod run_lifecycle;

@@ -329,7 +329,6 @@ impl Model {
         self.leave_group(row.group, outcome);
         context.steps.push(Step::Closed { id: row.id, has_row: true, is_corrected: false });
         self.count_end(&row.job, outcome);
-        self.on_unbegun(row);
     }
 }
 
@@ -460,17 +459,12 @@ impl Model {
         let is_paused =
             has_failed && !self.is_paused_later(row) && self.pause_if_failing(context, &row.job);
         self.ended_runs.insert(row.id, (group, is_paused));
-        if self.level >= Level::VERDICTS && group.failed > 0 {
-            self.workflows.failures.insert(row.group, group.failed);
-        }
+
         if let Some(job) = self.jobs.get_mut(&row.job) {
             job.last_group = Some((row.group, group));
         }
         self.settle(context, &row.job);
-        match self.level >= Level::JOINS {
-            true => self.on_run_end(row, group.failed == 0),
-            false => self.follow(context, &row.job, (row.group, group)),
-        }
+        self.follow_at_once(context, row.group);
     }
 
     /// Counts a result in the totals, which exist from one level on.
@@ -531,16 +525,13 @@ impl Model {
         if succeeds || (is_last && self.level < Level::QUIET_CORRECTIONS) {
             self.settle(context, &row.job);
         }
-        let failures = self.workflows.failures.get_mut(&row.group).filter(|_| is_news);
-        let is_whole = failures.is_some_and(|left| {
-            *left = left.saturating_sub(1);
-            *left == 0
-        });
-        if succeeds || (is_whole && !is_last && self.workflows.late.contains(&row.id)) {
-            match self.level >= Level::JOINS {
-                true => self.on_late_success(row),
-                false => self.follow_late(context, &row.job, row.group),
-            }
+        self.follow_at_once(context, row.group);
+    }
+
+    /// Below level 9, children are decided with the end of a run, and not after the command.
+    fn follow_at_once(&mut self, context: &mut EntryContext<'_>, run: ExecutionId) {
+        if self.level < Level::JOINS {
+            self.follow(context, Some(run));
         }
     }
 

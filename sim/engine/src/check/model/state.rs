@@ -10,7 +10,7 @@ use cronclave_core::time::{Mono, Wall};
 
 use super::access::ExpectedAccess;
 use super::actual::Actual;
-use super::child_runs::Workflows;
+
 use super::cluster_rules::ClusterRules;
 use super::declined::Declined;
 use super::executions::ExpectedExecutions;
@@ -34,10 +34,6 @@ pub(crate) struct Model {
     pub(crate) rules: ClusterRules,
     /// The children of each job.
     pub(crate) children: BTreeMap<JobName, BTreeSet<JobName>>,
-    /// The parents of each job that have ended as `run_on` requires since the job's last run,
-    /// with their runs. Only below [`Level::JOINS`].
-    pub(crate) met: BTreeMap<JobName, Vec<(JobName, ExecutionId)>>,
-    pub(crate) workflows: Workflows,
     /// Number of executions that have ended, from the level on at which clusters count them.
     pub(crate) ends: Ends,
     pub(crate) days: Days,

@@ -232,7 +232,7 @@ impl Model {
         // A deleted job of the new name may have been created by the same entry.
         self.executions.forget_ended(to, context.index);
         self.executions.rename(&job, to);
-        self.workflows.forget(from);
+
         let is_its = |scope: &Scope| matches!(scope, Scope::Job(job) if job == from);
         for pause in self.rules.pauses.iter_mut().filter(|pause| is_its(&pause.scope)) {
             pause.scope = Scope::Job(to.clone());

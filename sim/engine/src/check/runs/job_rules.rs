@@ -91,16 +91,15 @@ impl JobRules {
             let Step::Defined { job, .. } = step else { return None };
             Some(job)
         });
-        self.workflows.on_entry(judge, applied, defined);
+        self.workflows.on_entry(judge, (&model.actual, applied), defined);
         for row in model.executions.made_by(applied.index).filter(|row| row.copy.is_none()) {
-            let (theirs, time) = (applied.find(row.id), model.workflows.time_of(row));
-            let holds = theirs.is_some_and(|theirs| row.is_like(theirs) && theirs.time() == time);
+            let theirs = applied.find(row.id);
+            let has_time = |it: &Execution| it.trigger != Trigger::Schedule || it.time() == row.due;
+            let holds = theirs.is_some_and(|theirs| row.is_like(theirs) && has_time(theirs));
             if let Some(rule) = rule_of(model, row).or((!holds).then_some(Rule::Queue)) {
                 self.check(judge, rule, holds, || {
                     let index = applied.index;
-                    format!(
-                        "entry {index} created {theirs:?}, but the rules say {row:?} for {time}"
-                    )
+                    format!("entry {index} created {theirs:?}, but the rules say {row:?}")
                 });
             }
         }

@@ -1,21 +1,22 @@
 //! The checker `workflows`: what users expect of the jobs after a first job.
 //!
-//! It reads only the records of the product and the parents of the jobs, not the reference model.
+//! It reads only the records of the product and the parents of the jobs, not the state of the model.
 //! A run of a workflow is known by its time, as it is to the processes.
 //!
 //! - A job reads one run: when it starts for a time, each of its parents has ended for that time,
 //!   and has succeeded if the job runs on success.
 //! - Every job after a run has a record of it, as soon as none of them is active for its time.
-//! - A run that starts on a node only after it was given up there, and succeeds on all nodes
-//!   without a retry, is followed by each job that waits for its success alone.
+//! - A job that waits for the success of its parents is not skipped for them if all have succeeded.
 //!
 //! This holds for jobs with one first job, and for runs that began after the last change of the
-//! parents between the two.
+//! parents between the two. [`ends`] has the rules for each single end of a parent.
+
+mod ends;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::history::change::Change;
-use cronclave_core::id::{ExecutionId, JobName, LogIndex};
+use cronclave_core::id::{JobName, LogIndex};
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::options::RunOn;
 use cronclave_core::state::State;
@@ -23,6 +24,9 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::actual::Actual;
+use crate::check::model::child_runs::blamed_job;
+use crate::check::terms::{parents_of, reached};
 use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]
@@ -38,11 +42,10 @@ pub(crate) struct WorkflowRuns {
     begun: BTreeMap<(JobName, Wall), LogIndex>,
     /// Those of these runs that have ended, and whose records are not checked yet.
     unchecked: BTreeSet<(JobName, Wall)>,
-    /// The lost executions of each run, with the times at which the leader gave them up.
-    lost: BTreeMap<ExecutionId, BTreeMap<ExecutionId, Wall>>,
-    /// The runs with a late start, and those with a failure or a retry.
-    started_late: BTreeSet<ExecutionId>,
-    troubled: BTreeSet<ExecutionId>,
+    /// The times for which each job has a record other than a success.
+    troubled: BTreeSet<(JobName, Wall)>,
+    children: BTreeMap<JobName, BTreeSet<JobName>>,
+    ends: ends::Ends,
 }
 
 impl WorkflowRuns {
@@ -54,9 +57,9 @@ impl WorkflowRuns {
             ended: BTreeMap::new(),
             begun: BTreeMap::new(),
             unchecked: BTreeSet::new(),
-            lost: BTreeMap::new(),
-            started_late: BTreeSet::new(),
             troubled: BTreeSet::new(),
+            children: BTreeMap::new(),
+            ends: ends::Ends::default(),
         }
     }
 
@@ -64,7 +67,7 @@ impl WorkflowRuns {
     pub(crate) fn on_entry<'a>(
         &mut self,
         judge: &mut Judge,
-        applied: &AppliedEntry<'_>,
+        (actual, applied): (&Actual, &AppliedEntry<'_>),
         defined: impl Iterator<Item = &'a JobName>,
     ) {
         let state = applied.state;
@@ -74,9 +77,10 @@ impl WorkflowRuns {
             // One change can delete a job and give its name to another.
             let is_replaced = !named.insert(job) && !parents.is_empty();
             if is_replaced || self.parents.get(job).map_or(&[][..], |it| &it.0) != parents {
-                self.parents.insert(job.clone(), (parents.to_vec(), applied.index));
+                self.set_parents(job, parents, applied.index);
             }
         }
+        self.check_ends(judge, actual, applied.index);
         if state.level() < Level::JOINS {
             self.upgraded = applied.index;
             return;
@@ -86,7 +90,6 @@ impl WorkflowRuns {
                 && row.course.step.is_none()
             {
                 self.on_record(state, row);
-                self.check_late_start(judge, applied, row);
             }
         }
         for row in state.waiting().filter(|row| row.id.claim == applied.index) {
@@ -94,17 +97,21 @@ impl WorkflowRuns {
                 self.check_start(judge, state, row);
             }
         }
+        for row in actual.records.values().filter(|it| blamed_job(it).is_some()) {
+            self.check_skip(judge, state, row);
+        }
         if !applied.changes.is_empty() {
             self.check_records(judge, state);
         }
     }
 
     fn on_record(&mut self, state: &State, row: &Execution) {
-        if state.children_of(&row.job).next().is_none() && parents_of(state, &row.job).is_empty() {
+        if self.children_of(&row.job).next().is_none() && parents_of(state, &row.job).is_empty() {
             return;
         }
         let key = (row.job.clone(), row.span.map_or(row.time(), |span| span.last));
         *self.ended.entry(key.clone()).or_default() |= row.outcome == Outcome::Succeeded;
+        self.troubled.extend((row.outcome != Outcome::Succeeded).then(|| key.clone()));
         // A run by hand that is refused is an answer to its client, and no run of the workflow.
         let is_refused = row.trigger == Trigger::Manual && row.node.is_none();
         // A rerun continues the run of its time, which owes nothing to children that came later.
@@ -117,37 +124,17 @@ impl WorkflowRuns {
         }
     }
 
-    fn check_late_start(&mut self, judge: &mut Judge, entry: &AppliedEntry<'_>, row: &Execution) {
-        let state = entry.state;
-        let open = || state.job(&row.job).into_iter().flat_map(|job| state.open_of(job));
-        if row.is_retry() || !matches!(row.outcome, Outcome::Succeeded | Outcome::Lost) {
-            self.troubled.insert(row.group);
+    fn children_of(&self, job: &JobName) -> impl Iterator<Item = &JobName> + use<'_> {
+        self.children.get(job).into_iter().flatten()
+    }
+
+    fn set_parents(&mut self, job: &JobName, parents: &[JobName], index: LogIndex) {
+        let old = self.parents.insert(job.clone(), (parents.to_vec(), index));
+        for parent in old.into_iter().flat_map(|it| it.0) {
+            self.children.entry(parent).or_default().remove(job);
         }
-        if row.outcome == Outcome::Lost && state.level() >= Level::VERDICTS {
-            self.lost.entry(row.group).or_default().extend(row.finished_at.map(|at| (row.id, at)));
-            return;
-        }
-        let Some(lost) = self.lost.get_mut(&row.group) else { return };
-        let Some(lost_at) = lost.remove(&row.id) else { return };
-        self.started_late.extend((row.not_before > lost_at).then_some(row.group));
-        if lost.is_empty()
-            && row.course.request.is_none()
-            && self.started_late.contains(&row.group)
-            && !self.troubled.contains(&row.group)
-            && open().all(|it| it.group != row.group)
-        {
-            for child in state.children_of(&row.job).filter_map(|name| state.job(name)) {
-                let (name, rules) = (&child.spec.name, child.spec.rules());
-                let follows = |it: &Execution| it.job == *name && it.id.claim == entry.index;
-                let is_recorded = |it: &Change| matches!(it, Change::Put(it) if follows(it));
-                let holds = rules.parents.len() > 1
-                    || rules.run_on != RunOn::Success
-                    || state.open_of(child).any(|it| follows(it))
-                    || entry.changes.iter().any(is_recorded);
-                self.count.check(judge, holds, || {
-                    format!("{} succeeds after a late start, and {name} does not follow", row.group)
-                });
-            }
+        for parent in parents {
+            self.children.entry(parent.clone()).or_default().insert(job.clone());
         }
     }
 
@@ -189,14 +176,30 @@ impl WorkflowRuns {
         }
     }
 
+    fn check_skip(&mut self, judge: &mut Judge, state: &State, row: &Execution) {
+        let (job, time) = (&row.job, row.time());
+        let Some(rules) = state.job(job).map(|job| job.spec.rules()) else { return };
+        if rules.run_on == RunOn::Success
+            && row.course.step.is_none()
+            && self.covers(state, job, time)
+        {
+            let mut all = rules.parents.iter().map(|parent| (parent.clone(), time));
+            let has_cause =
+                all.any(|key| self.troubled.contains(&key) || !self.ended.contains_key(&key));
+            self.count.check(judge, has_cause, || {
+                format!("{job} is skipped for {time}, but all its parents have succeeded")
+            });
+        }
+    }
+
     fn check_records(&mut self, judge: &mut Judge, state: &State) {
         for (first, time) in self.unchecked.clone() {
-            let jobs = reached(&first, |job| state.children_of(job));
+            let jobs = reached(&first, |job| self.children_of(job));
             let open = jobs.iter().filter_map(|job| state.job(job)).map(|job| state.open_of(job));
             if open.flatten().any(|row| row.time() == time) {
                 continue;
             }
-            for job in jobs.into_iter().filter(|job| **job != first) {
+            for job in &Vec::from_iter(jobs.into_iter().filter(|job| **job != first).cloned()) {
                 if parents_of(state, &first).is_empty() && self.covers(state, job, time) {
                     self.count.check(judge, self.ended.contains_key(&(job.clone(), time)), || {
                         format!("the run of {first} for {time} is over, and {job} has no record")
@@ -210,22 +213,4 @@ impl WorkflowRuns {
     pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
         self.count.verdict(judge)
     }
-}
-
-fn parents_of<'a>(state: &'a State, job: &JobName) -> &'a [JobName] {
-    state.job(job).map_or(&[], |job| &job.spec.rules().parents)
-}
-
-/// Returns `job` and all jobs that `next` leads to from there.
-fn reached<'a, I: Iterator<Item = &'a JobName>>(
-    job: &'a JobName,
-    next: impl Fn(&'a JobName) -> I,
-) -> BTreeSet<&'a JobName> {
-    let (mut found, mut open) = (BTreeSet::new(), vec![job]);
-    while let Some(job) = open.pop() {
-        if found.insert(job) {
-            open.extend(next(job));
-        }
-    }
-    found
 }
