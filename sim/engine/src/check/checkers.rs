@@ -1,12 +1,13 @@
 //! Runs all checkers on what a simulation shows: [`Checkers`].
 
+mod clocks;
 mod committed;
 mod logs;
 mod recorded;
 pub(crate) mod run_records;
 mod service;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::codec::decode;
 use cronclave_core::codec::record::{Record, Recovered};
@@ -41,7 +42,7 @@ use crate::check::clients::owners::Owners;
 use crate::check::clients::transactions::Transactions;
 use crate::check::clients::views::Views;
 use crate::check::coverage::cluster::ClusterSituations;
-use crate::check::exemptions::Exemption;
+
 use crate::check::fleet::Fleet;
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
@@ -85,8 +86,13 @@ pub struct Checkers {
     commits: CommittedLog,
     model: Model,
     steps: Vec<Step>,
-    /// Whether there is still one common log: see [`Setup::may_lose`].
+    /// The true time at which the last entry was committed.
+    committed_at: Wall,
+    /// Whether there is still one common log: see [`Setup::losses_max`].
     is_one_log: bool,
+    /// The machines that have lost synced data, and the last term that each of their nodes had then.
+    lost_disks: BTreeSet<usize>,
+    lost_terms: BTreeMap<NodeId, u64>,
     election: Election,
     log_matching: LogMatching,
     leader_completeness: LeaderCompleteness,
@@ -140,7 +146,10 @@ impl Checkers {
             commits: CommittedLog::default(),
             model: Model::default(),
             steps: Vec::new(),
+            committed_at: Wall::EPOCH,
             is_one_log: true,
+            lost_disks: BTreeSet::new(),
+            lost_terms: BTreeMap::new(),
             election: Election::new(),
             log_matching: LogMatching::new(),
             leader_completeness: LeaderCompleteness::new(),
@@ -348,11 +357,6 @@ impl Checkers {
                 Some(all.collect::<Vec<_>>().join("; "))
             }
         }
-    }
-
-    /// Returns the cluster's clock at the last committed entry.
-    pub(crate) fn clock(&self) -> Wall {
-        self.model.last_stamp
     }
 
     /// Returns the number of terms with a leader.
@@ -580,15 +584,15 @@ impl Checkers {
     fn on_down(&mut self, host: usize, durable: Option<&Recovered>, loss: Loss) {
         let is_wiped = loss == Loss::Disk;
         self.ledger.on_down(host);
-        self.halts.set_back.extend(is_wiped.then_some(host));
+
         self.situations.on_down(&self.judge, &self.disks, host);
         self.availability.on_down(self.judge.at, host, is_wiped);
         if loss != Loss::Nothing {
             self.availability.on_power_lost(self.judge.at, host);
         }
         let id = self.disks.machine(host).id;
-        if is_wiped && Exemption::MajorityOfDisksLost.allows(self.setup.may_lose) {
-            self.is_one_log = false;
+        if is_wiped {
+            self.on_disk_lost(host);
         }
         let image = durable.map(|recovered| self.read_image(id, recovered));
         if let Some(image) = &image {
@@ -710,7 +714,9 @@ impl Checkers {
 /// What servers report about themselves.
 impl Checkers {
     fn on_event(&mut self, host: usize, event: &Event) {
-        self.halts.on_event(&mut self.judge, &self.setup, host, event);
+        let peer = if let Event::Rejected { peer, .. } = event { *peer } else { None };
+        let excuse = peer.and_then(|peer| self.excuse_for_rejection(host, peer));
+        self.halts.on_event(&mut self.judge, &self.setup, host, event, excuse);
         self.situations.on_event(event);
         self.event_streams.on_event(host, event);
         if let Event::AccessKnown(access) = event {

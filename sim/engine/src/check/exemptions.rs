@@ -101,6 +101,17 @@ exemptions! {
         "These apply only within the team.",
     ChildDetached in "guides/teams":
         "If its owner deletes it or stops sharing it, these children are disabled.",
+    ChildReattached in "guides/teams":
+        "An `undo` enables them again.",
+    ChildOfOtherTeam in "guides/teams":
+        "that team can name it in `parents` or in a `wait` step",
+    FollowsRename in "guides/apply":
+        "Child jobs follow, and so do rules, roles and secrets with its exact name",
+    StepsFollowRename in "guides/workflows":
+        "Steps follow a rename",
+    RerunGoesOn in "guides/rerun":
+        "When one of its runs ends, also by a cancel, the next one starts, whichever team it \
+         belongs to.",
     UndoKeepsSecret in "guides/apply":
         "Earlier values of secrets and tokens, key rotations and expulsions cannot be taken \
          back.",
@@ -111,6 +122,9 @@ exemptions! {
     PausedByFailures in "guides/fleet":
         "Only `cronclave resume --job NAME` ends the pause; saving or applying the job does \
          not.",
+    WrongClocks in "internals/guarantees":
+        "The guarantees assume that a majority of the servers keeps its synced data and has \
+         correct clocks.",
     ClockSetBack in "internals/guarantees":
         "The guarantees assume that a majority of the servers keeps its synced data and has \
          correct clocks.",

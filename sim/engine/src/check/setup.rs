@@ -20,6 +20,8 @@ pub struct Setup {
     /// How much earlier than scheduled a process may start, by the true time. The cluster's clock
     /// may be ahead by as much.
     pub early_max: Duration,
+    /// The same while the clocks of servers are wrong.
+    pub early_max_with_wrong_clocks: Duration,
     /// How far the claims may be behind the cluster's clock at the end of the run.
     pub claim_lag: Duration,
     /// When the plan ends. Notifications that come up later need not have arrived at the end.
@@ -30,14 +32,11 @@ pub struct Setup {
     pub grace: Duration,
     /// The limits of the execution history.
     pub history: Limits,
-    /// Whether synced bytes may become corrupt in this run. Then a log that was cut at a start may
-    /// have lost synced entries.
-    pub may_rot: bool,
     /// Whether older files may take the place of newer ones in this run.
     pub may_set_back: bool,
-    /// Whether a majority of disks may be lost in this run. After the first lost disk, everything
-    /// that relies on one common log is no longer checked.
-    pub may_lose: bool,
+    /// In a run that may lose a majority of its disks: the number of machines that can lose synced
+    /// data. After one more, everything that relies on one common log is no longer checked.
+    pub losses_max: Option<usize>,
     /// Whether a rejected message of a peer is a violation. It is none where messages are forged.
     pub forbids_rejections: bool,
     /// Whether a node takes over the processes and results that its last start has left.
@@ -58,13 +57,13 @@ impl Default for Setup {
                 frames: 1_000_000,
             },
             early_max: Duration::from_millis(50),
+            early_max_with_wrong_clocks: Duration::from_millis(50),
             claim_lag: Duration::from_secs(5),
             end: None,
             lease: Duration::from_millis(250),
             grace: Duration::from_secs(86_400),
             history: Limits::default(),
-            may_rot: false,
-            may_lose: false,
+            losses_max: None,
             may_set_back: false,
             forbids_rejections: false,
             takes_over: false,

@@ -27,6 +27,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::state::pauses::Pause;
 
 use crate::check::clients::transactions::{differences, is_reattached, is_relinked};
+use crate::check::exemptions::Exemption;
 use crate::check::model::actual::Actual;
 use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::run_lifecycle::Blocker;
@@ -196,9 +197,9 @@ impl TeamRules {
         for edit @ Edit { before: old, after: new, .. } in &differences(before, after) {
             let (key, had, has) = (new.key(), parents(old), parents(new));
             // The job of another team follows a rename, the loss or the return of its parent.
-            let is_child = had.iter().any(|it| is_own(it.as_str()) && !has.contains(it))
-                || (is_reattached(edit)
-                    && has.iter().all(|it| had.contains(it) || is_own(it.as_str())));
+            let has_lost = had.iter().any(|it| is_own(it.as_str()) && !has.contains(it));
+            let is_back =
+                is_reattached(edit) && has.iter().all(|it| had.contains(it) || is_own(it.as_str()));
             let may = if let Definition::Pause(Scope::Job(job), _) = &new.definition {
                 is_own(job.as_str())
             } else if let Definition::Pause(Scope::Team(paused), _) = &new.definition {
@@ -206,8 +207,11 @@ impl TeamRules {
             } else {
                 is_own(&key.name) && !matches!(new.definition, Definition::Team(..))
             };
-            let follows = is_child || is_relinked(edit, &actual.changes);
-            self.count.check(judge, may || follows, || format!("{team} has changed {key}"));
+            let may = may
+                || Exemption::ChildDetached.allows(has_lost)
+                || Exemption::ChildReattached.allows(is_back)
+                || Exemption::StepsFollowRename.allows(is_relinked(edit, &actual.changes));
+            self.count.check(judge, may, || format!("{team} has changed {key}"));
             for parent in has.iter().filter(|it| !had.contains(it) && !is_own(it.as_str())) {
                 let mut teams =
                     after.job(parent).into_iter().flat_map(|it| &it.spec.rules().shared_with);
@@ -255,9 +259,12 @@ impl TeamRules {
                         if steps.is_some_and(|it| it.relinked(from, to).is_some()))
                 })
         };
-        let mut records = actual.records.values().filter(|it| !follows_rename(it));
-        let foreign = records.find(|it| {
-            !callers.contains(&&it.job) && !is_called(it) && !is_child(&it.job) && !is_next(it)
+        let mut others = actual.records.values().filter(|it| !is_own(it.job.as_str()));
+        let foreign = others.find(|it| {
+            !(Exemption::ChildOfOtherTeam.allows(is_child(&it.job))
+                || Exemption::CalledInOtherTeam.allows(callers.contains(&&it.job) || is_called(it))
+                || Exemption::StepsFollowRename.allows(follows_rename(it))
+                || Exemption::RerunGoesOn.allows(is_next(it)))
         });
         self.count.check(judge, foreign.is_none(), || format!("{team} has caused {foreign:?}"));
         let forgets = |it: &&Change| matches!(it, Change::Forget(job) if !is_own(job.as_str()));

@@ -306,8 +306,7 @@ impl Sim {
                 let Proof::Certificate { issued, .. } = request.proof else { return };
                 let is_valid = issued == stored.issued
                     && stored.is_confirmed
-                    && stored.expires > Some(self.wall() + LIFETIME / 6)
-                    && !self.node_checks.had_wrong_clock;
+                    && stored.expires > Some(self.wall() + LIFETIME / 6) && self.has_right_clocks(self.now - self.lifetime());
                 self.promise(!(is_member && is_valid), || {
                     format!("n{} is locked out: {refusal}", host + 1)
                 });
@@ -328,7 +327,7 @@ impl Sim {
         };
         let (wall, slack) = (self.wall(), self.lifetime() * 2 / 3);
         let is_plain =
-            !self.node_checks.had_wrong_clock && (self.options.loss, self.options.tail) == (0, 0);
+            self.has_right_clocks(self.now - self.lifetime()) && (self.options.loss, self.options.tail) == (0, 0);
         let agents = self.options.servers..self.options.servers + self.options.agents;
         for host in agents.clone() {
             let is_expired = self.keys.stored[host].expires.is_some_and(|end| end <= wall);

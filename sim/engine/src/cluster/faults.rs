@@ -439,7 +439,7 @@ impl Sim {
     }
 
     fn suspend(&mut self, host: usize) {
-        self.node_checks.had_wrong_clock |= self.options.is_server(host);
+        self.note_wrong_clock(host);
         let (now, machine) = (self.now, &mut self.machines[host]);
         if machine.host.is_some() && machine.suspended.is_none() {
             machine.is_paused = true;
@@ -461,9 +461,7 @@ impl Sim {
         let now = self.now;
         if clock == Clock::Well {
             self.see_clock_set_right(host);
-        } else if self.options.is_server(host) {
-            self.node_checks.had_wrong_clock = true;
-        }
+        } else { self.note_wrong_clock(host); }
         let machine = &mut self.machines[host];
         match clock {
             Clock::Jump(ms) => machine.clock.jump(ms.saturating_mul(1_000)),

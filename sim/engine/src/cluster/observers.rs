@@ -94,15 +94,11 @@ pub(super) fn setup(plan: &Plan) -> Setup {
     let actions = || plan.steps.iter().map(|step| &step.action);
     Setup {
         machines: options.machines(),
-        early_max: early_max(plan),
+        early_max: skew_max(options), early_max_with_wrong_clocks: early_max(plan),
         end: Some(Mono::ZERO + plan.end),
         lease: options.election_max(),
         grace: Duration::from_secs(u64::from(options.grace)),
-        may_rot: actions().any(|action| {
-            matches!(action, Action::Rot(..) | Action::Damage(_, crate::plan::Part::Log, _))
-                || matches!(action, Action::Aim(it) if it.strike == crate::plan::Strike::Rot)
-        }),
-        may_lose: may_lose(plan),
+losses_max: may_lose(plan).then_some((options.servers - 1) / 2),
         may_set_back: actions().any(|it| matches!(it, Action::SetBack(_) | Action::Lose(..))),
         history: options.history,
         takes_over: options.live_restore,
@@ -113,9 +109,12 @@ pub(super) fn setup(plan: &Plan) -> Setup {
     }
 }
 
-/// Returns by how much the cluster's clock may be ahead of the true time. It is the median of a
-/// quorum, so it is as good as the best clocks as long as most are right. Only the clocks of
-/// servers count.
+/// Returns by how much the cluster's clock may be off while the clocks of all servers are right.
+pub(super) fn skew_max(options: &Options) -> Duration { Duration::from_millis(u64::from(options.skew) * 2 + 50) }
+
+/// Returns by how much the cluster's clock may be ahead during the faults of a plan. It is the
+/// median of a quorum, so it is as good as the best clocks as long as most are right. Only the
+/// clocks of servers count.
 fn early_max(plan: &Plan) -> Duration {
     let options = &plan.options;
     let is_off =
@@ -129,7 +128,7 @@ fn early_max(plan: &Plan) -> Duration {
         let mark_of = |target: Target| if matches!(target, Target::After(_)) { marks } else { 0 };
         spoilt.extend(servers.filter(|_| is_off(action)).map(|it| (mark_of(it), it)));
     }
-    let skew = Duration::from_millis(u64::from(options.skew) * 2 + 50);
+    let skew = skew_max(options);
     let tolerated = options.servers - (options.servers / 2 + 1);
     let is_of_server =
         |action: &Action| action.targets().into_iter().any(|target| is_server(options, target));

@@ -29,8 +29,8 @@ const SLACK: Duration = Duration::from_millis(150);
 const SYNC_MAX: u64 = 20_000;
 
 impl Sim {
-    /// Returns since when the cluster has to be prompt, if it has to. Its network and its clocks
-    /// have to be right throughout, its load light, and its limits and branches those of
+    /// Returns since when the cluster has to be prompt, if it has to. Its network has to be
+    /// right throughout, its load light, and its limits and branches those of
     /// production.
     pub(super) fn calm_since(&self) -> Option<Mono> {
         let options = &self.options;
@@ -38,8 +38,8 @@ impl Sim {
         let is_plain =
             (options.tail, options.regions) == (0, 1) && options.stress == Stress::default();
         let since =
-            self.health.whole_since?.max(self.failover.changed) + RECOVERY * self.slowness();
-        let applies = is_light && is_plain && !self.node_checks.had_wrong_clock;
+            self.health.whole_since?.max(self.failover.changed).max(self.right_clocks_since()?) + RECOVERY * self.slowness();
+        let applies = is_light && is_plain ;
         Some(since).filter(|since| applies && *since <= self.now)
     }
 

@@ -172,8 +172,8 @@ impl Sim {
         stages.extend((status.last > status.committed).then_some(Stage::Commit(status.committed)));
         let duties =
             self.checkers.duties_of(&hosts, self.wall()).into_iter().filter(|duty| match duty {
-                Duty::Claim(job, _) => job.as_str() == TICK && !self.node_checks.had_wrong_clock,
-                Duty::Start(_) => !self.node_checks.had_wrong_clock,
+                Duty::Claim(job, _) => job.as_str() == TICK && self.has_right_clocks(self.now),
+                Duty::Start(_) => self.has_right_clocks(self.now),
                 Duty::Record(_) => true,
                 Duty::Place(_)
                 | Duty::Recover(_)

@@ -9,7 +9,7 @@ use cronclave_core::driver::{Turn, World, turn};
 use cronclave_core::id::{ClusterId, LogIndex, NodeId, RequestId, Term};
 use cronclave_core::node::Node;
 use cronclave_core::node::io::{Event as Told, Identity, Input, Output};
-use cronclave_core::node::level::TOO_OLD;
+
 use cronclave_core::planted::stress::take_spent;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Now};
@@ -623,9 +623,8 @@ impl Sim {
     }
 
     fn halt(&mut self, index: usize, reason: &str) {
-        let machine = &mut self.machines[index];
-        let has_failed = machine.sync_failed == Some(machine.boots);
-        let is_too_old = machine.level < Level::KNOWN && reason.starts_with(TOO_OLD);
+        let level = self.highest_level();
+let machine = &mut self.machines[index]; let has_failed = machine.sync_failed == Some(machine.boots); let is_too_old = machine.level < level;
         let is_excused = Exemption::HaltOfOldVersion.allows(is_too_old)
             || Exemption::HaltOnBadDisk.allows(has_failed || machine.disk_faults.is_corrupt);
         machine.was_too_old = is_too_old.then_some(machine.boots);

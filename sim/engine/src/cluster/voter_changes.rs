@@ -142,7 +142,7 @@ impl Sim {
             .voter_changes
             .steady
             .get(&id)
-            .filter(|_| host.is_some() && !self.node_checks.had_wrong_clock);
+            .filter(|at| host.is_some() && self.has_right_clocks(**at));
         Member {
             is_leader,
             answered: if is_leader {
@@ -191,8 +191,7 @@ impl Sim {
         let since =
             self.machines[host].host.as_ref().and_then(|it| it.writer.blocked_since(STALLED_AFTER));
         let (from, until) = self.protocol.streak(host);
-        !self.node_checks.had_wrong_clock
-            && since.is_some_and(|since| since.max(from) + KNOWN_AFTER <= until)
+        since.zip(self.right_clocks_since()).is_some_and(|(since, right)| since.max(from).max(right) + KNOWN_AFTER <= until)
     }
 
     /// Checks that a leader completes what it has to, while all servers that run are well.

@@ -30,6 +30,7 @@ impl Checkers {
             steps.clear();
             (self.model.rules.at, self.model.actual) = (self.judge.at, Arc::clone(&actual));
             self.model.apply(index, &entry, &mut steps);
+            self.note_stamp();
             let (judge, state, changes) = (&mut self.judge, &actual.after, &actual.changes);
             let made = AppliedEntry { index, term: mark.term, state, changes };
             self.equal_states.on_steps(judge, index, &self.model, &steps);
@@ -75,7 +76,7 @@ impl Checkers {
 
     /// Follows the history after an entry, and runs the checkers of single commands.
     fn check_command(&mut self, before: &State, made: AppliedEntry<'_>, entry: &Stamped) {
-        let AppliedEntry { index, state, changes, .. } = made;
+        let (AppliedEntry { index, state, changes, .. }, early_max) = (made, self.early_max());
         let (judge, coverage) = (&mut self.judge, &mut self.situations.coverage);
         for bound in self.model.history.apply(self.setup.history, index, changes) {
             coverage.note(match bound {
@@ -86,7 +87,7 @@ impl Checkers {
         }
         self.step_runs.on_entry(judge, (&self.model.actual, &made), entry);
         self.step_runs.check_links(judge, &self.model.actual, self.setup.history);
-        self.fleet.on_entry(judge, (&self.model, &made), self.setup.early_max);
+        self.fleet.on_entry(judge, (&self.model, &made), early_max);
         self.transactions.on_entry(judge, (before, &made), entry);
         self.requests.on_entry(judge, (&self.model.actual, &made), entry);
         self.runs.on_entry(judge, (before, &made), (&entry.command, &self.availability));

@@ -7,6 +7,7 @@ use cronclave_core::id::{LogIndex, NodeId, NodeName, Term};
 use cronclave_core::state::level::Level;
 
 use super::Checkers;
+use crate::check::exemptions::Exemption;
 use crate::check::raft::disks::Image;
 use crate::check::raft::log_entries::Config;
 
@@ -22,6 +23,11 @@ impl Checkers {
         self.model.old_nodes.extend((level < Level::KNOWN).then(|| (node.clone(), level)));
     }
 
+    /// Returns the level of the committed log.
+    pub(crate) fn level(&self) -> Level {
+        self.model.level
+    }
+
     /// Returns whether the disk of a machine is what its node has written, in the one cluster.
     pub(crate) fn follows_log_of(&self, host: usize) -> bool {
         self.is_one_log && self.disks.machine(host).is_up
@@ -30,11 +36,11 @@ impl Checkers {
     /// A disk that was not lost is read again: it must still hold what it held.
     pub(super) fn compare_image(&mut self, host: usize, image: &Image) {
         let machine = self.disks.machine(host);
-        let is_excused = machine.is_damaged || (self.setup.may_rot && image.in_doubt);
+
         // A cut never loses a vote.
         self.election.on_reread(&mut self.judge, machine, image, machine.is_damaged);
         if self.is_one_log {
-            self.committed_entries.on_reread(&mut self.judge, machine, image, is_excused);
+            self.committed_entries.on_reread(&mut self.judge, machine, image, machine.is_damaged);
             let foreign = machine.foreign_in(image);
             self.log_matching.on_reread(&mut self.judge, machine.id, foreign);
         }
@@ -43,7 +49,31 @@ impl Checkers {
     /// The disk of a server has damaged a snapshot that it sends.
     pub(crate) fn on_damaged_snapshot(&mut self, sender: NodeId, file: Option<LogIndex>) {
         self.committed_entries.damaged_snapshots.extend(file.map(|index| (sender, index)));
-        self.halts.damaged_senders.insert(sender);
+    }
+
+    /// Returns the fault of a disk for which the node on `host` may now reject a message of `peer`.
+    pub(super) fn excuse_for_rejection(&self, host: usize, peer: NodeId) -> Option<Exemption> {
+        let machine = self.disks.machine(host);
+        let committed = machine.status.as_ref().and_then(|it| it.committed);
+        let mut damaged = self.committed_entries.damaged_snapshots.iter();
+        if damaged.any(|(sender, index)| *sender == peer && committed < Some(*index)) {
+            return Some(Exemption::SnapshotDamaged);
+        }
+        let lost = machine.id.and_then(|id| self.lost_terms.get(&id));
+        lost.is_some_and(|term| *term >= machine.written.term())
+            .then_some(Exemption::OwnVoteForgotten)
+    }
+
+    /// The machine `host` loses synced data. With a majority of the servers, the common log is gone.
+    pub(super) fn on_disk_lost(&mut self, host: usize) {
+        let machine = self.disks.machine(host);
+        if let Some(id) = machine.id {
+            let term = self.lost_terms.entry(id).or_default();
+            *term = machine.written.term().max(*term);
+        }
+        self.lost_disks.insert(host);
+        let is_majority = self.setup.losses_max.is_some_and(|max| self.lost_disks.len() > max);
+        self.is_one_log &= !Exemption::MajorityOfDisksLost.allows(is_majority);
     }
 
     /// Returns the synced part of a machine's log.

@@ -29,6 +29,7 @@ impl Owners {
         let command = entry.by.as_ref().and_then(|by| by.name.strip_prefix("apply --owner="));
         let Some((owner, option)) = command.and_then(|it| it.split_once(' ')) else { return };
         for edit in differences(before, applied.state) {
+            let has_failed = is_pause_after_failures(&edit, before, applied);
             let Edit { before, after, .. } = &edit;
             let is_pause_of_deleted = matches!(
                 &after.definition,
@@ -43,7 +44,7 @@ impl Owners {
                 }
                 // The pause of a job ends with the job.
                 _ if is_pause_of_deleted => true,
-                _ if Exemption::PausedByFailures.allows(is_pause_after_failures(&edit)) => true,
+                _ if Exemption::PausedByFailures.allows(has_failed) => true,
                 ("", _) => after.owner() == before.owner(),
                 (_, false) => before.owner() == owner,
                 (_, true) => {

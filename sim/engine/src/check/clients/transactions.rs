@@ -199,10 +199,13 @@ impl Transactions {
                 let mut lost =
                     old.job().into_iter().flat_map(|it| &it.rules().parents).filter(is_lost);
                 let mut parents = new.job().into_iter().flat_map(|it| &it.rules().parents);
-                lost.any(|it| may(Rank::Editor, spec_of(it)))
-                    || is_relinked(edit, applied.changes)
-                    || (is_reattached(edit) && parents.any(|it| may(Rank::Editor, spec_of(it))))
-                    || old.job().into_iter().chain(new.job()).all(|spec| may(rank, Some(spec)))
+                old.job().into_iter().chain(new.job()).all(|spec| may(rank, Some(spec)))
+                    || Exemption::ChildDetached
+                        .allows(lost.any(|it| may(Rank::Editor, spec_of(it))))
+                    || Exemption::StepsFollowRename.allows(is_relinked(edit, applied.changes))
+                    || Exemption::ChildReattached.allows(
+                        is_reattached(edit) && parents.any(|it| may(Rank::Editor, spec_of(it))),
+                    )
             } else if let Definition::Pause(Scope::Team(team), _) = &new.definition {
                 may(Rank::Operator, None)
                     || role
@@ -218,7 +221,7 @@ impl Transactions {
                     |it: &Change| matches!(it, Change::Rename { from, .. } if names(old, from));
                 may(Rank::Admin, None)
                     || rank == Some(Rank::Admin)
-                    || applied.changes.iter().any(follows)
+                    || Exemption::FollowsRename.allows(applied.changes.iter().any(follows))
             }
         });
         // The author of an earlier backfill or rerun has asked for its runs.
@@ -297,7 +300,9 @@ impl Transactions {
                 .allows(undo.kept.iter().any(|(key, _)| *key == edit.after.key()))
         });
         // A run that the change has made fail stays failed, and so does its job stay paused.
-        left.retain(|edit| !Exemption::PausedByFailures.allows(is_pause_after_failures(edit)));
+        left.retain(|edit| {
+            !Exemption::PausedByFailures.allows(is_pause_after_failures(edit, before, applied))
+        });
         left.retain(|edit| {
             !Exemption::PauseIsOver.allows(ended_pause(&edit.before.definition, plan.now).is_some())
         });
@@ -376,8 +381,9 @@ impl Transactions {
         let is_whole = left_out.is_ok_and(BTreeMap::is_empty);
         let is_over = state.teams().iter().any(|(_, team)| !has_room(state, team, 0));
         let is_old = is_over && state.level() < Level(10);
-        self.restore
-            .check(judge, is_whole || is_old, || format!("a restore leaves out {left_out:?}"));
+        self.restore.check(judge, is_whole || Exemption::OlderLevel.allows(is_old), || {
+            format!("a restore leaves out {left_out:?}")
+        });
         let (Ok(restore), true) = (restore, is_whole) else { return };
         for job in state.jobs() {
             let [old, new] = [state, &restore.plan.after].map(|state| {
@@ -487,10 +493,20 @@ pub(crate) fn differences(before: &State, after: &State) -> Vec<Edit> {
 }
 
 /// Returns whether a job has paused itself, which it does if a change makes its runs fail.
-pub(super) fn is_pause_after_failures(edit: &Edit) -> bool {
-    matches!((&edit.before.definition, &edit.after.definition),
-        (Definition::Pause(_, None), Definition::Pause(_, Some(it)))
-            if it.reason.contains("pause_after_failures"))
+pub(super) fn is_pause_after_failures(
+    edit: &Edit,
+    before: &State,
+    applied: &AppliedEntry<'_>,
+) -> bool {
+    let (Definition::Pause(Scope::Job(job), None), true) =
+        (&edit.before.definition, edit.after.definition.exists())
+    else {
+        return false;
+    };
+    let mut versions = [before, applied.state].into_iter().filter_map(|it| it.job(job));
+    let has_failed = |it: &Change| matches!(it, Change::Put(it) if it.job == *job && it.outcome != Outcome::Succeeded);
+    versions.any(|it| it.spec.rules().pause_after_failures.is_some())
+        && applied.changes.iter().any(has_failed)
 }
 
 /// Returns whether a job has lost a parent, and was disabled with that.

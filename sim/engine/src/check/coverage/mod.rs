@@ -134,6 +134,8 @@ situations! {
     JobChangedWhileOpen = "job changed while it ran",
     /// A leader's clock was off the cluster's clock.
     ClockOff = "leader's clock off",
+    /// The checkers trusted the clocks again after those of servers had been wrong.
+    ClocksRightAgain = "clocks right again",
     /// A process was paused while its clocks went on. Reported by the fault.
     Paused = "node paused",
     /// A session hung. Reported by the fault.

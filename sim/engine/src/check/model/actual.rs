@@ -24,14 +24,16 @@ use cronclave_core::jobs::execution::{Execution, Outcome, Target};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_core::state::level::Level;
 
 use super::executions::ExpectedExecution;
+use super::run_lifecycle::OPEN_MAX;
 use super::state::Model;
 use super::steps::EntryContext;
-use crate::check::terms::{has_label, is_for, is_under, refuses, team_of};
+use crate::check::terms::{has_label, is_for, is_under, owns, refuses, team_of};
 
 /// A leader may have decided by drains and teams that were changed this long ago.
 const OUTDATED_FOR: Duration = Duration::from_secs(3);
@@ -92,11 +94,18 @@ impl Model {
         })
     }
 
-    /// Returns whether the product has skipped the next execution of a job for a quota.
+    /// Returns whether the product has skipped the next execution of a job, and its team has a quota
+    /// and enough runs to fill the queue for it.
     pub(super) fn is_beyond_quota(&self, context: &EntryContext<'_>, job: &JobName) -> bool {
         let next = self.actual.records.get(&context.next_id());
         self.has_quota(job)
-            && next.is_some_and(|it| it.outcome == Outcome::Skipped && it.reason.contains("team"))
+            && next.is_some_and(|it| it.outcome == Outcome::Skipped)
+            && team_of(&self.rules.teams, job.as_str()).is_some_and(|(_, team)| {
+                let copies = context.copies.iter().map(|id| &self.actual.records[id].job);
+                let all = self.executions.all_waiting().map(|it| &it.job).chain(copies);
+                let own = all.filter(|it| owns(team, it.as_str()));
+                own.count() >= limit(Limit::OpenPerJob, OPEN_MAX)
+            })
     }
 
     /// Returns whether the product has not started an execution on `targets`, and there is a quota,

@@ -20,13 +20,16 @@ use super::state::Model;
 use super::steps::{EntryContext, GivenUp, Placed, RuleEffect, Step};
 
 /// The most open executions of a job. Further runs are skipped.
-const OPEN_MAX: usize = 10_000;
+pub(super) const OPEN_MAX: usize = 10_000;
 
 /// Part of the reason of a skipped run: too many executions are open, an earlier run is active, or
 /// the job is paused.
 const CROWDED: &str = "still open";
 const FORBIDDEN: &str = "concurrency forbid";
 const PAUSED: &str = "paused at";
+
+/// Part of every reason. A full queue of a team and one of a job can be reached together.
+const ANY_REASON: &str = " ";
 
 /// The decision about a new run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +110,7 @@ impl Model {
         job: &JobName,
     ) -> (Outcome, &'static str) {
         if self.is_beyond_quota(context, job) {
-            return (Outcome::Skipped, "team");
+            return (Outcome::Skipped, ANY_REASON);
         }
         // Copies are updated later, but the waiting steps of a replaced run have ended by now.
         let ended = self.actual.closed.iter().filter_map(|id| self.executions.get(*id));

@@ -299,9 +299,7 @@ fn a_synced_entry_or_vote_that_a_crash_takes_is_found() {
         (cluster.found(IMMUTABLE).len(), cluster.found("election").len())
     };
     assert_eq!(forget(Setup::default(), false), (1, 1));
-    assert_eq!(forget(Setup::default(), true), (1, 1), "nothing rots in this run");
-    let rotting = Setup { may_rot: true, ..Setup::default() };
-    assert_eq!(forget(rotting, true), (0, 1), "a cut takes entries, but no vote");
+    assert_eq!(forget(Setup::default(), true), (1, 1), "no fault has damaged the disk");
 }
 
 #[test]
@@ -378,7 +376,7 @@ fn logs_that_do_not_match_are_found_at_boot_too() {
 
 #[test]
 fn a_majority_of_lost_disks_silences_what_rests_on_one_log() {
-    let setup = Setup { machines: 1, may_lose: true, ..Setup::default() };
+    let setup = Setup { machines: 1, losses_max: Some(0), ..Setup::default() };
     let mut cluster = TestCluster::with_setup(1, setup);
     cluster.append(&Content::Blank);
     cluster.commit();

@@ -36,8 +36,27 @@ use crate::check::violations::{Count, Judge, Verdict, say};
 /// The most void scheduled times of one job that are checked.
 const VOID_MAX: usize = 10_000;
 
+/// What wrong clocks of servers have done to the cluster's clock.
+#[derive(Debug, Default)]
+pub(crate) struct WrongClock {
+    pub(crate) is_now: bool,
+    /// The latest time that the cluster's clock has shown with them.
+    pub(crate) has_reached: Option<Wall>,
+}
+
+impl WrongClock {
+    /// Returns whether a start at the true time `now` is too early for the time `due`.
+    fn is_early(&self, setup: &Setup, now: Wall, due: Wall) -> bool {
+        let is_of_wrong_time = self.is_now || Some(due) <= self.has_reached;
+        now + setup.early_max < due
+            && !Exemption::WrongClocks
+                .allows(is_of_wrong_time && due <= now + setup.early_max_with_wrong_clocks)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Ledger {
+    pub(crate) wrong_clock: WrongClock,
     pub(crate) count: Count,
     plans: BTreeMap<JobName, Plan>,
     /// The term of the leader that ordered each execution that is about to start.
@@ -119,6 +138,7 @@ impl Ledger {
     pub(crate) fn new() -> Self {
         Self {
             count: Count::new("run ledger"),
+            wrong_clock: WrongClock::default(),
             plans: BTreeMap::new(),
             orders: BTreeMap::new(),
             terms: BTreeMap::new(),
@@ -174,7 +194,7 @@ impl Ledger {
             format!("execution {id} starts on n{now}, and started on n{} at {at}", host + 1)
         });
         self.check_order(judge, start);
-        let early = start.wall + setup.early_max < start.due;
+        let early = self.wrong_clock.is_early(setup, start.wall, start.due);
         self.count.check(judge, !early, || {
             format!(
                 "{id} of {} starts at {}, before its scheduled time {}",
@@ -197,7 +217,7 @@ impl Ledger {
             row.node == Some(start.node)
                 && (row.job == start.job || row.earlier_names.contains(&start.job))
                 && row.due == start.due
-                && start.wall + setup.early_max >= row.not_before
+                && !self.wrong_clock.is_early(setup, start.wall, row.not_before)
         });
         self.count.check(judge, fits, || format!("{start:?} differs from its claim {row:?}"));
         let end = row.filter(|row| !row.outcome.is_open() && row.outcome != Outcome::Lost);

@@ -31,6 +31,7 @@ use cronclave_core::time::{Mono, Now, Wall};
 use self::trial::{Bench, Form, Trial};
 
 use super::violations::{Count, Judge, Verdict, say};
+use crate::check::exemptions::Exemption;
 use crate::check::terms::{has_label, labels};
 use crate::random::RandomStream;
 
@@ -140,9 +141,8 @@ impl Twins {
         };
         // Below level 10, a retry whose run counts toward one limit passes all others.
         let retries = state.waiting().filter(|it| it.is_retry() && state.level() < Level(10));
-        if retries.filter_map(|it| state.job_of(it)).any(|job| has_label(&job.spec, &label)) {
-            return;
-        }
+        let is_old =
+            retries.filter_map(|it| state.job_of(it)).any(|job| has_label(&job.spec, &label));
         let (mut twin, now) = (state.clone(), state.last_stamp());
         apply(&mut twin, now, limit(&label, SPARE));
         let [without, with] = [state, &twin].map(|it| {
@@ -151,10 +151,16 @@ impl Twins {
             placed.sort();
             placed
         });
-        self.spare_limits.check(judge, without == with, || {
-            let index = say(state.applied());
-            format!("after entry {index}, {without:?} start; with a limit for {label}, {with:?}")
-        });
+        self.spare_limits.check(
+            judge,
+            without == with || Exemption::OlderLevel.allows(is_old),
+            || {
+                let index = say(state.applied());
+                format!(
+                    "after entry {index}, {without:?} start; with a limit for {label}, {with:?}"
+                )
+            },
+        );
     }
 
     /// Drops the trials that are in `tried`, and adds the others to it.

@@ -10,21 +10,21 @@ use cronclave_core::jobs::job::{Concurrency, JobSpec};
 use cronclave_core::jobs::options::{Retry, RetryOn, Rules, RunOn};
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
-use cronclave_core::state::command_result::Applied;
 use cronclave_core::state::claim::{Claim, Plan};
 use cronclave_core::state::command::{ClusterRule, Command, Placement, Timing};
+use cronclave_core::state::command_result::Applied;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
 use super::super::job_rules::JobRules;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::actual::Actual;
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
 use crate::check::nodes::availability::Availability;
 use crate::check::test_cluster::*;
 use crate::check::violations::Judge;
 use crate::random::RandomStream;
-use crate::check::model::actual::Actual;
 
 /// A log that the product and the reference model apply.
 struct Log {
@@ -37,8 +37,8 @@ struct Log {
     secs: i64,
     /// Whether the product ignores further entries, so that its state becomes wrong.
     is_deaf: bool,
- /// Whether the checkers are not shown the new runs of children.
- hides_children: bool,
+    /// Whether the checkers are not shown the new runs of children.
+    hides_children: bool,
 }
 
 impl Log {
@@ -51,7 +51,8 @@ impl Log {
             next: 1,
             term: 1,
             secs: 0,
-            is_deaf: false, hides_children: false,
+            is_deaf: false,
+            hides_children: false,
         }
     }
 
@@ -60,12 +61,15 @@ impl Log {
         self.next += 1;
         let mut steps: Vec<Step> = Vec::new();
         let before = self.state.clone();
-let result = match self.is_deaf { true => (Applied::SettingsChanged, Vec::new()), false => self.state.apply(index, &entry) };
-let mut actual = Actual::new(before, self.state.clone(), result);
-actual.records.retain(|_, it| !self.hides_children || it.trigger != Trigger::Parent);
-self.model.actual = Arc::new(actual);
-self.model.apply(index, &entry, &mut steps);
-let (state, changes) = (&self.state, &self.model.actual.changes[..]);
+        let result = match self.is_deaf {
+            true => (Applied::SettingsChanged, Vec::new()),
+            false => self.state.apply(index, &entry),
+        };
+        let mut actual = Actual::new(before, self.state.clone(), result);
+        actual.records.retain(|_, it| !self.hides_children || it.trigger != Trigger::Parent);
+        self.model.actual = Arc::new(actual);
+        self.model.apply(index, &entry, &mut steps);
+        let (state, changes) = (&self.state, &self.model.actual.changes[..]);
         let made = AppliedEntry { index, term: Term(self.term), state, changes };
         self.rules.on_entry(&mut self.judge, &made, &self.model, &steps);
         index
@@ -199,9 +203,9 @@ fn a_child_that_is_lost_or_waits_for_ever_is_found() {
     log.place(at(end, 0), 1);
     assert_eq!(log.rules.overdue(&log.model, &availability, log.judge.at), None);
     let run = log.run("a");
-log.hides_children = true;
-log.end(run, Outcome::Succeeded);
-assert!(log.found().contains(&"workflows"), "{:?}", log.found());
+    log.hides_children = true;
+    log.end(run, Outcome::Succeeded);
+    assert!(log.found().contains(&"workflows"), "{:?}", log.found());
 }
 
 /// Saves one of seven jobs, with up to three parents.
