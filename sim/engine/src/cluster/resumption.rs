@@ -3,11 +3,12 @@
 //! It needs no time of calm. Each [`Stage`] is timed from the moment in which the one before it is
 //! reached, and begins anew with each fault and each broken session.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
+use std::net::IpAddr;
 use std::time::Duration;
 
-use cronclave_core::id::LogIndex;
+use cronclave_core::id::{LogIndex, NodeId};
 use cronclave_core::planted::stress::Stress;
 use cronclave_core::time::Mono;
 
@@ -26,9 +27,14 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 /// A leader replaces a damaged snapshot after ten seconds, at its next attempt to send it.
 const REPAIR: Duration = Duration::from_secs(15);
 
+/// The timeout of an attempt to connect, and the longest pause after it.
+const RECONNECT: Duration = Duration::from_millis(2_000 + 1_200);
+
 /// Something that a cluster without a fault is about to do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
+    /// A machine has no session with a server that it knows.
+    Session(usize, usize),
     /// A connected quorum has no leader.
     Election,
     /// The leader has entries after this one.
@@ -41,6 +47,9 @@ enum Stage {
 impl fmt::Display for Stage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Session(a, b) => {
+                write!(f, "{} does not connect to {}", host_name(*b), host_name(*a))
+            }
             Self::Election => write!(f, "no leader is elected"),
             Self::Commit(_) => write!(f, "the leader commits nothing"),
             Self::CatchUp(host, ..) => write!(f, "{} does not catch up", host_name(*host)),
@@ -56,6 +65,8 @@ pub(super) struct Resumption {
     /// The sessions among the machines in service at that time.
     sessions: Vec<ConnId>,
     since: BTreeMap<Stage, Mono>,
+    /// The pairs of a server and another node that have had a session, each with its address.
+    acquainted: BTreeSet<[(NodeId, IpAddr); 2]>,
     /// The longest recent delays of links and disks, each with its time. Later ones are shorter.
     delays: VecDeque<(Mono, Duration)>,
 }
@@ -86,20 +97,23 @@ impl Sim {
         let pairs = servers.iter().flat_map(|a| hosts.iter().map(move |b| (*a, *b)));
         let sessions = Vec::from_iter(pairs.filter_map(|(a, b)| self.session_between(a, b)));
         let mut before = std::mem::take(&mut self.resumption.since);
-        if sessions != self.resumption.sessions || self.failover.changed >= self.resumption.checked
-        {
+        if self.failover.changed >= self.resumption.checked {
             before.clear();
+        } else if sessions != self.resumption.sessions {
+            before.retain(|stage, _| matches!(stage, Stage::Session(..)));
         }
         self.note_reached(&hosts);
         (self.resumption.checked, self.resumption.sessions) = (now, sessions);
-        for stage in self.stages(&hosts, &servers) {
+        for stage in
+            [self.missing_sessions(&hosts, &servers), self.stages(&hosts, &servers)].concat()
+        {
             let (since, bound) =
                 (before.get(&stage).copied().unwrap_or(now), self.bound_of(&stage));
             self.own_checks.compared(CHECKER, 1);
             if since + bound < now {
                 self.violated(
                     CHECKER,
-                    &format!("{stage} for {bound:.2?}, though a quorum is well and connected"),
+                    &format!("{stage} for {bound:.2?}, though a quorum is well and its links work"),
                 );
             }
             self.resumption.since.insert(stage, since);
@@ -130,6 +144,24 @@ impl Sim {
     fn session_between(&self, a: usize, b: usize) -> Option<ConnId> {
         let (one, other) = self.machines[a].host.as_ref().zip(self.machines[b].host.as_ref())?;
         one.links.sound_session(b, &other.links, self.now - self.hop())
+    }
+
+    /// Returns the sessions that are missing between machines in service which have had one before.
+    /// To find a new node or a new address can take gossip longer, which `service` bounds.
+    fn missing_sessions(&mut self, hosts: &[usize], servers: &[usize]) -> Vec<Stage> {
+        let mut missing = Vec::new();
+        for (a, b) in servers.iter().flat_map(|a| hosts.iter().map(move |b| (*a, *b))) {
+            if (self.options.is_server(b) && b <= a) || self.options.dials_out(b) {
+                continue;
+            }
+            let pair = [a, b].map(|it| (self.machines[it].config.id(), self.actual_ip(it)));
+            if self.session_between(a, b).is_some() {
+                self.resumption.acquainted.insert(pair);
+            } else if self.resumption.acquainted.contains(&pair) && self.net.loss() == 0 {
+                missing.push(Stage::Session(a, b));
+            }
+        }
+        missing
     }
 
     /// Returns what the machines in service owe now.
@@ -196,6 +228,8 @@ impl Sim {
         let (timeout, hop) = (Duration::from_millis(250) * self.slowness(), self.hop());
         let repair = REPAIR * u32::from(self.machines.iter().any(|it| it.harm.was_any));
         match stage {
+            // An attempt that a fault has lost times out, and the next one follows after a pause.
+            Stage::Session(..) => RECONNECT + LINKS_EVERY * 2 + hop * 4,
             // The lease of the last leader runs out, and votes can be split several times.
             Stage::Election => timeout * 6 + hop * 24,
             // A leader pauses before it tries a follower again.
