@@ -306,7 +306,8 @@ impl Sim {
                 let Proof::Certificate { issued, .. } = request.proof else { return };
                 let is_valid = issued == stored.issued
                     && stored.is_confirmed
-                    && stored.expires > Some(self.wall() + LIFETIME / 6) && self.has_right_clocks(self.now - self.lifetime());
+                    && stored.expires > Some(self.wall() + LIFETIME / 6)
+                    && self.has_right_clocks(self.now - self.lifetime());
                 self.promise(!(is_member && is_valid), || {
                     format!("n{} is locked out: {refusal}", host + 1)
                 });
@@ -326,8 +327,8 @@ impl Sim {
             return;
         };
         let (wall, slack) = (self.wall(), self.lifetime() * 2 / 3);
-        let is_plain =
-            self.has_right_clocks(self.now - self.lifetime()) && (self.options.loss, self.options.tail) == (0, 0);
+        let is_plain = self.has_right_clocks(self.now - self.lifetime())
+            && (self.options.loss, self.options.tail) == (0, 0);
         let agents = self.options.servers..self.options.servers + self.options.agents;
         for host in agents.clone() {
             let is_expired = self.keys.stored[host].expires.is_some_and(|end| end <= wall);

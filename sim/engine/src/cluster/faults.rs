@@ -461,7 +461,9 @@ impl Sim {
         let now = self.now;
         if clock == Clock::Well {
             self.see_clock_set_right(host);
-        } else { self.note_wrong_clock(host); }
+        } else {
+            self.note_wrong_clock(host);
+        }
         let machine = &mut self.machines[host];
         match clock {
             Clock::Jump(ms) => machine.clock.jump(ms.saturating_mul(1_000)),

@@ -34,9 +34,9 @@ pub(super) struct NodeChecks {
     /// The highest level that a server has applied.
     level: Level,
     /// While the cluster's clock may be wrong: when the clock of a server last was wrong or stopped.
-wrong_clock: Option<Mono>,
-/// Since when the cluster's clock has to be right again.
-right_clock: Mono,
+    wrong_clock: Option<Mono>,
+    /// Since when the cluster's clock has to be right again.
+    right_clock: Mono,
     /// The latest time that the cluster's clock has shown.
     clock: Wall,
     /// The end of the drain timeout by the node's clock, for each machine and life with a stop.
@@ -66,46 +66,60 @@ impl Sim {
     }
 
     /// Returns the highest level that is committed.
-pub(super) fn highest_level(&self) -> Level { self.node_checks.level.max(self.checkers.level()) }
+    pub(super) fn highest_level(&self) -> Level {
+        self.node_checks.level.max(self.checkers.level())
+    }
 
-/// Returns whether the level was raised beyond the version of a server that had no vote then.
+    /// Returns whether the level was raised beyond the version of a server that had no vote then.
     pub(super) fn is_too_old(&self, host: usize) -> bool {
         self.options.is_server(host) && self.machines[host].level < self.node_checks.level
     }
 
     /// The clock of the machine `host` becomes wrong, or stops.
-pub(super) fn note_wrong_clock(&mut self, host: usize) {
- if self.options.is_server(host) { self.node_checks.wrong_clock = Some(self.now); self.checkers.on_clocks(false); }
-}
+    pub(super) fn note_wrong_clock(&mut self, host: usize) {
+        if self.options.is_server(host) {
+            self.node_checks.wrong_clock = Some(self.now);
+            self.checkers.on_clocks(false);
+        }
+    }
 
-/// Returns since when the clocks of all servers and that of the cluster are right, if they are.
-pub(super) fn right_clocks_since(&self) -> Option<Mono> {
- self.node_checks.wrong_clock.is_none().then_some(self.node_checks.right_clock)
-}
+    /// Returns since when the clocks of all servers and that of the cluster are right, if they are.
+    pub(super) fn right_clocks_since(&self) -> Option<Mono> {
+        self.node_checks.wrong_clock.is_none().then_some(self.node_checks.right_clock)
+    }
 
-/// Returns whether all these clocks have been right from `since` on.
-pub(super) fn has_right_clocks(&self, since: Mono) -> bool { self.right_clocks_since().is_some_and(|right| right <= since) }
+    /// Returns whether all these clocks have been right from `since` on.
+    pub(super) fn has_right_clocks(&self, since: Mono) -> bool {
+        self.right_clocks_since().is_some_and(|right| right <= since)
+    }
 
-/// Ends the time of wrong clocks as soon as an entry with a right time stamp is committed.
-fn await_right_clock(&mut self) {
- let (now, skew) = (self.now, skew_max(&self.options));
- let is_wrong = |it: &Machine| it.clock.drifts() || it.clock.off(now) > skew;
- let mut servers = self.machines.iter().enumerate().filter(|it| self.options.is_server(it.0));
- if servers.any(|it| is_wrong(it.1)) { self.node_checks.wrong_clock = Some(now); }
- let (stamp, committed) = self.checkers.last_commit();
- let is_fresh = self.node_checks.wrong_clock.is_some_and(|at| true_wall(at) + SAMPLES_LAST < committed);
- if is_fresh && stamp <= committed && committed <= stamp + skew {
-   let checks = &mut self.node_checks;
-   (checks.wrong_clock, checks.right_clock, checks.clock) = (None, now, stamp);
-   self.checkers.on_clocks(true);
-   self.checkers.note(Situation::ClocksRightAgain);
- }
-}
+    /// Ends the time of wrong clocks as soon as an entry with a right time stamp is committed.
+    fn await_right_clock(&mut self) {
+        let (now, skew) = (self.now, skew_max(&self.options));
+        let is_wrong = |it: &Machine| it.clock.drifts() || it.clock.off(now) > skew;
+        let mut servers =
+            self.machines.iter().enumerate().filter(|it| self.options.is_server(it.0));
+        if servers.any(|it| is_wrong(it.1)) {
+            self.node_checks.wrong_clock = Some(now);
+        }
+        let (stamp, committed) = self.checkers.last_commit();
+        let is_fresh =
+            self.node_checks.wrong_clock.is_some_and(|at| true_wall(at) + SAMPLES_LAST < committed);
+        if is_fresh && stamp <= committed && committed <= stamp + skew {
+            let checks = &mut self.node_checks;
+            (checks.wrong_clock, checks.right_clock, checks.clock) = (None, now, stamp);
+            self.checkers.on_clocks(true);
+            self.checkers.note(Situation::ClocksRightAgain);
+        }
+    }
 
-/// Checks the time stamp of the last committed entry.
+    /// Checks the time stamp of the last committed entry.
     pub(super) fn check_cluster_clock(&mut self) {
-        if self.node_checks.wrong_clock.is_some() { return self.await_right_clock(); }
-        let (stamp, before, wall) = (self.checkers.last_commit().0, self.node_checks.clock, self.wall());
+        if self.node_checks.wrong_clock.is_some() {
+            return self.await_right_clock();
+        }
+        let (stamp, before, wall) =
+            (self.checkers.last_commit().0, self.node_checks.clock, self.wall());
         self.node_checks.clock = stamp.max(before);
         self.own_checks.compared("cluster clock", 1);
         if stamp > wall + CLOCK_OFF_MAX || stamp + CLOCK_OFF_MAX < before {

@@ -94,11 +94,12 @@ pub(super) fn setup(plan: &Plan) -> Setup {
     let actions = || plan.steps.iter().map(|step| &step.action);
     Setup {
         machines: options.machines(),
-        early_max: skew_max(options), early_max_with_wrong_clocks: early_max(plan),
+        early_max: skew_max(options),
+        early_max_with_wrong_clocks: early_max(plan),
         end: Some(Mono::ZERO + plan.end),
         lease: options.election_max(),
         grace: Duration::from_secs(u64::from(options.grace)),
-losses_max: may_lose(plan).then_some((options.servers - 1) / 2),
+        losses_max: may_lose(plan).then_some((options.servers - 1) / 2),
         may_set_back: actions().any(|it| matches!(it, Action::SetBack(_) | Action::Lose(..))),
         history: options.history,
         takes_over: options.live_restore,
@@ -110,7 +111,9 @@ losses_max: may_lose(plan).then_some((options.servers - 1) / 2),
 }
 
 /// Returns by how much the cluster's clock may be off while the clocks of all servers are right.
-pub(super) fn skew_max(options: &Options) -> Duration { Duration::from_millis(u64::from(options.skew) * 2 + 50) }
+pub(super) fn skew_max(options: &Options) -> Duration {
+    Duration::from_millis(u64::from(options.skew) * 2 + 50)
+}
 
 /// Returns by how much the cluster's clock may be ahead during the faults of a plan. It is the
 /// median of a quorum, so it is as good as the best clocks as long as most are right. Only the

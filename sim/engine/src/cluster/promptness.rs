@@ -38,8 +38,9 @@ impl Sim {
         let is_plain =
             (options.tail, options.regions) == (0, 1) && options.stress == Stress::default();
         let since =
-            self.health.whole_since?.max(self.failover.changed).max(self.right_clocks_since()?) + RECOVERY * self.slowness();
-        let applies = is_light && is_plain ;
+            self.health.whole_since?.max(self.failover.changed).max(self.right_clocks_since()?)
+                + RECOVERY * self.slowness();
+        let applies = is_light && is_plain;
         Some(since).filter(|since| applies && *since <= self.now)
     }
 

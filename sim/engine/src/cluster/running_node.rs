@@ -624,7 +624,9 @@ impl Sim {
 
     fn halt(&mut self, index: usize, reason: &str) {
         let level = self.highest_level();
-let machine = &mut self.machines[index]; let has_failed = machine.sync_failed == Some(machine.boots); let is_too_old = machine.level < level;
+        let machine = &mut self.machines[index];
+        let has_failed = machine.sync_failed == Some(machine.boots);
+        let is_too_old = machine.level < level;
         let is_excused = Exemption::HaltOfOldVersion.allows(is_too_old)
             || Exemption::HaltOnBadDisk.allows(has_failed || machine.disk_faults.is_corrupt);
         machine.was_too_old = is_too_old.then_some(machine.boots);

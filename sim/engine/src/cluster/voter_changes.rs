@@ -191,7 +191,9 @@ impl Sim {
         let since =
             self.machines[host].host.as_ref().and_then(|it| it.writer.blocked_since(STALLED_AFTER));
         let (from, until) = self.protocol.streak(host);
-        since.zip(self.right_clocks_since()).is_some_and(|(since, right)| since.max(from).max(right) + KNOWN_AFTER <= until)
+        since
+            .zip(self.right_clocks_since())
+            .is_some_and(|(since, right)| since.max(from).max(right) + KNOWN_AFTER <= until)
     }
 
     /// Checks that a leader completes what it has to, while all servers that run are well.

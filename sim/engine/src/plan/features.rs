@@ -61,6 +61,9 @@ pub(crate) const RECOVERY: &str = "recovery";
 /// With any number above 0, clients never insist on work that is done or lost.
 pub(crate) const CAREFUL: &str = "careful";
 
+/// The percentage of the jobs with a field just below, at or just above its limit.
+pub(crate) const AT_LIMIT: &str = "at-limit";
+
 /// The features of a plan that names none.
 const PLAIN: &str = "delete=10 toggle=10 run=20 save=60";
 
@@ -123,6 +126,7 @@ impl Features {
             CERTIFICATES,
             RECOVERY,
             CAREFUL,
+            AT_LIMIT,
         ])
     }
 

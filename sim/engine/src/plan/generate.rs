@@ -19,7 +19,7 @@ use super::{
     ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Step,
     Target, Way,
 };
-use super::{CAREFUL, CERTIFICATES, RECOVERY};
+use super::{AT_LIMIT, CAREFUL, CERTIFICATES, RECOVERY};
 use crate::random::RandomStream;
 
 /// Time for a cluster to bootstrap, or to recognise a disk that was copied or set back.
@@ -53,6 +53,9 @@ pub fn generate(seed: u64) -> Plan {
     options.draw_stress(rng, density);
     if RandomStream::new(seed, CERTIFICATES).chance((density * 600_000.0) as u32) {
         options.features.set(CERTIFICATES, 100);
+    }
+    if RandomStream::new(seed, AT_LIMIT).chance(300_000) {
+        options.features.set(AT_LIMIT, 30);
     }
     if RandomStream::new(seed, "disaster").chance(300_000) {
         options.features.set(RECOVERY, 100);
@@ -159,7 +162,9 @@ fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
     options.fails = pick(rng, &[0, 10, 30, 60]);
     options.alerts = usize::from(rng.random_bool(density)) * rng.random_range(1..=ALERTS_MAX);
     (options.deferrals, options.slow_receivers) = (pick(rng, &[0, 30]), pick(rng, &[0, 0, 0, 20]));
-    for name in Features::names().filter(|name| ![CERTIFICATES, RECOVERY, CAREFUL].contains(name)) {
+    for name in
+        Features::names().filter(|name| ![CERTIFICATES, RECOVERY, CAREFUL, AT_LIMIT].contains(name))
+    {
         let value = if rng.random_bool(density) { feature_value(rng, name) } else { 0 };
         options.features.set(name, value);
     }

@@ -151,7 +151,7 @@ impl Client<'_> {
         let owned: BTreeSet<Key> = owned.map(|item| item.key()).collect();
         if prunes && plan.rejected.is_empty() && owned != in_files {
             let text = format!("{name} has {in_files:?} in its files, and {owned:?} then");
-            self.memory.wrong_pruning = Some(text);
+            self.memory.violation = Some(("owners", text));
         }
         let option = if owner.takes_over { "--take-over" } else { "" };
         let name = format!("apply --owner={name} {option}");

@@ -127,6 +127,7 @@ impl Client<'_> {
         if !job["at_once"].is_null() && self.happens(80) {
             job["tags"] = Value::Null;
         }
+        self.go_to_limit(&mut job);
         self.memory.usage.jobs.insert((self.op, name.clone()), self.used.split_off(others));
         let spec = parse_job(job.to_string().as_bytes(), &valid::check_schedule);
         spec.unwrap_or_else(|error| panic!("{job} is not valid: {error}"))

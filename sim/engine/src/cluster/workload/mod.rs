@@ -4,12 +4,14 @@
 //! | module | contents |
 //! |---|---|
 //! | `jobs`, `steps` | definitions of jobs |
+//! | `boundaries` | jobs at the limits of their fields |
 //! | `runs` | manual runs, cancels, approvals, reruns, backfills |
 //! | `settings` | limits, calendars, secrets, tokens, teams, drains |
 //! | `pauses` | pauses, and the operator who ends them |
 //! | `changes` | transactions, restores, undos, renames, owners |
 //! | `usage` | which features a run has really used |
 
+mod boundaries;
 mod changes;
 mod jobs;
 mod pauses;
@@ -65,8 +67,8 @@ pub(super) struct Workload {
     backup: Option<Backup>,
     /// The requests that wait for a page of the history, each with the state before it was read.
     preparing: BTreeMap<OpId, (State, JobName, Purpose)>,
-    /// A violation that a client has found in its plan for `apply --prune`.
-    wrong_pruning: Option<String>,
+    /// A violation that a client has found while it prepared a request, with the checker's name.
+    violation: Option<(&'static str, String)>,
     /// A client's plan for all missing work from this time on, which is still to be judged.
     rerun_plan: Option<(Wall, RerunPlan)>,
     pub(super) usage: usage::Usage,
@@ -178,8 +180,8 @@ impl Sim {
         if let Some((since, plan)) = self.workload.rerun_plan.take() {
             self.checkers.on_rerun_plan((state, since), &plan);
         }
-        if let Some(text) = self.workload.wrong_pruning.take() {
-            self.violated("owners", &text);
+        if let Some((checker, text)) = self.workload.violation.take() {
+            self.violated(checker, &text);
         }
     }
 
