@@ -6,6 +6,8 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+#[path = "tidy/checkers.rs"]
+mod checkers;
 #[path = "tidy/exports.rs"]
 mod exports;
 #[path = "tidy/loops.rs"]

@@ -90,7 +90,7 @@ pub struct Checkers {
     committed_at: Wall,
     /// Whether there is still one common log: see [`Setup::losses_max`].
     is_one_log: bool,
-    /// The machines that have lost synced data, and the last term that each of their nodes had then.
+    /// The machines that have lost synced data, and the last term of each node that has.
     lost_disks: BTreeSet<usize>,
     lost_terms: BTreeMap<NodeId, u64>,
     election: Election,

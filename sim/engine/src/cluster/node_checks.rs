@@ -33,7 +33,7 @@ const SAMPLES_LAST: Duration = Duration::from_secs(5);
 pub(super) struct NodeChecks {
     /// The highest level that a server has applied.
     level: Level,
-    /// While the cluster's clock may be wrong: when the clock of a server last was wrong or stopped.
+    /// While the cluster's clock may be wrong: when that of a server was last wrong or stopped.
     wrong_clock: Option<Mono>,
     /// Since when the cluster's clock has to be right again.
     right_clock: Mono,

@@ -64,7 +64,7 @@ impl Checkers {
             .then_some(Exemption::OwnVoteForgotten)
     }
 
-    /// The machine `host` loses synced data. With a majority of the servers, the common log is gone.
+    /// The machine `host` loses synced data. With a majority of the disks, the common log is gone.
     pub(super) fn on_disk_lost(&mut self, host: usize) {
         let machine = self.disks.machine(host);
         if let Some(id) = machine.id {

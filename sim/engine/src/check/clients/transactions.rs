@@ -504,7 +504,10 @@ pub(super) fn is_pause_after_failures(
         return false;
     };
     let mut versions = [before, applied.state].into_iter().filter_map(|it| it.job(job));
-    let has_failed = |it: &Change| matches!(it, Change::Put(it) if it.job == *job && it.outcome != Outcome::Succeeded);
+    let has_failed = |change: &Change| {
+        let Change::Put(it) = change else { return false };
+        it.job == *job && it.outcome != Outcome::Succeeded
+    };
     versions.any(|it| it.spec.rules().pause_after_failures.is_some())
         && applied.changes.iter().any(has_failed)
 }

@@ -94,8 +94,8 @@ impl Model {
         })
     }
 
-    /// Returns whether the product has skipped the next execution of a job, and its team has a quota
-    /// and enough runs to fill the queue for it.
+    /// Returns whether the product has skipped the next execution of a job, and its team has a
+    /// quota and enough runs to fill the queue for it.
     pub(super) fn is_beyond_quota(&self, context: &EntryContext<'_>, job: &JobName) -> bool {
         let next = self.actual.records.get(&context.next_id());
         self.has_quota(job)

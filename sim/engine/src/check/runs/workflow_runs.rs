@@ -1,6 +1,6 @@
 //! The checker `workflows`: what users expect of the jobs after a first job.
 //!
-//! It reads only the records of the product and the parents of the jobs, not the state of the model.
+//! It reads only the records of the product and the parents of the jobs.
 //! A run of a workflow is known by its time, as it is to the processes.
 //!
 //! - A job reads one run: when it starts for a time, each of its parents has ended for that time,

@@ -214,7 +214,7 @@ impl WorkflowRuns {
             let may_run = Vec::from_iter(own.map(|it| blamed_job(it).is_none()));
             self.count.check(judge, may_run == expected, || {
                 let (run, job, run_on) = (parent.group, &parent.job, rules.run_on);
-                format!("after {run} of {job} ({end:?}), {child} with {run_on:?} and {met:?} gets {new:?}")
+                format!("{run} of {job}: {end:?}; {child} ({run_on:?}, {met:?}) gets {new:?}")
             });
         }
         if let ([record], [_]) = (new, ends)
