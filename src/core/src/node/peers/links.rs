@@ -56,7 +56,8 @@ pub(super) const ENTRY: NodeId = NodeId(0);
 /// doubles with each failure, up to this one. So a fleet does not come back all at once.
 const ENTRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// Pause after a refusal, because its reason seldom goes away quickly.
+/// Longest pause after a refusal. Most reasons last, but a node that rejoins is also refused while
+/// the other side still has the dead session of its predecessor. So the first pauses are short.
 const BACKOFF_REFUSED: Duration = Duration::from_secs(5);
 
 /// Time until a refused session is closed, so that the refusal can be delivered.
@@ -135,6 +136,8 @@ struct Dial {
     addr: String,
     state: DialState,
     failures: u32,
+    /// The sessions in a row that have ended with a refusal.
+    refusals: u32,
     /// Whether the address has changed since the last attempt began.
     has_moved: bool,
 }
@@ -323,6 +326,7 @@ impl Links {
                 addr: addr.clone(),
                 state: connected.map_or(DialState::Waiting(at), DialState::Connected),
                 failures: 0,
+                refusals: 0,
                 has_moved: false,
             };
             let dial = self.dials.entry(id).or_insert_with(fresh);
@@ -400,7 +404,10 @@ impl Links {
         let dialed: Vec<NodeId> = dialed.map(|(&id, _)| id).collect();
         for id in dialed {
             let was_refused = ended.refused && ended.dialed == Some(id);
-            self.back_off(now, id, if was_refused { BACKOFF_REFUSED } else { BACKOFF_MIN });
+            let Some(dial) = self.dials.get_mut(&id) else { continue };
+            dial.refusals = if was_refused { dial.refusals.saturating_add(1) } else { 0 };
+            let least = BACKOFF_MIN * 4_u32.pow(dial.refusals.min(4));
+            self.back_off(now, id, least.min(BACKOFF_REFUSED));
         }
         let Some(id) = ended.peer else { return Vec::new() };
         let Some(peer) = self.peers.get_mut(&id) else { return Vec::new() };

@@ -253,6 +253,27 @@ fn who_has_to_dial_dials_again_whoever_began_the_session_that_ended() {
     assert_eq!(dials(links.flush(at(later))), 1);
 }
 
+#[test]
+fn pauses_after_refusals_begin_short_and_grow() {
+    let (me, other) = (hello("a", 5, 1), hello("b", 1, 1));
+    let mut links = Links::new(me, BTreeMap::new(), 1);
+    let mut now = Mono::from_micros(1);
+    links.want(now, BTreeMap::from([(other.id, other.peer_addr)]));
+    let messages = vec![Message::Refused("no".to_owned())];
+    let payload =
+        encode(&Envelope { wall: Wall::from_micros(0), messages, stamp: None, flow: None });
+    for (number, millis) in (1..).zip([200, 800, 3_200, 5_000, 5_000]) {
+        links.on_timeout(now);
+        links.on_connected(now, SessionId(number), Some(DialId(number)), somebody());
+        links.on_frame(now, SessionId(number), &payload, |_| Known::default());
+        links.on_disconnected(now, SessionId(number));
+        let next = links.poll_timeout().unwrap();
+        let pause = next.saturating_since(now).as_millis();
+        assert!((millis * 8 / 10..=millis * 12 / 10).contains(&pause), "{number}: {pause}");
+        now = next;
+    }
+}
+
 fn with(footing: (u64, u64), boot: u64, nonce: u64) -> Hello {
     let (term, index) = footing;
     let last = Some((Term(term), LogIndex(index)));
