@@ -126,14 +126,17 @@ impl TeamRules {
     /// Checks that a team is not shown to use more of its quotas than it does. Its runs would wait
     /// without need.
     fn check_usage(&mut self, judge: &mut Judge, model: &Model) {
-        let all = model.rules.teams.iter();
-        for (name, team) in
-            all.filter(|it| it.1.quotas.runs.or(it.1.quotas.runs_per_minute).is_some())
-        {
+        for (name, team) in model.rules.teams.iter() {
             let (now, runs) = (model.last_stamp, runs_of(model, team));
-            let starts = *self.starts.get(&(name.to_owned(), now.as_secs() / 60)).unwrap_or(&0);
+            let starts = self.starts.entry((name.to_owned(), now.as_secs() / 60)).or_default();
             let shown = model.actual.after.usage(name, now);
-            let holds = shown.runs as usize <= runs.len() && shown.runs_this_minute <= starts;
+            // Below level 11, the rerun of a workflow counts if its job has no steps any more.
+            if shown.runs_this_minute > *starts
+                && Exemption::OlderLevel.allows(model.level < Level(11))
+            {
+                *starts = shown.runs_this_minute;
+            }
+            let holds = shown.runs as usize <= runs.len() && shown.runs_this_minute <= *starts;
             self.count.check(judge, holds, || {
                 format!("{name} has the runs {runs:?} and {starts} starts, but is shown {shown:?}")
             });

@@ -11,7 +11,7 @@ use cronclave_core::node::Node;
 use cronclave_core::node::io::{Event as Told, Identity, Input, Output};
 
 use cronclave_core::planted::stress::take_spent;
-use cronclave_core::state::level::Level;
+
 use cronclave_core::time::{Mono, Now};
 use cronclave_disk::{DataDir, SnapshotFiles, Started};
 

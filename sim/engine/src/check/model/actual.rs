@@ -94,8 +94,8 @@ impl Model {
         })
     }
 
-    /// Returns whether the product has skipped the next execution of a job, and its team has a
-    /// quota and enough runs to fill the queue for it.
+    /// Returns whether the product has skipped the next execution of a job, and its team is at
+    /// a quota, or has enough runs to fill the queue for one.
     pub(super) fn is_beyond_quota(&self, context: &EntryContext<'_>, job: &JobName) -> bool {
         let next = self.actual.records.get(&context.next_id());
         self.has_quota(job)
@@ -104,7 +104,7 @@ impl Model {
                 let copies = context.copies.iter().map(|id| &self.actual.records[id].job);
                 let all = self.executions.all_waiting().map(|it| &it.job).chain(copies);
                 let own = all.filter(|it| owns(team, it.as_str()));
-                own.count() >= limit(Limit::OpenPerJob, OPEN_MAX)
+                self.is_at_quota(job) || own.count() >= limit(Limit::OpenPerJob, OPEN_MAX)
             })
     }
 

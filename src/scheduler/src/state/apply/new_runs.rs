@@ -293,7 +293,7 @@ impl State {
         self.note_absent(turn, first, &absent);
         self.runs.begin_group(first, count);
         self.capacity.begin_run(&job.spec, first, &[]);
-        self.capacity.spend_start(&job.spec, turn.stamp, first);
+        self.capacity.spend_start(&job.spec, job.spec.is_workflow(), turn.stamp, first);
         Rows { first, count, fate: Fate::Starts }
     }
 }

@@ -137,7 +137,10 @@ impl State {
             self.capacity.take_places_back(run);
         }
         if !record.is_retry() {
-            self.capacity.spend_start(&job.spec, turn.stamp, position);
+            // A rerun keeps its steps, also if the job has none any more.
+            let keeps_steps = placement.begins.is_some() && self.level >= Level::MISSING_WORK;
+            let has_steps = job.spec.is_workflow() || keeps_steps;
+            self.capacity.spend_start(&job.spec, has_steps, turn.stamp, position);
         }
         if let Some(times) = &placement.begins {
             return self.begin_run(turn, &job, record.id, times);

@@ -172,15 +172,22 @@ impl Capacity {
         }
     }
 
-    /// Counts the start of a run. `place` orders it among all starts.
-    pub(crate) fn spend_start(&mut self, spec: &JobSpec, now: Wall, place: ExecutionId) {
+    /// Counts the start of a run. `place` orders it among all starts. A run that `has_steps` takes
+    /// its turn, but only its steps count for the quota.
+    pub(crate) fn spend_start(
+        &mut self,
+        spec: &JobSpec,
+        has_steps: bool,
+        now: Wall,
+        place: ExecutionId,
+    ) {
         if self.teams().is_empty() {
             return;
         }
         let team = self.teams().owner_of(spec.name.as_str()).unwrap_or_default().to_owned();
         let spent = self.accounts.spent.entry(team).or_default();
         let starts = counted(spent.starts, minute_of(now));
-        spent.starts = (minute_of(now), starts.saturating_add(u32::from(!spec.is_workflow())));
+        spent.starts = (minute_of(now), starts.saturating_add(u32::from(!has_steps)));
         for label in self.limits.of(spec).into_keys() {
             if spent.turns.insert(label.to_owned(), place).is_none() {
                 spent.turns.retain(|label, _| self.limits.max_of(label).is_some());

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::dispatch::repeats::{RepeatError, Version, plan};
+use crate::jobs::access::AccessChange;
+use crate::jobs::teams::Team;
 use crate::jobs::workflow_run::RepeatFrom;
 
 impl Cluster {
@@ -26,6 +28,21 @@ impl Cluster {
         cluster.succeed("stop-db");
         (cluster, run)
     }
+}
+
+#[test]
+fn rerun_of_a_job_that_has_lost_its_steps_counts_only_those_for_the_quota() {
+    let mut cluster = Cluster::new(json!({ "steps": [{ "name": "a" }] }));
+    let run = cluster.ask(&json!({})).first;
+    cluster.fail("a");
+    cluster.put(json!({}));
+    let team = Team { prefixes: vec!["job".to_owned()], ..Team::default() };
+    let (name, team) = ("t".to_owned(), Some(Arc::new(team)));
+    cluster.apply(Command::Access(AccessChange::SetTeam { name, team }));
+    cluster.repeat(run, RepeatFrom::Failures, None);
+    // The team has no node, so the run begins, and its step waits.
+    assert_eq!(cluster.bench.state.open_execution(run).unwrap().outcome, Outcome::Running);
+    assert_eq!(cluster.bench.state.usage("t", cluster.bench.now.wall).runs_this_minute, 0);
 }
 
 #[test]
