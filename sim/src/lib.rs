@@ -23,6 +23,7 @@ pub mod campaign;
 pub mod lattice;
 #[cfg(feature = "auto")]
 pub mod mutants;
+mod parallel;
 pub mod planted;
 pub mod recording;
 #[cfg(feature = "sim")]

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc;
-use std::thread;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use cronclave_sim_engine::plan::{Action, Expect, Plan};
 use cronclave_sim_engine::run::{Look, Report, World};
 
 use super::{Experiment, Kind, Planted, Slice, experiments};
+use crate::parallel::{lock, parallel};
 use crate::planted::program::Program;
 use crate::shrink::run_safely;
 
@@ -149,25 +148,24 @@ impl Summary {
 /// # Errors
 /// If no experiment is selected, the output cannot be written, a plan cannot be saved, or a planted
 /// fault cannot be built.
-pub fn run(options: &Options, out: &mut dyn Write) -> io::Result<Summary> {
+pub fn run(options: &Options, out: &mut (dyn Write + Send)) -> io::Result<Summary> {
     let all = cases(options, out)?;
     if let ([], Some(only)) = (all.as_slice(), &options.only) {
         let reason = format!("no experiment begins with {only:?}: use a prefix such as C2/n5");
         return Err(io::Error::other(reason));
     }
     let mut summary = Summary::default();
-    let mut result = Ok(());
     writeln!(out, "{} experiments", all.len())?;
-    let work = |case: &Case| run_case(case, options);
-    in_parallel(options.jobs, &all, work, |case, outcome| {
-        if result.is_ok() {
-            result = outcome.and_then(|outcome| book(&mut summary, options, case, outcome, out));
+    let shared = Mutex::new((&mut summary, &mut *out));
+    parallel(options.jobs, &all, |case| {
+        let outcome = run_case(case, options)?;
+        let (summary, out) = &mut *lock(&shared);
+        book(summary, options, case, outcome, out)?;
+        match summary.ran().is_multiple_of(TELL_EVERY) {
+            true => tell(summary, all.len(), out),
+            false => Ok(()),
         }
-        if result.is_ok() && summary.ran().is_multiple_of(TELL_EVERY) {
-            result = tell(&summary, all.len(), out);
-        }
-    });
-    result?;
+    })?;
     tell(&summary, all.len(), out)?;
     Ok(summary)
 }
@@ -329,30 +327,4 @@ fn tell(summary: &Summary, of: usize, out: &mut dyn Write) -> io::Result<()> {
         "{ran} of {of} done, {red} failed, {simulated:.0} simulated s, {speed:.0} per thread second"
     )?;
     out.flush()
-}
-
-/// Calls a function for each item, `jobs` at a time, and passes the results to `done` in this
-/// thread.
-fn in_parallel<T: Sync, R: Send>(
-    jobs: usize,
-    all: &[T],
-    work: impl Fn(&T) -> R + Sync,
-    mut done: impl FnMut(&T, R),
-) {
-    let next = AtomicUsize::new(0);
-    let (sender, receiver) = mpsc::channel();
-    thread::scope(|scope| {
-        for _ in 0..jobs.max(1) {
-            let (sender, next, work) = (sender.clone(), &next, &work);
-            scope.spawn(move || {
-                while let Some(one) = all.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    if sender.send((one, work(one))).is_err() {
-                        return;
-                    }
-                }
-            });
-        }
-        drop(sender);
-        receiver.into_iter().for_each(|(one, result)| done(one, result));
-    });
 }

@@ -12,14 +12,15 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use super::places::Place;
 use super::schema::Schema;
-use super::trials::{Fate, MEMORY_KB, VARIABLE, parallel};
+use super::trials::{Fate, MEMORY_KB, VARIABLE};
 use super::{Options, line};
 use crate::branches::RecordedRun;
+use crate::parallel::{lock, parallel};
 use crate::planted::program::{HANG, Program};
 
 /// The size of the groups in the first, second and third run that reaches a fault. After that all
@@ -71,7 +72,6 @@ pub(super) fn judge(
         (place.id, Trial { found_by, ..Trial::default() })
     };
     let shared = Mutex::new((chosen.iter().map(trial).collect::<BTreeMap<_, _>>(), out));
-    let lock = || shared.lock().unwrap_or_else(PoisonError::into_inner);
     parallel(options.jobs, &runs, |run| {
         let arguments: [OsString; 4] =
             ["replay".into(), run.plan.clone().into(), "--world".into(), run.world.clone().into()];
@@ -81,7 +81,7 @@ pub(super) fn judge(
             let program = program.with_limits(run.cost * slower_max + SLACK, MEMORY_KB);
             Ok::<_, String>(program.run_with(&arguments)?.violated.into_iter().next())
         };
-        let groups = groups(&mut lock().0, run);
+        let groups = groups(&mut lock(&shared).0, run);
         for group in groups {
             for culprit in culprits(&group, &mut |faults| violated(faults, SLOWER_MAX[0]))? {
                 let (fault, by) = match culprit {
@@ -89,7 +89,7 @@ pub(super) fn judge(
                     Culprit::Alone(it, by) => (it, Some(by)),
                     Culprit::Accomplice(it) => (it, None),
                 };
-                let (trials, out) = &mut *lock();
+                let (trials, out) = &mut *lock(&shared);
                 let trial = trials.entry(fault).or_default();
                 if trial.found_by.is_some() {
                     // A run beside this one has found it, too.
@@ -101,9 +101,9 @@ pub(super) fn judge(
                 writeln!(out, "{told}").map_err(|error| error.to_string())?;
             }
         }
-        Ok(())
+        Ok::<_, String>(())
     })?;
-    let trials = &lock().0;
+    let trials = &lock(&shared).0;
     let fate = |place: &&Place| match &trials[&place.id] {
         Trial { found_by: Some(by), .. } => Fate::Simulator(by.clone()),
         Trial { runs: 0, .. } => Fate::Unreached,

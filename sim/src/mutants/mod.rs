@@ -20,7 +20,7 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 mod blind;
 pub mod edits;
@@ -30,7 +30,9 @@ pub mod trials;
 
 use places::Place;
 use schema::Schema;
-use trials::{Bench, Fate, parallel};
+use trials::{Bench, Fate};
+
+use crate::parallel::{lock, parallel};
 
 /// Number of seeds that are mapped for each seed that a fault gets: not every seed reaches it.
 const SEEDS_MAPPED: u64 = 5;
@@ -142,7 +144,7 @@ fn judge(
             return Ok(found.clone());
         }
         let fate = bench.judge(place, options.seeds)?;
-        let (out, so_far) = &mut *told.lock().unwrap_or_else(PoisonError::into_inner);
+        let (out, so_far) = &mut *lock(&told);
         writeln!(out, "{}", line(place, &fate)).map_err(failed)?;
         so_far.insert(place.name.clone(), fate.clone());
         write_fates(memory, so_far).map_err(failed)?;

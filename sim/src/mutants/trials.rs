@@ -9,13 +9,11 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
-use std::sync::PoisonError;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use super::places::Place;
 use super::schema::Schema;
+use crate::parallel::parallel;
 use crate::planted::RunSummary;
 use crate::planted::program::Program;
 
@@ -144,32 +142,6 @@ impl Bench {
     }
 }
 
-/// Does `work` for each item, several at a time. The results come in the order of the items.
-///
-/// # Errors
-/// The first error that any of them has.
-pub fn parallel<T: Sync, R: Send>(
-    jobs: usize,
-    items: &[T],
-    work: impl Fn(&T) -> Result<R, String> + Sync,
-) -> Result<Vec<R>, String> {
-    let next = AtomicUsize::new(0);
-    let done = Mutex::new(BTreeMap::new());
-    std::thread::scope(|scope| {
-        for _ in 0..jobs.max(1) {
-            scope.spawn(|| {
-                while let at = next.fetch_add(1, Ordering::Relaxed)
-                    && let Some(item) = items.get(at)
-                {
-                    let result = work(item);
-                    done.lock().unwrap_or_else(PoisonError::into_inner).insert(at, result);
-                }
-            });
-        }
-    });
-    done.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect()
-}
-
 fn in_map(path: &Path) -> String {
     format!("map:{}", path.display())
 }
@@ -200,15 +172,14 @@ fn map_runs<T: Clone + Send + Sync>(
     run: impl Fn(&Program, &T) -> Result<RunSummary, String> + Sync,
 ) -> Result<Vec<Reached<T>>, String> {
     fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
-    let numbered: Vec<(usize, &T)> = runs.iter().enumerate().collect();
-    parallel(jobs, &numbered, |(number, item)| {
+    parallel(jobs, runs.iter().enumerate(), |(number, item)| {
         let path = dir.join(number.to_string());
         let mapped = simulator.clone().with_variable(VARIABLE, in_map(&path));
         let is_green = run(&mapped, item)?.violated.is_empty();
         let text = fs::read_to_string(&path).map_err(|error| error.to_string())?;
         let places = text.lines().filter_map(|line| line.split_once('\t')?.1.parse().ok());
         // A run that is red without a fault says nothing about one.
-        Ok(((*item).clone(), places.filter(|_| is_green).collect()))
+        Ok((item.clone(), places.filter(|_| is_green).collect()))
     })
 }
 

@@ -15,8 +15,7 @@ use std::fmt;
 use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use cronclave_sim_engine::plan::{Plan, generate};
@@ -32,6 +31,8 @@ use build::Workshop;
 pub use detection::{Cases, Detection, FoundBy, Runs};
 use program::Program;
 use table::{Row, Verdict, render};
+
+use crate::parallel::{lock, parallel};
 
 /// The shortest time, on one core, in which a fault without a plan has to be found.
 const TIME_MIN: Duration = Duration::from_secs(60);
@@ -375,37 +376,23 @@ impl<'a> Hunt<'a> {
     }
 
     fn go(&self, jobs: usize, run: impl Fn(u64) -> Result<RunSummary, String> + Sync) -> Caught {
-        let (next, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
-        let caught = Mutex::new(Caught::default());
-        let lock = || caught.lock().unwrap_or_else(PoisonError::into_inner);
-        let work = || {
-            while !is_over.load(Ordering::Relaxed) {
-                let number = next.fetch_add(1, Ordering::Relaxed);
-                if number >= self.count && lock().time >= self.time {
-                    return;
-                }
-                let begun = Instant::now();
-                let summary = run(self.first + number);
-                let mut caught = lock();
-                caught.time += begun.elapsed();
-                match summary {
-                    Ok(summary) => {
-                        is_over.fetch_or(self.until.is_met(&summary), Ordering::Relaxed);
-                        caught.runs.insert(self.first + number, summary);
-                    }
-                    Err(reason) => {
-                        is_over.store(true, Ordering::Relaxed);
-                        caught.failed.get_or_insert(reason);
-                    }
-                }
-            }
+        let mut caught = Caught::default();
+        // The results so far, and whether they end the hunt.
+        let shared = Mutex::new((&mut caught, false));
+        let goes_on = |number: &u64| {
+            let (caught, is_over) = &*lock(&shared);
+            !is_over && (*number < self.count || caught.time < self.time)
         };
-        std::thread::scope(|scope| {
-            for _ in 0..jobs.max(1) {
-                scope.spawn(work);
-            }
+        let done = parallel(jobs, (0..).take_while(goes_on), |number| {
+            let begun = Instant::now();
+            let summary = run(self.first + number)?;
+            let (caught, is_over) = &mut *lock(&shared);
+            caught.time += begun.elapsed();
+            *is_over |= self.until.is_met(&summary);
+            caught.runs.insert(self.first + number, summary);
+            Ok(())
         });
-        caught.into_inner().unwrap_or_else(PoisonError::into_inner)
+        Caught { failed: done.err(), ..caught }
     }
 }
 
