@@ -65,7 +65,7 @@ impl Planted {
         let Some(fault) = self.in_openraft() else { return Ok(None) };
         let failed = |reason: String| format!("{} cannot be built: {reason}", self.name());
         let workshop = Workshop::new(workspace).map_err(|error| failed(error.to_string()))?;
-        let program = workshop.build(Some(fault)).map_err(|error| failed(error.to_string()))?;
+        let program = workshop.build(Some(fault)).map_err(failed)?;
         Ok(Some(program))
     }
 

@@ -61,7 +61,7 @@ pub(super) fn judge(
     options: &Options,
     out: &mut (impl Write + Send),
 ) -> Result<Vec<Fate>, String> {
-    let simulator = schema.build_simulator().map_err(|error| error.to_string())?;
+    let simulator = schema.build_simulator()?;
     let mut runs = record(&simulator, hunt, options)?;
     runs.sort_by_key(|run| run.cost);
     let trial = |place: &&Place| {

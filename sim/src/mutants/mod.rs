@@ -73,8 +73,7 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<bool, Str
     fs::create_dir_all(&options.dir).map_err(failed)?;
     let memory = options.dir.join("fates");
     let last = read_fates(&fs::read_to_string(&memory).unwrap_or_default());
-    let schema = Schema::write(&options.workspace, &options.dir, out);
-    let schema = schema.map_err(|error| error.to_string())?;
+    let schema = Schema::write(&options.workspace, &options.dir, out)?;
     let chosen = choose(&schema.places, &last, options)?;
     let last = if options.again { last } else { BTreeMap::new() };
     let fates = match &options.blind {
@@ -123,8 +122,7 @@ fn choose<'a>(
 /// If it cannot be built, with the reason.
 pub fn build_simulator(options: &Options, out: &mut impl Write) -> Result<PathBuf, String> {
     fs::create_dir_all(&options.dir).map_err(|error| error.to_string())?;
-    let schema = Schema::write(&options.workspace, &options.dir, out);
-    schema.and_then(|schema| schema.build_simulator()).map_err(|error| error.to_string())
+    Schema::write(&options.workspace, &options.dir, out)?.build_simulator()
 }
 
 /// Tries each fault that is not found in `last` with the unit tests, seeds and plans that reach it.

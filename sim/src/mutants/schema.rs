@@ -5,17 +5,16 @@
 //! of the library or the simulator can be built once, for all faults.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use serde_json::Value;
 
 use super::edits::apply;
 use super::places::{Place, find, test_modules};
-use crate::planted::build::{first_error, mirror};
+use crate::planted::build::{collect, failed_at, mirror};
+use crate::planted::cargo::{Build, cargo};
 
 /// The folders that are changed: crates, and modules in them.
 const FOLDERS: [(&str, &[&str]); 6] = [
@@ -40,41 +39,16 @@ pub struct Schema {
     pub tree: PathBuf,
     /// The faults that can be switched on.
     pub places: Vec<Place>,
-    cargo: Cargo,
 }
-
-/// Reason why the build failed.
-#[derive(Debug)]
-pub enum SchemaError {
-    /// A file could not be read or written, or a program not be run.
-    Io(PathBuf, io::Error),
-    /// A source is no Rust.
-    Syntax(PathBuf, syn::Error),
-    /// It does not compile, and no fault is to blame.
-    Compile(String),
-}
-
-impl fmt::Display for SchemaError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Syntax(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Compile(said) => write!(f, "it does not compile: {said}"),
-        }
-    }
-}
-
-impl std::error::Error for SchemaError {}
 
 impl Schema {
     /// Writes the copy into `dir`, of which an earlier build is used where it still fits.
     ///
     /// # Errors
     /// If files cannot be copied, or do not compile for another reason than a fault.
-    pub fn write(workspace: &Path, dir: &Path, out: &mut impl Write) -> Result<Self, SchemaError> {
+    pub fn write(workspace: &Path, dir: &Path, out: &mut impl Write) -> Result<Self, String> {
         let tree = dir.join("tree");
-        let in_tree = |error| SchemaError::Io(tree.clone(), error);
-        let cargo = Cargo { tree: tree.clone(), target: dir.join("target") };
+        let in_tree = |error: io::Error| failed_at(&tree)(error);
         let sources = Sources::read(workspace)?;
         // What did not compile in an earlier build of the same sources will not do so now.
         let memory = dir.join("refused");
@@ -83,12 +57,14 @@ impl Schema {
             let planted = sources.plant(&refused);
             mirror(workspace, &tree, &changes(workspace, &planted).map_err(in_tree)?)
                 .map_err(in_tree)?;
-            let errors = cargo.check()?;
+            let build = compile(&tree, &["check", "-p", "cronclave-core", "--lib"])?;
+            let errors: Vec<Error> = build.errors().filter_map(read_error).collect();
             let count = sources.all().count() - refused.len();
             if errors.is_empty() {
+                build.check()?;
                 writeln!(out, "round {round}: {count} faults compile").map_err(in_tree)?;
                 let places = sources.all().filter(|place| !refused.contains(&place.id));
-                return Ok(Self { places: places.cloned().collect(), tree, cargo });
+                return Ok(Self { places: places.cloned().collect(), tree });
             }
             let told = format!("round {round}: {count} faults, {} errors", errors.len());
             writeln!(out, "{told}").map_err(in_tree)?;
@@ -100,37 +76,38 @@ impl Schema {
                 refused.extend(errors.iter().flat_map(|error| error.suspect(&planted)));
             }
             if refused.len() == before {
-                return Err(SchemaError::Compile(errors[0].said.clone()));
+                return Err(format!("it does not compile: {}", errors[0].said));
             }
             let names = sources.all().filter(|place| refused.contains(&place.id));
             let names: Vec<&str> = names.map(|place| &*place.name).collect();
             fs::write(&memory, names.join("\n")).map_err(in_tree)?;
         }
-        Err(SchemaError::Compile(format!("not after {ROUNDS_MAX} rounds either")))
+        Err(format!("it does not compile after {ROUNDS_MAX} rounds"))
     }
 
     /// Builds the unit tests of the changed crates, one program for each.
     ///
     /// # Errors
     /// If they do not compile.
-    pub fn build_tests(&self) -> Result<Vec<PathBuf>, SchemaError> {
+    pub fn build_tests(&self) -> Result<Vec<PathBuf>, String> {
         // To optimise all faults takes minutes, and unit tests take seconds.
         let build =
             |name| ["test", "--no-run", "--profile", "dev", "-p", "cronclave-sim", "--test", name];
-        FOLDERS.iter().map(|(name, _)| self.cargo.program(&build(name))).collect()
+        FOLDERS.iter().map(|(name, _)| compile(&self.tree, &build(name))?.program(name)).collect()
     }
 
     /// Builds the simulator, and writes the list of its branches beside it.
     ///
     /// # Errors
     /// If it does not compile.
-    pub fn build_simulator(&self) -> Result<PathBuf, SchemaError> {
+    pub fn build_simulator(&self) -> Result<PathBuf, String> {
         let package = ["build", "--profile", "test", "-p", "cronclave-sim", "--features", "sim"];
-        let program = self.cargo.program(&[&package[..], &["--bin", "cronclave-sim"]].concat())?;
+        let build = compile(&self.tree, &[&package[..], &["--bin", "cronclave-sim"]].concat())?;
+        let program = build.program("cronclave-sim")?;
         let line = |place: &Place| format!("{}\t{}\t{}\n", place.id, place.line, place.name);
         let list = crate::branches::list_of(&program);
         let written = fs::write(&list, self.places.iter().map(line).collect::<String>());
-        written.map(|()| program).map_err(|error| SchemaError::Io(list, error))
+        written.map(|()| program).map_err(failed_at(&list))
     }
 }
 
@@ -146,21 +123,20 @@ struct Changed {
 }
 
 impl Sources {
-    fn read(workspace: &Path) -> Result<Self, SchemaError> {
+    fn read(workspace: &Path) -> Result<Self, String> {
         let mut paths = BTreeSet::new();
         for (name, modules) in FOLDERS {
             for module in modules {
-                collect(&workspace.join(format!("src/{name}/src/{module}")), &mut paths)?;
+                let dir = PathBuf::from(format!("src/{name}/src/{module}"));
+                collect(workspace, &dir, &mut paths).map_err(failed_at(&dir))?;
             }
         }
-        paths.retain(|path| !path.ends_with("lib.rs"));
+        paths.retain(|path| path.extension() == Some("rs".as_ref()) && !path.ends_with("lib.rs"));
         let mut texts = Vec::new();
         let mut of_tests = BTreeSet::new();
         for path in paths {
-            let text = fs::read_to_string(&path);
-            let text = text.map_err(|error| SchemaError::Io(path.clone(), error))?;
-            let modules = test_modules(&text);
-            let modules = modules.map_err(|error| SchemaError::Syntax(path.clone(), error))?;
+            let text = fs::read_to_string(workspace.join(&path)).map_err(failed_at(&path))?;
+            let modules = test_modules(&text).map_err(failed_at(&path))?;
             let within = match path.file_name().is_some_and(|name| name == "mod.rs") {
                 true => path.parent().map(Path::to_owned).unwrap_or_default(),
                 false => path.with_extension(""),
@@ -173,9 +149,8 @@ impl Sources {
             if path.ancestors().any(|path| of_tests.contains(&path.with_extension(""))) {
                 continue;
             }
-            let file = path.strip_prefix(workspace).unwrap_or(&path).display().to_string();
-            let places = find(&file, &text, &mut next);
-            let places = places.map_err(|error| SchemaError::Syntax(path, error))?;
+            let file = path.display().to_string();
+            let places = find(&file, &text, &mut next).map_err(failed_at(&path))?;
             files.push((file, text, places));
         }
         Ok(Self { files })
@@ -199,19 +174,6 @@ impl Sources {
     }
 }
 
-fn collect(dir: &Path, paths: &mut BTreeSet<PathBuf>) -> Result<(), SchemaError> {
-    let failed = |error| SchemaError::Io(dir.to_owned(), error);
-    for entry in fs::read_dir(dir).map_err(failed)? {
-        let path = entry.map_err(failed)?.path();
-        if path.is_dir() {
-            collect(&path, paths)?;
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            paths.insert(path);
-        }
-    }
-    Ok(())
-}
-
 /// Returns the files of the copy that differ from the workspace: those with faults, and the switch.
 fn changes(workspace: &Path, planted: &[Changed]) -> io::Result<BTreeMap<PathBuf, Vec<u8>>> {
     let text_of = |changed: &Changed| changed.planted.text.clone().into_bytes();
@@ -228,13 +190,6 @@ fn changes(workspace: &Path, planted: &[Changed]) -> io::Result<BTreeMap<PathBuf
     }
     files.insert(PathBuf::from("src/base/src/switch.rs"), SWITCH.as_bytes().to_vec());
     Ok(files)
-}
-
-/// Builds in the copy.
-#[derive(Clone, Debug)]
-struct Cargo {
-    tree: PathBuf,
-    target: PathBuf,
 }
 
 /// An error of the compiler.
@@ -279,50 +234,22 @@ impl Error {
     }
 }
 
-impl Cargo {
-    fn run(&self, arguments: &[&str]) -> Result<(bool, Vec<Value>, String), SchemaError> {
-        let cargo = std::env::var_os("CARGO").map_or_else(|| PathBuf::from("cargo"), PathBuf::from);
-        let output = Command::new(&cargo)
+/// Runs cargo in the copy `tree`, with a build directory beside it.
+fn compile(tree: &Path, arguments: &[&str]) -> Result<Build, String> {
+    Build::run(
+        cargo()
             .args(arguments)
-            .args(["--offline", "--message-format", "json", "--target-dir"])
-            .arg(&self.target)
-            .current_dir(&self.tree)
+            .arg("--target-dir")
+            .arg(tree.with_file_name("target"))
+            .current_dir(tree)
             .env("CARGO_PROFILE_DEV_DEBUG", "0")
             // A fault that does not compile is left out, and the rest is built again.
             .env("CARGO_INCREMENTAL", "1")
-            .env("CARGO_PROFILE_TEST_CODEGEN_UNITS", "256")
-            .output()
-            .map_err(|error| SchemaError::Io(cargo, error))?;
-        let stdout = String::from_utf8_lossy(&output.stdout);
-        let messages = stdout.lines().filter_map(|line| serde_json::from_str(line).ok());
-        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        Ok((output.status.success(), messages.collect(), stderr))
-    }
-
-    /// Returns what is wrong with the faults of the library.
-    fn check(&self) -> Result<Vec<Error>, SchemaError> {
-        let (is_well, messages, stderr) = self.run(&["check", "-p", "cronclave-core", "--lib"])?;
-        let errors: Vec<Error> = messages.iter().filter_map(read_error).collect();
-        match is_well || !errors.is_empty() {
-            true => Ok(errors),
-            false => Err(SchemaError::Compile(first_error(&stderr))),
-        }
-    }
-
-    /// Builds one program.
-    fn program(&self, arguments: &[&str]) -> Result<PathBuf, SchemaError> {
-        let (is_well, messages, stderr) = self.run(arguments)?;
-        let built =
-            messages.iter().filter_map(|message| message["executable"].as_str()).next_back();
-        built.filter(|_| is_well).map(PathBuf::from).ok_or_else(|| {
-            let error = messages.iter().find_map(read_error);
-            SchemaError::Compile(error.map_or_else(|| first_error(&stderr), |error| error.said))
-        })
-    }
+            .env("CARGO_PROFILE_TEST_CODEGEN_UNITS", "256"),
+    )
 }
 
 fn read_error(message: &Value) -> Option<Error> {
-    let message = message.get("message").filter(|message| message["level"] == "error")?;
     let spans = message["spans"].as_array()?.iter().filter_map(|span| {
         let offset = |key: &str| span[key].as_u64().and_then(|at| usize::try_from(at).ok());
         let file = span["file_name"].as_str()?.to_owned();

@@ -79,12 +79,12 @@ impl Bench {
         }
         fs::create_dir_all(&dir).map_err(failed)?;
         let mut tests = Vec::new();
-        for path in schema.build_tests().map_err(|error| error.to_string())? {
+        for path in schema.build_tests()? {
             let by_tests = map_tests(&path, &dir.join(format!("tests-{}", tests.len())), jobs)?;
             tests.push((Program::new(path).with_limits(TESTS_MAX, MEMORY_KB), by_tests));
         }
-        let simulator = (seeds > 0).then(|| schema.build_simulator()).transpose();
-        let simulator = simulator.map_err(|error| error.to_string())?.map(Program::new);
+        let simulator =
+            (seeds > 0).then(|| schema.build_simulator()).transpose()?.map(Program::new);
         let simulator = simulator.map(|program| program.with_limits(SEED_MAX, MEMORY_KB));
         let (mut by_seeds, mut by_plans) = (BTreeMap::new(), BTreeMap::new());
         if let Some(simulator) = &simulator {

@@ -6,7 +6,7 @@
 //! included.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::fmt::Display;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -14,7 +14,8 @@ use std::process::{Command, Stdio};
 
 use cronclave_sim_engine::planted::{Fault, OpenraftFault};
 
-use super::edits::{self, EditError};
+use super::cargo::{Build, cargo};
+use super::edits;
 use super::program::Program;
 
 /// Directories that no build needs.
@@ -39,43 +40,7 @@ pub struct Workshop {
     workspace: PathBuf,
     /// The directory of the copies and their build.
     dir: PathBuf,
-    /// The cargo that builds.
-    cargo: PathBuf,
 }
-
-/// Reason why the simulator could not be built.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum BuildError {
-    /// Files could not be copied.
-    Copy(String),
-    /// Edits do not apply to the workspace.
-    Edits(Vec<EditError>),
-    /// The sources of openraft were not found.
-    NoOpenraft(String),
-    /// The patch does not apply to them, or there is no program `patch`.
-    Patch(String),
-    /// The result does not compile: the errors.
-    Compile(String),
-}
-
-impl fmt::Display for BuildError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Copy(reason) => write!(f, "the sources could not be copied: {reason}"),
-            Self::Edits(errors) => {
-                write!(f, "edits do not apply:")?;
-                errors.iter().try_for_each(|error| write!(f, "\n{error}"))
-            }
-            Self::NoOpenraft(reason) => write!(f, "the sources of openraft: {reason}"),
-            Self::Patch(reason) => {
-                write!(f, "sim/src/planted/openraft.patch does not apply to openraft: {reason}")
-            }
-            Self::Compile(said) => write!(f, "the edited copy does not compile:\n{said}"),
-        }
-    }
-}
-
-impl std::error::Error for BuildError {}
 
 impl Workshop {
     /// Creates a workshop in `target/mutants` of the workspace with this root.
@@ -85,9 +50,7 @@ impl Workshop {
     pub fn new(workspace: &Path) -> io::Result<Self> {
         let workspace = workspace.canonicalize()?;
         let dir = workspace.join("target").join("mutants");
-        // Cargo sets this for the programs that it runs.
-        let cargo = std::env::var_os("CARGO").map_or_else(|| PathBuf::from("cargo"), PathBuf::from);
-        Ok(Self { workspace, dir, cargo })
+        Ok(Self { workspace, dir })
     }
 
     /// Returns the directory for the plans that a program is to run.
@@ -100,12 +63,12 @@ impl Workshop {
     ///
     /// # Errors
     /// If the sources cannot be copied or changed, or the result does not compile.
-    pub fn simulator(&self) -> Result<PathBuf, BuildError> {
+    pub fn simulator(&self) -> Result<PathBuf, String> {
         if Fault::BUILT == Fault::ALL {
-            return std::env::current_exe().map_err(|error| BuildError::Copy(error.to_string()));
+            return std::env::current_exe().map_err(|error| error.to_string());
         }
         // Cargo builds the programs of a package with its tests.
-        compile(self.cargo_on_copy("test")?.arg("--no-run"))?;
+        Build::run(self.cargo_on_copy("test")?.arg("--no-run"))?.check()?;
         Ok(self.dir.join("debug").join("cronclave-sim"))
     }
 
@@ -113,7 +76,7 @@ impl Workshop {
     ///
     /// # Errors
     /// As [`Self::simulator`].
-    pub fn build(&self, fault: Option<OpenraftFault>) -> Result<Program, BuildError> {
+    pub fn build(&self, fault: Option<OpenraftFault>) -> Result<Program, String> {
         let program = Program::new(self.simulator()?);
         Ok(match fault {
             Some(fault) => program.with_variable(VARIABLE, fault.name().to_owned()),
@@ -125,8 +88,8 @@ impl Workshop {
     ///
     /// # Errors
     /// As [`Self::simulator`].
-    pub fn check(&self) -> Result<(), BuildError> {
-        compile(&mut self.cargo_on_copy("check")?)
+    pub fn check(&self) -> Result<(), String> {
+        Build::run(&mut self.cargo_on_copy("check")?)?.check()
     }
 
     /// Runs the comparison of teams with each planted leak. Returns whether it finds them all, and
@@ -134,9 +97,10 @@ impl Workshop {
     ///
     /// # Errors
     /// If the sources cannot be copied or changed.
-    pub fn find_leaks(&self) -> Result<(bool, String), BuildError> {
-        let output = self.cargo_on_copy("test")?.args(["--", "--exact", LEAK_TEST]).output();
-        let output = output.map_err(|error| BuildError::Compile(error.to_string()))?;
+    pub fn find_leaks(&self) -> Result<(bool, String), String> {
+        let output =
+            self.cargo_on_copy("test")?.args(["--offline", "--", "--exact", LEAK_TEST]).output();
+        let output = output.map_err(|error| error.to_string())?;
         let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
         // Cargo also succeeds if no test has this name.
         Ok((output.status.success() && said.contains("ok. 1 passed"), said))
@@ -144,19 +108,19 @@ impl Workshop {
 
     /// Updates both copies, and returns a command of cargo for them. It has the features, settings
     /// and build directory of `make test`, so that the libraries are not compiled again.
-    fn cargo_on_copy(&self, subcommand: &str) -> Result<Command, BuildError> {
+    fn cargo_on_copy(&self, subcommand: &str) -> Result<Command, String> {
         let tree = self.dir.join("cronclave");
-        let edited = edits::edited_files(&self.workspace).map_err(BuildError::Edits)?;
-        let copied = mirror(&self.workspace, &tree, &edited);
-        copied.map_err(|error| BuildError::Copy(error.to_string()))?;
+        let edited = edits::edited_files(&self.workspace).map_err(|errors| {
+            errors.iter().fold("edits do not apply:".to_owned(), |text, it| format!("{text}\n{it}"))
+        })?;
+        mirror(&self.workspace, &tree, &edited).map_err(failed_at(&tree))?;
         let openraft = self.patched()?;
         let shared = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-        let mut command = Command::new(&self.cargo);
+        let mut command = cargo();
         // All settings stand behind the subcommand: with others there, one before it is ignored.
         command
             .current_dir(&self.workspace)
-            .args([subcommand, "--offline", "--quiet", "--color=never", "--message-format=short"])
-            .args(["--features", "sim", "--test", "simulations"])
+            .args([subcommand, "--features", "sim", "--test", "simulations"])
             .arg("--manifest-path")
             .arg(tree.join("Cargo.toml"))
             .arg("--target-dir")
@@ -174,52 +138,45 @@ impl Workshop {
     }
 
     /// Returns a copy of openraft with all faults in it.
-    fn patched(&self) -> Result<PathBuf, BuildError> {
+    fn patched(&self) -> Result<PathBuf, String> {
         let source = self.openraft()?;
         // The name of its directory has the version.
         let copy = self.dir.join(source.file_name().unwrap_or_default());
         if fs::read(copy.join(APPLIED)).is_ok_and(|applied| applied == PATCH.as_bytes()) {
             return Ok(copy);
         }
-        let failed = |error: io::Error| BuildError::Copy(format!("{}: {error}", copy.display()));
-        mirror(&source, &copy, &BTreeMap::new()).map_err(failed)?;
+        mirror(&source, &copy, &BTreeMap::new()).map_err(failed_at(&copy))?;
         apply(PATCH, &copy)?;
-        fs::write(copy.join(APPLIED), PATCH).map_err(failed)?;
+        fs::write(copy.join(APPLIED), PATCH).map_err(failed_at(&copy))?;
         Ok(copy)
     }
 
     /// Returns the directory of the openraft that the workspace is built with.
-    fn openraft(&self) -> Result<PathBuf, BuildError> {
+    fn openraft(&self) -> Result<PathBuf, String> {
         // What other platforms need may never have been downloaded.
         let rustc = said_by(Command::new("rustc").arg("-vV").current_dir(&self.workspace))?;
         let host = rustc.lines().find_map(|line| line.strip_prefix("host: "));
-        let host = host.ok_or_else(|| BuildError::NoOpenraft("rustc names no host".to_owned()))?;
+        let host = host.ok_or("rustc names no host")?;
         let metadata = said_by(
-            Command::new(&self.cargo)
+            cargo()
                 .current_dir(&self.workspace)
                 .args(["metadata", "--format-version", "1", "--offline", "--locked"])
                 .args(["--filter-platform", host]),
         )?;
         let found = manifest_of("openraft", &metadata);
         let found = found.and_then(|manifest| manifest.parent().map(Path::to_owned));
-        found.ok_or_else(|| BuildError::NoOpenraft("cargo metadata does not name it".to_owned()))
+        found.ok_or_else(|| "cargo metadata does not name openraft".to_owned())
     }
 }
 
-/// Runs a command of cargo that compiles.
-fn compile(command: &mut Command) -> Result<(), BuildError> {
-    let output = command.output().map_err(|error| BuildError::Compile(error.to_string()))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let errors: Vec<&str> = said.lines().filter(|line| !line.contains(": warning: ")).collect();
-    Err(BuildError::Compile(errors.join("\n")))
+/// Returns a function that describes an error with the path at which it occurred.
+pub(crate) fn failed_at<E: Display>(path: &Path) -> impl Fn(E) -> String {
+    move |error| format!("{}: {error}", path.display())
 }
 
 /// Changes the sources in `dir` by a unified diff.
-fn apply(patch: &str, dir: &Path) -> Result<(), BuildError> {
-    let failed = |error: io::Error| BuildError::Patch(format!("the program patch: {error}"));
+fn apply(patch: &str, dir: &Path) -> Result<(), String> {
+    let failed = failed_at(Path::new("patch"));
     // Without fuzz: what moved is found, what changed is not guessed at.
     let mut child = Command::new("patch")
         .args(["-p1", "--batch", "--forward", "--fuzz=0", "--no-backup-if-mismatch"])
@@ -228,25 +185,24 @@ fn apply(patch: &str, dir: &Path) -> Result<(), BuildError> {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .map_err(failed)?;
+        .map_err(&failed)?;
     let written = match child.stdin.take() {
         Some(mut stdin) => stdin.write_all(patch.as_bytes()),
         None => Ok(()),
     };
-    let output = child.wait_with_output().map_err(failed)?;
+    let output = child.wait_with_output().map_err(&failed)?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stdout).trim().replace('\n', "; ");
-        return Err(BuildError::Patch(said));
+        return Err(format!("sim/src/planted/openraft.patch does not apply: {said}"));
     }
     written.map_err(failed)
 }
 
 /// Runs a command, and returns what it prints.
-fn said_by(command: &mut Command) -> Result<String, BuildError> {
-    let output = command.output().map_err(|error| BuildError::NoOpenraft(error.to_string()))?;
+fn said_by(command: &mut Command) -> Result<String, String> {
+    let output = command.output().map_err(failed_at(Path::new(command.get_program())))?;
     if !output.status.success() {
-        let said = first_error(&String::from_utf8_lossy(&output.stderr));
-        return Err(BuildError::NoOpenraft(said));
+        return Err(format!("{command:?} failed:\n{}", String::from_utf8_lossy(&output.stderr)));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -263,16 +219,6 @@ fn manifest_of(package: &str, metadata: &str) -> Option<PathBuf> {
 fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
-}
-
-/// Returns the first error in the output of cargo, or its last line.
-pub(crate) fn first_error(said: &str) -> String {
-    let mut lines = said.lines().skip_while(|line| !line.starts_with("error"));
-    match (lines.next(), lines.next()) {
-        (Some(error), Some(place)) => format!("{error} {}", place.trim()),
-        (Some(error), None) => error.to_owned(),
-        (None, _) => said.lines().last().unwrap_or("cargo said nothing").to_owned(),
-    }
 }
 
 /// Makes `to` a copy of the sources in `from`, but for the files that are `changed`, by their path
@@ -307,7 +253,7 @@ pub(crate) fn mirror(
 }
 
 /// Adds the paths of all files below `root` that a build may need.
-pub(super) fn collect(root: &Path, dir: &Path, files: &mut BTreeSet<PathBuf>) -> io::Result<()> {
+pub(crate) fn collect(root: &Path, dir: &Path, files: &mut BTreeSet<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(root.join(dir))? {
         let entry = entry?;
         let name = entry.file_name();
@@ -338,13 +284,6 @@ mod tests {
         assert_eq!(found, Some(PathBuf::from("/src/openraft/Cargo.toml")));
         assert_eq!(manifest_of("raft", metadata), None);
         assert_eq!(manifest_of("openraft", "no JSON"), None);
-    }
-
-    #[test]
-    fn the_first_error_is_told_with_its_place() {
-        let said = "warning: unused\n --> a.rs\nerror[E1]: no\n --> b.rs:1\nerror: two\n";
-        assert_eq!(first_error(said), "error[E1]: no --> b.rs:1");
-        assert_eq!(first_error("failed"), "failed");
     }
 
     /// A directory of its own for a test.
@@ -390,8 +329,8 @@ mod tests {
         fs::write(dir.join("n.rs"), "// A number.\n2\n").unwrap();
         assert_eq!(apply(patch, &dir), Ok(()));
         assert_eq!(fs::read_to_string(dir.join("n.rs")).unwrap(), "// A number.\n1\n");
-        let again = apply(patch, &dir);
-        assert!(matches!(again, Err(BuildError::Patch(_))), "{again:?}");
+        let again = apply(patch, &dir).unwrap_err();
+        assert!(again.contains("does not apply"), "{again}");
         fs::remove_dir_all(&dir).unwrap();
     }
 

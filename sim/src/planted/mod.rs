@@ -22,6 +22,7 @@ use cronclave_sim_engine::plan::{Plan, generate};
 use cronclave_sim_engine::planted::{Mutant, OpenraftFault};
 
 pub mod build;
+pub(crate) mod cargo;
 mod detection;
 pub mod edits;
 pub mod program;
@@ -273,7 +274,7 @@ impl<S: Simulator> Trial<'_, S> {
 
     /// Does the same with a program, since the fault is in openraft.
     fn openraft(&self, checkers: &[&str], runs: &Runs, fault: OpenraftFault) -> Judged {
-        let build = |fault| self.workshop.build(fault).map_err(|error| error.to_string());
+        let build = |fault| self.workshop.build(fault);
         let control = self.control.get_or_init(|| build(None)).as_ref().map_err(Clone::clone);
         let programs = control.and_then(|control| Ok((build(Some(fault))?, control)));
         let (program, control) = match programs {
