@@ -117,7 +117,8 @@ fuzz: ## Run one fuzz target (T=cluster S=60; WITH=--asan adds the address sanit
 	fuzz/run.py $(T) --seconds $(S) $(WITH)
 
 fuzz-mutants: ## Check that the fuzzer finds each planted fault of consensus (FAULTS="a b")
-	fuzz/mutants.py --seed $(SEED) $(FAULTS)
+	$(TEST) -q --no-run --test simulations
+	$(SIMULATOR) mutants --by fuzzer --fuzzer-seed $(SEED) $(FAULTS)
 
 corpus: ## Delete the inputs in fuzz/found that add no coverage (T=cluster)
 	fuzz/run.py $(T) --minimize

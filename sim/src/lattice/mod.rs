@@ -46,7 +46,6 @@ use std::collections::BTreeSet;
 use cronclave_sim_engine::plan::Plan;
 
 pub use self::page::page;
-pub use self::planted::Planted;
 pub use self::run::{Failure, Options, Row, Seen, Summary, run};
 use self::script::{Script, hash};
 

@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use super::planted::Planted;
 use super::run::{Row, Seen, Summary};
 use super::sets::{quorum, tolerated};
 use super::{Kind, SIZE_MAX};
+use crate::planted::Suite;
 
 const HEAD: &str = "\
 # Fault tolerance of 1 to 7 servers: simulation results
@@ -198,7 +198,7 @@ fn both_directions(text: &mut String, summary: &Summary) {
         let (name, ran) = (planted.name().to_owned(), row.ran.to_string());
         line(text, &[name, size.to_string(), wanted.to_owned(), ran, is]);
     }
-    for planted in Planted::ALL {
+    for planted in Suite::Lattice.subjects() {
         if !summary.planted_rows.keys().any(|(ran, ..)| *ran == planted) {
             writeln!(text, "\n`{}` was not run for this page.", planted.name())
                 .expect("writing to a string never fails");

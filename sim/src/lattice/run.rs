@@ -10,9 +10,12 @@ use std::time::{Duration, Instant};
 use cronclave_sim_engine::plan::{Action, Expect, Plan};
 use cronclave_sim_engine::run::{Look, Report, World};
 
-use super::{Experiment, Kind, Planted, Slice, experiments};
+use super::planted::experiments_with;
+use super::{Experiment, Kind, Slice, experiments};
 use crate::parallel::{lock, parallel};
+use crate::planted::build::Workshop;
 use crate::planted::program::Program;
+use crate::planted::{Subject, Suite};
 use crate::shrink::run_safely;
 
 /// Number of experiments after which the progress is printed.
@@ -27,7 +30,7 @@ pub struct Options {
     /// name.
     pub only: Option<String>,
     /// The planted faults with which experiments have to fail.
-    pub planted: Vec<Planted>,
+    pub planted: Vec<Subject>,
     /// Root directory of the workspace, for the builds with patches.
     pub workspace: PathBuf,
     /// The world.
@@ -122,7 +125,7 @@ pub struct Summary {
     /// Results by size and kind, and whether more was lost than tolerated.
     pub rows: BTreeMap<(usize, Kind, bool), Row>,
     /// Results with planted faults: fault, size, and whether the experiment has to fail.
-    pub planted_rows: BTreeMap<(Planted, usize, bool), Row>,
+    pub planted_rows: BTreeMap<(Subject, usize, bool), Row>,
     /// Experiments with an unexpected result.
     pub failures: Vec<Failure>,
     /// Simulated time in all.
@@ -174,7 +177,7 @@ pub fn run(options: &Options, out: &mut (dyn Write + Send)) -> io::Result<Summar
 struct Case {
     experiment: Experiment,
     /// The planted fault, whether it has to be noticed, and the program that contains it.
-    planted: Option<(Planted, bool, Option<Program>)>,
+    planted: Option<(Subject, bool, Option<Program>)>,
 }
 
 impl Case {
@@ -191,14 +194,16 @@ fn cases(options: &Options, out: &mut dyn Write) -> io::Result<Vec<Case>> {
     let control = experiments(options.slice).into_iter().filter(is_chosen);
     let mut all: Vec<Case> = control.map(|experiment| Case { experiment, planted: None }).collect();
     for &planted in &options.planted {
-        let mut shown = planted.experiments(options.slice);
+        let mut shown = experiments_with(planted, options.slice);
         shown.retain(|(experiment, _)| is_chosen(experiment));
         if shown.is_empty() {
             continue;
         }
         writeln!(out, "{} ...", planted.name())?;
         out.flush()?;
-        let program = planted.program(&options.workspace).map_err(io::Error::other)?;
+        let build = || Ok(Workshop::new(&options.workspace)?.simulator()?.with_fault(planted));
+        let program = (!planted.is_built()).then(build).transpose();
+        let program = program.map_err(io::Error::other::<String>)?;
         all.extend(shown.into_iter().map(|(experiment, is_red)| Case {
             experiment,
             planted: Some((planted, is_red, program.clone())),
@@ -296,12 +301,12 @@ fn complaint(case: &Case, what: Vec<(String, String)>) -> Option<Vec<(String, St
     let Some((planted, true, _)) = &case.planted else {
         return (!what.is_empty()).then_some(what);
     };
-    let is_expected = |(checker, _): &(String, String)| planted.found_by().contains(&&**checker);
+    let checkers = Suite::Lattice.checkers(*planted).unwrap_or_default();
+    let is_expected = |(checker, _): &(String, String)| checkers.contains(&&**checker);
     if what.iter().any(is_expected) {
         return None;
     }
-    let text =
-        format!("{} was found by none of the checkers {:?}", planted.name(), planted.found_by());
+    let text = format!("{} was found by none of the checkers {checkers:?}", planted.name());
     Some(std::iter::once(("lattice".to_owned(), text)).chain(what).collect())
 }
 

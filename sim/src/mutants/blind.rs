@@ -17,11 +17,11 @@ use std::time::Duration;
 
 use super::places::Place;
 use super::schema::Schema;
-use super::trials::{Fate, MEMORY_KB, VARIABLE};
+use super::trials::{Fate, MEMORY_KB};
 use super::{Options, line};
 use crate::branches::RecordedRun;
 use crate::parallel::{lock, parallel};
-use crate::planted::program::{HANG, Program};
+use crate::planted::program::{HANG, Program, VARIABLE};
 
 /// The size of the groups in the first, second and third run that reaches a fault. After that all
 /// are one group.

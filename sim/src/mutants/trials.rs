@@ -15,10 +15,7 @@ use super::places::Place;
 use super::schema::Schema;
 use crate::parallel::parallel;
 use crate::planted::RunSummary;
-use crate::planted::program::Program;
-
-/// The variable that switches a fault on.
-pub(super) const VARIABLE: &str = "CRONCLAVE_FAULT";
+use crate::planted::program::{Program, VARIABLE};
 
 /// Number of unit tests in one process.
 const TESTS_AT_ONCE: usize = 40;

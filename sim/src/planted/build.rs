@@ -1,8 +1,8 @@
-//! Builds the simulator with all faults in the node and in openraft: [`Workshop`].
+//! Builds programs with all faults in the node and in openraft: [`Workshop`].
 //!
 //! The sources of the workspace and of openraft are copied into `target/mutants`. The first copy
-//! gets the [`edits`], and the second a patch. One build holds all faults: a plan names the one to
-//! plant, or for openraft the environment. Nothing of the checkout is changed, its `Cargo.lock`
+//! gets the [`edits`], and the second a patch. One build holds all faults: a plan or the
+//! environment names the one to plant. Nothing of the checkout is changed, its `Cargo.lock`
 //! included.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,17 +12,16 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use cronclave_sim_engine::planted::{Fault, OpenraftFault};
+use cronclave_sim_engine::planted::Fault;
 
 use super::cargo::{Build, cargo};
 use super::edits;
+use super::fuzzer::Fuzzer;
 use super::program::Program;
 
-/// Directories that no build needs.
-const LEFT_OUT: [&str; 4] = ["target", ".git", "fuzz", "node_modules"];
-
-/// The environment variable that names the planted fault.
-const VARIABLE: &str = "CRONCLAVE_OPENRAFT_FAULT";
+/// Directories that no build needs, wherever they are.
+const LEFT_OUT: [&str; 6] =
+    ["target", ".git", "node_modules", "fuzz/artifacts", "fuzz/coverage", "fuzz/found"];
 
 /// Plants the faults in the sources of openraft.
 const PATCH: &str = include_str!("openraft.patch");
@@ -30,10 +29,7 @@ const PATCH: &str = include_str!("openraft.patch");
 /// The file in the copy of openraft that holds the patch that was applied to it.
 const APPLIED: &str = "applied.patch";
 
-/// The test that finds the faults that show only in the API.
-const LEAK_TEST: &str = "teams::each_planted_leak_is_found";
-
-/// The place where the simulator is built with all faults.
+/// The place where programs are built with all faults.
 #[derive(Clone, Debug)]
 pub struct Workshop {
     /// The root of the workspace, which is only read.
@@ -47,74 +43,68 @@ impl Workshop {
     ///
     /// # Errors
     /// If there is no such directory.
-    pub fn new(workspace: &Path) -> io::Result<Self> {
-        let workspace = workspace.canonicalize()?;
+    pub fn new(workspace: &Path) -> Result<Self, String> {
+        let workspace = workspace.canonicalize().map_err(failed_at(workspace))?;
         let dir = workspace.join("target").join("mutants");
         Ok(Self { workspace, dir })
     }
 
     /// Returns the directory for the plans that a program is to run.
-    pub fn plans(&self) -> PathBuf {
+    pub(super) fn plans(&self) -> PathBuf {
         self.dir.join("plans")
     }
 
-    /// Builds the simulator with all faults, and returns its path. If that is this program, or no
-    /// source has changed since the last call, nothing is compiled.
-    ///
-    /// # Errors
-    /// If the sources cannot be copied or changed, or the result does not compile.
-    pub fn simulator(&self) -> Result<PathBuf, String> {
+    /// Builds the simulator with all faults. If that is this program, or no source has changed
+    /// since the last call, nothing is compiled.
+    pub(crate) fn simulator(&self) -> Result<Program, String> {
         if Fault::BUILT == Fault::ALL {
-            return std::env::current_exe().map_err(|error| error.to_string());
+            return Program::current();
         }
         // Cargo builds the programs of a package with its tests.
-        Build::run(self.cargo_on_copy("test")?.arg("--no-run"))?.check()?;
-        Ok(self.dir.join("debug").join("cronclave-sim"))
+        self.tests()?;
+        Ok(Program::new(self.dir.join("debug").join("cronclave-sim")))
     }
 
-    /// Returns the simulator with this fault of openraft planted, or with none.
-    ///
-    /// # Errors
-    /// As [`Self::simulator`].
-    pub fn build(&self, fault: Option<OpenraftFault>) -> Result<Program, String> {
-        let program = Program::new(self.simulator()?);
-        Ok(match fault {
-            Some(fault) => program.with_variable(VARIABLE, fault.name().to_owned()),
-            None => program,
-        })
+    /// Builds the test program `simulations` with all faults.
+    pub(super) fn tests(&self) -> Result<Program, String> {
+        let build = Build::run(self.cargo_on_copy("test")?.arg("--no-run"))?;
+        build.program("simulations").map(Program::new)
+    }
+
+    /// Builds the fuzz target `cluster` with all faults, and with the libraries of `make fuzz`.
+    pub(super) fn fuzzer(&self) -> Result<Fuzzer, String> {
+        let (tree, patch) = self.copy()?;
+        let mut script = Command::new(self.workspace.join("fuzz/mutants.py"));
+        let said = said_by(script.arg(tree.join("fuzz")).arg(patch))?;
+        let mut lines = said.lines();
+        let path = lines.next().ok_or("fuzz/mutants.py names no program")?;
+        let program = Program::new(path.into()).with_arguments(lines);
+        Ok(Fuzzer { program, artifacts: self.workspace.join("fuzz/artifacts/mutants") })
     }
 
     /// Type-checks the edited copy.
     ///
     /// # Errors
-    /// As [`Self::simulator`].
+    /// If the sources cannot be copied or changed, or the result does not compile.
     pub fn check(&self) -> Result<(), String> {
         Build::run(&mut self.cargo_on_copy("check")?)?.check()
     }
 
-    /// Runs the comparison of teams with each planted leak. Returns whether it finds them all, and
-    /// its output.
-    ///
-    /// # Errors
-    /// If the sources cannot be copied or changed.
-    pub fn find_leaks(&self) -> Result<(bool, String), String> {
-        let output =
-            self.cargo_on_copy("test")?.args(["--offline", "--", "--exact", LEAK_TEST]).output();
-        let output = output.map_err(|error| error.to_string())?;
-        let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
-        // Cargo also succeeds if no test has this name.
-        Ok((output.status.success() && said.contains("ok. 1 passed"), said))
-    }
-
-    /// Updates both copies, and returns a command of cargo for them. It has the features, settings
-    /// and build directory of `make test`, so that the libraries are not compiled again.
-    fn cargo_on_copy(&self, subcommand: &str) -> Result<Command, String> {
+    /// Updates both copies. Returns the root of the edited workspace, and the option that makes
+    /// cargo use the patched openraft.
+    fn copy(&self) -> Result<(PathBuf, String), String> {
         let tree = self.dir.join("cronclave");
         let edited = edits::edited_files(&self.workspace).map_err(|errors| {
             errors.iter().fold("edits do not apply:".to_owned(), |text, it| format!("{text}\n{it}"))
         })?;
         mirror(&self.workspace, &tree, &edited).map_err(failed_at(&tree))?;
-        let openraft = self.patched()?;
+        Ok((tree, format!("--config=patch.crates-io.openraft.path={}", quoted(&self.patched()?))))
+    }
+
+    /// Updates both copies, and returns a command of cargo for them. It has the features, settings
+    /// and build directory of `make test`, so that the libraries are not compiled again.
+    fn cargo_on_copy(&self, subcommand: &str) -> Result<Command, String> {
+        let (tree, patch) = self.copy()?;
         let shared = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
         let mut command = cargo();
         // All settings stand behind the subcommand: with others there, one before it is ignored.
@@ -125,7 +115,7 @@ impl Workshop {
             .arg(tree.join("Cargo.toml"))
             .arg("--target-dir")
             .arg(&self.dir)
-            .arg(format!("--config=patch.crates-io.openraft.path={}", quoted(&openraft)))
+            .arg(patch)
             .env("CARGO_BUILD_BUILD_DIR", self.workspace.join(shared))
             // Cargo keeps the results of each wrapper apart: no edited crate replaces a real one.
             .env("RUSTC_WORKSPACE_WRAPPER", "env");
@@ -256,11 +246,10 @@ pub(crate) fn mirror(
 pub(crate) fn collect(root: &Path, dir: &Path, files: &mut BTreeSet<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(root.join(dir))? {
         let entry = entry?;
-        let name = entry.file_name();
-        if LEFT_OUT.iter().any(|left_out| name == *left_out) {
+        let path = dir.join(entry.file_name());
+        if LEFT_OUT.iter().any(|left_out| path.ends_with(left_out)) {
             continue;
         }
-        let path = dir.join(&name);
         // Links are followed: crates reach files outside their folders through them.
         if entry.path().is_dir() {
             collect(root, &path, files)?;
@@ -273,7 +262,10 @@ pub(crate) fn collect(root: &Path, dir: &Path, files: &mut BTreeSet<PathBuf>) ->
 
 #[cfg(test)]
 mod tests {
+    use cronclave_sim_engine::planted::OpenraftFault;
+
     use super::*;
+    use crate::planted::program::OPENRAFT_VARIABLE;
 
     #[test]
     fn a_manifest_is_found_by_the_name_of_its_package() {
@@ -342,7 +334,7 @@ mod tests {
         }
         let questions = PATCH.matches("crate::planted::is(\"").count();
         assert!(questions >= OpenraftFault::ALL.len(), "{questions}");
-        assert!(PATCH.contains(VARIABLE));
+        assert!(PATCH.contains(OPENRAFT_VARIABLE));
         let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let source = Workshop::new(&workspace).unwrap().openraft().unwrap();
         let dir = scratch("openraft");

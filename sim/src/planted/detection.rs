@@ -572,7 +572,9 @@ mod tests {
             assert!(!names.is_empty(), "{detection:?}");
             let cases = detection.runs.cases().unwrap();
             assert!(!cases.seeds.is_empty(), "{detection:?}");
-            assert_eq!(cases.at(7).options.seed, 7);
+            let plan = cases.at(7);
+            assert_eq!(plan.options.seed, 7);
+            assert_eq!(plan.to_string().parse::<Plan>().as_ref(), Ok(&plan), "{detection:?}");
         }
     }
 }

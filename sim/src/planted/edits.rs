@@ -176,6 +176,7 @@ mod tests {
 
     use super::*;
     use crate::planted::build::collect;
+    use crate::planted::suites::IN_FUZZER;
 
     const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
@@ -245,6 +246,16 @@ mod tests {
         let edits = read(Path::new(WORKSPACE)).unwrap().into_values().flatten();
         let found = edits.flat_map(|edit| edit.changes).flat_map(|(_, new)| faults_in(&new));
         assert_faults(&found.collect(), false, "each variant of Fault needs an edit in");
+    }
+
+    #[test]
+    fn the_fuzzer_searches_for_the_faults_of_the_consensus_crate() {
+        let mut edits = read(Path::new(WORKSPACE)).unwrap();
+        edits.retain(|path, _| path.starts_with("src/consensus/"));
+        let changes = edits.into_values().flatten().flat_map(|edit| edit.changes);
+        let mut found: BTreeSet<String> = changes.flat_map(|(_, new)| faults_in(&new)).collect();
+        found.retain(|name| IN_FUZZER.iter().all(|fault| format!("{fault:?}") != *name));
+        assert_eq!(Vec::from_iter(found), ["SnapshotSentWithoutHistory"], "update IN_FUZZER");
     }
 
     #[test]

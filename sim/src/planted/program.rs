@@ -1,6 +1,5 @@
-//! Runs of a simulator that was built apart: [`Program`].
+//! Runs a program with planted faults under limits of time and memory: [`Program`].
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Read as _;
 use std::path::PathBuf;
@@ -8,7 +7,14 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::RunSummary;
+use super::build::failed_at;
+use super::{RunSummary, Subject};
+
+/// The environment variable that names the planted fault for a program that reads no plan.
+pub(crate) const VARIABLE: &str = "CRONCLAVE_FAULT";
+
+/// The environment variable that names the planted fault in openraft.
+pub(super) const OPENRAFT_VARIABLE: &str = "CRONCLAVE_OPENRAFT_FAULT";
 
 /// A run that takes longer than this hangs, and is ended.
 const RUN_MAX: Duration = Duration::from_secs(300);
@@ -22,12 +28,14 @@ pub const CRASH: &str = "crash";
 /// Stands in for a checker when a run does not end.
 pub const HANG: &str = "hang";
 
-/// A simulator that was built apart.
+/// A simulator, test program or fuzz target that runs as a process of its own.
 #[derive(Clone, Debug)]
 pub struct Program {
     path: PathBuf,
-    /// A variable of its environment, and its value.
-    variable: Option<(&'static str, String)>,
+    /// The arguments that come before those of each run.
+    arguments: Vec<OsString>,
+    /// Variables of its environment, with their values.
+    variables: Vec<(&'static str, String)>,
     /// A run that takes longer hangs, and is ended.
     run_max: Duration,
     /// How much address space a run may take, in KiB.
@@ -37,13 +45,44 @@ pub struct Program {
 impl Program {
     /// The program in this file.
     pub fn new(path: PathBuf) -> Self {
-        Self { path, variable: None, run_max: RUN_MAX, memory_kb: None }
+        Self {
+            path,
+            arguments: Vec::new(),
+            variables: Vec::new(),
+            run_max: RUN_MAX,
+            memory_kb: None,
+        }
+    }
+
+    /// Returns the running program.
+    pub(super) fn current() -> Result<Self, String> {
+        std::env::current_exe().map(Self::new).map_err(|error| error.to_string())
     }
 
     /// Runs it with this variable in its environment.
     #[must_use]
-    pub fn with_variable(self, name: &'static str, value: String) -> Self {
-        Self { variable: Some((name, value)), ..self }
+    pub fn with_variable(mut self, name: &'static str, value: String) -> Self {
+        self.variables.push((name, value));
+        self
+    }
+
+    /// Names this fault in its environment.
+    pub(crate) fn with_fault(self, fault: Subject) -> Self {
+        match fault {
+            Subject::Control => self,
+            Subject::Mutant(_) => self.with_variable(VARIABLE, fault.name().to_owned()),
+            Subject::Openraft(_) => self.with_variable(OPENRAFT_VARIABLE, fault.name().to_owned()),
+        }
+    }
+
+    /// Passes these arguments before those of each run.
+    pub(super) fn with_arguments<'a>(self, arguments: impl IntoIterator<Item = &'a str>) -> Self {
+        Self { arguments: arguments.into_iter().map(OsString::from).collect(), ..self }
+    }
+
+    /// Ends runs that take longer than `run_max`.
+    pub(super) fn with_time_limit(self, run_max: Duration) -> Self {
+        Self { run_max, ..self }
     }
 
     /// Ends runs that take longer than `run_max`, or more than `memory_kb` of address space.
@@ -73,7 +112,13 @@ impl Program {
     /// # Errors
     /// If it cannot be run at all.
     pub fn run_with(&self, arguments: &[OsString]) -> Result<RunSummary, String> {
-        let failed = |error: std::io::Error| format!("{}: {error}", self.path.display());
+        let (status, said) = self.output(arguments)?;
+        judge(status, &said)
+    }
+
+    /// Runs it with these arguments. Returns how it has ended, and both of its output streams.
+    pub(super) fn output(&self, arguments: &[OsString]) -> Result<(Exit, String), String> {
+        let failed = &failed_at(&self.path);
         let mut command = match self.memory_kb {
             None => Command::new(&self.path),
             // Limits are inherited, and only a shell can set them without unsafe code.
@@ -84,27 +129,33 @@ impl Program {
                 shell
             }
         };
+        let (mut output, writer) = std::io::pipe().map_err(failed)?;
         let mut child = command
+            .args(&self.arguments)
             .args(arguments)
-            .envs(self.variable.clone())
+            .envs(self.variables.clone())
             .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
+            .stdout(writer.try_clone().map_err(failed)?)
+            .stderr(writer)
             .spawn()
             .map_err(failed)?;
-        let mut stdout = child.stdout.take().ok_or("its output is not there")?;
+        // The command holds the pipe open, so the reader would never reach its end.
+        drop(command);
         // Read beside the waiting: a full pipe would stop it.
         let reader = thread::spawn(move || {
             let mut said = Vec::new();
-            let read = stdout.read_to_end(&mut said);
+            let read = output.read_to_end(&mut said);
             read.map(|_| said)
         });
         let status = wait(&mut child, self.run_max).map_err(failed)?;
         let said = reader.join().map_err(|_| "its output could not be read".to_owned())?;
         let said = String::from_utf8_lossy(&said.map_err(failed)?).into_owned();
-        judge(status.map(|status| status.code()), &said)
+        Ok((status.map(|status| status.code()), said))
     }
 }
+
+/// The exit code of a run. It is `Some(None)` after a signal, and `None` if the run hung.
+type Exit = Option<Option<i32>>;
 
 /// Waits for the end of a run, and ends it when it takes too long: `None`.
 fn wait(child: &mut Child, run_max: Duration) -> std::io::Result<Option<ExitStatus>> {
@@ -123,8 +174,8 @@ fn wait(child: &mut Child, run_max: Duration) -> std::io::Result<Option<ExitStat
 }
 
 /// What a run came to, by its exit code and what it printed. The codes: 0 green, 127 a crash, 128
-/// no progress, 129 a violation; a `code` of `None` inside is a signal, outside a run that hangs.
-fn judge(code: Option<Option<i32>>, said: &str) -> Result<RunSummary, String> {
+/// no progress, 129 a violation.
+fn judge(code: Exit, said: &str) -> Result<RunSummary, String> {
     let mut violated: Vec<String> = said
         .lines()
         .filter_map(|line| line.strip_prefix("violated ")?.split_once(": "))
@@ -142,17 +193,24 @@ fn judge(code: Option<Option<i32>>, said: &str) -> Result<RunSummary, String> {
         Some(Some(127) | None) => violated.push(CRASH.to_owned()),
         // A panic that nobody took for a crash of the simulated node.
         Some(Some(101)) => violated.push(CRASH.to_owned()),
-        Some(Some(other)) => return Err(format!("it exits with {other}, which says nothing")),
+        Some(Some(other)) => {
+            let last = said.lines().last().unwrap_or_default();
+            return Err(format!("it exits with {other}: {last}"));
+        }
         None => violated.push(HANG.to_owned()),
     }
-    Ok(RunSummary { violated, counts: BTreeMap::new() })
+    let counts = said.lines().filter_map(|line| {
+        let (count, situation) = line.trim_start().split_once(" times: ")?;
+        Some((situation.to_owned(), count.parse().ok()?))
+    });
+    Ok(RunSummary { violated, counts: counts.collect() })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn violated(code: Option<Option<i32>>, said: &str) -> Vec<String> {
+    fn violated(code: Exit, said: &str) -> Vec<String> {
         judge(code, said).unwrap().violated
     }
 
@@ -165,6 +223,8 @@ mod tests {
         assert_eq!(violated(Some(Some(127)), "violated no halt: n1"), ["no halt", CRASH]);
         assert_eq!(violated(Some(None), ""), [CRASH]);
         assert_eq!(violated(None, ""), [HANG]);
+        let counts = judge(Some(Some(0)), "   2 comparisons by a\n  17 times: run late\n");
+        assert_eq!(counts.unwrap().counts, [("run late".to_owned(), 17)].into());
     }
 
     #[test]

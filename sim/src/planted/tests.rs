@@ -19,22 +19,16 @@ fn summary(violated: &[&str]) -> RunSummary {
     RunSummary { violated, counts: BTreeMap::new() }
 }
 
-/// The fault that a plan names. By its name alone: not every build can plant each.
-fn mutant_of(plan: &Plan) -> Option<Mutant> {
-    let name = plan.options.mutant.as_deref()?;
-    Mutant::all().find(|mutant| mutant.name() == name)
-}
-
 /// The run with which `Watchful` begins to see.
 fn seen_from(cases: &Cases) -> u64 {
     (cases.seeds.start() + 4).min(*cases.seeds.end())
 }
 
 impl Simulator for Watchful {
-    fn run(&self, plan: &Plan) -> RunSummary {
-        let Some(detection) = mutant_of(plan).map(Detection::from) else { return summary(&[]) };
-        let cases = detection.runs.cases().unwrap();
-        match detection.found_by {
+    fn run(&self, plan: &Plan, subject: Subject) -> Result<RunSummary, String> {
+        let Some(detection) = subject.detection() else { return Ok(summary(&[])) };
+        let cases = detection.runs.cases()?;
+        Ok(match detection.found_by {
             FoundBy::Checkers(names) if plan.options.seed >= seen_from(&cases) => {
                 summary(&names[..1])
             }
@@ -42,7 +36,7 @@ impl Simulator for Watchful {
             FoundBy::Gates(names) => {
                 RunSummary { counts: BTreeMap::from([(names[0].to_owned(), 1)]), ..summary(&[]) }
             }
-        }
+        })
     }
 
     fn gates(&self, runs: &[RunSummary]) -> Vec<String> {
@@ -53,8 +47,8 @@ impl Simulator for Watchful {
 }
 
 impl Simulator for Blind {
-    fn run(&self, _: &Plan) -> RunSummary {
-        summary(&[])
+    fn run(&self, _: &Plan, _: Subject) -> Result<RunSummary, String> {
+        Ok(summary(&[]))
     }
 
     fn gates(&self, _: &[RunSummary]) -> Vec<String> {
@@ -63,8 +57,8 @@ impl Simulator for Blind {
 }
 
 impl Simulator for Nervous {
-    fn run(&self, _: &Plan) -> RunSummary {
-        summary(&["nerves"])
+    fn run(&self, _: &Plan, _: Subject) -> Result<RunSummary, String> {
+        Ok(summary(&["nerves"]))
     }
 
     fn gates(&self, _: &[RunSummary]) -> Vec<String> {
@@ -73,8 +67,8 @@ impl Simulator for Nervous {
 }
 
 impl Simulator for Hasty {
-    fn run(&self, plan: &Plan) -> RunSummary {
-        summary(if plan.options.mutant.is_some() { &["haste"] } else { &[] })
+    fn run(&self, _: &Plan, subject: Subject) -> Result<RunSummary, String> {
+        Ok(summary(if subject == Subject::Control { &[] } else { &["haste"] }))
     }
 
     fn gates(&self, _: &[RunSummary]) -> Vec<String> {
@@ -82,30 +76,33 @@ impl Simulator for Hasty {
     }
 }
 
-fn options(names: &[&str]) -> Options {
+pub(super) fn options(names: &[&str]) -> Options {
     Options {
         names: names.iter().map(|&name| name.to_owned()).collect(),
+        suites: vec![Suite::Simulator, Suite::Teams],
         seeds: Some(9),
+        fuzzer_seed: 1,
         jobs: 1,
         workspace: PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(".."),
     }
 }
 
-/// The verdict on each fault that needs no build, behind that on the control.
+/// The verdict on each fault of the simulator, behind that on the control.
 fn verdicts(simulator: &impl Simulator) -> Vec<Verdict> {
-    let options = &options(&[]);
-    let workshop = Workshop::new(&options.workspace).unwrap();
-    let trial = Trial { options, simulator, workshop, control: OnceLock::new() };
-    let subjects = Subject::all().filter(|subject| !matches!(subject, Subject::Openraft(_)));
-    subjects.map(|subject| trial.judge(subject).verdict).collect()
+    let trial = Trial { options: &options(&[]), simulator };
+    Suite::Simulator.subjects().map(|subject| trial.judge(subject).unwrap().0).collect()
+}
+
+/// Each fault of the simulator with its entry in the table.
+fn faults() -> impl Iterator<Item = (&'static str, Detection)> {
+    Suite::Simulator.subjects().filter_map(|subject| Some((subject.name(), subject.detection()?)))
 }
 
 #[test]
 fn a_fault_is_found_when_a_checker_that_is_named_for_it_complains() {
     let verdicts = verdicts(&Watchful);
     assert_eq!(verdicts[0], Verdict::Green);
-    for (mutant, verdict) in Mutant::all().zip(&verdicts[1..]) {
-        let detection = Detection::from(mutant);
+    for ((mutant, detection), verdict) in faults().zip(&verdicts[1..]) {
         let cases = detection.runs.cases().unwrap();
         let (by, run) = match detection.found_by {
             FoundBy::Checkers(names) => (names[0].to_owned(), cases.name(seen_from(&cases))),
@@ -125,8 +122,8 @@ fn a_fault_that_nobody_finds_has_survived_though_a_gate_is_always_closed() {
 #[test]
 fn a_complaint_of_another_checker_does_not_count() {
     let haste = Verdict::FoundByOthers { by: "haste".to_owned() };
-    for (mutant, verdict) in Mutant::all().zip(&verdicts(&Hasty)[1..]) {
-        match Detection::from(mutant).found_by {
+    for ((mutant, detection), verdict) in faults().zip(&verdicts(&Hasty)[1..]) {
+        match detection.found_by {
             FoundBy::Checkers(_) => assert_eq!(*verdict, haste, "{mutant}"),
             FoundBy::Gates(_) => assert_eq!(*verdict, Verdict::Survived, "{mutant}"),
         }
@@ -141,22 +138,57 @@ fn a_complaint_that_is_there_without_a_fault_does_not_count_either() {
 }
 
 #[test]
-fn all_is_well_only_if_every_row_is() {
-    let mut text = Vec::new();
-    assert!(run(&options(&["canary", CONTROL]), &Watchful, &mut text).unwrap());
+fn each_result_is_printed_at_once_and_the_control_comes_first() {
+    let (options, mut text) = (&options(&["canary", CONTROL]), Vec::new());
+    let [(suite, subjects)] = &choose(options).unwrap()[..] else { panic!("not one suite") };
+    let judge = |subject| Trial { options, simulator: &Watchful }.judge(subject);
+    try_each(*suite, subjects, &judge, &mut text).unwrap();
     let told = String::from_utf8(text).unwrap();
     assert!(told.starts_with("none: No fault is planted.\n    green\ncanary: "), "{told}");
     assert!(told.contains("\n    found by canary (seed 5)\n"), "{told}");
-    assert!(told.ends_with("2 of 2 are as they should be\n"), "{told}");
-    assert!(!run(&options(&["canary"]), &Blind, &mut Vec::new()).unwrap());
-    let unknown = run(&options(&["nobody"]), &Blind, &mut Vec::new());
-    assert!(matches!(unknown, Err(MutantsError::Unknown(name)) if name == "nobody"));
+}
+
+#[test]
+fn all_is_well_only_if_every_row_is() {
+    let options = Options { suites: vec![Suite::Lattice], ..options(&[]) };
+    let found = |_, _: &Options| Ok((Verdict::Green, 1, Duration::ZERO));
+    let mut text = Vec::new();
+    assert_eq!(run(&options, found, &mut text), Ok(true));
+    assert!(text.ends_with(b"3 of 3 are as they should be\n"));
+    let too_small = Subject::Openraft(OpenraftFault::QuorumTooSmall);
+    let one_fails =
+        |it, options: &Options| if it == too_small { Err("no".into()) } else { found(it, options) };
+    assert_eq!(run(&options, one_fails, &mut Vec::new()), Ok(false));
+}
+
+#[test]
+fn a_name_that_none_of_the_suites_has_is_refused() {
+    assert!(choose(&options(&["nobody"])).unwrap_err().starts_with("\"nobody\" is no fault"));
+    assert!(choose(&Options { suites: vec![Suite::Fuzzer], ..options(&["canary"]) }).is_err());
+}
+
+#[test]
+fn a_plain_run_tries_every_fault() {
+    let chosen = choose(&options(&[])).unwrap();
+    let tried: BTreeSet<Subject> = chosen.into_iter().flat_map(|(_, subjects)| subjects).collect();
+    assert_eq!(tried, Subject::all().collect());
+}
+
+#[test]
+fn a_leak_counts_only_if_its_test_has_run_and_passed() {
+    let verdict = |script| {
+        let tests = Program::new("sh".into()).with_arguments(["-c", script]);
+        compare_teams(&tests, Subject::Mutant(Mutant::Node(LEAKS[0]))).unwrap().0
+    };
+    assert!(matches!(verdict("echo ok. 1 passed"), Verdict::Found { .. }));
+    assert!(matches!(verdict("echo ok. 0 passed"), Verdict::Failed(_)));
+    assert_eq!(verdict("echo the leak was not found; exit 101"), Verdict::Survived);
 }
 
 #[test]
 fn every_fault_is_listed_with_what_is_wrong() {
     let list = list();
-    for name in ["none", "canary", "window-lost", "quorum-too-small"] {
+    for name in ["none", "canary", "window-lost", "taken-name-told", "quorum-too-small"] {
         assert!(list.lines().any(|line| line.starts_with(name)), "{name}: {list}");
     }
     let known = "Seen in dkron #998, #1210.";

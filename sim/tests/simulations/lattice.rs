@@ -3,14 +3,16 @@
 
 use std::path::PathBuf;
 
-use cronclave_sim::lattice::{Options, Planted, Slice, page, run};
+use cronclave_sim::lattice::{Options, Slice, page, run};
+use cronclave_sim::planted::Subject;
+use cronclave_sim_engine::planted::{Mutant, WorldFault};
 use cronclave_sim_engine::run::World;
 
 fn options() -> Options {
     Options {
         slice: Slice::Test,
         only: None,
-        planted: vec![Planted::OldIdentity],
+        planted: vec![Subject::Mutant(Mutant::World(WorldFault::OldIdentity))],
         workspace: PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/..")),
         world: World::Heap,
         jobs: 2,

@@ -23,6 +23,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use cronclave_sim::planted::{self, Suite};
 use cronclave_sim_engine::run::World;
 
 /// With the default allocator, a run takes twice as long.
@@ -177,15 +178,21 @@ enum Command {
     Mutants {
         /// Names of faults; all by default.
         names: Vec<String>,
-        /// Prints the names of all faults, with what is wrong, and runs nothing.
+        /// The suites that have to find them: simulator, teams, lattice or fuzzer.
+        #[arg(long = "by", value_delimiter = ',', default_value = "simulator,teams")]
+        suites: Vec<Suite>,
+        /// Prints the names of all faults, with their suites and what is wrong, and runs nothing.
         #[arg(long)]
         list: bool,
         /// Type-checks the copy of the sources that has all faults, and runs nothing.
         #[arg(long)]
         check: bool,
-        /// The most seeds for each fault.
+        /// The most seeds, or inputs of the fuzzer, for each fault.
         #[arg(long)]
         seeds: Option<u64>,
+        /// The seed of each search of the fuzzer.
+        #[arg(long, default_value_t = 1)]
+        fuzzer_seed: u64,
         /// Number of parallel runs.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
@@ -216,7 +223,17 @@ fn main() -> ExitCode {
         }
         Command::Mutants { list: true, .. } => mutants::print_list(),
         Command::Mutants { check: true, .. } => mutants::check(),
-        Command::Mutants { names, seeds, jobs, .. } => mutants::mutants(names, seeds, jobs),
+        Command::Mutants { names, suites, seeds, fuzzer_seed, jobs, .. } => {
+            let workspace = mutants::WORKSPACE.into();
+            mutants::mutants(&planted::Options {
+                names,
+                suites,
+                seeds,
+                fuzzer_seed,
+                jobs,
+                workspace,
+            })
+        }
     };
     ExitCode::from(code)
 }

@@ -85,21 +85,16 @@ fn a_team_receives_the_same_bytes_whatever_another_team_has() {
     }
 }
 
+/// Compares two runs with a planted fault. `cronclave-sim mutants` passes the fault, the call to
+/// make and the subject that has to differ in the environment.
 #[expect(dead_code, reason = "a test only in the copy that has the faults: make mutants")]
-fn each_planted_leak_is_found() {
-    for (fault, call, subject) in [
-        (Fault::CalendarsOfAllTeamsListed, "GET /v1/calendars", "admin: GET /v1/calendars"),
-        (Fault::RunsOfAllTeamsCounted, "GET /v1/stats", "admin: GET /v1/stats"),
-        (Fault::TakenNameTold, "POST /v1/jobs", "admin: POST /v1/jobs"),
-        (Fault::EventsOfAllTeamsSent, "", "events"),
-        (Fault::JobOnAnotherTeamsNode, "", "node"),
-        (Fault::RuleHearsOfAllTeams, "", "notifications"),
-        (Fault::SecretOfAnotherTeam, "POST /v1/jobs/~curious/run", "node"),
-    ] {
-        let _planted = plant(Some(fault));
-        let found = differences(&run_twice(&Part::Call(call)));
-        assert!(found.iter().any(|it| it.subject == subject), "{fault:?}: {found:#?}");
-    }
+fn planted_leak_is_found() {
+    let [name, call, subject] = ["CRONCLAVE_FAULT", "CRONCLAVE_CALL", "CRONCLAVE_DIFFERS"]
+        .map(|variable| std::env::var(variable).expect(variable));
+    let fault = Fault::ALL.iter().copied().find(|fault| fault.name() == name);
+    let _planted = plant(Some(fault.expect("the fault exists")));
+    let found = differences(&run_twice(&Part::Call(call.leak())));
+    assert!(found.iter().any(|it| it.subject == subject), "the leak was not found: {found:#?}");
 }
 
 #[test]
