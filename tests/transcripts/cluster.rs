@@ -1,25 +1,24 @@
 //! A cluster without a network, for scripts: [`Cluster`].
 //!
-//! State, dispatch of the leader and agents are those that ship. This file only carries their
-//! messages, plays the processes of jobs, and sets the clock. So a script shows what a real cluster
-//! does.
+//! State, dispatch of the leader and agents are those that ship. The scheduler's test driver
+//! carries their messages, and this file plays the processes of jobs and sets the clock. So a
+//! script shows what a real cluster does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::dispatch::agent::{Agent, Effect, LEFT_ALONE, lost};
-use cronclave::dispatch::leader::{Leader, NodeView, Patience, Step};
-use cronclave::dispatch::message::{Message, Progress, Report};
-use cronclave::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, SessionId, Term};
-use cronclave::jobs::execution::{Execution, Outcome, RunResult};
+use cronclave::dispatch::agent::{Agent, Effect};
+use cronclave::dispatch::leader::NodeView;
+use cronclave::id::{JobName, NodeId, NodeName, SessionId, Term};
+use cronclave::jobs::execution::{Execution, RunResult};
 use cronclave::jobs::job::Job;
 use cronclave::state::State;
 use cronclave::state::claim::{Claim, Plan};
-use cronclave::state::command::{Command, Stamped};
+use cronclave::state::command::Command;
 use cronclave::state::command_result::Applied;
-use cronclave::state::level::Level;
 use cronclave::time::{Mono, Now, Wall};
+use cronclave_scheduler::test_driver::Driver;
 
 use crate::report::Report as Lines;
 
@@ -32,118 +31,90 @@ const STEPS_MAX: usize = 1_000;
 /// The least time between two looks of the leader at the same state.
 const TICK: Duration = Duration::from_millis(1);
 
-/// A node with its agent and the processes of jobs.
-struct Node {
-    id: NodeId,
-    tags: BTreeMap<String, String>,
-    agent: Agent,
-    /// The connection to the leader, if there is one.
-    session: Option<SessionId>,
-    running: BTreeSet<ExecutionId>,
-}
-
 /// The replicated state, a leader, and nodes.
 pub(crate) struct Cluster {
-    state: State,
-    index: u64,
-    leader: Option<Leader>,
-    term: u64,
+    driver: Driver,
+    has_leader: bool,
     sessions: u64,
-    nodes: BTreeMap<NodeName, Node>,
-    now: Now,
     pub(crate) lines: Lines,
 }
 
 impl Cluster {
     /// Creates a cluster with a leader and without nodes.
     pub(crate) fn new() -> Self {
-        let mut cluster = Self {
-            state: State::default(),
-            index: 0,
-            leader: None,
-            term: 0,
-            sessions: 0,
-            nodes: BTreeMap::new(),
-            now: Now { mono: Mono::from_micros(1_000_000_000), wall: START },
-            lines: Lines::default(),
-        };
-        cluster.apply(Command::Raise { level: Level::KNOWN, by: String::new() });
-        cluster.elect_leader();
-        cluster
+        let now = Now { mono: Mono::from_micros(1_000_000_000), wall: START };
+        let driver = Driver::with_leader(Term(1), now);
+        Self { driver, has_leader: true, sessions: 0, lines: Lines::default() }
     }
 
     /// Returns the present time.
     pub(crate) fn now(&self) -> Wall {
-        self.now.wall
+        self.driver.now.wall
     }
 
     /// Returns the replicated state.
     pub(crate) fn state(&self) -> &State {
-        &self.state
+        &self.driver.state
     }
 
     /// Returns the job with this name.
     pub(crate) fn job(&self, name: &str) -> Result<&Arc<Job>, String> {
         let name = JobName::new(name).map_err(|error| error.to_string())?;
-        self.state.job(&name).ok_or_else(|| format!("there is no job {name}"))
+        self.state().job(&name).ok_or_else(|| format!("there is no job {name}"))
     }
 
     /// A new leader takes over. It knows only what is in the state.
     pub(crate) fn elect_leader(&mut self) {
-        self.term += 1;
-        let patience = Patience::default();
-        self.leader = Some(Leader::new(Term(self.term), self.now, Mono::ZERO, patience, 7));
-        self.nodes.values_mut().for_each(|node| node.agent.report_all());
+        self.has_leader = true;
+        self.driver.elect_leader();
     }
 
     /// The leader dies.
     pub(crate) fn lose_leader(&mut self) {
-        self.leader = None;
+        self.has_leader = false;
     }
 
     /// A node joins the cluster.
     pub(crate) fn add_node(&mut self, name: NodeName, tags: BTreeMap<String, String>) {
-        let (id, agent) = (NodeId(self.nodes.len() as u64 + 1), Agent::default());
-        let node = Node { id, tags, agent, session: None, running: BTreeSet::new() };
-        self.nodes.insert(name.clone(), node);
+        self.driver.add_node(name.clone(), tags);
         self.connect(&name);
     }
 
     /// Returns whether there is a node with this name.
     pub(crate) fn has_node(&self, name: &str) -> bool {
-        self.nodes.keys().any(|node| node.as_str() == name)
+        self.driver.nodes.iter().any(|node| node.name.as_str() == name)
+    }
+
+    /// Sets the session of a node, and returns its id.
+    fn set_session(&mut self, name: &NodeName, session: Option<SessionId>) -> NodeId {
+        let node = self.driver.nodes.iter_mut().find(|node| node.name == *name).unwrap();
+        node.session = session;
+        node.id
     }
 
     /// A node is connected to the leader again, and reports everything that it knows.
     pub(crate) fn connect(&mut self, name: &NodeName) {
         self.sessions += 1;
-        if let Some(node) = self.nodes.get_mut(name) {
-            node.session = Some(SessionId(self.sessions));
-            node.agent.report_all();
-        }
+        let id = self.set_session(name, Some(SessionId(self.sessions)));
+        self.driver.agents.entry(id).and_modify(Agent::report_all);
     }
 
     /// A node loses its connection. Its processes go on.
     pub(crate) fn disconnect(&mut self, name: &NodeName) {
-        if let Some(node) = self.nodes.get_mut(name) {
-            node.session = None;
-        }
+        self.set_session(name, None);
     }
 
-    /// The machine of a node fails, and all its processes end.
-    pub(crate) fn kill_node(&mut self, name: &NodeName) {
-        if let Some(node) = self.nodes.get_mut(name) {
-            node.session = None;
-            node.running.clear();
-        }
+    /// The machine of a node fails, and all its processes end. Returns the id of the node.
+    pub(crate) fn kill_node(&mut self, name: &NodeName) -> NodeId {
+        let id = self.set_session(name, None);
+        self.driver.processes.retain(|(node, _)| *node != id);
+        id
     }
 
     /// A node starts again with its journal.
     pub(crate) fn restart_node(&mut self, name: &NodeName) {
-        if let Some(node) = self.nodes.get_mut(name) {
-            node.running.clear();
-            node.agent = Agent::recover(node.agent.checkpoint(), []);
-        }
+        let id = self.kill_node(name);
+        self.driver.agents.entry(id).and_modify(|it| *it = Agent::recover(it.checkpoint(), []));
         self.connect(name);
     }
 
@@ -157,30 +128,25 @@ impl Cluster {
         on: Option<&str>,
         result: &RunResult,
     ) -> Result<(), String> {
-        let mut count = 0;
-        for (name, node) in &mut self.nodes {
-            let is_ours = |id: &ExecutionId| self.lines.job_of(*id) == Some(job);
-            if on.is_some_and(|on| on != name.as_str()) {
-                continue;
-            }
-            // The processes of one run at a time, the oldest first.
-            if let Some(id) = node.running.iter().copied().find(is_ours) {
-                node.running.remove(&id);
-                node.agent.on_finished(id, result.clone());
-                count += 1;
-            }
-        }
-        if count == 0 { Err(format!("{job} does not run there")) } else { Ok(()) }
+        let nodes =
+            self.driver.nodes.iter().filter(|it| on.is_none_or(|on| on == it.name.as_str()));
+        // The processes of one run at a time, the oldest first.
+        let oldest = |node: &NodeView| {
+            let mut all = self.driver.processes.iter().copied();
+            all.find(|(at, id)| *at == node.id && self.lines.job_of(*id) == Some(job))
+        };
+        let ended: Vec<_> = nodes.filter_map(oldest).collect();
+        ended.iter().for_each(|(node, id)| self.driver.end_process(*node, *id, result.clone()));
+        if ended.is_empty() { Err(format!("{job} does not run there")) } else { Ok(()) }
     }
 
     /// Lets time pass. Everything happens at its time.
     pub(crate) fn advance(&mut self, time: Duration) {
-        let end = self.now.mono + time;
+        let end = self.driver.now.mono + time;
         loop {
-            let wake = self.settle().map(|at| at.max(self.now.mono + TICK));
-            let next = wake.filter(|at| *at < end).unwrap_or(end);
-            let passed = next.saturating_since(self.now.mono);
-            self.now = Now { mono: next, wall: self.now.wall + passed };
+            let now = self.driver.now.mono;
+            let next = self.settle().map_or(end, |wake| wake.max(now + TICK).min(end));
+            self.driver.pass(next.saturating_since(now));
             if next >= end {
                 self.settle();
                 return;
@@ -193,155 +159,43 @@ impl Cluster {
     pub(crate) fn settle(&mut self) -> Option<Mono> {
         for _ in 0..STEPS_MAX {
             let was_busy = self.run_agents();
-            let nodes = self.views();
-            let Some(leader) = &mut self.leader else {
-                if was_busy {
-                    continue;
-                }
+            if !self.has_leader {
                 return None;
-            };
-            let step = leader.step(self.now, &self.state, &nodes);
+            }
+            let step = self.driver.step();
             let wake = step.wake;
-            if !self.carry_out(step) && !was_busy {
-                self.lines.on_rest(self.now.wall, &self.state);
-                return wake;
+            match self.driver.carry_out(step) {
+                Some(commands) => commands.into_iter().for_each(|it| drop(self.apply(it))),
+                None if was_busy => {}
+                None => {
+                    self.lines.on_rest(self.now(), &self.driver.state);
+                    return wake;
+                }
             }
         }
-        panic!("the leader never comes to rest at {}", self.now.wall)
-    }
-
-    fn views(&self) -> Vec<NodeView> {
-        let view = |(name, node): (&NodeName, &Node)| NodeView {
-            id: node.id,
-            name: name.clone(),
-            tags: node.tags.clone(),
-            session: node.session,
-            disk_full: false,
-            stopping: false,
-            level: Level::KNOWN,
-            audience: Default::default(),
-            limits: Default::default(),
-        };
-        let mut views: Vec<NodeView> = self.nodes.iter().map(view).collect();
-        views.sort_by_key(|view| view.id);
-        views
-    }
-
-    /// Returns whether the step had any effect.
-    fn carry_out(&mut self, step: Step) -> bool {
-        let Step { claims, lost, orders, placements, marks, cancels, messages, .. } = step;
-        let has_effect = !claims.is_empty()
-            || !lost.is_empty()
-            || !orders.is_empty()
-            || !placements.is_empty()
-            || !marks.is_empty()
-            || !cancels.is_empty()
-            || !messages.is_empty();
-        if !claims.is_empty() {
-            self.apply(Command::Claim(claims));
-            self.leader.iter_mut().for_each(Leader::on_claimed);
-        }
-        for (execution, result) in lost {
-            self.apply(Command::Finished { execution, result });
-            self.leader.iter_mut().for_each(|leader| leader.on_reported(execution));
-        }
-        if !placements.is_empty() {
-            self.apply(Command::Place(placements));
-            self.leader.iter_mut().for_each(Leader::on_placed);
-        }
-        if !marks.is_empty() {
-            self.apply(Command::Mark(marks));
-            self.leader.iter_mut().for_each(Leader::on_marked);
-        }
-        let (wall, term) = (self.now.wall, Term(self.term));
-        let node_of =
-            |nodes: &mut BTreeMap<NodeName, Node>, id: NodeId, work: &mut dyn FnMut(&mut Agent)| {
-                let node = nodes.values_mut().find(|node| node.id == id && node.session.is_some());
-                node.into_iter().for_each(|node| work(&mut node.agent));
-            };
-        for (to, order) in orders {
-            node_of(&mut self.nodes, to, &mut |agent| agent.on_order(wall, order.clone()));
-        }
-        for (to, execution, reason) in cancels {
-            let mut cancel = |agent: &mut Agent| agent.on_cancel(term, execution, reason.clone());
-            node_of(&mut self.nodes, to, &mut cancel);
-        }
-        for (to, message) in messages {
-            node_of(&mut self.nodes, to, &mut |agent| {
-                if let Message::Inquire { execution, .. } = message {
-                    agent.on_inquiry(term, execution);
-                } else if let Message::Withdraw { execution, result, .. } = &message {
-                    agent.on_withdrawal(wall, term, *execution, result.clone());
-                }
-            });
-        }
-        has_effect
+        panic!("the leader never comes to rest at {}", self.now())
     }
 
     /// Carries out what the agents want. Returns whether there was anything.
     fn run_agents(&mut self) -> bool {
-        let (mut reports, mut is_busy) = (Vec::new(), false);
-        for node in self.nodes.values_mut() {
-            while let Some(effect) = node.agent.poll_effect() {
-                is_busy = true;
-                match effect {
-                    Effect::Persist(fact) => node.agent.on_persisted(fact),
-                    Effect::Launch(spec) => {
-                        node.running.insert(spec.execution);
-                        node.agent.on_started(self.now.wall, spec.execution);
-                    }
-                    Effect::Kill { execution, reason } => {
-                        node.running.remove(&execution);
-                        let result = RunResult { outcome: Outcome::Failed, ..lost(&reason) };
-                        node.agent.on_finished(execution, result);
-                    }
-                    Effect::EndLeftover(execution) | Effect::TakeOver(execution) => {
-                        node.agent.on_finished(execution, lost(LEFT_ALONE));
-                    }
-                    Effect::Report(report) if node.session.is_some() => {
-                        reports.push((node.id, report));
-                    }
-                    Effect::Report(_) | Effect::Release(_) | Effect::Refused { .. } => {}
-                }
+        let effects = self.driver.run_agents();
+        let was_busy = !effects.is_empty();
+        for (from, effect) in effects {
+            if let Effect::Report(report) = effect
+                && self.has_leader
+                && self.driver.nodes.iter().any(|it| it.id == from && it.session.is_some())
+                && let Some(command) = self.driver.on_report(from, report)
+            {
+                self.apply(command);
             }
         }
-        for (from, report) in reports {
-            self.on_report(from, report);
-        }
-        is_busy
-    }
-
-    /// An agent reports to the leader, which writes the news into the log and confirms an end.
-    fn on_report(&mut self, from: NodeId, report: Report) {
-        let Some(leader) = &mut self.leader else { return };
-        let execution = report.execution;
-        if report.progress == Progress::Unstarted
-            && let Some(result) = leader.on_unstarted(&self.state, execution)
-        {
-            return self
-                .on_report(from, Report { execution, progress: Progress::Finished(result) });
-        }
-        let has_ended = matches!(report.progress, Progress::Finished(_));
-        if matches!(report.progress, Progress::Started(_)) {
-            leader.on_running(execution);
-        }
-        if !has_ended || self.state.awaits_end(execution) {
-            let Some(command) = leader.on_report(report) else { return };
-            self.apply(command);
-            self.leader.iter_mut().for_each(|leader| leader.on_reported(execution));
-        }
-        let node = self.nodes.values_mut().find(|node| node.id == from);
-        if let Some(node) = node.filter(|_| has_ended) {
-            node.agent.on_ack(execution);
-        }
+        was_busy
     }
 
     /// Writes a command into the log and applies it.
     pub(crate) fn apply(&mut self, command: Command) -> Applied {
-        self.index += 1;
-        let entry = Stamped { stamp: self.now.wall, id: None, command, by: None };
-        let (applied, changes) = self.state.apply(LogIndex(self.index), &entry);
-        self.lines.on_entry(self.now.wall, &self.state, &changes, &applied);
+        let (applied, changes) = self.driver.append(command);
+        self.lines.on_entry(self.now(), &self.driver.state, &changes, &applied);
         applied
     }
 
@@ -350,9 +204,10 @@ impl Cluster {
     /// # Errors
     /// If no node matches, or the job does not exist.
     pub(crate) fn run_job(&mut self, name: &str, is_forced: bool) -> Result<Applied, String> {
-        let (job, nodes) = (Arc::clone(self.job(name)?), self.views());
-        let leader = self.leader.as_mut().ok_or("there is no leader")?;
-        let mut claim = leader.claim_manual(self.now.wall, &job, &nodes)?;
+        let job = Arc::clone(self.job(name)?);
+        self.has_leader.then_some(()).ok_or("there is no leader")?;
+        let Driver { leader, nodes, now, .. } = &mut self.driver;
+        let mut claim = leader.claim_manual(now.wall, &job, nodes)?;
         if let (Plan::Run(targets), true) = (&claim.plan, is_forced) {
             claim = Claim { plan: Plan::Force(targets.clone()), ..claim };
         }
@@ -364,10 +219,10 @@ impl Cluster {
     /// # Errors
     /// If there is no leader.
     pub(crate) fn claim_before_change(&mut self, name: &JobName) -> Result<(), String> {
-        let nodes = self.views();
-        let leader = self.leader.as_mut().ok_or("there is no leader")?;
-        let Some(job) = self.state.job(name) else { return Ok(()) };
-        let claims = leader.claim_before_change(self.now, &self.state, job, &nodes);
+        self.has_leader.then_some(()).ok_or("there is no leader")?;
+        let Driver { state, leader, nodes, now, .. } = &mut self.driver;
+        let Some(job) = state.job(name) else { return Ok(()) };
+        let claims = leader.claim_before_change(*now, state, job, nodes);
         if let Some(claims) = claims.filter(|claims| !claims.is_empty()) {
             self.apply(Command::Claim(claims));
         }
@@ -376,6 +231,6 @@ impl Cluster {
 
     /// Returns the open executions of a job, oldest first.
     pub(crate) fn open_of(&self, name: &str) -> Result<Vec<Arc<Execution>>, String> {
-        Ok(self.state.open_of(self.job(name)?).cloned().collect())
+        Ok(self.state().open_of(self.job(name)?).cloned().collect())
     }
 }

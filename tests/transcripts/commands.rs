@@ -79,7 +79,7 @@ pub(crate) fn run(cluster: &mut Cluster, command: &str) -> Result<(), String> {
         [name, what] if cluster.has_node(name) => {
             let name = node_name(name)?;
             match what {
-                "dies" => cluster.kill_node(&name),
+                "dies" => _ = cluster.kill_node(&name),
                 "restarts" => cluster.restart_node(&name),
                 "disconnects" => cluster.disconnect(&name),
                 "reconnects" => cluster.connect(&name),

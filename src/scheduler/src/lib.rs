@@ -16,6 +16,8 @@ macro_rules! changed {
 
 pub mod dispatch;
 pub mod state;
+#[cfg(any(test, feature = "test-driver"))]
+pub mod test_driver;
 pub mod verdict;
 pub mod view;
 

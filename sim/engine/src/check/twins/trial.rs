@@ -31,6 +31,7 @@ use cronclave_core::state::command::{ClusterRule, Command, Timing};
 use cronclave_core::state::command_result::Applied;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{TICK, Wall};
+use cronclave_scheduler::test_driver::take_commands;
 use serde_json::json;
 
 use super::{SPARE, apply, clocks, limit, new_leader, nodes_of};
@@ -351,7 +352,7 @@ impl Bench {
                 (it.targets.is_empty() && it.begins.is_none())
                     || self.state.open_execution(it.execution).is_some_and(|it| it.awaits_node())
             });
-        for (node, order) in step.orders {
+        for (node, order) in step.orders.drain(..) {
             let fact = self.start_of(order.spec.execution, node)?;
             let mut draws = RandomStream::new(self.seed, &fact);
             let longest = [1_000_000, 8_000_000, 25_000_000][draws.index(3)];
@@ -361,7 +362,7 @@ impl Bench {
             self.facts.insert((self.now, fact));
             self.apply(Command::Started { execution: order.spec.execution, at: now.wall });
         }
-        for (_, message) in step.messages {
+        for (_, message) in step.messages.drain(..) {
             let Message::Inquire { execution, .. } = message else { continue };
             leader.on_running(execution);
             // Only a plain job can start late after the end of its run, so no node says "never".
@@ -373,32 +374,19 @@ impl Bench {
                 },
             });
         }
-        for (node, execution, _) in step.cancels {
+        for (node, execution, _) in step.cancels.drain(..) {
             // If a start and its cancel fall into one moment, the order of two entries decides.
             if let Some(fact) = self.start_of(execution, node) {
                 self.facts.remove(&(self.now, fact));
             }
             self.processes.insert(execution, (node, self.now + TICK, Outcome::Failed));
         }
-        if !step.claims.is_empty() {
-            if !is_busy {
-                self.apply(Command::Claim(step.claims));
+        for command in take_commands(leader, &mut step) {
+            let is_refused = (is_busy && matches!(command, Command::Claim(_)))
+                || (is_settling && matches!(command, Command::Place(_)));
+            if !is_refused {
+                self.apply(command);
             }
-            leader.on_claimed();
-        }
-        for (execution, result) in step.lost {
-            self.apply(Command::Finished { execution, result });
-            leader.on_reported(execution);
-        }
-        if !step.placements.is_empty() {
-            if !is_settling {
-                self.apply(Command::Place(step.placements));
-            }
-            leader.on_placed();
-        }
-        if !step.marks.is_empty() {
-            self.apply(Command::Mark(step.marks));
-            leader.on_marked();
         }
         let wake = step.wake.map(|at| self.now + at.saturating_since(now.mono));
         wake.into_iter().chain(self.first_end().map(|(_, it)| it.1)).min()

@@ -25,6 +25,7 @@ use crate::jobs::late_times::SPANS_MAX;
 use crate::state::command::{Stamped, Timing};
 use crate::state::command_result::Applied;
 use crate::state::level::Level;
+use crate::test_driver::{Driver, take_commands};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -32,44 +33,22 @@ const MINUTE: Duration = Duration::from_secs(60);
 type Named<'a> = (&'a str, &'a [(&'a str, &'a str)]);
 
 /// A leader with its replicated state and a clock, without a network.
-struct Bench {
-    leader: Leader,
-    state: State,
-    nodes: Vec<NodeView>,
-    now: Now,
-    index: u64,
-}
+type Bench = Driver;
 
 impl Bench {
     /// Creates a leader at second 1,000 of both clocks, with these nodes, each connected.
     fn new(nodes: &[Named<'_>]) -> Self {
         let at = Now { mono: Mono::from_micros(1_000_000_000), wall: Wall::from_secs(1_000) };
-        let view = |(number, (name, tags)): (usize, &Named<'_>)| NodeView {
-            id: NodeId(number as u64 + 1),
-            name: NodeName::new(*name).unwrap(),
-            tags: tags.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
-            session: Some(SessionId(number as u64 + 1)),
-            disk_full: false,
-            stopping: false,
-            level: Level::KNOWN,
-            audience: Default::default(),
-            limits: Default::default(),
-        };
-        let mut bench = Self {
-            leader: Leader::new(Term(3), at, Mono::ZERO, Patience::default(), 7),
-            state: State::default(),
-            nodes: nodes.iter().enumerate().map(view).collect(),
-            now: at,
-            index: 0,
-        };
-        bench.apply(Command::Raise { level: Level::KNOWN, by: String::new() });
+        let mut bench = Self::with_leader(Term(3), at);
+        for (name, tags) in nodes {
+            let tags = tags.iter().map(|(key, value)| ((*key).into(), (*value).into()));
+            bench.add_node(NodeName::new(*name).unwrap(), tags.collect());
+        }
         bench
     }
 
     fn apply(&mut self, command: Command) -> Applied {
-        self.index += 1;
-        let entry = Stamped { stamp: self.now.wall, id: None, command, by: None };
-        let (applied, _) = self.state.apply(LogIndex(self.index), &entry);
+        let (applied, _) = self.append(command);
         crate::state::tests::check_sometimes(&self.state);
         applied
     }
@@ -120,14 +99,6 @@ impl Bench {
         let execution = record.expect("it is open").id;
         let result = RunResult { outcome: Outcome::Succeeded, ..lost("") };
         self.apply(Command::Finished { execution, result });
-    }
-
-    fn pass(&mut self, time: Duration) {
-        self.now = Now { mono: self.now.mono + time, wall: self.now.wall + time };
-    }
-
-    fn step(&mut self) -> Step {
-        self.leader.step(self.now, &self.state, &self.nodes)
     }
 
     /// Takes a step, and applies the claims that it proposes.

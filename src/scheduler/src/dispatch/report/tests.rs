@@ -18,7 +18,7 @@ use crate::dispatch::timing::first_after;
 use crate::history::audit_entry::Author;
 use crate::history::query::{Page, Query, Select};
 use crate::history::retention::Limits;
-use crate::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, SessionId, Term};
+use crate::id::{ExecutionId, JobName, LogIndex, NodeName, Term};
 use crate::jobs::access::{Rank, Role};
 use crate::jobs::definitions::Edit;
 use crate::jobs::execution::{Execution, Outcome, RunResult};
@@ -30,6 +30,7 @@ use crate::state::State;
 use crate::state::command::{ClusterRule, Command, Stamped, Timing};
 use crate::state::command_result::Applied;
 use crate::state::level::Level;
+use crate::test_driver::{connected_node, take_commands};
 use crate::time::{Mono, Now, Wall};
 
 /// 2026-10-24T00:00:00Z, the day before the clocks in Europe go back.
@@ -60,17 +61,8 @@ struct World {
 
 impl World {
     fn new(limits: Limits) -> Self {
-        let node = |number: u64| NodeView {
-            id: NodeId(number),
-            name: NodeName::new(format!("n{number}")).unwrap(),
-            tags: [("role".to_owned(), "any".to_owned())].into(),
-            session: Some(SessionId(number)),
-            disk_full: false,
-            stopping: false,
-            level: Level::KNOWN,
-            audience: Default::default(),
-            limits: Default::default(),
-        };
+        let tags = || [("role".to_owned(), "any".to_owned())].into();
+        let node = |id| connected_node(id, NodeName::new(format!("n{id}")).unwrap(), tags());
         let start = Now { mono: Mono::ZERO, wall: minute(0) };
         let mut world = Self {
             leader: Leader::new(Term(1), start, Mono::ZERO, Patience::default(), 7),
@@ -161,15 +153,10 @@ impl World {
     fn work(&mut self, fate: &mut dyn FnMut(&Execution) -> Option<Outcome>) {
         for _ in 0..1_000 {
             let before = self.index;
-            let step = self.leader.step(self.now(), &self.state, &self.nodes);
-            if !step.claims.is_empty() {
-                self.apply(Command::Claim(step.claims));
+            let mut step = self.leader.step(self.now(), &self.state, &self.nodes);
+            for command in take_commands(&mut self.leader, &mut step) {
+                self.apply(command);
             }
-            if !step.placements.is_empty() {
-                self.apply(Command::Place(step.placements));
-            }
-            self.leader.on_claimed();
-            self.leader.on_placed();
             for record in self.state.assigned().cloned().collect::<Vec<_>>() {
                 if record.outcome == Outcome::Claimed {
                     self.apply(Command::Started { execution: record.id, at: self.wall });

@@ -15,10 +15,12 @@ use crate::jobs::teams::Team;
 use crate::state::admission::Reason;
 use crate::state::command::ClusterRule;
 
+/// The id of the node `b`.
+const B: NodeId = NodeId(2);
+
 /// The nodes `a` and `b`, of which `b` comes and goes.
 struct World {
     bench: Bench,
-    agents: [Agent; 2],
     history: BTreeMap<ExecutionId, Arc<Execution>>,
     /// The executions that `b` has launched.
     launched: Vec<ExecutionId>,
@@ -32,8 +34,8 @@ impl World {
             Arc::new(changed!(NodeProfile::new(it.name.clone(), it.id), tags = it.tags.clone()))
         };
         let described = bench.nodes.iter().map(profile).collect();
-        let (agents, history, launched) = Default::default();
-        let mut world = Self { bench, agents, history, launched, hangs_on_a: false };
+        let (history, launched) = Default::default();
+        let mut world = Self { bench, history, launched, hangs_on_a: false };
         world.apply(Command::Nodes(Box::new(changed!(NodeNews::default(), described = described))));
         let mut all = json!({ "name": "job", "schedule": "@manually", "executor": "shell" });
         all.as_object_mut().unwrap().extend(job.as_object().unwrap().clone());
@@ -48,15 +50,13 @@ impl World {
     }
 
     fn apply(&mut self, command: Command) -> Applied {
-        let Bench { state, index, now, .. } = &mut self.bench;
-        *index += 1;
-        let entry = Stamped { stamp: now.wall, id: None, command, by: None };
-        let (applied, changes) = state.apply(LogIndex(*index), &entry);
+        let (applied, changes) = self.bench.append(command);
         for change in changes {
             if let Change::Put(record) = change {
                 self.history.insert(record.id, record);
             }
         }
+        let state = &self.bench.state;
         state.check().unwrap();
         assert_eq!(decode::<State>("state", &encode(state)).unwrap(), *state);
         applied
@@ -69,7 +69,7 @@ impl World {
     }
 
     fn set_away(&mut self, is_away: bool) {
-        self.bench.nodes[1].session = (!is_away).then_some(SessionId(self.bench.index + 10));
+        self.bench.nodes[1].session = (!is_away).then_some(SessionId(self.bench.index().0 + 10));
     }
 
     /// Lets some seconds pass, and carries out all that the leader and the nodes do then.
@@ -77,73 +77,35 @@ impl World {
         self.bench.pass(Duration::from_secs(secs));
         for _ in 0..6 {
             self.lead();
-            (0..2).for_each(|node| self.serve(node));
+            self.run_agents();
         }
     }
 
     fn lead(&mut self) {
-        let (step, now) = (self.bench.step(), self.bench.now.wall);
-        let at = |node: NodeId| usize::from(node.0 == 2);
-        if !step.claims.is_empty() {
-            self.apply(Command::Claim(step.claims));
-        }
-        for (execution, result) in step.lost {
-            self.apply(Command::Finished { execution, result });
-            self.bench.leader.on_reported(execution);
-        }
-        if !step.placements.is_empty() {
-            self.apply(Command::Place(step.placements));
-        }
-        self.bench.leader.on_claimed();
-        self.bench.leader.on_placed();
-        step.orders.into_iter().for_each(|(to, it)| self.agents[at(to)].on_order(now, it));
-        for (to, execution, reason) in step.cancels {
-            self.agents[at(to)].on_cancel(Term(3), execution, reason);
-        }
-        for (to, message) in step.messages {
-            if let Message::Inquire { term, execution } = message {
-                self.agents[at(to)].on_inquiry(term, execution);
-            } else if let Message::Withdraw { term, execution, result } = message {
-                self.agents[at(to)].on_withdrawal(now, term, execution, result);
-            }
+        let step = self.bench.step();
+        for command in self.bench.carry_out(step).unwrap_or_default() {
+            self.apply(command);
         }
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "no node restarts")]
-    fn serve(&mut self, node: usize) {
-        while let Some(effect) = self.agents[node].poll_effect() {
-            match effect {
-                Effect::Persist(fact) => self.agents[node].on_persisted(fact),
-                Effect::Launch(spec) => {
-                    self.agents[node].on_started(self.bench.now.wall, spec.execution);
-                    // What runs on `a` succeeds at once.
+    /// Runs both agents. Reports arrive also from a node that is away.
+    fn run_agents(&mut self) {
+        while let effects = self.bench.run_agents()
+            && !effects.is_empty()
+        {
+            for (node, effect) in effects {
+                if let Effect::Launch(spec) = effect {
                     match node {
-                        0 if self.hangs_on_a => {}
-                        0 => self.agents[0].on_finished(spec.execution, success()),
-                        _ => self.launched.push(spec.execution),
+                        B => self.launched.push(spec.execution),
+                        _ if self.hangs_on_a => {}
+                        // What runs on `a` succeeds at once.
+                        _ => self.bench.end_process(node, spec.execution, success()),
                     }
+                } else if let Effect::Report(report) = effect
+                    && let Some(command) = self.bench.on_report(node, report)
+                {
+                    self.apply(command);
                 }
-                Effect::Kill { execution, reason } => {
-                    self.agents[node]
-                        .on_finished(execution, RunResult::new(Outcome::Failed, reason));
-                }
-                Effect::Report(Report { execution, progress: Progress::Unstarted }) => {
-                    if let Some(result) =
-                        self.bench.leader.on_unstarted(&self.bench.state, execution)
-                    {
-                        self.apply(Command::Finished { execution, result });
-                    }
-                }
-                Effect::Report(report) => {
-                    let id = report.execution;
-                    self.bench
-                        .leader
-                        .on_report(report)
-                        .into_iter()
-                        .for_each(|it| drop(self.apply(it)));
-                    self.bench.leader.on_reported(id);
-                }
-                _ => {}
             }
         }
     }
@@ -161,7 +123,7 @@ impl World {
     }
 
     fn finish_last(&mut self) {
-        self.agents[1].on_finished(*self.launched.last().unwrap(), success());
+        self.bench.end_process(B, *self.launched.last().unwrap(), success());
         self.after(0);
     }
 
@@ -192,7 +154,7 @@ fn time_that_has_waited_for_the_node_does_not_start_beside_its_lost_run() {
             world.lose();
             world.after(40);
             world.come_back();
-            assert_eq!(world.agents[1].running().count(), 1, "{policy}");
+            assert_eq!(world.bench.agents[&B].running().count(), 1, "{policy}");
         }
     }
 }
@@ -247,7 +209,7 @@ fn lost_execution_is_listed_and_cancelled_without_its_job_or_history() {
             world.apply(Command::Cancel { execution, reason: "by hand".into() });
             world.after(0);
             assert_eq!(
-                (world.agents[1].running().count(), world.bench.state.live().count()),
+                (world.bench.agents[&B].running().count(), world.bench.state.live().count()),
                 (0, 0)
             );
         }
@@ -421,7 +383,7 @@ fn retry_of_a_lost_execution_stops_counting_node_wait_when_its_node_is_back() {
             world.lose();
             world.after(2);
             let result = lost("its node stopped while it ran");
-            world.agents[1].on_finished(world.launched[0], result);
+            world.bench.end_process(B, world.launched[0], result);
             world.set_away(!is_back);
             (0..20).for_each(|_| world.after(1));
             world.come_back();
@@ -448,7 +410,7 @@ fn running_execution_is_lost_if_its_node_returns_with_an_older_journal() {
     let mut world = World::new(&json!({ "tags": { "host": "b" } }));
     world.run();
     world.after(0);
-    world.agents[1] = Agent::default();
+    world.bench.agents.insert(B, Agent::default());
     world.set_away(false);
     // The first inquiry, or its answer, is lost.
     world.bench.step();
@@ -501,7 +463,7 @@ fn node_that_is_back_makes_up_for_its_runs_one_after_the_other() {
             (0..3).for_each(|_| world.after(10));
             world.come_back();
             for _ in outcomes.iter().filter(|it| **it == Succeeded) {
-                assert_eq!(world.agents[1].running().count(), 1, "{job}");
+                assert_eq!(world.bench.agents[&B].running().count(), 1, "{job}");
                 world.finish_last();
             }
             assert_eq!(world.outcomes_on_b(), outcomes, "{job}");
@@ -557,8 +519,8 @@ fn time_in_the_queue_does_not_shorten_the_wait_for_a_node() {
         world.after(0);
         world.run();
         world.after(15);
-        world.agents[1].on_finished(world.launched[0], success());
-        world.serve(1);
+        world.bench.end_process(B, world.launched[0], success());
+        world.run_agents();
         world.set_away(true);
         world.after(0);
         world.after(10);

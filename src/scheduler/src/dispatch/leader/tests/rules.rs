@@ -32,21 +32,12 @@ impl Bench {
     /// propose.
     fn settle(&mut self) -> Step {
         for _ in 0..99 {
-            let step = self.step();
+            let mut step = self.step();
             if step.claims.is_empty() && step.placements.is_empty() && step.marks.is_empty() {
                 return step;
             }
-            if !step.claims.is_empty() {
-                self.apply(Command::Claim(step.claims));
-                self.leader.on_claimed();
-            }
-            if !step.placements.is_empty() {
-                self.apply(Command::Place(step.placements));
-                self.leader.on_placed();
-            }
-            if !step.marks.is_empty() {
-                self.apply(Command::Mark(step.marks));
-                self.leader.on_marked();
+            for command in take_commands(&mut self.leader, &mut step) {
+                self.apply(command);
             }
         }
         panic!("the leader never rests");

@@ -119,10 +119,8 @@ impl Cluster {
     }
 
     fn record(&mut self, command: Command) -> Applied {
-        self.bench.index += 1;
-        let (index, stamp) = (LogIndex(self.bench.index), self.bench.now.wall);
-        let (applied, changes) =
-            self.bench.state.apply(index, &Stamped { stamp, id: None, command, by: None });
+        let (applied, changes) = self.bench.append(command);
+        let index = self.bench.index();
         crate::state::tests::check_sometimes(&self.bench.state);
         self.store
             .apply(index, &Vec::from_iter(changes.into_iter().map(|it| (index, it))))
@@ -142,22 +140,16 @@ impl Cluster {
 
     fn work(&mut self) {
         loop {
-            let (before, step) = (self.bench.index, self.bench.step());
-            if !step.claims.is_empty() {
-                self.record(Command::Claim(step.claims));
-            }
-            if !step.placements.is_empty() {
-                self.record(Command::Place(step.placements));
-            }
-            if !step.marks.is_empty() {
-                self.record(Command::Mark(step.marks));
-                self.bench.leader.on_marked();
+            let (before, mut step) = (self.bench.index(), self.bench.step());
+            let lost = std::mem::take(&mut step.lost);
+            for command in take_commands(&mut self.bench.leader, &mut step) {
+                self.record(command);
             }
             let cancelled = step
                 .cancels
                 .into_iter()
                 .map(|(_, id, why)| (id, RunResult::new(Outcome::Failed, why)));
-            for (execution, result) in step.lost.into_iter().chain(cancelled) {
+            for (execution, result) in lost.into_iter().chain(cancelled) {
                 self.running
                     .retain(|(it, _)| it.execution != execution || result.outcome == Outcome::Lost);
                 self.record(Command::Finished { execution, result });
@@ -171,13 +163,11 @@ impl Cluster {
                 let node = self.bench.nodes.iter().find(|it| it.id == node).unwrap();
                 self.running.push((spec, node.name.to_string()));
             }
-            self.bench.leader.on_claimed();
-            self.bench.leader.on_placed();
             let queries = self.bench.leader.take_queries();
             for (id, query) in &queries {
                 self.bench.leader.on_history_read(*id, Ok(self.store.page(query).unwrap()));
             }
-            if self.bench.index == before && queries.is_empty() {
+            if self.bench.index() == before && queries.is_empty() {
                 return;
             }
         }
@@ -293,8 +283,8 @@ impl Cluster {
     }
 
     fn connect(&mut self, node: &str, is_up: bool) {
-        let node = self.bench.nodes.iter_mut().find(|it| it.name.as_str() == node).unwrap();
-        node.session = is_up.then_some(SessionId(self.bench.index + 10));
+        let session = is_up.then_some(SessionId(self.bench.index().0 + 10));
+        self.bench.nodes.iter_mut().find(|it| it.name.as_str() == node).unwrap().session = session;
         self.work();
     }
 }

@@ -91,9 +91,8 @@ impl Bench {
         assert_eq!(self.apply(grant("caller", role)), DONE);
         let credential = Some(Credential::of(&[1; 32]));
         let by = Some(Arc::new(Author { name: "caller".into(), from: String::new(), credential }));
-        self.index += 1;
         let entry = Stamped { stamp: self.now.wall, id: None, command, by };
-        self.state.apply(LogIndex(self.index), &entry)
+        self.state.apply(LogIndex(self.index().0 + 1), &entry)
     }
 
     fn saving(&self, job: &str, more: Value) -> Command {

@@ -70,10 +70,6 @@ impl Bench {
         let errors = deferred.iter().map(|to| RecipientError::deferred(to, "450")).collect();
         self.report(telling, vec![SentMessage::new(&telling.notices, errors)], "");
     }
-
-    fn elect(&mut self) {
-        self.leader = Leader::new(Term(4), self.now, Mono::ZERO, Patience::default(), 7);
-    }
 }
 
 #[test]
@@ -117,7 +113,7 @@ fn a_message_that_is_refused_or_forgotten_is_sent_again_also_by_the_next_leader(
     assert_eq!(bench.tells(), None);
     bench.pass(Duration::from_secs(5));
     assert_eq!(bench.tells(), Some(1));
-    bench.elect();
+    bench.elect_leader();
     assert_eq!(bench.tells(), Some(1), "nobody knows whether it was taken");
     bench.pass(Duration::from_secs(91));
     assert_eq!(bench.tells(), Some(1));
@@ -183,7 +179,7 @@ fn deferred_recipient_is_retried_alone_by_the_next_leader_and_holds_up_nobody() 
         assert_eq!(messages(&letter), ["all 1"]);
         bench.defer(&letter, &["ada"]);
     }
-    bench.elect();
+    bench.elect_leader();
     for (pause, deferred) in [(5, &["ada"][..]), (10, &["ada"]), (20, &[])] {
         bench.pass(Duration::from_secs(pause - 1));
         assert_eq!(bench.tells(), None);
@@ -225,7 +221,7 @@ fn attempt_is_repeated_without_the_messages_that_were_sent() {
         assert_eq!(bench.tells(), None);
         bench.pass(Duration::from_secs(5));
         if level == Level::KNOWN {
-            bench.elect();
+            bench.elect_leader();
         }
         let again = bench.attempt();
         assert!(again.notices.iter().eq([&first.notices[0], &first.notices[2]]));
