@@ -19,7 +19,6 @@ import argparse
 import base64
 import contextlib
 import datetime
-import http.client
 import itertools
 import json
 import math
@@ -35,13 +34,14 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/robustness"))
+sys.path[:0] = [str(Path(__file__).resolve().parents[1] / "tests" / it) for it in ("robustness", "support")]
 
 from network import CLIENTS, Link, Network, address, namespace  # noqa: E402
-from system import Failure, background, now, run, wait  # noqa: E402
+from servers import Failure, call, start, wait  # noqa: E402
+from system import background, now, run  # noqa: E402
 
 VOTERS, NEW = range(3), 3
 HOSTS = [*VOTERS, NEW]
@@ -98,19 +98,6 @@ class Transfer(NamedTuple):
     first_secs: float | None
 
 
-def call(host: int, port: int, path: str, body: object = None, timeout: float = 2) -> Any:
-    """Returns the JSON answer, or None if the call has failed."""
-    connection = http.client.HTTPConnection(address(host), port, timeout=timeout)
-    try:
-        connection.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body))
-        answer = connection.getresponse()
-        return json.load(answer) if answer.status < 300 else None
-    except (OSError, http.client.HTTPException):
-        return None
-    finally:
-        connection.close()
-
-
 def random_base64(count: int) -> str:
     return base64.b64encode(os.urandom(count)).decode()
 
@@ -161,8 +148,7 @@ class Cluster(abc.ABC):
 
     def start(self, host: int) -> None:
         command = ["nsenter", f"--net={namespace(host)}", self.case.program, *self.arguments(host)]
-        with open(self.logs / f"n{host + 1}.log", "wb") as log:
-            self.processes[host] = subprocess.Popen(command, stdout=log, stderr=log, env={"PATH": os.environ["PATH"]})
+        self.processes[host] = start(str(self.logs / f"n{host + 1}"), *command)
 
     def checked_status(self, host: int) -> Status | None:
         """Returns the state of a server, and fails if any server has exited."""
@@ -208,14 +194,14 @@ class Cronclave(Cluster):
         return [*flags.split(), "--log-max-size", "8GiB"]
 
     def status(self, host: int) -> Status | None:
-        if not (answer := call(host, 8080, "/v1")):
+        if not (answer := call(address(host), "/v1", timeout=2)):
             return None
         raft = answer["raft"]
         return Status(raft["leader"] == f"n{host + 1}", int(raft["term"]), int(raft["applied_index"] or 0))
 
     def save(self, host: int, name: str, schedule: str, **more: object) -> None:
         job = {"name": name, "schedule": schedule, "executor": "shell", "executor_config": {"command": "true"}, **more}
-        wait(f"the job {name} to be saved", lambda: call(host, 8080, "/v1/jobs", job, timeout=10))
+        wait(f"the job {name} to be saved", lambda: call(address(host), "/v1/jobs", job, timeout=10))
 
     def save_value(self, host: int, name: str, length: int) -> None:
         # A job holds only text. Servers do not compress it.
@@ -235,7 +221,7 @@ class Cronclave(Cluster):
         until = now() + 5
         while math.inf in delays.values() and now() < until:
             path = "/v1/jobs/tick/executions?_end=1000"
-            for execution in wait("the executions", lambda: call(self.leader()[0], 8080, path, timeout=10)):
+            for execution in wait("the executions", lambda: call(address(self.leader()[0]), path, timeout=10)):
                 due = int(timestamp(execution["due"]))
                 if due in delays and execution["outcome"] == "succeeded":
                     delays[due] = timestamp(execution["started_at"]) - due
@@ -258,14 +244,14 @@ class Etcd(Cluster):
         return flags.split()
 
     def status(self, host: int) -> Status | None:
-        if not (answer := call(host, 2379, "/v3/maintenance/status", {})):
+        if not (answer := call(address(host), "/v3/maintenance/status", {}, timeout=2, port=2379)):
             return None
         is_leader = answer.get("leader") == answer["header"]["member_id"]
         return Status(is_leader, int(answer.get("raftTerm", 0)), int(answer.get("raftAppliedIndex", 0)))
 
     def save_value(self, host: int, name: str, length: int) -> None:
         body = {"key": base64.b64encode(name.encode()).decode(), "value": random_base64(length)}
-        wait(f"the key {name} to be saved", lambda: call(host, 2379, "/v3/kv/put", body, timeout=10))
+        wait(f"the key {name} to be saved", lambda: call(address(host), "/v3/kv/put", body, timeout=10, port=2379))
 
     def prepare_join(self) -> None:
         leader, _ = self.leader()
@@ -273,7 +259,7 @@ class Etcd(Cluster):
             padding = range(self.case.size // VALUE_LEN, self.SNAPSHOT_ENTRIES + 1)
             in_parallel(lambda _: self.save_value(leader, "padding", 1), padding, 32)
         learner = {"peerURLs": [f"http://{address(NEW)}:2380"], "isLearner": True}
-        if not call(self.leader()[0], 2379, "/v3/cluster/member/add", learner, timeout=10):
+        if not call(address(self.leader()[0]), "/v3/cluster/member/add", learner, timeout=10, port=2379):
             raise Failure("etcd did not add the learner")
 
     def has_snapshot(self, host: int) -> bool:

@@ -1,18 +1,15 @@
 """The scenario of run.sh: agent (192.168.7.x) -> NAT (10.77.0.2) -> nginx (10.77.0.1) -> three servers on loopback."""
 
-import json
 import os
 import pathlib
 import subprocess
-import sys
-import tempfile
-import time
-import urllib.request
+
+from servers import Failure, call, scratch_directory, server_arguments, start, timed_wait
 
 PROGRAM = os.path.abspath(os.environ["CRONCLAVE"])
 MANUAL = (pathlib.Path(__file__).resolve().parents[2] / "docs/guides/dial-out.md").read_text()
 KEY = "AAECAwQFBgcICQoLDA0ODw=="
-OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+HOSTS = {n: f"127.0.0.1{n}" for n in (1, 2, 3)}
 NETWORK = """
 ip link set lo up
 ip netns add nat; ip netns add home
@@ -34,39 +31,13 @@ def shell(script):
     return subprocess.run(["sh", "-ec", script], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-def start(name, *command, **variables):
-    with open(f"{name}.log", "a") as log:
-        return subprocess.Popen(command, stdout=log, stderr=log, env={"PATH": os.environ["PATH"], **variables})
-
-
 def log(name):
     return pathlib.Path(f"{name}.log").read_text()
 
 
-def call(server, path, body=None):
-    try:
-        data = None if body is None else json.dumps(body).encode()
-        with OPENER.open(f"http://127.0.0.1{server}:8080{path}", data, 5) as answer:
-            return json.load(answer)
-    except OSError:
-        return None
-
-
-def wait(what, holds):
-    begun = time.monotonic()
-    while not holds():
-        if time.monotonic() > begun + 120:
-            for file in sorted(pathlib.Path().glob("*.log")):
-                print(f"--- {file}", *file.read_text().splitlines()[-25:], sep="\n")
-            sys.exit(f"waited in vain for {what}")
-        time.sleep(0.1)
-    print(f"{what}: {time.monotonic() - begun:.1f} s")
-
-
 def server(n):
-    flags = f"--node-name s{n} --data-dir s{n} --bind-addr 127.0.0.1{n} --http-addr 127.0.0.1{n}:8080 --encrypt {KEY}"
-    flags += " --server --bootstrap-expect 3 --retry-join 127.0.0.11 --retry-join 127.0.0.12 --retry-interval 1s"
-    return start(f"s{n}", PROGRAM, "agent", *flags.split())
+    arguments = server_arguments(f"s{n}", HOSTS[n], HOSTS.values())
+    return start(f"s{n}", PROGRAM, *arguments, "--encrypt", KEY, "--retry-interval", "1s")
 
 
 def agent(name, flags, **variables):
@@ -77,7 +48,7 @@ def agent(name, flags, **variables):
 
 def is_alive(name, servers=(1, 2, 3)):
     has = lambda members: any(it["Name"] == name and it["statusText"] == "alive" for it in members or [])
-    return all(has(call(n, "/v1/members")) for n in servers)
+    return all(has(call(HOSTS[n], "/v1/members")) for n in servers)
 
 
 def nginx():
@@ -90,13 +61,13 @@ def nginx():
     head = "daemon off; user root; pid /run/nginx.pid; error_log stderr; events {}"
     pathlib.Path("nginx.conf").write_text(f"{head} http {{ access_log off; {paths} {text} }}")
     start("nginx", "nginx", "-e", "stderr", "-c", f"{os.getcwd()}/nginx.conf")
-    wait("nginx", lambda: ":443 " in shell("ss -ltn"))
+    timed_wait("nginx", lambda: ":443 " in shell("ss -ltn"))
 
 
 def main():
     shell(NETWORK)
     servers = {n: server(n) for n in (1, 2, 3)}
-    wait("three servers", lambda: all(is_alive(f"s{n}") for n in servers))
+    timed_wait("three servers", lambda: all(is_alive(f"s{n}") for n in servers))
     nginx()
     good = "--connect https://10.77.0.1 --connect-ca-file cron.pem"
     for name, flags, text in [
@@ -105,18 +76,18 @@ def main():
     ]:
         assert agent(name, flags).wait(120) == 1 and text in log(name), log(name)
     agent("far", good)
-    wait("the agent joins", lambda: is_alive("far"))
+    timed_wait("the agent joins", lambda: is_alive("far"))
     assert shell("ip netns exec home ss -Hlntu") == "", "the agent listens"
 
     ticks = pathlib.Path("ticks").absolute()
     ticks.touch()
     job = {"name": "tick", "schedule": "@every 1s", "tags": {"name": "far:1"}, "executor": "shell"}
     job["executor_config"] = {"shell": "true", "command": f"echo $CRONCLAVE_DUE >> {ticks}"}
-    wait("the job is saved", lambda: call(1, "/v1/jobs", job))
+    timed_wait("the job is saved", lambda: call(HOSTS[1], "/v1/jobs", job))
 
     def runs_again(what, count=2):
         before = len(ticks.read_text().split())
-        wait(f"{count} runs {what}", lambda: len(ticks.read_text().split()) >= before + count)
+        timed_wait(f"{count} runs {what}", lambda: len(ticks.read_text().split()) >= before + count)
 
     runs_again("beyond the timeout of nginx", 7)
     assert log("far").count("connected to") == 1, log("far")
@@ -125,25 +96,29 @@ def main():
         servers[n].wait()
         runs_again(f"without s{n}")
         servers[n] = server(n)
-        wait(f"s{n} is back", lambda: is_alive("far") and is_alive(f"s{n}"))
+        timed_wait(f"s{n} is back", lambda: is_alive("far") and is_alive(f"s{n}"))
 
     before = log("far").count("connected to")
     shell("ip -n home addr flush dev eth0; ip -n home addr add 192.168.7.3/24 dev eth0")
     shell("ip -n home route replace default via 192.168.7.1")
-    wait("a connection from the new address", lambda: log("far").count("connected to") > before)
+    timed_wait("a connection from the new address", lambda: log("far").count("connected to") > before)
     runs_again("at the new address")
     dues = ticks.read_text().split()
     assert len(dues) == len(set(dues)), f"a run started twice: {dues}"
 
     pathlib.Path("proxy.conf").write_text("Port 3128\nListen 10.77.0.1\nConnectPort 443\nBasicAuth me secret\n")
     start("proxy", "tinyproxy", "-d", "-c", "proxy.conf")
-    wait("tinyproxy", lambda: ":3128 " in shell("ss -ltn"))
+    timed_wait("tinyproxy", lambda: ":3128 " in shell("ss -ltn"))
     shell("ip netns exec nat iptables -A FORWARD -p tcp --dport 443 --syn -j REJECT")
     agent("proxied", good, HTTPS_PROXY="http://me:secret@10.77.0.1:3128")
-    wait("an agent joins through tinyproxy", lambda: is_alive("proxied"))
+    timed_wait("an agent joins through tinyproxy", lambda: is_alive("proxied"))
     print(log("far"), "dial-out: passed", sep="")
 
 
-with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
-    os.chdir(directory)
-    main()
+with scratch_directory():
+    try:
+        main()
+    except Failure:
+        for file in sorted(pathlib.Path().glob("*.log")):
+            print(f"--- {file}", *file.read_text().splitlines()[-25:], sep="\n")
+        raise

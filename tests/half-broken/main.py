@@ -2,7 +2,6 @@
 
 import collections
 import datetime
-import http.client
 import json
 import os
 import pathlib
@@ -11,8 +10,9 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable
 from typing import Any
+
+from servers import call, start, timed_wait
 
 NEW = os.environ["CRONCLAVE"]
 OLD = os.environ.get("CRONCLAVE_UPGRADE_FROM")
@@ -23,14 +23,6 @@ WRITES_MAX = 20_000
 
 def ip(words: str) -> None:
     subprocess.run(["ip", *words.split()], check=True)
-
-
-def wait(what: str, holds: Callable[[], object]) -> None:
-    begun = time.monotonic()
-    while not holds():
-        assert time.monotonic() < begun + 90, f"{what}: not within 90 s; the logs are in {WORK}"
-        time.sleep(0.2)
-    print(f"{what}: {time.monotonic() - begun:.1f} s")
 
 
 class Server:
@@ -50,8 +42,7 @@ class Server:
         command += ["--bind-addr", "[::]:8946", "--advertise-addr", f"{self.name}.test"]
         command += ["--http-addr", "[::]:8080", "--http-open", *more]
         environment = os.environ | {"LD_PRELOAD": str(WORK / "hang.so"), "HANG_WHILE": str(self.hang)}
-        with (WORK / f"{self.name}.out").open("a") as log:
-            self.process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
+        self.process = start(str(self.data), *command, **environment)
 
     def stop(self, how: signal.Signals = signal.SIGTERM) -> None:
         self.process.send_signal(how)
@@ -63,16 +54,7 @@ class Server:
         ip(f"-n {self.name} address add {self.address}/64 dev eth0 nodad")
 
     def call(self, path: str, body: object = None, timeout: int = 2) -> Any:
-        """Returns the answer, or None if the call has failed."""
-        connection = http.client.HTTPConnection(self.address, 8080, timeout=timeout)
-        try:
-            connection.request("POST" if body else "GET", path, json.dumps(body) if body else None)
-            answer = connection.getresponse()
-            return json.load(answer) if answer.status < 300 else None
-        except (OSError, http.client.HTTPException):
-            return None
-        finally:
-            connection.close()
+        return call(self.address, path, body, timeout)
 
     def says(self, text: str) -> bool:
         return text in json.dumps(self.call("/health?verbose"))
@@ -84,7 +66,7 @@ def publish() -> None:
 
 def wait_until_whole(after: str) -> None:
     whole = "3 of 3 answer; can lose 1 more"
-    wait(after, lambda: all(it.call("/health?ready") and it.says(whole) for it in servers))
+    timed_wait(after, lambda: all(it.call("/health?ready") and it.says(whole) for it in servers))
     time.sleep(1)
 
 
@@ -118,8 +100,8 @@ def break_in_all_ways(server: Server) -> None:
 
     server.hang.touch()
     others = [it for it in servers if it is not server]
-    wait(f"the disk of {server.name} is reported", lambda: all(it.says("disk_stalled") for it in others))
-    wait("no server is spare", lambda: all(it.says("can lose 0 more") for it in others))
+    timed_wait(f"the disk of {server.name} is reported", lambda: all(it.says("disk_stalled") for it in others))
+    timed_wait("no server is spare", lambda: all(it.says("can lose 0 more") for it in others))
     assert not server.call("/health?ready")
     time.sleep(3)
     server.hang.unlink()
@@ -137,6 +119,7 @@ def records() -> list[Any]:
     return list(servers[0].call("/v1/jobs/tick/executions?_end=1000", timeout=20) or [])
 
 
+print(f"the logs are in {WORK}")
 ip("link add lan up type bridge mcast_snooping 0")
 ip("address add fd00::ffff/64 dev lan nodad")
 servers = [Server(number) for number in (1, 2, 3)]

@@ -5,7 +5,7 @@
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 export CRONCLAVE="${CRONCLAVE:-${CARGO_TARGET_DIR:-$here/../../target}/debug/cronclave}"
-export PATH="$PATH:/usr/sbin:/sbin"
+export PATH="$PATH:/usr/sbin:/sbin" PYTHONPATH="$here/../support"
 not_run() { exec "$here/../skip.sh" half-broken "$1"; }
 
 [ "$(id -u)" = 0 ] || not_run "it needs root"

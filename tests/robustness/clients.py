@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 from history import reporting
 from network import address
-from system import background, wait
+from servers import wait
+from system import background
 
 # A server answers within 3 s. After this many, the outcome of a request counts as unknown.
 TIMEOUT = 5

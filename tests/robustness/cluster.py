@@ -9,7 +9,8 @@ from clients import Clients, call
 from history import History
 from machine import Machine
 from network import Network
-from system import background, wait
+from servers import wait
+from system import background
 
 
 class Cluster:

@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from system import Failure
+from servers import Failure
 
 
 def _all(events, name, **fields):

@@ -9,7 +9,8 @@ from pathlib import Path
 
 from disk import Disk
 from network import address, namespace
-from system import Failure, library, wait
+from servers import Failure, wait
+from system import library
 
 # Small logs, so that snapshots are frequent. The history keeps every execution.
 SERVER_FLAGS = """--server --http-open --snapshot-after 96KiB --log-max-size 2MiB

@@ -15,7 +15,8 @@ from pathlib import Path
 import falsify
 import faults
 from cluster import Cluster
-from system import Failure, library, now, run
+from servers import Failure
+from system import library, now, run
 
 # The disks have space for the executions of a run of this length.
 MINUTES_MAX = 120

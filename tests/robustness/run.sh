@@ -9,7 +9,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 built=${CARGO_TARGET_DIR:-$here/../../target}/debug
 export CRONCLAVE="${CRONCLAVE:-$built/cronclave}"
 export CRONCLAVE_SIM="${CRONCLAVE_SIM:-$built/cronclave-sim}"
-export PATH="$PATH:/usr/sbin:/sbin"
+export PATH="$PATH:/usr/sbin:/sbin" PYTHONPATH="$here/../support"
 
 # With ROBUSTNESS_MAY_SKIP=1, tests/skip.sh decides whether a system that cannot run the suite is a failure.
 not_run() {

@@ -1,4 +1,4 @@
-"""Clock, commands, threads and waiting, for the other modules."""
+"""Clock, commands and threads, for the other modules."""
 
 import glob
 import os
@@ -7,17 +7,6 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
-from typing import Optional, TypeVar
-
-T = TypeVar("T")
-
-# Longest wait for anything, in seconds. It finds a cluster that is stuck, not one that is slow, and
-# is enough for a debug build on a busy machine.
-PATIENCE = 120
-
-
-class Failure(Exception):
-    """The cluster did not do what the suite waited for."""
 
 
 def now() -> float:
@@ -36,16 +25,6 @@ def run(*command: object) -> None:
 def library(name: str) -> str:
     """Returns the path of an installed library."""
     return [path for depth in ("", "*/", "*/*/") for path in glob.glob(f"/usr/lib*/{depth}{name}")][0]
-
-
-def wait(what: str, look: Callable[[], Optional[T]]) -> T:
-    """Calls `look` until it returns something, and returns that."""
-    until = now() + PATIENCE
-    while not (found := look()):
-        if now() > until:
-            raise Failure(f"waited {PATIENCE} s for {what}")
-        time.sleep(0.1)
-    return found
 
 
 def background(work: Callable[..., object], *arguments: object) -> threading.Thread:
