@@ -253,7 +253,8 @@ core: ## Check that the pure crates compile alone and for WebAssembly
 # command, so the tree is that of the build in `dist`, which selects the simulator too. With
 # the simulator's features the same question has to find them, or it would find nothing at all.
 PLANTED = $(CARGO) tree --locked -e normal -i cronclave-base --depth 0 -f '{p} {f}'
-shipped: ## Check that the program contains neither madsim nor planted faults
+ENGINE_FEATURES = $(CARGO) tree --locked -i cronclave-consensus --depth 0 -f '{f}'
+shipped: ## Check that the program contains no simulator and no planted faults
 	@if $(CARGO) tree --locked -e normal --prefix none | grep -w madsim; then \
 	  echo "shipped: the binary depends on madsim, which only sim/ may"; exit 1; \
 	else echo "shipped: no madsim in the binary"; fi
@@ -262,6 +263,11 @@ shipped: ## Check that the program contains neither madsim nor planted faults
 	@if $(PLANTED) | grep planted-faults; then \
 	  echo "shipped: the binary is built with planted faults, which only sim/ may have"; exit 1; \
 	else echo "shipped: no planted faults in the binary"; fi
+	@$(ENGINE_FEATURES) -e normal,dev | grep -qw sim || { \
+	  echo "shipped: the tests lack the simulator of the engine, or cargo tree does not show it"; exit 1; }
+	@if $(ENGINE_FEATURES) -e normal | grep -w sim; then \
+	  echo "shipped: the binary is built with the simulator of the engine, which only tests may have"; exit 1; \
+	else echo "shipped: no simulator of the engine in the binary"; fi
 
 test-systems: ## Check that the client commands compile for macOS and Windows
 	tests/systems.sh

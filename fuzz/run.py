@@ -98,7 +98,7 @@ def source_lines(program, addresses):
             address = int(line, 16)
         elif re.search(r"(^|\d)fmt(<|17h|$)", line):
             address = None
-        elif address and (found := pattern.match(line)) and "fuzzing" not in found[1]:
+        elif address and (found := pattern.match(line)) and not re.search("fuzzing|simulator", found[1]):
             lines.setdefault(address, (found[1], int(found[2])))
     return lines
 

@@ -3,15 +3,11 @@
 
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a failed replay names its file")]
 
-// The target `cluster` is compiled outside of its crate, here as in the fuzzer.
-#[path = "../src/consensus/src/fuzzing/mod.rs"]
-mod fuzzing;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use cronclave::fuzzing::{log, node_inputs, schedule, wire};
-use cronclave_consensus::{codec, consensus, id, leader, membership, time};
+use cronclave_consensus::simulator::fuzzing;
 
 /// Replays the corpus of `target`; it holds at least `least` files.
 fn replay(target: &str, least: usize, body: fn(&[u8])) {

@@ -1,13 +1,9 @@
 //! Messages, timers, syncs, crashes and changes of voters for one to seven engines of Raft.
 #![no_main]
 
-#[path = "../../src/consensus/src/fuzzing/mod.rs"]
-mod fuzzing;
-
 use std::env;
 
-// The module finds these where they are in its own crate.
-use cronclave_consensus::{codec, consensus, id, leader, membership, time};
+use cronclave_consensus::simulator::fuzzing;
 
 fn run(input: &[u8]) {
     #[cfg(feature = "planted")]

@@ -33,15 +33,11 @@
 
 pub mod codec;
 pub mod consensus;
-/// The parts of the fuzz target `cluster` that the unit tests use too.
-#[cfg(test)]
-mod fuzzing {
-    pub(crate) mod fixtures;
-    pub(crate) mod forge;
-}
 pub mod leader;
 pub mod membership;
 pub mod quorum;
+#[cfg(any(test, feature = "sim"))]
+pub mod simulator;
 
 use cronclave_base::planted;
 pub use cronclave_base::{id, time};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::world::{Note, World, id};
 use crate::consensus::*;
-use crate::fuzzing::forge::forge;
+use crate::simulator::forge::forge;
 
 fn small(config: &mut EngineConfig) {
     config.log.snapshot_after_bytes = 3_000;

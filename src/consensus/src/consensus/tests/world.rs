@@ -10,8 +10,8 @@ use crate::codec::record::{Record, Recovered};
 use crate::codec::snapshot::History;
 use crate::codec::{decode, encode};
 use crate::consensus::*;
-pub(super) use crate::fuzzing::fixtures::{Chance, Tally, keep};
 use crate::id::{CommandId, LogIndex, NodeId, Term, WriteId};
+pub(super) use crate::simulator::fixtures::{Chance, Tally, keep};
 use crate::time::Mono;
 
 enum Event {

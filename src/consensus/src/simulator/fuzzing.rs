@@ -1,46 +1,20 @@
-//! The fuzz target `cluster`: one to seven servers of this crate, whose fate an input chooses.
+//! The fuzz target `cluster`, whose input chooses the settings and the steps of a cluster.
 //!
-//! An input is a list of [`steps`]. Each is a fault or a request, and says how far the cluster runs
-//! afterwards: not at all, some rounds, some time, or up to an event. A violation is a panic.
-//!
-//! | module | simulates | checks |
-//! |---|---|---|
-//! | [`cluster`] | processes and time | no server halts, or rejects a correct peer |
-//! | [`network`] | sessions and their lanes | |
-//! | [`disk`] | the log and snapshot files | a start finds all that was synced, or refuses |
-//! | [`safety`] | | the safety properties of Raft |
-//! | [`members`] | bootstrap and autopilot | one cluster; no voter is removed early or unsafely |
-//! | [`gossip`] | datagrams, strangers, copies | all nodes find each other, and only each other |
-//! | [`ending`] | the end of all faults | progress, fast failover, a stable leader, rescue |
-//!
-//! The module is not a part of the library, and uses only its public items. It is compiled into
-//! `fuzz/fuzz_targets/cluster.rs`, and into `tests/corpus.rs`, which replays its corpus.
-
-mod cluster;
-mod disk;
-mod ending;
-mod fixtures;
-mod forge;
-mod gossip;
-mod members;
-mod network;
-mod safety;
-mod setup;
-mod steps;
+//! `fuzz/fuzz_targets/cluster.rs` runs it, and `tests/corpus.rs` replays its corpus.
 
 use std::fmt::Arguments;
 
-use self::cluster::Cluster;
-use self::fixtures::Chance;
-pub(crate) use self::setup::SETUP_LEN;
-use self::setup::Setup;
-pub(crate) use self::steps::STEP_LEN;
+use super::cluster::Cluster;
+use super::fixtures::Chance;
+pub use super::setup::SETUP_LEN;
+use super::setup::Setup;
+pub use super::steps::STEP_LEN;
 
 /// Number of turns after which the remaining steps are left out, so that no input is slow.
 const TURNS_MAX: u64 = 1_500;
 
 /// Runs one input. `trace` gets a line for each step and each effect.
-pub(crate) fn fuzz_cluster(input: &[u8], trace: fn(Arguments<'_>)) {
+pub fn fuzz_cluster(input: &[u8], trace: fn(Arguments<'_>)) {
     let Some((setup, steps)) = input.split_first_chunk() else { return };
     let mut cluster = Cluster::new(Setup::read(*setup), trace);
     for step in steps.as_chunks().0 {
@@ -52,7 +26,7 @@ pub(crate) fn fuzz_cluster(input: &[u8], trace: fn(Arguments<'_>)) {
 }
 
 /// Changes an input by whole steps. Inserting single bytes would turn all later steps into others.
-pub(crate) fn mutate(input: &mut Vec<u8>, seed: u64) {
+pub fn mutate(input: &mut Vec<u8>, seed: u64) {
     let mut chance = Chance(seed);
     let mut below = |bound: usize| chance.below(bound as u64) as usize;
     let is_new = input.len() < SETUP_LEN + STEP_LEN || below(4) == 0;

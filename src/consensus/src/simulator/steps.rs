@@ -11,7 +11,8 @@ use super::setup::Choices;
 use crate::consensus::{Effect, Inadmissible};
 use crate::time::Mono;
 
-pub(crate) const STEP_LEN: usize = 4;
+/// Number of bytes of a step.
+pub const STEP_LEN: usize = 4;
 
 /// Most waits end once a quorum has answered the leader after this time. More heartbeats would take
 /// most of the processor time, and find little.

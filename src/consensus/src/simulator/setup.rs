@@ -6,7 +6,8 @@ use crate::consensus::{EngineConfig, LogBounds};
 use crate::id::NodeId;
 use crate::membership::Profile;
 
-pub(crate) const SETUP_LEN: usize = 8;
+/// Number of bytes at the start of an input that choose the settings.
+pub const SETUP_LEN: usize = 8;
 
 /// A number that is used up by one choice after the other.
 pub(super) struct Choices(pub(super) u64);
