@@ -1,30 +1,39 @@
 //! The servers, their processes, and the loop that drives them.
 
-use std::fmt::Arguments;
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
+
+use super::delays::Delays;
 use super::disk::{Disk, LOG, TRANSFERS};
-use super::fixtures::{Chance, Tally};
+use super::fixtures::Chance;
 use super::gossip::Gossip;
 use super::members::{Founding, Leadership};
-use super::network::{Frame, Link};
+use super::network::{Frame, Link, Tamper};
+use super::replicas::Reference;
 use super::safety::{Safety, Seen};
 use super::setup::Setup;
+use super::trace::{Counts, Note, START, Trace};
+use super::workload::Workload;
 use crate::codec::record::Record;
 use crate::consensus::{
-    Ballot, BootOptions, Effect, Engine, Inadmissible, Message, PeerLogState, Role, SnapshotTask,
-    Status,
+    Ballot, BootOptions, Effect, Engine, Inadmissible, Machine, Message, PeerLogState, Role,
+    SnapshotDone, SnapshotTask, Status,
 };
 use crate::id::{Boot, CommandId, NodeId};
 use crate::membership::{Formation, Pledge};
-use crate::time::Mono;
+use crate::time::{Mono, TICK};
 
-/// Duration of a round, in which each server has a turn.
+/// Duration of a round, in which each server has a turn. Without [`Delays`], a message or a sync
+/// takes at most one round.
 const ROUND: Duration = Duration::from_millis(1);
 
 /// The ids of the servers on one machine, called a slot, are this far apart.
 const SLOTS: usize = 8;
+
+/// Size of the largest cluster. The remaining slot belongs to the guest of [`Gossip`].
+pub(super) const SERVERS_MAX: usize = SLOTS - 1;
 
 pub(super) fn slot_of(id: NodeId) -> usize {
     (id.0 as usize - 1) % SLOTS
@@ -47,16 +56,18 @@ pub(super) enum Event {
     Install,
 }
 
-pub(super) struct Server {
+pub(crate) struct Server<M: Machine> {
     pub(super) id: NodeId,
     pub(super) boot: Boot,
-    pub(super) disk: Disk,
-    pub(super) process: Option<Box<Process>>,
+    pub(crate) disk: Disk,
+    pub(super) process: Option<Box<Process<M>>>,
     pub(super) is_paused: bool,
+    /// How far its clock is ahead of [`Cluster::now`].
+    pub(super) clock_offset: Duration,
 }
 
-pub(super) struct Process {
-    pub(super) engine: Engine<Tally>,
+pub(super) struct Process<M: Machine> {
+    pub(super) engine: Engine<M>,
     pub(super) formation: Option<Formation>,
     /// The pledge that is being written.
     pub(super) pledging: Option<Option<Pledge>>,
@@ -67,9 +78,16 @@ pub(super) struct Process {
     has_input: bool,
 }
 
-impl Server {
+impl<M: Machine> Server<M> {
+    fn new(slot: usize, setup: &Setup) -> Self {
+        assert!(slot < SERVERS_MAX, "a simulated cluster has at most {SERVERS_MAX} servers");
+        let id = NodeId(slot as u64 + 1);
+        let (disk, clock_offset) = (Disk::new(id, setup), Duration::ZERO);
+        Self { id, boot: Boot(0), disk, process: None, is_paused: false, clock_offset }
+    }
+
     /// Returns the process, which then gets a turn in the next round.
-    pub(super) fn wake(&mut self) -> Option<&mut Process> {
+    pub(super) fn wake(&mut self) -> Option<&mut Process<M>> {
         let process = self.process.as_mut()?;
         process.has_input = true;
         Some(process)
@@ -79,74 +97,100 @@ impl Server {
         let process = self.process.as_ref().filter(|_| !self.is_paused)?;
         let formation = process.formation.as_ref().and_then(Formation::poll_timeout);
         let input = process.has_input.then_some(Mono::ZERO);
-        input.or_else(|| process.engine.poll_timeout().into_iter().chain(formation).min())
+        let timer = || process.engine.poll_timeout().map(|at| at - self.clock_offset);
+        input.or_else(|| timer().into_iter().chain(formation).min())
     }
 }
 
-pub(super) struct Cluster {
+pub(crate) struct Cluster<W: Workload> {
     pub(super) setup: Setup,
-    pub(super) now: Mono,
+    pub(crate) now: Mono,
     pub(super) turns: u64,
-    pub(super) servers: Vec<Server>,
+    pub(crate) servers: Vec<Server<W::Machine>>,
     /// By sender and receiver.
     pub(super) links: [[Link; SLOTS]; SLOTS],
+    pub(crate) delays: Option<Delays>,
+    pub(crate) tamper: Option<Tamper>,
     pub(super) gossip: Gossip,
     pub(super) founding: Founding,
     pub(super) safety: Safety,
-    pub(super) chance: Chance,
+    pub(super) reference: Reference<W::Machine>,
+    /// Whether safety, the replicas and the invariant are checked.
+    pub(super) is_checked: bool,
+    pub(super) workload: W,
+    pub(crate) chance: Chance,
+    /// The generator of the workload, whose choices have no effect on those of the faults.
+    workload_chance: Chance,
     /// The event for which the cluster runs, until it occurs.
     pub(super) awaited: Option<Event>,
     /// The server of the last step or awaited event.
     pub(super) focus: usize,
     pub(super) has_autopilot: bool,
     /// The rejections for which a fault has given cause.
-    pub(super) excused: Vec<Inadmissible>,
+    pub(crate) excused: Vec<Inadmissible>,
     /// Whether damage has taken synced entries from a server that kept its id.
-    has_lost_entries: bool,
+    pub(super) has_lost_entries: bool,
+    /// Whether the run ends before servers in doubt give up entries that they have lost.
+    pub(super) may_end_early: bool,
     /// Whether the faults are beyond what the engine promises to survive. That ends the run.
     pub(super) is_void: bool,
-    pub(super) trace: fn(Arguments<'_>),
+    pub(super) trace: Trace,
+    pub(crate) notes: Vec<(NodeId, Note)>,
+    pub(crate) counts: Counts,
 }
 
-impl Cluster {
-    pub(super) fn new(setup: Setup, trace: fn(Arguments<'_>)) -> Self {
-        trace(format_args!("{setup:?}"));
-        let server = |id| {
-            let disk = Disk::new(id, &setup);
-            Server { id, boot: Boot(0), disk, process: None, is_paused: false }
-        };
-        let mut cluster = Self {
-            setup,
-            now: Mono::ZERO + Duration::from_secs(100),
+impl<W: Workload> Cluster<W> {
+    /// Returns a cluster whose servers have not started.
+    pub(super) fn new(setup: Setup, workload: W, mut trace: Trace) -> Self {
+        trace.effect(format_args!("{setup:?}"));
+        Self {
+            now: START,
             turns: 0,
-            servers: (1..=setup.servers as u64).map(NodeId).map(server).collect(),
+            servers: (0..setup.servers).map(|slot| Server::new(slot, &setup)).collect(),
             links: Default::default(),
+            delays: None,
+            tamper: None,
             gossip: Gossip::new(&setup),
             founding: Founding::default(),
             safety: Safety::default(),
+            reference: Reference::default(),
+            is_checked: true,
+            workload,
             chance: Chance(setup.seed),
+            workload_chance: Chance(!setup.seed),
             awaited: None,
             focus: 0,
             has_autopilot: setup.gossip.is_some(),
             excused: Vec::new(),
             has_lost_entries: false,
+            may_end_early: true,
             is_void: false,
             trace,
-        };
-        if setup.is_contested() {
+            notes: Vec::new(),
+            counts: Counts::default(),
+            setup,
+        }
+    }
+
+    /// Starts all servers for the first time.
+    pub(super) fn start_all(&mut self) {
+        if self.setup.is_contested() {
             // Servers propose different clusters only while they know different peers.
-            cluster
-                .links
-                .iter_mut()
-                .flatten()
-                .for_each(|it| it.is_cut = cluster.chance.below(5) == 0);
+            self.links.iter_mut().flatten().for_each(|it| it.is_cut = self.chance.below(5) == 0);
         }
-        cluster.slots().for_each(|slot| cluster.start(slot));
-        // Most inputs begin with a leader.
-        if !setup.seed.is_multiple_of(8) {
-            cluster.run_for(20);
-        }
-        cluster
+        self.slots().for_each(|slot| self.start(slot));
+    }
+
+    /// Adds a server that has not started, and returns its slot.
+    pub(super) fn add_server(&mut self) -> usize {
+        self.servers.push(Server::new(self.setup.servers, &self.setup));
+        self.setup.servers += 1;
+        self.setup.servers - 1
+    }
+
+    /// Returns the time that the engine of a server sees.
+    pub(super) fn clock(&self, slot: usize) -> Mono {
+        self.now + self.servers[slot].clock_offset
     }
 
     pub(super) fn slots(&self) -> Range<usize> {
@@ -162,7 +206,7 @@ impl Cluster {
         self.servers[slot_of(*id)].id == *id
     }
 
-    pub(super) fn process(&mut self, slot: usize) -> &mut Process {
+    pub(super) fn process(&mut self, slot: usize) -> &mut Process<W::Machine> {
         self.servers[slot].wake().expect("the server is up")
     }
 
@@ -179,16 +223,34 @@ impl Cluster {
         self.safety.leaders.last_key_value().map_or(0, |(_, id)| slot_of(*id))
     }
 
-    pub(super) fn propose(&mut self, slot: usize, padding: usize) {
-        let Some(process) = self.servers[slot].wake() else { return };
-        let seq = self.safety.proposals.len();
-        self.safety.proposals.push(format!("{seq:padding$}").into());
-        let id = CommandId { seq: seq as u64, ..CommandId::default() };
-        process.engine.propose(id, self.safety.proposals[seq].clone());
+    /// Proposes the next command of the workload, if the server is up.
+    pub(super) fn propose(&mut self, slot: usize, len: usize) {
+        if self.is_up(slot) {
+            let id = CommandId { seq: self.safety.proposals.len() as u64, ..CommandId::default() };
+            let command = self.workload.command(self.workload_chance.next(), len);
+            self.submit(slot, id, command);
+        }
+    }
+
+    pub(crate) fn submit(&mut self, slot: usize, id: CommandId, command: Bytes) {
+        if self.trace.has_events() {
+            let (server, command) = (self.servers[slot].id.0, self.workload.describe(&command));
+            self.trace.event(self.now, format_args!("server {server} gets the command {command}"));
+        }
+        self.safety.on_proposal(id, &command);
+        self.process(slot).engine.propose(id, command);
+    }
+
+    pub(super) fn read_index(&mut self, slot: usize, id: u64) {
+        let begun = (self.now, self.safety.committed_len());
+        let process = self.process(slot);
+        process.seen.reads.insert(id, begun);
+        process.engine.read_index(id);
     }
 
     /// Starts a server that is down. One that must not use its files gets a new disk.
     pub(super) fn start(&mut self, slot: usize) {
+        let clock = self.clock(slot);
         let Server { id, boot, disk, process: None, .. } = &mut self.servers[slot] else { return };
         boot.0 += 1;
         let (id, boot) = (*id, *boot);
@@ -198,16 +260,23 @@ impl Cluster {
             self.excused.push(Inadmissible::LostEntries);
         }
         let log = &disk.synced;
-        (self.trace)(format_args!("{id:?} starts, in doubt: {:?}", log.doubt));
+        self.trace.effect(format_args!("{id:?} starts, in doubt: {:?}", log.doubt));
+        let (count, snapshot) = (log.entries.len(), log.snapshot.as_ref().map(|it| it.index().0));
+        let snapshot = snapshot.map(|it| format!(" and a snapshot up to entry {it}"));
+        let (server, snapshot) = (id.0, snapshot.unwrap_or_default());
+        let text = format_args!("server {server} starts with {count} log entries{snapshot}");
+        self.trace.event(self.now, text);
         let entries = log.entries.iter().cloned();
         let entries = entries.map(|(index, term, body)| Record::Entry { index, term, body });
         for record in entries.chain(log.vote.clone().map(Record::Vote)) {
-            self.safety.on_synced(id, &record);
+            if self.is_checked {
+                self.safety.on_synced(id, &record);
+            }
         }
         let (seed, told) = (self.chance.below(u64::MAX), log.entries.get(2).map(|it| it.0));
         let reader = disk.readable.as_ref().map(|it| it.reader());
         let options = BootOptions::default().replaying_through(told).with_log(reader);
-        let engine = Engine::boot_with(self.setup.engine(id), seed, log, options, self.now);
+        let engine = Engine::boot_with(self.setup.engine(id), seed, log, options, clock);
         let engine = engine.expect("recovery: the engine refuses its own log");
         let peers = self.servers.iter().filter_map(|it| it.process.as_ref());
         let mut promises = peers.filter_map(|it| it.engine.promise_of(id));
@@ -229,7 +298,10 @@ impl Cluster {
 
     /// Ends a process. Unless that `is_noticed`, its peers keep their sessions.
     pub(super) fn stop(&mut self, slot: usize, is_noticed: bool) {
-        self.servers[slot].process = None;
+        if self.servers[slot].process.take().is_some() {
+            self.counts.crashes += 1;
+            self.trace.event(self.now, format_args!("server {} stops", self.servers[slot].id.0));
+        }
         self.gossip.rosters[slot] = None;
         for other in self.slots() {
             self.hang_up(slot, other);
@@ -242,7 +314,9 @@ impl Cluster {
     /// Starts a stopped server with an empty disk and a new id.
     pub(super) fn replace_disk(&mut self, slot: usize) {
         let server = &mut self.servers[slot];
-        server.id.0 += SLOTS as u64;
+        let (old, new) = (server.id.0, server.id.0 + SLOTS as u64);
+        self.trace.event(self.now, format_args!("server {old} loses its disk, and becomes {new}"));
+        server.id.0 = new;
         server.disk = Disk::new(server.id, &self.setup);
         self.start(slot);
     }
@@ -255,29 +329,55 @@ impl Cluster {
     pub(super) fn run_until(&mut self, millis: u64, is_done: &dyn Fn(&Self) -> bool) -> bool {
         let end = self.now + Duration::from_millis(millis);
         while self.now < end && !self.is_void {
-            let turns = self.turns;
-            let has_gossiped = self
-                .gossip
-                .run(self.now, &|a, b| self.links[a][b].is_cut || self.servers[a].is_paused);
-            for slot in self.slots() {
-                if self.is_up(slot) && !self.servers[slot].is_paused {
-                    self.receive(slot);
-                    while self.complete(slot, !self.servers[slot].disk.held) {}
-                }
-                if self.servers[slot].deadline().is_some_and(|at| at <= self.now) {
-                    self.turn(slot);
-                    if self.is_void || is_done(self) {
-                        return true;
-                    }
-                }
-            }
-            self.now = self.now + ROUND;
-            if self.turns == turns && !has_gossiped {
-                let timers = self.servers.iter().filter_map(Server::deadline);
-                self.now = timers.chain(self.gossip.deadline()).fold(end, Mono::min).max(self.now);
+            if self.run_round(end, is_done) {
+                return true;
             }
         }
         self.is_void || is_done(self)
+    }
+
+    /// Runs all servers that have work, and advances the time: up to `end` if nothing happens
+    /// earlier. Returns `true` at once if the run is void after a turn, or `is_done`.
+    pub(crate) fn run_round(&mut self, end: Mono, is_done: &dyn Fn(&Self) -> bool) -> bool {
+        let (now, turns) = (self.now, self.turns);
+        let has_gossiped = self.setup.gossip.is_some()
+            && self.gossip.run(now, &|a, b| self.links[a][b].is_cut || self.servers[a].is_paused);
+        for slot in self.slots() {
+            if self.is_up(slot) && !self.servers[slot].is_paused {
+                self.receive(slot);
+                while self.complete(slot, !self.servers[slot].disk.held) {}
+            }
+            if self.servers[slot].deadline().is_some_and(|at| at <= now) {
+                self.turn(slot);
+                if self.is_void || is_done(self) {
+                    return true;
+                }
+            }
+        }
+        let round = if self.delays.is_some() { TICK } else { ROUND };
+        self.now = now + round;
+        // A turn may have given work to a disk or a peer. Only delays say when that is due.
+        let is_busy = self.turns != turns && self.delays.is_none();
+        if !is_busy && !has_gossiped {
+            let timers = self.servers.iter().filter_map(Server::deadline);
+            let running = self.servers.iter().filter(|it| it.process.is_some() && !it.is_paused);
+            let disks = running.filter_map(|it| it.disk.next_completion(now));
+            let next = timers.chain(disks).chain(self.next_arrival(now));
+            self.now = next.chain(self.gossip.deadline()).fold(end, Mono::min).max(self.now);
+        }
+        false
+    }
+
+    /// Runs the disks, and the servers that have input. Returns whether any server had a turn.
+    pub(super) fn run_inputs(&mut self) -> bool {
+        let turns = self.turns;
+        for slot in self.slots() {
+            while self.complete(slot, !self.servers[slot].disk.held) {}
+            if self.servers[slot].process.as_ref().is_some_and(|it| it.has_input) {
+                self.turn(slot);
+            }
+        }
+        self.turns != turns
     }
 
     /// Completes one piece of a disk's work of these kinds. Returns whether there was any.
@@ -285,17 +385,26 @@ impl Cluster {
         let Server { id, disk, process: Some(process), .. } = &mut self.servers[slot] else {
             return false;
         };
-        let syncs = kinds & LOG != 0 && !disk.is_full;
+        let syncs = kinds & LOG != 0 && !disk.is_full && disk.sync_at <= self.now;
         if syncs && let Some((write, records)) = disk.sync() {
-            records.iter().for_each(|record| self.safety.on_synced(*id, record));
+            if self.is_checked {
+                records.iter().for_each(|record| self.safety.on_synced(*id, record));
+            }
             process.engine.on_persisted(write);
         } else if syncs && let Some(pledge) = process.pledging.take() {
             disk.pledge = pledge;
             process.formation.as_mut().expect("it has pledged").on_persisted(self.now);
         } else if let Some(read) = disk.reads.pop_front_if(|_| kinds & TRANSFERS != 0) {
             process.engine.on_log_read(read.perform());
-        } else if let Some((task_id, task)) = disk.next_task(kinds) {
+        } else if let Some((task_id, task)) = disk.next_task(kinds, self.now) {
+            if let SnapshotTask::Receive { data, .. } = &task {
+                self.counts.chunk_bytes_written += data.len() as u64;
+            }
             if let Some(done) = disk.perform(task, self.setup.chunk_len) {
+                if done == SnapshotDone::Installed {
+                    self.counts.snapshots_installed += 1;
+                    self.trace.event(self.now, format_args!("server {} installs a snapshot", id.0));
+                }
                 process.engine.on_snapshot_done(task_id, done);
             }
         } else {
@@ -308,31 +417,32 @@ impl Cluster {
     /// Runs one server, checks it, and carries out its effects.
     pub(super) fn turn(&mut self, slot: usize) {
         self.run_founding(slot);
-        let Server { id, disk, process: Some(process), .. } = &mut self.servers[slot] else {
-            return;
-        };
+        let (id, clock) = (self.servers[slot].id, self.clock(slot));
+        let Some(process) = &mut self.servers[slot].process else { return };
         (self.turns, process.has_input) = (self.turns + 1, false);
-        let Process { engine, seen, .. } = &mut **process;
+        let engine = &mut process.engine;
         let before = engine.status().clone();
         // Servers in doubt that have to decide without a leader may give up what they have lost.
-        self.is_void |=
-            self.has_lost_entries && before.doubt.is_some() && engine.waiting().is_none();
+        let may_lose = self.has_lost_entries && self.may_end_early;
+        self.is_void |= may_lose && before.doubt.is_some() && engine.waiting().is_none();
         if self.is_void {
             return;
         }
-        engine.run(self.now);
+        engine.run(clock);
         let effects: Vec<_> = std::iter::from_fn(|| engine.poll_effect()).collect();
         let (status, standing) = (engine.status().clone(), engine.standing());
+        let has_news = std::mem::replace(&mut process.standing, standing.clone()) != standing;
         for effect in &effects {
             let is_status = matches!(effect, Effect::StatusChanged);
             let shown: &dyn std::fmt::Debug = if is_status { &status } else { effect };
-            (self.trace)(format_args!("{} ms {id:?} {shown:?}", self.now.as_micros() / 1_000));
-            self.safety.learn(effect, &disk.synced);
+            self.trace.effect(format_args!("{} ms {id:?} {shown:?}", self.now.as_micros() / 1_000));
+            self.notes.extend(Note::of(effect).map(|note| (id, note)));
         }
-        self.safety.check_server(*id, engine, seen);
-        effects.iter().for_each(|effect| self.safety.check_effect(*id, engine, seen, effect));
-        if process.standing != standing {
-            process.standing = standing.clone();
+        self.trace.status(self.now, id, &before, &status);
+        if self.is_checked {
+            self.check_turn(slot, &effects);
+        }
+        if has_news {
             for peer in self.slots() {
                 self.send(slot, self.servers[peer].id, Frame::Standing(standing.clone()));
             }
@@ -348,51 +458,77 @@ impl Cluster {
         self.run_autopilot(slot);
     }
 
+    fn check_turn(&mut self, slot: usize, effects: &[Effect<W::Machine>]) {
+        let Server { id, disk, process: Some(process), .. } = &mut self.servers[slot] else {
+            return;
+        };
+        let Process { engine, seen, .. } = &mut **process;
+        effects.iter().for_each(|effect| self.safety.learn(effect, &disk.synced));
+        self.safety.check_server(*id, engine, seen);
+        effects.iter().for_each(|effect| self.safety.check_effect(*id, engine, seen, effect));
+        self.check_invariant();
+        self.check_replica(slot, effects);
+        for effect in effects {
+            if let Effect::Send { message: Message::VoteReply { granted: true, .. }, .. } = effect {
+                self.check_grant(slot);
+            } else if let Effect::Rejected { peer, reason } = effect {
+                assert!(self.excused.contains(reason), "admission: {peer:?} is accused: {reason}");
+            } else if let Effect::Halt { reason } = effect {
+                panic!("halt: {reason}");
+            }
+        }
+    }
+
     pub(super) fn occurs(&mut self, slot: usize, event: Event, occurs: bool) {
         if occurs && self.awaited == Some(event) {
             (self.awaited, self.focus) = (None, slot);
         }
     }
 
-    fn carry_out(&mut self, slot: usize, effect: Effect<Tally>) {
+    fn carry_out(&mut self, slot: usize, effect: Effect<W::Machine>) {
         match effect {
             Effect::Send { peer, message } => {
                 let stands = matches!(message, Message::Vote { ballot: Ballot::Binding, .. });
                 self.occurs(slot, Event::Candidacy, stands);
                 let offers = matches!(message, Message::SnapshotBegin { .. });
                 self.occurs(slot_of(peer), Event::Offer, offers);
-                if let Message::VoteReply { granted: true, .. } = message {
-                    self.check_grant(slot);
+                self.counts.on_send(peer, &message);
+                let Some(tamper) = self.tamper else {
+                    return self.send(slot, peer, Frame::Raft(message));
+                };
+                for message in tamper(&mut self.chance, message) {
+                    self.send(slot, peer, Frame::Raft(message));
                 }
-                self.send(slot, peer, Frame::Raft(message));
             }
             Effect::Persist { write, records } => {
                 let truncates = records.iter().any(|it| matches!(it, Record::Truncate { .. }));
                 self.occurs(slot, Event::Truncation, truncates);
                 self.occurs(slot, Event::Write, true);
-                self.servers[slot].disk.write(write, records);
+                let Server { id, disk, .. } = &mut self.servers[slot];
+                disk.write(write, records);
+                if let Some(delays) = &self.delays {
+                    disk.sync_at = self.now + delays.sync(*id, &mut self.chance);
+                }
             }
-
             Effect::Snapshot { id, task } => {
                 self.occurs(slot, Event::Build, matches!(task, SnapshotTask::Build(_)));
                 self.occurs(slot, Event::Chunk, matches!(task, SnapshotTask::Receive { .. }));
                 self.occurs(slot, Event::Verify, matches!(task, SnapshotTask::Verify { .. }));
                 self.occurs(slot, Event::Install, matches!(task, SnapshotTask::Install { .. }));
-                self.servers[slot].disk.tasks.push_back((id, task));
+                let due = self.delays.as_ref().map(|it| self.now + it.task(&mut self.chance));
+                self.servers[slot].disk.tasks.push_back((due.unwrap_or(Mono::ZERO), id, task));
             }
             Effect::ReadLog(read) => self.servers[slot].disk.reads.push_back(read),
             Effect::MembershipDone { .. } => {
                 self.process(slot).leadership.iter_mut().for_each(|it| it.changes.on_change_done());
             }
-            Effect::Rejected { peer, reason } => {
-                assert!(self.excused.contains(&reason), "admission: {peer:?} is accused: {reason}");
-            }
-            Effect::Halt { reason } => panic!("halt: {reason}"),
             Effect::Applied { .. }
             | Effect::Proposed { .. }
             | Effect::ReadIndex { .. }
             | Effect::StatusChanged
-            | Effect::Settled { .. } => {}
+            | Effect::Settled { .. }
+            | Effect::Rejected { .. }
+            | Effect::Halt { .. } => {}
         }
     }
 

@@ -8,7 +8,6 @@ use bytes::Bytes;
 
 use super::fixtures::{Chance, keep};
 use super::setup::{Choices, Setup};
-use crate::codec::encode;
 use crate::codec::log::Owner;
 use crate::codec::memory_disk::MemoryDisk;
 use crate::codec::memory_reader::MemoryReader;
@@ -17,16 +16,18 @@ use crate::codec::record::{Record, Recovered};
 use crate::codec::snapshot::{History, SnapshotFile};
 use crate::codec::startup::{Contents, StoredNode};
 use crate::codec::superblock::SuperblockWriter;
-use crate::consensus::{LogRead, SnapshotDone, SnapshotTask, TaskId};
-use crate::id::{Boot, NodeId, WriteId};
+use crate::codec::{decode, encode};
+use crate::consensus::{LogId, LogRead, SnapshotDone, SnapshotTask, TaskId};
+use crate::id::{Boot, LogIndex, NodeId, WriteId};
 use crate::membership::Pledge;
+use crate::time::{Mono, TICK};
 
 /// Bits of [`Disk::held`].
-pub(super) const LOG: u8 = 1;
-pub(super) const BUILDS: u8 = 2;
-pub(super) const TRANSFERS: u8 = 4;
+pub(crate) const LOG: u8 = 1;
+pub(crate) const BUILDS: u8 = 2;
+pub(crate) const TRANSFERS: u8 = 4;
 
-pub(super) struct Disk {
+pub(crate) struct Disk {
     pub(super) log: MemoryDisk,
     pub(super) readable: Option<MemoryReader>,
     pub(super) snapshots: MemorySnapshots,
@@ -35,18 +36,31 @@ pub(super) struct Disk {
     /// The log as of the last confirmed write.
     pub(super) synced: Recovered,
     pub(super) writing: Option<(WriteId, Vec<Record>)>,
+    /// The earliest time at which that write completes.
+    pub(super) sync_at: Mono,
     pub(super) pledge: Option<Pledge>,
-    pub(super) tasks: VecDeque<(TaskId, SnapshotTask)>,
+    /// Tasks with snapshot files, each with the earliest time at which it completes.
+    pub(crate) tasks: VecDeque<(Mono, TaskId, SnapshotTask)>,
     /// Reads of old entries. They are held together with transfers.
     pub(super) reads: VecDeque<LogRead>,
     pub(super) open: BTreeSet<SnapshotFile>,
     /// The kinds of work that complete only when a step says so.
-    pub(super) held: u8,
+    pub(crate) held: u8,
     pub(super) is_full: bool,
     /// Selects how the next chunk of a snapshot fails.
-    pub(super) bad_chunk: Option<usize>,
+    pub(crate) bad_chunk: Option<usize>,
     /// Whether synced data was changed or deleted since the last start.
     is_damaged: bool,
+}
+
+/// The synced files of a server at some moment.
+#[derive(Clone, Debug)]
+pub struct DiskCopy {
+    pub(super) id: NodeId,
+    log: MemoryDisk,
+    snapshots: MemorySnapshots,
+    contents: Contents,
+    synced: Recovered,
 }
 
 /// Returns what stays of each unsynced sector: nothing, all, some sectors, or parts of some.
@@ -69,13 +83,16 @@ impl Disk {
         let mut contents = Contents::default();
         contents.leaves_entries = true;
         Self {
-            log: MemoryDisk::new(node).with_segment_len(setup.segment_len).with_sector_len(32),
+            log: MemoryDisk::new(node)
+                .with_segment_len(setup.segment_len)
+                .with_sector_len(setup.sector_len),
             readable: None,
             snapshots: MemorySnapshots::default(),
             contents,
             superblock: None,
             synced: Recovered::default(),
             writing: None,
+            sync_at: Mono::ZERO,
             pledge: None,
             tasks: VecDeque::new(),
             reads: VecDeque::new(),
@@ -118,12 +135,22 @@ impl Disk {
         Some((write, records))
     }
 
+    /// Returns the next time after `now` at which some work can complete.
+    pub(super) fn next_completion(&self, now: Mono) -> Option<Mono> {
+        let read = (!self.reads.is_empty() && self.held & TRANSFERS == 0).then_some(now + TICK);
+        let others = self.tasks.iter().map(|it| it.0).chain([self.sync_at]);
+        others.filter(|at| *at > now).chain(read).min()
+    }
+
     /// Takes the next task of these kinds. Only a build can be overtaken.
-    pub(super) fn next_task(&mut self, kinds: u8) -> Option<(TaskId, SnapshotTask)> {
+    pub(super) fn next_task(&mut self, kinds: u8, now: Mono) -> Option<(TaskId, SnapshotTask)> {
         let is_build = |task: &SnapshotTask| matches!(task, SnapshotTask::Build(_));
-        let at = self.tasks.iter().position(|it| !is_build(&it.1) || kinds & BUILDS != 0)?;
-        let is_ready = is_build(&self.tasks[at].1) || kinds & TRANSFERS != 0;
-        if is_ready { self.tasks.remove(at) } else { None }
+        let at = self.tasks.iter().position(|it| !is_build(&it.2) || kinds & BUILDS != 0)?;
+        let (due, _, task) = &self.tasks[at];
+        if *due > now || !is_build(task) && kinds & TRANSFERS == 0 {
+            return None;
+        }
+        self.tasks.remove(at).map(|(_, id, task)| (id, task))
     }
 
     pub(super) fn perform(&mut self, mut task: SnapshotTask, chunk: usize) -> Option<SnapshotDone> {
@@ -151,6 +178,7 @@ impl Disk {
         let history = History { upto: before, blocks: vec![Bytes::from_static(b"history")] };
         let done = task.perform(&mut self.snapshots, &history);
         assert!(newest(&self.snapshots) >= before, "snapshots: an older one replaces the newest");
+        self.synced.snapshot = self.snapshots.newest();
         let is_gone = is_chunk && done == Some(SnapshotDone::Read(None));
         assert!(!is_gone, "snapshots: a file vanishes while it is being sent");
         done
@@ -176,11 +204,54 @@ impl Disk {
         }
     }
 
+    /// Replaces the log files of a stopped server by ones that hold [`Disk::synced`].
+    pub(super) fn rewrite(&mut self, node: NodeId, setup: &Setup) {
+        let Recovered { vote, committed, purged, entries, checkpoint, locals, doubt, .. } =
+            self.synced.clone();
+        let purge = |body: Bytes| {
+            let last: LogId = decode("log id", &body).expect("the engine has written it");
+            Record::Purge { upto: LogIndex(last.index), body }
+        };
+        let entry = |(index, term, body)| Record::Entry { index, term, body };
+        let mut records = Vec::from_iter(vote.map(Record::Vote));
+        records.extend(purged.map(purge));
+        records.extend(entries.into_iter().map(entry));
+        records.extend(committed.map(Record::Committed));
+        records.extend(checkpoint.map(Record::Checkpoint));
+        records.extend(locals.into_iter().map(Record::Local));
+        records.extend(doubt.map(Record::Doubt));
+        self.log = Self::new(node, setup).log;
+        self.log.write(&records, None).expect("the edited records are a log");
+        self.log.finish();
+        // The superblock describes the files that were replaced.
+        self.contents.node.iter_mut().for_each(|node| node.has_superblock = false);
+        (self.contents.superblock, self.writing) = (None, None);
+    }
+
+    pub(super) fn copy(&self, id: NodeId) -> DiskCopy {
+        let (mut log, snapshots) = (self.log.clone(), self.snapshots.clone());
+        log.crash(|_| 0..0);
+        DiskCopy {
+            id,
+            log,
+            snapshots,
+            contents: self.contents.clone(),
+            synced: self.synced.clone(),
+        }
+    }
+
+    /// Replaces the files of a stopped server.
+    pub(super) fn restore(&mut self, copy: &DiskCopy) {
+        let DiskCopy { log, snapshots, contents, synced, .. } = copy.clone();
+        (self.log, self.snapshots, self.contents) = (log, snapshots, contents);
+        (self.synced, self.writing) = (synced, None);
+    }
+
     /// Recovers the log into [`Disk::synced`]. Returns whether damage has cost its last write, or
     /// `None` if the server must not start.
     pub(super) fn recover(&mut self, node: NodeId, boot: Boot) -> Option<bool> {
         self.snapshots.crash();
-        (self.tasks, self.open, self.is_full) = Default::default();
+        (self.tasks, self.open, self.is_full, self.sync_at) = Default::default();
         self.contents.segments = self.log.segments().map(|it| (it.0, it.1 as u64)).collect();
         let file = |number| Bytes::copy_from_slice(self.log.file(number).unwrap_or_default());
         let (limits, load) = (self.log.writer().limits(), |it| Ok::<_, Infallible>(file(it)));

@@ -5,10 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::cluster::{Cluster, slot_of};
-use super::fixtures::Tally;
 use super::safety::is_majority;
+use super::workload::Workload;
 use crate::codec::memory_disk::MemoryDisk;
-use crate::consensus::{Effect, Engine, rescue, survey};
+use crate::consensus::{Content, Effect, Engine, Machine, rescue, survey};
 use crate::id::NodeId;
 
 /// Time for a cluster to recover. A transfer of a snapshot may first have to time out, twice.
@@ -17,12 +17,14 @@ const RECOVERED_WITHIN: Duration = Duration::from_secs(40);
 /// Milliseconds for an election after the leader's process has ended: less than its lease.
 const FAILOVER_WITHIN: u64 = 200;
 
-impl Cluster {
-    pub(super) fn end(&mut self) {
+impl<W: Workload> Cluster<W> {
+    /// Heals all faults. Returns whether the cluster had to recover, and so has recovered.
+    pub(super) fn end(&mut self) -> bool {
         if self.is_void {
-            return;
+            return false;
         }
-        (self.trace)(format_args!("STEP end"));
+        self.trace.event(self.now, format_args!("STEP end all faults"));
+        self.trace.effect(format_args!("STEP end"));
         let probe = self.chance.below(16);
         if probe == 0 {
             self.check_rescue(self.focus);
@@ -32,9 +34,11 @@ impl Cluster {
         self.heal_all();
         self.gossip.check_agreement(self.now);
         self.gossip.rosters = Default::default();
-        if self.check_progress() && probe >= 14 {
+        let has_recovered = self.check_progress();
+        if has_recovered && probe >= 14 {
             self.check_lost_session(probe == 14);
         }
+        has_recovered
     }
 
     /// Returns whether only an operator can help: too many disks are lost, or servers are
@@ -50,13 +54,12 @@ impl Cluster {
     }
 
     /// Checks that a new command reaches all members. Returns whether that could be expected.
-    fn check_progress(&mut self) -> bool {
+    pub(super) fn check_progress(&mut self) -> bool {
         let (end, first) = (self.now + RECOVERED_WITHIN, self.safety.proposals.len());
+        let committed = self.safety.commands.len();
         let has_written = |it: &Self| {
-            it.safety
-                .commands
-                .last()
-                .is_some_and(|last| it.safety.proposals[first..].contains(last))
+            let is_new = |command| it.safety.proposals.values().skip(first).any(|it| it == command);
+            it.safety.commands[committed..].last().is_some_and(|(_, last)| is_new(last))
         };
         loop {
             if !has_written(self) {
@@ -106,7 +109,7 @@ impl Cluster {
         if !is_whole || self.unfinished().is_some() {
             return;
         }
-        (self.trace)(format_args!("STEP {follower:?} loses the leader, killed: {is_killed}"));
+        self.trace.effect(format_args!("STEP {follower:?} loses the leader, killed: {is_killed}"));
         if is_killed {
             self.stop(leader, true);
             let is_replaced = self.run_until(FAILOVER_WITHIN, &|it| it.leader() != leader);
@@ -126,7 +129,8 @@ impl Cluster {
     fn check_rescue(&mut self, slot: usize) {
         self.stop(slot, true);
         self.start(slot);
-        let before = self.process(slot).engine.machine();
+        let engine = &self.process(slot).engine;
+        let (mut expected, applied) = (engine.machine(), engine.machine.applied());
         let (id, log) = (self.servers[slot].id, &self.servers[slot].disk.synced);
         let last = [Bytes::from_static(b"rescued")];
         let Ok(records) = rescue(log, id, Some("elsewhere"), &last) else {
@@ -137,7 +141,7 @@ impl Cluster {
         disk.write(&records, log.snapshot.as_ref()).expect("rescue: the records are no log");
         disk.finish();
         let log = disk.recover().expect("rescue: the log is damaged");
-        let engine = Engine::<Tally>::boot(self.setup.engine(id), 0, &log, self.now);
+        let engine = Engine::<W::Machine>::boot(self.setup.engine(id), 0, &log, self.now);
         let mut engine = engine.expect("rescue: the server does not start");
         for tenth in 0..20 {
             engine.run(self.now + Duration::from_millis(100 * tenth));
@@ -148,10 +152,16 @@ impl Cluster {
             }
         }
         assert!(engine.status().leader == Some(id), "rescue: the server does not lead");
-        let Tally(after) = engine.machine();
-        assert!(
-            after.starts_with(&before.0) && after.ends_with(&last),
-            "rescue: commands are lost"
-        );
+        let mut newest = None;
+        for (index, term, body) in &log.entries {
+            if applied.is_none_or(|applied| index.0 > applied.index)
+                && let Ok(Content::Command(command)) = Content::read(body)
+            {
+                expected.apply(*index, *term, &command);
+                newest = Some(command);
+            }
+        }
+        let is_whole = newest.as_ref() == last.first() && engine.machine() == expected;
+        assert!(is_whole, "rescue: commands are lost");
     }
 }

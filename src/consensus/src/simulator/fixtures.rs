@@ -1,7 +1,8 @@
-//! A state machine, a random generator and a model of the log, which the unit tests use too.
+//! A simple workload, a random generator and a model of the log.
 
 use bytes::Bytes;
 
+use super::workload::Workload;
 use crate::codec::record::{Record, Recovered};
 use crate::codec::{DecodeError, decode, encode};
 use crate::consensus::Machine;
@@ -9,7 +10,8 @@ use crate::id::{LogIndex, Term};
 
 /// Replicated state: a list of all payloads in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tally(pub(crate) Vec<Bytes>);
+#[non_exhaustive]
+pub struct Tally(pub Vec<Bytes>);
 
 impl Machine for Tally {
     type Reply = usize;
@@ -28,16 +30,44 @@ impl Machine for Tally {
     }
 }
 
+/// The workload of the fuzzer and the unit tests: numbered texts, which a [`Tally`] lists.
+#[derive(Debug, Default)]
+pub struct Texts {
+    proposed: usize,
+    committed: usize,
+}
+
+impl Workload for Texts {
+    type Machine = Tally;
+
+    fn command(&mut self, _: u64, len: usize) -> Bytes {
+        self.proposed += 1;
+        format!("{:len$}", self.proposed - 1).into()
+    }
+
+    fn check(&mut self, command: &[u8], reply: &usize, state: &Tally) -> Result<(), String> {
+        self.committed += 1;
+        match *reply == self.committed && state.0.last().is_some_and(|last| last == command) {
+            true => Ok(()),
+            false => Err(format!("command {} is not the last one in the list", self.committed)),
+        }
+    }
+}
+
 /// SplitMix64 generator, independent of those of the engines.
 pub(crate) struct Chance(pub(crate) u64);
 
 impl Chance {
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
+        self.next() % bound
+    }
+
+    pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % bound
+        z ^ (z >> 31)
     }
 }
 

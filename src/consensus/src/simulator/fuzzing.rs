@@ -5,24 +5,19 @@
 use std::fmt::Arguments;
 
 use super::cluster::Cluster;
-use super::fixtures::Chance;
+use super::fixtures::{Chance, Texts};
 pub use super::setup::SETUP_LEN;
 use super::setup::Setup;
 pub use super::steps::STEP_LEN;
+use super::trace::Trace;
 
-/// Number of turns after which the remaining steps are left out, so that no input is slow.
-const TURNS_MAX: u64 = 1_500;
-
-/// Runs one input. `trace` gets a line for each step and each effect.
-pub fn fuzz_cluster(input: &[u8], trace: fn(Arguments<'_>)) {
+/// Runs one input, and panics at a violation. `trace` gets a line for each step and each effect.
+// Not `fn(..)`: a function without generics would be compiled with the library, and so would a whole
+// engine, also for programs that do not call it.
+pub fn fuzz_cluster(input: &[u8], trace: impl FnMut(Arguments<'_>) + 'static) {
     let Some((setup, steps)) = input.split_first_chunk() else { return };
-    let mut cluster = Cluster::new(Setup::read(*setup), trace);
-    for step in steps.as_chunks().0 {
-        if cluster.turns < TURNS_MAX && !cluster.is_void {
-            cluster.step(*step);
-        }
-    }
-    cluster.end();
+    let trace = Trace::Effects(Box::new(trace));
+    Cluster::new(Setup::read(*setup), Texts::default(), trace).run_steps(steps.as_chunks().0);
 }
 
 /// Changes an input by whole steps. Inserting single bytes would turn all later steps into others.

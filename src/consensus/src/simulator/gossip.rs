@@ -32,7 +32,7 @@ impl Gossip {
     pub(super) fn new(setup: &Setup) -> Self {
         let addrs = std::array::from_fn(|slot| ([192, 0, 2, slot as u8 + 1], 1).into());
         Self {
-            setup: *setup,
+            setup: setup.clone(),
             rosters: Default::default(),
             addrs,
             next_len: None,

@@ -8,6 +8,7 @@ use super::disk::LOG;
 use super::network::Frame;
 use super::safety::{Voters, is_majority};
 use super::setup::Choices;
+use super::workload::Workload;
 use crate::consensus::{Peer, Status};
 use crate::id::{ClusterId, NodeId, NodeName, Term};
 use crate::leader::ailment::Ailment;
@@ -38,7 +39,7 @@ fn name_of(id: NodeId) -> NodeName {
     NodeName::new(format!("s{}", slot_of(id) + 1)).expect("the name is valid")
 }
 
-impl Cluster {
+impl<W: Workload> Cluster<W> {
     fn peer(&self, id: NodeId) -> Peer {
         Peer { name: name_of(id).to_string(), addr: self.gossip.addrs[slot_of(id)].to_string() }
     }
@@ -91,7 +92,7 @@ impl Cluster {
             formation.on_timeout(self.now);
         }
         while let Some(effect) = formation.poll_effect() {
-            (self.trace)(format_args!("{:?} {effect:?}", self.servers[slot].id));
+            self.trace.effect(format_args!("{:?} {effect:?}", self.servers[slot].id));
             match effect {
                 FormationEffect::Send { to, message } => {
                     self.send(slot, to, Frame::Formation(message));
@@ -153,15 +154,16 @@ impl Cluster {
         };
         let view = View::of(self, leader).expect("it is up");
         let until = self.now + Duration::from_secs(2);
+        let members = view.raft.members.clone();
         if with.one_in(2) {
             lead.changes.request_leave(id, self.servers[slot].boot, until);
         } else {
             let (name, is_forced) = (name_of(id), !with.one_in(4));
             let result =
                 lead.changes.request_removal(&view, (id, 0), name.as_str(), is_forced, until);
-            (self.trace)(format_args!("{:?}", result.map_err(|error| error.to_string())));
+            self.trace.effect(format_args!("{:?}", result.map_err(|error| error.to_string())));
         }
-        for id in view.raft.members.keys().chain([&id]).filter(|it| slot_of(**it) == slot) {
+        for id in members.keys().chain([&id]).filter(|it| slot_of(**it) == slot) {
             lead.asked.entry(*id).or_insert(self.now);
         }
         lead.review_at = self.now;
@@ -197,7 +199,7 @@ impl Cluster {
     /// Checks a step of the autopilot, and carries it out.
     fn follow(&mut self, slot: usize, lead: &Leadership, step: Step) {
         let (now, me, grace) = (self.now, self.servers[slot].id, self.setup.grace);
-        (self.trace)(format_args!("{me:?} {step:?}"));
+        self.trace.effect(format_args!("{me:?} {step:?}"));
         let process = self.process(slot);
         let mut since = now - process.engine.lease() * 4;
         if let Step::Remove { id, .. } = &step
@@ -229,16 +231,16 @@ impl Cluster {
 }
 
 /// The cluster as a leader sees it.
-struct View<'a> {
-    cluster: &'a Cluster,
+struct View<'a, W: Workload> {
+    cluster: &'a Cluster<W>,
     slot: usize,
     raft: &'a Status,
     /// For each slot, the voters with which it has no session.
     unreached: Vec<Vec<NodeId>>,
 }
 
-impl<'a> View<'a> {
-    fn of(cluster: &'a Cluster, slot: usize) -> Option<Self> {
+impl<'a, W: Workload> View<'a, W> {
+    fn of(cluster: &'a Cluster<W>, slot: usize) -> Option<Self> {
         let raft = cluster.status(slot)?;
         let unreached = |from| {
             let others = raft.voters.iter().copied().filter(|id| slot_of(*id) != from);
@@ -248,7 +250,7 @@ impl<'a> View<'a> {
     }
 }
 
-impl LeaderView for View<'_> {
+impl<W: Workload> LeaderView for View<'_, W> {
     fn now(&self) -> Mono {
         self.cluster.now
     }

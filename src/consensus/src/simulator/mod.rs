@@ -14,15 +14,23 @@
 //! | [`ending`] | the end of all faults | progress, fast failover, a stable leader, rescue |
 
 mod cluster;
-mod disk;
+pub(crate) mod delays;
+pub(crate) mod disk;
 mod ending;
 pub(crate) mod fixtures;
 pub(crate) mod forge;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gossip;
+#[doc(hidden)]
+pub mod manual;
 mod members;
 mod network;
+mod replicas;
 mod safety;
 mod setup;
 mod steps;
+mod trace;
+mod workload;
+
+pub use workload::Workload;

@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::fixtures::Tally;
 use crate::codec::record::{Record, Recovered};
 use crate::codec::{decode, encode};
-use crate::consensus::{Content, Effect, Engine, LogId, Message, ProposeError, Role, Vote};
-use crate::id::{LogIndex, NodeId, Term};
+use crate::consensus::{
+    Content, Effect, Engine, LogId, Machine, Message, ProposeError, Role, Vote,
+};
+use crate::id::{CommandId, LogIndex, NodeId, Term};
 use crate::time::Mono;
 
 type Position = (LogIndex, Term);
@@ -42,13 +43,16 @@ pub(super) struct Seen {
     /// Open reads, with their start and the number of entries that were committed by then.
     pub(super) reads: BTreeMap<u64, (Mono, usize)>,
     applied: Option<LogIndex>,
+    /// The entry after which its state was last compared with the reference.
+    pub(super) compared: Option<LogIndex>,
 }
 
 #[derive(Default)]
 pub(super) struct Safety {
     entries: BTreeMap<Position, Entry>,
     committed: Vec<Committed>,
-    pub(super) commands: Vec<Bytes>,
+    /// The committed commands.
+    pub(super) commands: Vec<(Position, Bytes)>,
     /// The last committed voters: two sets during a change.
     pub(super) halves: Vec<Voters>,
     /// Each set of voters that was ever in a log.
@@ -56,8 +60,9 @@ pub(super) struct Safety {
     /// The synced vote of each server in each term.
     votes: BTreeMap<(Term, NodeId), NodeId>,
     pub(super) leaders: BTreeMap<Term, NodeId>,
-    pub(super) proposals: Vec<Bytes>,
-    refused: BTreeSet<Bytes>,
+    pub(super) proposals: BTreeMap<CommandId, Bytes>,
+    /// For each command, the number of its proposals that are neither refused nor committed.
+    undecided: BTreeMap<Bytes, usize>,
 }
 
 pub(super) fn is_majority(voters: &Voters, counts: impl Fn(&NodeId) -> bool) -> bool {
@@ -77,6 +82,23 @@ impl Safety {
         self.committed.len()
     }
 
+    /// Returns the number of commands up to and including an entry that was applied.
+    pub(super) fn commands_through(&self, index: LogIndex) -> usize {
+        let entry = self.committed.get(index.0 as usize);
+        entry.expect("state machine safety: applied, but not committed").commands
+    }
+
+    pub(super) fn on_proposal(&mut self, id: CommandId, command: &Bytes) {
+        self.proposals.insert(id, command.clone());
+        *self.undecided.entry(command.clone()).or_default() += 1;
+    }
+
+    /// Counts one proposal of a command as refused or committed. Returns `false` if none is left.
+    fn decide(&mut self, command: &Bytes) -> bool {
+        let left = self.undecided.get_mut(command).filter(|left| **left > 0);
+        left.map(|left| *left -= 1).is_some()
+    }
+
     /// Log matching: index and term determine an entry, and so all entries before it.
     fn on_entry(&mut self, at: Position, previous: Option<Position>, body: &Bytes) {
         let known = self.entries.entry(at).or_insert_with(|| {
@@ -90,7 +112,7 @@ impl Safety {
     }
 
     /// Learns the entries that leave an engine, whose log on disk is `log`.
-    pub(super) fn learn(&mut self, effect: &Effect<Tally>, log: &Recovered) {
+    pub(super) fn learn<M: Machine>(&mut self, effect: &Effect<M>, log: &Recovered) {
         if let Effect::Send { message: Message::Append { prev, entries, .. }, .. } = effect {
             let mut previous = prev.map(position);
             for entry in entries {
@@ -159,15 +181,22 @@ impl Safety {
         };
         assert!(is_durable, "durability: {at:?} is committed, but only {synced_by:?} synced it");
         if let Content::Command(command) = content {
-            assert!(!self.refused.contains(&command), "proposals: a refused one is committed");
-            assert!(!self.commands.contains(&command), "proposals: one is committed twice");
-            self.commands.push(command);
+            assert!(
+                self.decide(&command),
+                "proposals: one is committed twice, or although refused"
+            );
+            self.commands.push((at, command));
         }
         self.committed.push(Committed { term: at.1, known_in, commands: self.commands.len() });
     }
 
-    /// Checks the role, the commit index and the state of a server after its turn.
-    pub(super) fn check_server(&mut self, id: NodeId, engine: &Engine<Tally>, seen: &mut Seen) {
+    /// Checks the role, the commit index and the applied index of a server after its turn.
+    pub(super) fn check_server<M: Machine>(
+        &mut self,
+        id: NodeId,
+        engine: &Engine<M>,
+        seen: &mut Seen,
+    ) {
         let status = engine.status();
         let leads = status.role == Role::Leader;
         if leads && self.leaders.get(&status.term) != Some(&id) {
@@ -185,18 +214,12 @@ impl Safety {
             self.commit((index, term), status.term);
         }
         assert!(status.applied >= seen.applied, "state machine safety: {id:?} goes back");
-        if std::mem::replace(&mut seen.applied, status.applied) != status.applied {
-            let applied = self.committed.get(status.applied.unwrap_or_default().0 as usize);
-            let least = applied.expect("state machine safety: applied, but not committed").commands;
-            let is_right = |state: &Tally| state.0.get(..least) == self.commands.get(..least);
-            assert!(
-                engine.read_machine(is_right),
-                "state machine safety: {id:?} has a wrong state"
-            );
-        }
+        seen.applied = status.applied;
+        let is_committed = status.applied.is_none_or(|it| (it.0 as usize) < self.committed.len());
+        assert!(is_committed, "state machine safety: applied, but not committed");
     }
 
-    fn check_new_leader(&mut self, id: NodeId, engine: &Engine<Tally>) {
+    fn check_new_leader<M: Machine>(&mut self, id: NodeId, engine: &Engine<M>) {
         let (term, purged) = (engine.status().term, engine.status().purged);
         let other = self.leaders.insert(term, id);
         assert!(other.is_none(), "election safety: {term:?} has two leaders");
@@ -212,21 +235,19 @@ impl Safety {
     }
 
     /// Checks what a server applies, and what it answers to clients.
-    pub(super) fn check_effect(
+    pub(super) fn check_effect<M: Machine>(
         &mut self,
         id: NodeId,
-        engine: &Engine<Tally>,
+        engine: &Engine<M>,
         seen: &mut Seen,
-        effect: &Effect<Tally>,
+        effect: &Effect<M>,
     ) {
-        if let Effect::Applied { index, reply } = *effect {
+        if let Effect::Applied { index, .. } = *effect {
             if let Some(term) = engine.term_at(index) {
                 self.commit((index, term), engine.status().term);
             }
-            let expected = self.committed.get(index.0 as usize).map(|it| it.commands);
-            assert!(expected == Some(reply), "state machine safety: {index:?} has a wrong result");
         } else if let Effect::Proposed { id, result } = effect {
-            let command = self.proposals[id.seq as usize].clone();
+            let command = self.proposals[id].clone();
             match result {
                 Ok(at) => {
                     self.commit(*at, engine.status().term);
@@ -235,10 +256,7 @@ impl Safety {
                     assert!(is_there, "proposals: {at:?} is not the acknowledged command");
                 }
                 Err(ProposeError::Unknown) => {}
-                Err(_) => {
-                    assert!(!self.commands.contains(&command), "proposals: a commit is refused");
-                    self.refused.insert(command);
-                }
+                Err(_) => assert!(self.decide(&command), "proposals: a commit is refused"),
             }
         } else if let Effect::ReadIndex { id: read, result } = effect {
             let (since, committed) = seen.reads.remove(read).expect("reads: one has two answers");

@@ -28,7 +28,7 @@ impl Choices {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Setup {
     pub(super) servers: usize,
     /// Number of the first voters.
@@ -41,14 +41,32 @@ pub(super) struct Setup {
     pub(super) gossip: Option<Profile>,
     pub(super) grace: Duration,
     pub(super) segment_len: u64,
+    pub(super) sector_len: usize,
     /// Most bytes that one read of a snapshot returns.
     pub(super) chunk_len: usize,
-    batch_bytes: u64,
-    log: LogBounds,
+    /// The settings of all engines, apart from their ids.
+    pub(super) config: EngineConfig,
     pub(super) seed: u64,
 }
 
 impl Setup {
+    /// Returns default settings, with fixed founders and without gossip.
+    pub(super) fn plain(servers: usize, founders: usize, seed: u64) -> Self {
+        Self {
+            servers,
+            founders,
+            pledges: false,
+            others_expect: 0,
+            gossip: None,
+            grace: Duration::ZERO,
+            segment_len: 1 << 20,
+            sector_len: 4_096,
+            chunk_len: usize::MAX,
+            config: EngineConfig::new(NodeId(0)),
+            seed,
+        }
+    }
+
     pub(super) fn read(bytes: [u8; SETUP_LEN]) -> Self {
         let [mut size, mut founding, mut members, mut files, mut log, mut more, ..] =
             bytes.map(|byte| Choices(byte.into()));
@@ -63,13 +81,17 @@ impl Setup {
             gossip: members.one_in(4).then_some(profile),
             grace: Duration::from_millis(members.of(&[300, 3_600_000])),
             segment_len: files.of(&[1 << 20, 300]),
+            sector_len: 32,
             chunk_len: files.of(&[1 << 20, 1 << 20, 300]),
-            batch_bytes: more.of(&[1, 100, 1 << 20]),
-            log: LogBounds {
-                snapshot_after_bytes: log.of(&[1 << 20, 1, 1, 300]),
-                keep_entries: log.of(&[0, 0, 2, 20]),
-                keep_bytes: 2_000,
-                bytes_max: more.of(&[1 << 20, 600]),
+            config: EngineConfig {
+                batch_bytes: more.of(&[1, 100, 1 << 20]),
+                log: LogBounds {
+                    snapshot_after_bytes: log.of(&[1 << 20, 1, 1, 300]),
+                    keep_entries: log.of(&[0, 0, 2, 20]),
+                    keep_bytes: 2_000,
+                    bytes_max: more.of(&[1 << 20, 600]),
+                },
+                ..EngineConfig::new(NodeId(0))
             },
             seed: u16::from_le_bytes([bytes[6], bytes[7]]).into(),
         }
@@ -81,6 +103,6 @@ impl Setup {
     }
 
     pub(super) fn engine(&self, id: NodeId) -> EngineConfig {
-        EngineConfig { log: self.log, batch_bytes: self.batch_bytes, ..EngineConfig::new(id) }
+        EngineConfig { id, ..self.config.clone() }
     }
 }

@@ -8,6 +8,7 @@ use super::forge::forge;
 use super::network::Frame;
 use super::safety::is_majority;
 use super::setup::Choices;
+use super::workload::Workload;
 use crate::consensus::{Effect, Inadmissible};
 use crate::time::Mono;
 
@@ -18,34 +19,10 @@ pub const STEP_LEN: usize = 4;
 /// most of the processor time, and find little.
 const CALM_AFTER: Duration = Duration::from_millis(20);
 
-type Action = fn(&mut Cluster, usize, &mut Choices);
+/// Number of turns after which the remaining steps are left out, so that no run is slow.
+const TURNS_MAX: u64 = 1_500;
 
-/// Each action with its share of the 256 values of a byte. The remaining values only wait.
-const ACTIONS: [(u8, &str, Action); 23] = [
-    (14, "heal all", |cluster, _, _| cluster.heal_all()),
-    (18, "propose", Cluster::propose_some),
-    (8, "read", Cluster::read),
-    (10, "transfer", Cluster::transfer),
-    (16, "change members", Cluster::change_members),
-    (8, "remove", Cluster::ask_removal),
-    (12, "heal", |cluster, slot, _| cluster.heal(slot)),
-    (24, "cut", Cluster::cut),
-    (18, "fall behind", Cluster::fall_behind),
-    (14, "hold lanes", Cluster::hold_lanes),
-    (10, "deliver, lose or repeat", Cluster::pass_frame),
-    (4, "forge", Cluster::forge_frame),
-    (20, "hold disk", |it, slot, with| it.servers[slot].disk.held = with.below(8) as u8),
-    (4, "complete", |cluster, slot, with| _ = cluster.complete(slot, 1 << with.below(3))),
-    (3, "fill disk", Cluster::fill_disk),
-    (4, "fail chunk", Cluster::fail_chunk),
-    (28, "crash", Cluster::crash),
-    (7, "damage", Cluster::damage),
-    (5, "wipe", Cluster::wipe),
-    (4, "pause", |cluster, slot, _| cluster.servers[slot].is_paused ^= true),
-    (8, "timer", Cluster::fire_timer),
-    (2, "slow down", Cluster::slow_down),
-    (11, "gossip", |cluster, slot, with| cluster.gossip.disturb(cluster.now, slot, with)),
-];
+type Action<W> = fn(&mut Cluster<W>, usize, &mut Choices);
 
 const EVENTS: [Event; 16] = {
     use Event::*;
@@ -55,8 +32,51 @@ const EVENTS: [Event; 16] = {
     ]
 };
 
-impl Cluster {
-    pub(super) fn step(&mut self, bytes: [u8; STEP_LEN]) {
+impl<W: Workload> Cluster<W> {
+    /// Each action with its share of the 256 values of a byte. The remaining values only wait.
+    const ACTIONS: [(u8, &str, Action<W>); 23] = [
+        (14, "heal all", |cluster, _, _| cluster.heal_all()),
+        (18, "propose", Self::propose_some),
+        (8, "read", Self::read),
+        (10, "transfer", Self::transfer),
+        (16, "change members", Self::change_members),
+        (8, "remove", Self::ask_removal),
+        (12, "heal", |cluster, slot, _| cluster.heal(slot)),
+        (24, "cut", Self::cut),
+        (18, "fall behind", Self::fall_behind),
+        (14, "hold lanes", Self::hold_lanes),
+        (10, "deliver, lose or repeat", Self::pass_frame),
+        (4, "forge", Self::forge_frame),
+        (20, "hold disk", |it, slot, with| it.servers[slot].disk.held = with.below(8) as u8),
+        (4, "complete", |cluster, slot, with| _ = cluster.complete(slot, 1 << with.below(3))),
+        (3, "fill disk", Self::fill_disk),
+        (4, "fail chunk", Self::fail_chunk),
+        (28, "crash", Self::crash),
+        (7, "damage", Self::damage),
+        (5, "wipe", Self::wipe),
+        (4, "pause", |cluster, slot, _| cluster.servers[slot].is_paused ^= true),
+        (8, "timer", Self::fire_timer),
+        (2, "slow down", Self::slow_down),
+        (11, "gossip", |cluster, slot, with| cluster.gossip.disturb(cluster.now, slot, with)),
+    ];
+
+    /// Starts the servers, takes the steps, and heals all faults. Returns the result of
+    /// [`Cluster::end`].
+    pub(super) fn run_steps(&mut self, steps: &[[u8; STEP_LEN]]) -> bool {
+        self.start_all();
+        // Most runs begin with a leader.
+        if !self.setup.seed.is_multiple_of(8) {
+            self.run_for(20);
+        }
+        for step in steps {
+            if self.turns < TURNS_MAX && !self.is_void {
+                self.step(*step);
+            }
+        }
+        self.end()
+    }
+
+    fn step(&mut self, bytes: [u8; STEP_LEN]) {
         let [_, mut server, mut details, mut then] = bytes.map(|byte| Choices(byte.into()));
         let has_load = server.one_in(2);
         self.focus = match server.below(4) {
@@ -65,11 +85,13 @@ impl Cluster {
             _ => (self.leader() + server.below(32)) % self.setup.servers,
         };
         let mut end = 0;
-        if let Some((_, name, action)) = ACTIONS.iter().find(|(share, ..)| {
+        if let Some((_, name, action)) = Self::ACTIONS.into_iter().find(|(share, ..)| {
             end += share;
             bytes[0] < end
         }) {
-            (self.trace)(format_args!("STEP {name} {:?} {bytes:?}", self.servers[self.focus].id));
+            let id = self.servers[self.focus].id;
+            self.trace.effect(format_args!("STEP {name} {id:?} {bytes:?}"));
+            self.trace.event(self.now, format_args!("STEP {name} (server {})", id.0));
             action(self, self.focus, &mut details);
         }
         for slot in self.slots() {
@@ -112,17 +134,17 @@ impl Cluster {
     }
 
     fn read(&mut self, slot: usize, _: &mut Choices) {
-        let Some(process) = self.servers[slot].wake() else { return };
-        let id = self.chance.below(u64::MAX);
-        process.seen.reads.insert(id, (self.now, self.safety.committed_len()));
-        process.engine.read_index(id);
+        if self.is_up(slot) {
+            let id = self.chance.below(u64::MAX);
+            self.read_index(slot, id);
+        }
     }
 
     pub(super) fn heal_all(&mut self) {
         self.slots().for_each(|slot| self.heal(slot));
     }
 
-    fn heal(&mut self, slot: usize) {
+    pub(super) fn heal(&mut self, slot: usize) {
         for (a, b) in self.slots().flat_map(|other| [(slot, other), (other, slot)]) {
             (self.links[a][b].is_cut, self.links[a][b].held) = (false, 0);
         }
@@ -200,8 +222,8 @@ impl Cluster {
         }
         let (a, b, lane) = with.of(&Some(waiting(self)).filter(|it| !it.is_empty())?);
         // Reports about logs are never repeated, so they rely on their session.
-        let is_report = |frame: &mut Frame| matches!(frame, Frame::Standing(_));
-        while let Some(report) = self.links[a][b].lanes[lane].pop_front_if(is_report) {
+        let is_report = |(_, frame): &mut (Mono, Frame)| matches!(frame, Frame::Standing(_));
+        while let Some((_, report)) = self.links[a][b].lanes[lane].pop_front_if(is_report) {
             self.deliver(a, b, report);
         }
         self.links[a][b].lanes[lane].front().map(|_| (a, b, lane))
@@ -210,7 +232,7 @@ impl Cluster {
     fn pass_frame(&mut self, slot: usize, with: &mut Choices) {
         let copies = with.of(&[1, 1, 0, 2]);
         let Some((from, to, lane)) = self.choose_lane(slot, with) else { return };
-        let frame = self.links[from][to].lanes[lane].pop_front().expect("it was chosen");
+        let (_, frame) = self.links[from][to].lanes[lane].pop_front().expect("it was chosen");
         if copies != 1 {
             self.excused.push(Inadmissible::BadChunk);
         }
@@ -221,7 +243,9 @@ impl Cluster {
     /// run ends, because Raft does not survive plausible lies.
     fn forge_frame(&mut self, slot: usize, with: &mut Choices) {
         let Some((from, to, lane)) = self.choose_lane(slot, with) else { return };
-        let Frame::Raft(mut message) = self.links[from][to].lanes[lane][0].clone() else { return };
+        let (_, Frame::Raft(mut message)) = self.links[from][to].lanes[lane][0].clone() else {
+            return;
+        };
         self.chance.0 ^= with.0;
         forge(&mut self.chance, &mut message);
         self.turn(to);
