@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::store::LIMITS;
-use super::world::{Note, Tally, World, id};
+use super::support::{Note, Tally, World, id};
 use crate::codec::memory_snapshots::MemorySnapshots;
 use crate::codec::record::Recovered;
 use crate::codec::snapshot::History;
@@ -275,11 +275,11 @@ fn rejected(message: impl Fn(Vote, LogId) -> Message) -> Option<Inadmissible> {
     let to = id(from.0 % 3 + 1);
     let term = world.status(from).term.0;
     let last = log_id(term, world.status(from).last.map_or(0, |last| last.0));
+    world.stop_checks();
     world.hand(to, from, message(leader(term, from), last));
-    world.touch(to);
     world.run_for(Duration::from_secs(1));
     assert_eq!(world.status(to).leader, world.leader());
-    world.log.iter().find_map(|(_, note)| match note {
+    world.notes().iter().find_map(|(_, note)| match note {
         Note::Rejected(_, reason) => Some(*reason),
         Note::Halt(reason) => panic!("{reason}"),
         Note::Proposed(..) | Note::Read(..) | Note::Change(..) | Note::Settled(_) => None,
@@ -298,8 +298,9 @@ fn what_waits_to_be_cut_is_not_held_against_its_leader() {
     let prev = Some(log_id(term, last));
     let tail = |term: u64, at: u64| (0..3).map(move |more| entry(term, at + more)).collect();
     let lone = append(leader(term, from), prev, tail(term, last + 1), None);
+    // No leader has written these entries.
+    world.stop_checks();
     world.hand(to, from, lone);
-    world.touch(to);
     world.run_for(Duration::from_millis(1));
     assert_eq!(world.status(to).last, Some(LogIndex(last + 3)));
     let (vote, later) = (leader(term + 5, next), |index| Some(log_id(term + 5, index)));
@@ -313,9 +314,8 @@ fn what_waits_to_be_cut_is_not_held_against_its_leader() {
     for message in messages {
         world.hand(to, next, message);
     }
-    world.touch(to);
     world.run_for(Duration::from_millis(1));
-    let rejected = world.log.iter().filter(|(_, note)| matches!(note, Note::Rejected(..)));
+    let rejected = world.notes().iter().filter(|(_, note)| matches!(note, Note::Rejected(..)));
     assert_eq!(rejected.collect::<Vec<_>>(), [] as [&(NodeId, Note); 0]);
 }
 
@@ -337,11 +337,11 @@ fn pieces_of_snapshots_must_fit() {
 #[test]
 fn a_message_without_a_session_is_dropped() {
     let (mut world, from) = World::founded(3, 21);
+    world.cluster.excused.push(Inadmissible::NoSession);
     world.hand(from, NodeId(99), heartbeat(leader(9, NodeId(99))));
-    world.touch(from);
     world.run_for(Duration::from_millis(1));
     let note = Note::Rejected(NodeId(99), Inadmissible::NoSession);
-    assert!(world.log.contains(&(from, note)));
+    assert!(world.notes().contains(&(from, note)));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::world::{Note, World, id};
+use super::support::{Note, World, id};
 use crate::consensus::*;
 use crate::id::{CommandId, LogIndex, NodeId};
 use crate::time::Mono;
@@ -12,17 +12,13 @@ fn await_applied(world: &mut World, node: NodeId, index: LogIndex) {
     world.until("it applies", |w| (w.status(node).applied >= Some(index)).then_some(()));
 }
 
-fn others(world: &World, leader: NodeId) -> Vec<NodeId> {
-    world.servers.keys().copied().filter(|node| *node != leader).collect()
-}
-
 #[test]
 fn three_servers_elect_and_commit() {
     let (mut world, leader) = World::founded(3, 1);
     let index = world.commit(leader, 1, b"one");
-    for follower in others(&world, leader) {
+    for follower in world.others(leader) {
         await_applied(&mut world, follower, index);
-        assert_eq!(world.tally(follower).0, [&b"one"[..]]);
+        assert_eq!(world.machine(follower).0, [&b"one"[..]]);
         assert_eq!(world.status(follower).leader, Some(leader));
     }
     world.assert_no_trouble();
@@ -33,19 +29,19 @@ fn a_commit_travels_with_the_next_write_unless_the_follower_has_clients() {
     for (is_forwarded, expected) in [(false, 200..210), (true, 300..310)] {
         let (mut world, leader) = World::founded(3, 2);
         world.run_for(Duration::from_secs(1));
-        let followers = others(&world, leader);
-        let (node, before) = (if is_forwarded { followers[0] } else { leader }, world.appends_sent);
+        let followers = world.others(leader);
+        let (node, before) =
+            (if is_forwarded { followers[0] } else { leader }, world.counts().appends_sent);
         for seq in 0..100 {
             let id = CommandId { node, seq, ..CommandId::default() };
-            world.engine(leader).propose(id, "one".into());
-            world.touch(leader);
+            world.cluster.submit(world.slot(leader), id, "one".into());
             world.until("the commit", |world| world.fate(id)).unwrap();
         }
         world.run_for(Duration::from_millis(8));
-        let sent = world.appends_sent - before;
+        let sent = world.counts().appends_sent - before;
         assert!(expected.contains(&sent), "{sent} appends");
         for follower in followers {
-            assert_eq!(world.tally(follower).0.len(), 100, "the last commit follows soon");
+            assert_eq!(world.machine(follower).0.len(), 100, "the last commit follows soon");
         }
         world.assert_no_trouble();
     }
@@ -55,12 +51,13 @@ fn a_commit_travels_with_the_next_write_unless_the_follower_has_clients() {
 fn distant_servers_seldom_split_the_vote() {
     let is_split = |seed: &u64| {
         let (mut world, leader) = World::founded(3, *seed);
-        world.latency = 25_000;
+        world.delays().latency = 25_000;
         world.run_for(Duration::from_secs(1));
         let term = world.status(leader).term;
-        world
-            .mute
-            .extend(others(&world, leader).iter().flat_map(|&it| [(it, leader), (leader, it)]));
+        for follower in world.others(leader) {
+            world.mute(follower, leader);
+            world.mute(leader, follower);
+        }
         let next = world.until("another leader", |world| world.leader().filter(|it| *it != leader));
         world.status(next).term.0 > term.0 + 1
     };
@@ -92,16 +89,16 @@ fn an_idle_cluster_keeps_its_leader() {
 fn clocks_rest_while_a_leader_lives_and_wake_its_followers_in_time() {
     let (mut world, leader) = World::founded(3, 4);
     world.run_for(Duration::from_secs(1));
-    let followers = others(&world, leader);
+    let followers = world.others(leader);
     for &follower in &followers {
         let wakes = world.engine(follower).poll_timeout().unwrap();
         // The leader was last heard from at most a heartbeat and a tick ago: the rest of the 250 ms
         // lease is left.
-        let rests = wakes.saturating_since(Mono::from_micros(world.now));
+        let rests = wakes.saturating_since(Mono::from_micros(world.now()));
         assert!(rests > Duration::from_millis(120), "{follower}: {rests:?}");
     }
     let beats = world.engine(leader).poll_timeout().unwrap();
-    assert!(beats.saturating_since(Mono::from_micros(world.now)) <= Duration::from_millis(100));
+    assert!(beats.saturating_since(Mono::from_micros(world.now())) <= Duration::from_millis(100));
     world.kill(leader);
     world.run_for(Duration::from_millis(800));
     let next = world.leader();
@@ -116,15 +113,15 @@ fn a_killed_leader_is_replaced_within_a_second_and_nothing_is_lost() {
         world.commit(leader, seq, &[u8::try_from(seq).unwrap()]);
     }
     world.kill(leader);
-    let killed = world.now;
+    let killed = world.now();
     let next = world.await_leader();
-    assert!(world.now - killed < 1_000_000, "it took {} us", world.now - killed);
+    assert!(world.now() - killed < 1_000_000, "it took {} us", world.now() - killed);
     assert_ne!(next, leader);
     let index = world.commit(next, 30, b"after");
-    assert_eq!(world.tally(next).0.len(), 21);
+    assert_eq!(world.machine(next).0.len(), 21);
     world.start(leader);
     await_applied(&mut world, leader, index);
-    assert_eq!(world.tally(leader), world.tally(next));
+    assert_eq!(world.machine(leader), world.machine(next));
     world.assert_no_trouble();
 }
 
@@ -133,11 +130,11 @@ fn nobody_waits_for_the_silence_of_a_leader_whose_process_has_ended() {
     for (count, seed) in [(3, 21), (3, 22), (4, 23), (5, 24), (5, 25), (7, 26)] {
         let (mut world, leader) = World::founded(count, seed);
         world.commit(leader, 1, b"before");
-        let killed = world.now;
+        let killed = world.now();
         world.kill(leader);
         let next = world.await_leader();
         world.commit(next, 2, b"after");
-        let took = world.now - killed;
+        let took = world.now() - killed;
         assert!(took < 120_000, "{count} servers, seed {seed}: it took {took} us");
         let term = world.status(next).term;
         world.run_for(Duration::from_secs(1));
@@ -153,7 +150,8 @@ fn a_leader_that_a_quorum_hears_survives_the_end_of_sessions() {
         let term = world.status(leader).term;
         let others: Vec<_> = [1, 2, 3].map(id).into_iter().filter(|node| *node != leader).collect();
         for round in 1..=20 {
-            world.break_session(leader, others[round % 2]);
+            world.disconnect(leader, others[round % 2]);
+            world.heal();
             world.run_for(Duration::from_millis(150));
             world.commit(leader, round as u64, b"goes on");
         }
@@ -168,7 +166,7 @@ fn everything_committed_survives_the_death_of_all_servers() {
     for seq in 1..=30 {
         world.commit(leader, seq, &[u8::try_from(seq).unwrap()]);
     }
-    let before = world.tally(leader);
+    let before = world.machine(leader);
     for n in 1..=3 {
         world.kill(id(n));
     }
@@ -177,7 +175,7 @@ fn everything_committed_survives_the_death_of_all_servers() {
     }
     let next = world.await_leader();
     world.commit(next, 40, b"after");
-    assert_eq!(world.tally(next).0[..30], before.0);
+    assert_eq!(world.machine(next).0[..30], before.0);
     world.assert_no_trouble();
 }
 
@@ -199,7 +197,7 @@ fn a_leader_cut_off_knows_it_and_takes_nothing() {
     let next = world.await_leader();
     let index = world.commit(next, 3, b"after");
     await_applied(&mut world, leader, index);
-    assert_eq!(world.tally(leader), world.tally(next));
+    assert_eq!(world.machine(leader), world.machine(next));
     world.assert_no_trouble();
 }
 
@@ -211,10 +209,8 @@ fn with_small_log(config: &mut EngineConfig) {
 
 #[test]
 fn a_follower_that_lags_gets_a_snapshot_and_the_log_stays_bounded() {
-    let mut world = World::with(3, 7, with_small_log);
-    world.found();
-    let leader = world.await_leader();
-    let late = others(&world, leader)[0];
+    let (mut world, leader) = World::founded_with(3, 7, with_small_log);
+    let late = world.others(leader)[0];
     world.isolate(late);
     // Incompressible, and large enough that a snapshot takes several chunks.
     let payload = vec![7; 6_000];
@@ -226,30 +222,30 @@ fn a_follower_that_lags_gets_a_snapshot_and_the_log_stays_bounded() {
     world.heal();
     let index = world.commit(leader, 500, b"after");
     await_applied(&mut world, late, index);
-    assert_eq!(world.tally(late), world.tally(leader));
-    assert!(world.snapshots_sent > 0);
+    assert_eq!(world.machine(late), world.machine(leader));
+    assert!(world.counts().snapshots_sent > 0);
     world.kill(late);
     world.start(late);
     let index = world.commit(leader, 501, b"again");
     await_applied(&mut world, late, index);
-    assert_eq!(world.tally(late), world.tally(leader));
+    assert_eq!(world.machine(late), world.machine(leader));
     world.assert_no_trouble();
 }
 
 #[test]
 fn a_follower_that_swallows_appends_is_served_again_when_it_answers() {
     let (mut world, leader) = World::founded(3, 8);
-    let late = others(&world, leader)[0];
+    let late = world.others(leader)[0];
     // The session stays open, but no reply arrives: only the timeout of the stream can notice that.
-    world.mute.insert((leader, late));
+    world.mute(leader, late);
     for seq in 1..=40 {
         world.commit(leader, seq, b"x");
     }
     world.run_for(Duration::from_secs(3));
-    world.mute.clear();
+    world.heal();
     let index = world.status(leader).last.unwrap();
     await_applied(&mut world, late, index);
-    assert_eq!(world.tally(late), world.tally(leader));
+    assert_eq!(world.machine(late), world.machine(leader));
     world.assert_no_trouble();
 }
 
@@ -257,13 +253,12 @@ fn a_follower_that_swallows_appends_is_served_again_when_it_answers() {
 fn leadership_is_handed_over_at_once() {
     let (mut world, leader) = World::founded(3, 9);
     world.commit(leader, 1, b"x");
-    let next = others(&world, leader)[1];
+    let next = world.others(leader)[1];
     world.run_for(Duration::from_secs(1));
-    let begun = world.now;
+    let begun = world.now();
     world.engine(leader).transfer(next).unwrap();
-    world.touch(leader);
     world.until("the handover", |w| (w.leader() == Some(next)).then_some(()));
-    assert!(world.now - begun < 200_000, "it took {} us", world.now - begun);
+    assert!(world.now() - begun < 200_000, "it took {} us", world.now() - begun);
     world.commit(next, 2, b"y");
     world.assert_no_trouble();
 }
@@ -271,15 +266,14 @@ fn leadership_is_handed_over_at_once() {
 #[test]
 fn a_handover_that_fails_leaves_a_leader_that_takes_proposals() {
     let (mut world, leader) = World::founded(3, 10);
-    let next = others(&world, leader)[1];
+    let next = world.others(leader)[1];
     world.run_for(Duration::from_secs(1));
-    for follower in others(&world, leader) {
-        world.mute.insert((leader, follower));
+    for follower in world.others(leader) {
+        world.mute(leader, follower);
     }
     world.engine(leader).transfer(next).unwrap();
-    world.touch(leader);
     world.run_for(Duration::from_millis(100));
-    world.mute.clear();
+    world.heal();
     let refused = world.propose(leader, 1, b"x");
     world.run_for(Duration::from_secs(2));
     assert_eq!(world.fate(refused), Some(Err(ProposeError::NotLeader { leader: Some(next) })));
@@ -292,7 +286,7 @@ fn a_handover_that_fails_leaves_a_leader_that_takes_proposals() {
 fn a_leader_whose_disk_hangs_hands_over() {
     let (mut world, leader) = World::founded(3, 11);
     world.run_for(Duration::from_secs(1));
-    world.stuck.insert(leader);
+    world.hold_disk(leader, true);
     world.propose(leader, 1, b"x");
     world.until("another leads", |w| w.leader().filter(|now| *now != leader));
     world.assert_no_trouble();
@@ -302,7 +296,7 @@ fn a_leader_whose_disk_hangs_hands_over() {
 fn a_leader_whose_disk_is_full_leaves_it_to_its_owner_who_takes_over() {
     let (mut world, leader) = World::founded(3, 11);
     world.run_for(Duration::from_secs(1));
-    world.stuck.insert(leader);
+    world.hold_disk(leader, true);
     world.engine(leader).on_disk_full();
     world.propose(leader, 1, b"x");
     world.run_for(Duration::from_secs(10));
@@ -316,21 +310,19 @@ fn a_leader_whose_disk_is_full_leaves_it_to_its_owner_who_takes_over() {
 fn a_server_joins_learns_and_votes_and_another_leaves() {
     let (mut world, leader) = World::founded(3, 12);
     world.commit(leader, 1, b"x");
-    world.add(4);
+    world.add_server();
     world.engine(leader).add_learner(id(4), Peer::default());
-    world.touch(leader);
     world.until("it learns", |w| {
         let status = w.status(leader);
         let matched = status.followers.get(&id(4))?.matched;
         (status.learners.contains(&id(4)) && matched == status.last).then_some(())
     });
-    let gone = others(&world, leader)[0];
+    let gone = world.others(leader)[0];
     let voters: BTreeSet<_> = (1..=4).map(id).filter(|node| *node != gone).collect();
     world.engine(leader).change_voters(voters.clone());
-    world.touch(leader);
     let change = Change::Voters(voters.clone());
     world.until("the change", |w| {
-        w.log.contains(&(leader, Note::Change(change.clone(), Ok(())))).then_some(())
+        w.notes().contains(&(leader, Note::Change(change.clone(), Ok(())))).then_some(())
     });
     let status = world.status(leader);
     assert_eq!((&*status.voters, status.is_joint), (&voters, false));
@@ -342,11 +334,10 @@ fn a_server_joins_learns_and_votes_and_another_leaves() {
 #[test]
 fn a_voter_that_moved_has_its_new_address_everywhere_and_keeps_its_vote() {
     let (mut world, leader) = World::founded(3, 17);
-    let moved = others(&world, leader)[0];
+    let moved = world.others(leader)[0];
     world.commit(leader, 1, b"x");
     let peer = Peer { addr: "elsewhere:6868".to_owned(), ..Peer::default() };
     world.engine(leader).readdress(moved, peer.clone());
-    world.touch(leader);
     for node in (1..=3).map(id) {
         world.until("the address", |w| {
             (w.status(node).members.get(&moved) == Some(&peer)).then_some(())
@@ -361,14 +352,12 @@ fn a_voter_that_moved_has_its_new_address_everywhere_and_keeps_its_vote() {
 fn a_change_of_voters_is_finished_by_the_next_leader() {
     let (mut world, leader) = World::founded(3, 13);
     world.run_for(Duration::from_millis(100));
-    world.add(4);
+    world.add_server();
     world.engine(leader).add_learner(id(4), Peer::default());
-    world.touch(leader);
     world.until("it learns", |w| w.status(leader).learners.contains(&id(4)).then_some(()));
     world.run_for(Duration::from_secs(1));
     world.engine(leader).change_voters((1..=4).map(id).collect());
-    world.touch(leader);
-    let witness = others(&world, leader)[0];
+    let witness = world.others(leader)[0];
     world.until("the joint membership spreads", |w| w.status(witness).is_joint.then_some(()));
     world.kill(leader);
     let next = world.await_leader();
@@ -392,25 +381,23 @@ fn a_stalled_change_of_voters_is_replaced_unless_both_remove_the_leader() {
     for (first, second, expected) in cases {
         let (mut world, leader) = World::founded(3, 13);
         world.commit(leader, 1, b"x");
-        let all = [vec![leader], others(&world, leader)].concat();
+        let all = [vec![leader], world.others(leader)].concat();
         let voters = |some: &[usize]| BTreeSet::from_iter(some.iter().map(|at| all[*at]));
         // The answers come after the end of the lease, so the second half cannot be appended.
         let slow = world.engine(leader).lease().as_micros() as u64 * 6 / 10;
-        let usual = std::mem::replace(&mut world.latency, slow);
+        let usual = std::mem::replace(&mut world.delays().latency, slow);
         world.engine(leader).change_voters(voters(first));
-        world.touch(leader);
         world.until("the change stalls", |w| {
             (w.status(leader).is_joint && w.status(leader).is_settled).then_some(())
         });
-        world.latency = usual;
+        world.delays().latency = usual;
         world.run_for(Duration::from_micros(2 * slow));
         assert!(world.status(leader).is_joint);
-        world.log.retain(|(_, note)| !matches!(note, Note::Change(..)));
+        world.cluster.notes.retain(|(_, note)| !matches!(note, Note::Change(..)));
         world.engine(leader).change_voters(voters(second));
-        world.touch(leader);
         world.run_for(Duration::from_secs(2));
         let answer = (leader, Note::Change(Change::Voters(voters(second)), expected));
-        assert!(world.log.contains(&answer), "{first:?}, {second:?}: {:?}", world.log);
+        assert!(world.notes().contains(&answer), "{first:?}, {second:?}: {:?}", world.notes());
         world.assert_no_trouble();
     }
 }
@@ -418,15 +405,13 @@ fn a_stalled_change_of_voters_is_replaced_unless_both_remove_the_leader() {
 #[test]
 fn a_learner_with_the_newest_log_does_not_block_the_election() {
     let (mut world, first) = World::founded(3, 13);
-    let voters = others(&world, first);
+    let voters = world.others(first);
     world.run_for(Duration::from_millis(100));
-    world.add(4);
+    world.add_server();
     world.engine(first).add_learner(id(4), Peer::default());
-    world.touch(first);
     world.run_for(Duration::from_secs(1));
-    world.mute.extend((1..=4).map(|other| (first, id(other))));
+    (1..=4).for_each(|other| world.mute(first, id(other)));
     world.engine(first).change_voters((1..=4).map(id).collect());
-    world.touch(first);
     world.run_for(Duration::from_millis(50));
     assert!(world.status(first).is_joint);
     world.kill(first);
@@ -448,18 +433,16 @@ fn a_learner_with_the_newest_log_does_not_block_the_election() {
 fn a_read_is_answered_by_the_leader_and_refused_by_followers() {
     let (mut world, leader) = World::founded(3, 14);
     let index = world.commit(leader, 1, b"x");
-    let follower = others(&world, leader)[0];
+    let follower = world.others(leader)[0];
     world.run_for(Duration::from_secs(1));
-    world.engine(leader).read_index(1);
-    world.engine(follower).read_index(2);
-    world.touch(leader);
-    world.touch(follower);
+    world.read(leader, 1);
+    world.read(follower, 2);
     world.run_for(Duration::from_millis(50));
     let read = |w: &World, n| {
         let answer = |note: &Note| {
             if let Note::Read(read, result) = note { (*read == n).then_some(*result) } else { None }
         };
-        w.log.iter().find_map(|(_, note)| answer(note))
+        w.notes().iter().find_map(|(_, note)| answer(note))
     };
     assert!(read(&world, 1).unwrap().unwrap() >= index);
     assert_eq!(read(&world, 2), Some(Err(NotLeader { leader: Some(leader) })));
@@ -469,58 +452,59 @@ fn a_read_is_answered_by_the_leader_and_refused_by_followers() {
 #[test]
 fn a_transfer_that_nobody_takes_is_followed_by_an_election() {
     let (mut world, leader) = World::founded(2, 15);
-    let other = others(&world, leader)[0];
+    let other = world.others(leader)[0];
     world.commit(leader, 1, b"x");
     world.run_for(Duration::from_secs(1));
-    world.mute.extend([(leader, other), (other, leader)]);
+    world.mute(leader, other);
+    world.mute(other, leader);
     let pending = world.propose(leader, 2, b"lost?");
     world.run_for(Duration::from_millis(1));
     world.engine(leader).transfer(other).unwrap();
-    world.touch(leader);
     world.run_for(Duration::from_millis(700));
     assert_eq!(world.status(leader).leader, None);
     let term = world.status(leader).term;
-    world.mute.clear();
+    world.heal();
     let next = world.until("a new term", |w| w.leader().filter(|it| w.status(*it).term > term));
     world.until("the result of the write", |w| w.fate(pending).map(drop));
     world.commit(next, 3, b"y");
-    assert_eq!(world.tally(next).0.first().unwrap(), &b"x"[..]);
+    assert_eq!(world.machine(next).0.first().unwrap(), &b"x"[..]);
     world.assert_no_trouble();
 }
 
 #[test]
 fn a_reply_to_an_earlier_append_does_not_confirm_a_read() {
     let (mut world, leader) = World::founded(3, 14);
-    let (followers, moment) = (others(&world, leader), Duration::from_millis(20));
+    let (followers, moment) = (world.others(leader), Duration::from_millis(20));
     world.run_for(Duration::from_secs(1));
-    world.stuck.extend([leader, followers[0]]);
+    world.hold_disk(leader, true);
+    world.hold_disk(followers[0], true);
     world.propose(leader, 1, b"x");
     world.run_for(moment);
-    world.mute.extend(followers.iter().map(|it| (leader, *it)));
-    world.engine(leader).read_index(1);
-    world.touch(leader);
+    followers.iter().for_each(|it| world.mute(leader, *it));
+    world.read(leader, 1);
     // The leader commits and sends an empty append. Then the slow follower answers the first one.
     for server in [leader, followers[0]] {
         world.run_for(moment);
-        world.stuck.remove(&server);
+        world.hold_disk(server, false);
     }
     world.run_for(moment);
-    assert!(!world.log.iter().any(|(_, note)| matches!(note, Note::Read(1, Ok(_)))));
+    assert!(!world.notes().iter().any(|(_, note)| matches!(note, Note::Read(1, Ok(_)))));
 }
 
 #[test]
 fn a_reply_to_an_earlier_append_is_no_fresh_answer() {
     let (mut world, leader) = World::founded(3, 14);
-    let (slow, moment) = (others(&world, leader)[0], Duration::from_millis(15));
+    let (slow, moment) = (world.others(leader)[0], Duration::from_millis(15));
     world.run_for(Duration::from_secs(1));
-    world.stuck.extend([leader, slow]);
+    world.hold_disk(leader, true);
+    world.hold_disk(slow, true);
     world.propose(leader, 1, b"x");
     world.run_for(moment);
-    world.mute.insert((leader, slow));
-    let since = Mono::from_micros(world.now);
+    world.mute(leader, slow);
+    let since = Mono::from_micros(world.now());
     for server in [leader, slow] {
         world.run_for(moment);
-        world.stuck.remove(&server);
+        world.hold_disk(server, false);
     }
     world.run_for(moment * 4);
     assert!(world.engine(leader).status().followers[&slow].acked <= Some(since));
@@ -531,11 +515,10 @@ fn a_rejection_by_the_winner_of_the_last_election_does_not_end_a_pre_vote() {
     // Server 3 has voted for server 1, and never heard that it won.
     let (mut world, _) = World::founded(3, 1);
     world.run_for(Duration::from_secs(1));
-    world.kill(id(3));
     let cast = Vote::new(9, id(1));
-    world.servers.get_mut(&id(3)).unwrap().disk.vote = Some(crate::codec::encode(&cast));
+    world.edit_disk(id(3), |log| log.vote = Some(crate::codec::encode(&cast)));
     world.start(id(3));
-    let now = Mono::from_micros(world.now + 1_000_000);
+    let now = Mono::from_micros(world.now() + 1_000_000);
     let (engine, mut stands) = (world.engine(id(3)), false);
     engine.run(now);
     while let Some(effect) = engine.poll_effect() {

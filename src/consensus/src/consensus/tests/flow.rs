@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
-use super::world::{Note, World};
+use super::support::{Note, World};
 use crate::consensus::*;
 use crate::id::NodeId;
 
 /// Returns a cluster that has settled, its leader and its followers.
 fn cluster(seed: u64, tweak: fn(&mut EngineConfig)) -> (World, NodeId, [NodeId; 2]) {
-    let mut world = World::with(3, seed, tweak);
-    world.found();
-    let leader = world.await_leader();
+    let (mut world, leader) = World::founded_with(3, seed, tweak);
     world.run_for(Duration::from_secs(1));
-    world.entries_sent.clear();
-    let others: Vec<_> = world.servers.keys().copied().filter(|it| *it != leader).collect();
+    world.cluster.counts.entries_sent.clear();
+    let others = world.others(leader);
     (world, leader, [others[0], others[1]])
 }
 
@@ -25,7 +23,7 @@ fn await_applied(world: &mut World, leader: NodeId, follower: NodeId) {
 #[test]
 fn followers_with_slow_syncs_commit_and_get_each_entry_once() {
     let (mut world, leader, followers) = cluster(1, |_| ());
-    world.slow_syncs.extend(followers.map(|it| (it, 3_000_000)));
+    world.delays().slow_syncs.extend(followers.map(|it| (it, 3_000_000)));
     let mut commands = Vec::new();
     for seq in 0..80 {
         commands.push(world.propose(leader, seq, b"x"));
@@ -35,7 +33,7 @@ fn followers_with_slow_syncs_commit_and_get_each_entry_once() {
     assert!(committed >= 40, "{committed} of the writes of the first ten seconds");
     for follower in followers {
         await_applied(&mut world, leader, follower);
-        assert_eq!(world.entries_sent[&follower], 80);
+        assert_eq!(world.counts().entries_sent[&follower], 80);
     }
     world.assert_no_trouble();
 }
@@ -44,7 +42,7 @@ fn followers_with_slow_syncs_commit_and_get_each_entry_once() {
 fn a_leader_stays_if_all_disks_are_slow_and_is_replaced_if_it_dies() {
     for seed in 0..4 {
         let (mut world, leader, _) = cluster(seed, |_| ());
-        world.slow_syncs = world.servers.keys().map(|it| (*it, 3_000_000)).collect();
+        world.delays().slow_syncs = world.ids().into_iter().map(|it| (it, 3_000_000)).collect();
         let term = world.status(leader).term;
         (0..3).for_each(|seq| _ = world.commit(leader, seq, b"x"));
         assert_eq!(world.status(leader).term, term);
@@ -59,13 +57,13 @@ fn a_leader_stays_if_all_disks_are_slow_and_is_replaced_if_it_dies() {
 fn a_narrow_link_carries_each_entry_once() {
     let (mut world, leader, [near, _]) = cluster(2, |config| config.multiplier = 10);
     // The burst needs a little longer than an append could wait before a probe.
-    world.rate = 1;
+    world.delays().rate = 1;
     for seq in 0..60 {
         world.propose(leader, seq, &[7; 20_000]);
     }
     world.run_for(Duration::from_millis(10));
     await_applied(&mut world, leader, near);
-    assert_eq!(world.entries_sent[&near], 60);
+    assert_eq!(world.counts().entries_sent[&near], 60);
     world.assert_no_trouble();
 }
 
@@ -73,29 +71,29 @@ fn a_narrow_link_carries_each_entry_once() {
 fn an_append_that_a_follower_has_dropped_is_sent_again() {
     let (mut world, leader, [deaf, other]) = cluster(3, |_| ());
     // Without a commit, nothing follows the append.
-    world.stuck.insert(other);
-    world.mute.insert((leader, deaf));
+    world.hold_disk(other, true);
+    world.mute(leader, deaf);
     let command = world.propose(leader, 1, b"x");
     world.run_for(Duration::from_millis(20));
-    world.mute.clear();
+    world.heal();
     world.run_for(Duration::from_millis(1_100));
     assert!(matches!(world.fate(command), Some(Ok(_))));
-    assert_eq!(world.entries_sent[&deaf], 2);
+    assert_eq!(world.counts().entries_sent[&deaf], 2);
     world.assert_no_trouble();
 }
 
 #[test]
 fn a_follower_whose_disk_hangs_gets_a_limited_number_of_bytes() {
     let (mut world, leader, [stuck, _]) = cluster(4, |_| ());
-    world.stuck.insert(stuck);
+    world.hold_disk(stuck, true);
     for seq in 0..12 {
         world.commit(leader, seq, &vec![7; 1 << 20]);
     }
     world.run_for(Duration::from_secs(5));
-    assert!(world.entries_sent[&stuck] <= 8, "{:?}", world.entries_sent);
-    world.stuck.clear();
+    assert!(world.counts().entries_sent[&stuck] <= 8, "{:?}", world.counts().entries_sent);
+    world.hold_disk(stuck, false);
     await_applied(&mut world, leader, stuck);
-    assert_eq!(world.entries_sent[&stuck], 12);
+    assert_eq!(world.counts().entries_sent[&stuck], 12);
 }
 
 #[test]
@@ -103,13 +101,13 @@ fn a_follower_whose_disk_hangs_does_not_keep_the_log_of_its_leader() {
     let (mut world, leader, [stuck, _]) = cluster(5, |config| {
         (config.log.snapshot_after_bytes, config.log.keep_bytes) = (20_000, 10_000);
     });
-    world.stuck.insert(stuck);
+    world.hold_disk(stuck, true);
     for seq in 0..200 {
         world.commit(leader, seq, &[7; 1_000]);
     }
     world.run_for(Duration::from_secs(2));
     assert!(world.status(leader).purged > world.status(stuck).last);
-    world.stuck.clear();
+    world.hold_disk(stuck, false);
     await_applied(&mut world, leader, stuck);
     world.assert_no_trouble();
 }
@@ -121,28 +119,32 @@ fn a_new_server_gets_little_more_than_the_log() {
         world.propose(leader, seq, &[7; 1_000]);
     }
     world.run_for(Duration::from_secs(1));
-    world.add(4);
+    world.add_server();
     world.engine(leader).add_learner(NodeId(4), Peer::default());
-    world.touch(leader);
     await_applied(&mut world, leader, NodeId(4));
-    assert!(world.entries_sent[&NodeId(4)] < 1_050, "{:?}", world.entries_sent);
+    assert!(world.counts().entries_sent[&NodeId(4)] < 1_050, "{:?}", world.counts().entries_sent);
 }
 
 #[test]
 fn a_read_and_a_change_get_results_when_a_transfer_fails() {
     let (mut world, leader, [heir, other]) = cluster(7, |_| ());
-    world.mute.extend([(leader, heir), (leader, other)]);
+    world.mute(leader, heir);
+    world.mute(leader, other);
     world.engine(leader).add_learner(NodeId(4), Peer::default());
-    world.touch(leader);
     world.run_for(Duration::from_millis(5));
     world.engine(leader).transfer(heir).unwrap();
-    world.engine(leader).read_index(1);
-    world.touch(leader);
-    world.mute.extend([(heir, leader), (other, leader)]);
+    world.read(leader, 1);
+    world.mute(heir, leader);
+    world.mute(other, leader);
     world.run_for(Duration::from_secs(2));
     world.heal();
     world.run_for(Duration::from_secs(3));
     let is_change = |note: &Note| matches!(note, Note::Change(Change::AddLearner(_), _));
-    assert_eq!(world.log.iter().filter(|it| is_change(&it.1)).count(), 1, "{:?}", world.log);
-    assert_eq!(world.log.iter().filter(|it| matches!(it.1, Note::Read(1, _))).count(), 1);
+    assert_eq!(
+        world.notes().iter().filter(|it| is_change(&it.1)).count(),
+        1,
+        "{:?}",
+        world.notes()
+    );
+    assert_eq!(world.notes().iter().filter(|it| matches!(it.1, Note::Read(1, _))).count(), 1);
 }

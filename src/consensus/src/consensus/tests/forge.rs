@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
-use super::world::{Note, World, id};
+use super::support::{Note, World, id};
 use crate::consensus::*;
+use crate::simulator::fixtures::Chance;
 use crate::simulator::forge::forge;
 
 fn small(config: &mut EngineConfig) {
@@ -15,11 +16,20 @@ fn small(config: &mut EngineConfig) {
     config.log.keep_entries = 20;
 }
 
+/// Sends a changed copy ahead of every fourth message.
+fn add_forged_copy(chance: &mut Chance, message: Message) -> Vec<Message> {
+    if chance.below(4) != 0 {
+        return vec![message];
+    }
+    let mut copy = message.clone();
+    forge(chance, &mut copy);
+    vec![copy, message]
+}
+
 fn lie(seed: u64) {
-    let mut world = World::with(3, seed, small);
-    world.found();
-    world.await_leader();
-    world.forge = Some(forge);
+    let (mut world, _) = World::founded_with(3, seed, small);
+    world.stop_checks();
+    world.cluster.tamper = Some(add_forged_copy);
     for seq in 1..=100 {
         for n in 1..=3 {
             world.propose(id(n), seq * 10 + n, &[n as u8; 40]);
@@ -33,9 +43,9 @@ fn lie(seed: u64) {
         }
         world.run_for(Duration::from_millis(50));
     }
-    let halted = world.log.iter().find(|(_, note)| matches!(note, Note::Halt(_)));
+    let halted = world.notes().iter().find(|(_, note)| matches!(note, Note::Halt(_)));
     assert_eq!(halted, None, "seed {seed}");
-    let rejected = world.log.iter().filter(|(_, note)| matches!(note, Note::Rejected(..)));
+    let rejected = world.notes().iter().filter(|(_, note)| matches!(note, Note::Rejected(..)));
     assert!(rejected.count() > 10, "seed {seed}");
 }
 

@@ -1,4 +1,4 @@
-//! Tests of consensus. [`world`] runs engines on a simulated network and simulated disks.
+//! Tests of consensus. Those of whole clusters run in the [simulator](crate::simulator).
 
 mod admission;
 mod chaos;
@@ -11,5 +11,5 @@ mod rescue;
 mod runtime;
 mod snapshots;
 mod store;
+mod support;
 mod uncertain_tail;
-mod world;

@@ -6,11 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::EntryPayload;
 
-use super::world::{Note, World, id, keep};
+use super::support::{Note, World, id};
 use crate::codec::encode;
 use crate::codec::record::Recovered;
 use crate::consensus::*;
 use crate::id::{LogIndex, NodeId, Term};
+use crate::simulator::fixtures::keep;
 
 /// Returns the data on a server's disk after its log was replaced by the rescued one.
 fn rescued(disk: &Recovered, me: NodeId, commands: &[&'static [u8]]) -> Recovered {
@@ -24,17 +25,16 @@ fn rescued(disk: &Recovered, me: NodeId, commands: &[&'static [u8]]) -> Recovere
 /// Stops all servers of `world` except one, gives this one a rescued log, and runs it until it is
 /// the leader.
 fn go_on_alone(world: &mut World, left: NodeId) {
-    let others: Vec<NodeId> = world.servers.keys().copied().filter(|n| *n != left).collect();
-    world.kill_if_up(left);
-    others.iter().for_each(|other| world.kill_if_up(*other));
-    let disk = rescued(&world.servers[&left].disk, left, &[b"refound"]);
-    world.servers.get_mut(&left).unwrap().disk = disk;
+    world.ids().into_iter().for_each(|node| world.kill(node));
+    // A rescue makes a leader and commits entries without a quorum.
+    world.stop_checks();
+    world.edit_disk(left, |log| *log = rescued(log, left, &[b"refound"]));
     world.start(left);
     assert_eq!(world.await_leader(), left);
 }
 
 fn texts(world: &World, node: NodeId) -> Vec<Bytes> {
-    world.tally(node).0
+    world.machine(node).0
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn a_survivor_leads_alone_with_all_that_its_log_held_and_others_join_it() {
             world.commit(leader, n, &[b'a' + u8::try_from(n).unwrap()]);
         }
         world.run_for(Duration::from_secs(1));
-        let before = survey(&world.servers[&left].disk).unwrap();
+        let before = survey(world.disk(left)).unwrap();
         assert_eq!(before.voters, BTreeSet::from([1, 2, 3].map(id)));
         go_on_alone(&mut world, left);
 
@@ -58,16 +58,14 @@ fn a_survivor_leads_alone_with_all_that_its_log_held_and_others_join_it() {
 
         // A leader changes its members only after it has committed an entry.
         world.run_for(Duration::from_secs(1));
-        for fresh in [7, 8] {
-            world.add(fresh);
-            world.engine(left).add_learner(id(fresh), Peer::default());
-            world.touch(left);
-            let done = Note::Change(Change::AddLearner(id(fresh)), Ok(()));
-            world.until("the learner", |w| w.log.contains(&(left, done.clone())).then_some(()));
+        for _ in 0..2 {
+            let fresh = world.add_server();
+            world.engine(left).add_learner(fresh, Peer::default());
+            let done = Note::Change(Change::AddLearner(fresh), Ok(()));
+            world.until("the learner", |w| w.notes().contains(&(left, done.clone())).then_some(()));
         }
-        let voters = BTreeSet::from([left, id(7), id(8)]);
+        let voters = BTreeSet::from([left, id(4), id(5)]);
         world.engine(left).change_voters(voters.clone());
-        world.touch(left);
         world.until("three voters", |w| {
             let status = w.status(left);
             (*status.voters == voters && status.is_settled && !status.is_joint).then_some(())
@@ -88,7 +86,7 @@ fn what_was_never_committed_counts_as_committed() {
     world.isolate(leader);
     world.propose(leader, 2, b"unsure");
     world.run_for(Duration::from_millis(50));
-    let disk = &world.servers[&leader].disk;
+    let disk = world.disk(leader);
     let found = survey(disk).unwrap();
     assert!(found.committed < found.last, "{found:?}");
     go_on_alone(&mut world, leader);
@@ -102,11 +100,9 @@ fn with_a_snapshot() -> (World, NodeId) {
         config.log.snapshot_after_bytes = 2_000;
         (config.log.keep_bytes, config.log.keep_entries) = (0, 0);
     };
-    let mut world = World::with(3, 9, tweak);
-    world.found();
-    let leader = world.await_leader();
+    let (mut world, leader) = World::founded_with(3, 9, tweak);
     let mut seq = 0;
-    while world.servers[&leader].disk.purged.is_none() {
+    while world.disk(leader).purged.is_none() {
         seq += 1;
         world.commit(leader, seq, &[b'x'; 100]);
     }
@@ -121,16 +117,19 @@ fn log_that_contradicts_its_snapshot_is_dropped_at_a_start_and_by_a_rescue() {
         let (mut world, server) = with_a_snapshot();
         world.kill(server);
         // The same state as after a crash between the snapshot of a leader and the cut of the log.
-        let disk = &mut world.servers.get_mut(&server).unwrap().disk;
-        let last = survey(disk).unwrap().snapshot.unwrap();
+        let last = survey(world.disk(server)).unwrap().snapshot.unwrap();
         let stale = |index| {
             let log_id = LogId::new_term_index(term, index);
             let body = encode(&Entry { log_id, payload: EntryPayload::Blank });
             (LogIndex(index), Term(term), body)
         };
-        disk.entries = (0..last.index.0 + beyond).map(stale).collect();
-        (disk.purged, disk.committed) = (None, None);
-        assert_eq!(survey(disk).unwrap().last, Some(last));
+        // No leader has written the stale entries.
+        world.stop_checks();
+        world.edit_disk(server, |disk| {
+            disk.entries = (0..last.index.0 + beyond).map(stale).collect();
+            (disk.purged, disk.committed) = (None, None);
+        });
+        assert_eq!(survey(world.disk(server)).unwrap().last, Some(last));
         if is_rescued {
             go_on_alone(&mut world, server);
         } else {
@@ -139,21 +138,20 @@ fn log_that_contradicts_its_snapshot_is_dropped_at_a_start_and_by_a_rescue() {
         let leader = world.await_leader();
         world.commit(leader, 1_000, b"after");
         world.until("equal states", |w| (texts(w, server) == texts(w, leader)).then_some(()));
-        assert!(world.servers[&server].disk.entries.iter().all(|entry| entry.1 != Term(term)));
+        assert!(world.disk(server).entries.iter().all(|entry| entry.1 != Term(term)));
     }
 }
 
 #[test]
 fn a_log_behind_its_snapshot_goes_on_behind_it() {
     let (mut world, leader) = with_a_snapshot();
+    let count = world.machine(leader).0.len();
     // The same state as after a crash between the snapshot of a leader and the purge of the covered
     // entries.
-    let disk = &mut world.servers.get_mut(&leader).unwrap().disk;
-    disk.entries.clear();
-    disk.purged = None;
+    world.edit_disk(leader, |disk| (disk.entries, disk.purged) = (Vec::new(), None));
+    let disk = world.disk(leader);
     let covered = disk.snapshot.as_ref().map(|snapshot| snapshot.index());
     assert_eq!(survey(disk).unwrap().last.map(|last| last.index), covered);
-    let count = world.tally(leader).0.len();
     go_on_alone(&mut world, leader);
     let tally = texts(&world, leader);
     assert!(tally.len() > 1 && tally.len() <= count + 1, "{} of {count}", tally.len());
@@ -176,7 +174,7 @@ fn a_log_can_be_rescued_again() {
 fn who_is_no_member_is_refused() {
     let (mut world, leader) = World::founded(3, 7);
     world.run_for(Duration::from_secs(1));
-    let disk = &world.servers[&leader].disk;
+    let disk = world.disk(leader);
     assert_eq!(rescue(disk, id(9), None, &[]), Err(RescueError::NotAMember(id(9))));
     let fresh = Recovered::default();
     assert_eq!(rescue(&fresh, id(1), None, &[]), Err(RescueError::NoMembership));

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use super::world::{Note, World};
+use super::support::{Note, World};
 use crate::consensus::*;
 use crate::id::{LogIndex, NodeId};
+use crate::simulator::disk::{BUILDS, TRANSFERS};
+use crate::simulator::fixtures::Chance;
 
 /// The window of a follower that names none. It is smaller than the snapshots of these tests.
 const WINDOW: u64 = 1 << 20;
@@ -15,14 +17,28 @@ fn small(config: &mut EngineConfig) {
     config.log.keep_entries = 100;
 }
 
+/// Removes the fields that servers of version 0.6.0 do not send.
+fn drop_new_fields(_: &mut Chance, mut message: Message) -> Vec<Message> {
+    if let Message::SnapshotAck { window, .. } = &mut message {
+        *window = None;
+    } else if let Message::AppendReply { samples, .. } = &mut message {
+        *samples = None;
+    }
+    vec![message]
+}
+
+/// Stops or resumes the tasks of a server with snapshot files. Its log writes continue.
+fn hold_tasks(world: &mut World, node: NodeId, is_held: bool) {
+    let slot = world.slot(node);
+    world.cluster.servers[slot].disk.held = if is_held { BUILDS | TRANSFERS } else { 0 };
+}
+
 /// Returns a cluster whose leader has a snapshot of about 3 MB, and a disconnected follower that
 /// needs it.
 fn lagging(seed: u64) -> (World, NodeId, NodeId) {
-    let mut world = World::with(3, seed, small);
-    world.has_old_messages = true;
-    world.found();
-    let leader = world.await_leader();
-    let late = world.servers.keys().copied().find(|node| *node != leader).unwrap();
+    let (mut world, leader) = World::founded_with(3, seed, small);
+    world.cluster.tamper = Some(drop_new_fields);
+    let late = world.others(leader)[0];
     world.isolate(late);
     for seq in 1..=500 {
         world.commit(leader, seq, &[7; 6_000]);
@@ -35,11 +51,11 @@ fn lagging(seed: u64) -> (World, NodeId, NodeId) {
 fn await_equal(world: &mut World, leader: NodeId, late: NodeId, seq: u64) {
     let index = world.commit(leader, seq, b"after");
     world.until("it applies", |w| (w.status(late).applied >= Some(index)).then_some(()));
-    assert_eq!(world.tally(late), world.tally(leader));
+    assert_eq!(world.machine(late), world.machine(leader));
 }
 
 fn snapshot_len(world: &World, leader: NodeId) -> u64 {
-    world.servers[&leader].snapshots.newest().unwrap().file.len
+    world.disk(leader).snapshot.as_ref().unwrap().file.len
 }
 
 #[test]
@@ -47,15 +63,17 @@ fn a_transfer_goes_on_where_it_was_when_its_session_was_lost() {
     let (mut world, leader, late) = lagging(31);
     let len = snapshot_len(&world, leader);
     assert!(len > WINDOW, "{len}");
-    world.task_micros = 5_000;
+    world.delays().task_micros = 5_000;
     let mut interruptions = 0;
     world.heal();
-    while world.installed == 0 {
-        let before = world.received;
+    while world.counts().snapshots_installed == 0 {
+        let before = world.counts().chunk_bytes_written;
         world.until("a chunk comes in", |w| {
-            (w.received > before + 200_000 || w.installed > 0).then_some(())
+            (w.counts().chunk_bytes_written > before + 200_000
+                || w.counts().snapshots_installed > 0)
+                .then_some(())
         });
-        if world.installed == 0 && world.received < len {
+        if world.counts().snapshots_installed == 0 && world.counts().chunk_bytes_written < len {
             interruptions += 1;
             world.isolate(late);
             world.run_for(Duration::from_millis(300));
@@ -64,8 +82,12 @@ fn a_transfer_goes_on_where_it_was_when_its_session_was_lost() {
     }
     assert!(interruptions >= 3, "{interruptions}");
     // Only chunks that were on their way at the end of a session are sent again.
-    assert!(world.chunk_bytes_sent <= len + interruptions * WINDOW, "{}", world.chunk_bytes_sent);
-    assert_eq!(world.received, len, "no chunk is written twice");
+    assert!(
+        world.counts().chunk_bytes_sent <= len + interruptions * WINDOW,
+        "{}",
+        world.counts().chunk_bytes_sent
+    );
+    assert_eq!(world.counts().chunk_bytes_written, len, "no chunk is written twice");
     await_equal(&mut world, leader, late, 1_000);
     world.assert_no_trouble();
 }
@@ -74,10 +96,11 @@ fn a_transfer_goes_on_where_it_was_when_its_session_was_lost() {
 fn a_distant_follower_gets_megabytes_in_one_round_trip() {
     let (mut world, leader, late) = lagging(30);
     let len = snapshot_len(&world, leader);
-    (world.has_old_messages, world.latency, world.task_micros) = (false, 30_000, 100);
+    world.cluster.tamper = None;
+    (world.delays().latency, world.delays().task_micros) = (30_000, 100);
     world.heal();
-    world.until("a chunk comes in", |w| (w.received > 0).then_some(()));
-    assert_eq!(world.chunk_bytes_sent, len);
+    world.until("a chunk comes in", |w| (w.counts().chunk_bytes_written > 0).then_some(()));
+    assert_eq!(world.counts().chunk_bytes_sent, len);
     await_equal(&mut world, leader, late, 1_000);
 }
 
@@ -85,28 +108,30 @@ fn a_distant_follower_gets_megabytes_in_one_round_trip() {
 fn a_chunk_that_is_damaged_costs_one_more_transfer() {
     let (mut world, leader, late) = lagging(32);
     let len = snapshot_len(&world, leader);
-    world.spoil = 1;
+    let slot = world.slot(late);
+    world.cluster.servers[slot].disk.bad_chunk = Some(1);
+    world.cluster.excused.push(Inadmissible::DamagedSnapshot);
     world.heal();
     await_equal(&mut world, leader, late, 1_000);
     let refused = (late, Note::Rejected(leader, Inadmissible::DamagedSnapshot));
-    let count = world.log.iter().filter(|note| **note == refused).count();
-    assert_eq!(count, 1, "{:?}", world.log);
-    assert!(world.received >= 2 * len);
-    assert_eq!(world.installed, 1);
+    let count = world.notes().iter().filter(|note| **note == refused).count();
+    assert_eq!(count, 1, "{:?}", world.notes());
+    assert!(world.counts().chunk_bytes_written >= 2 * len);
+    assert_eq!(world.counts().snapshots_installed, 1);
 }
 
 #[test]
 fn another_leader_brings_the_snapshot_when_the_first_dies_in_the_middle() {
     let (mut world, leader, late) = lagging(33);
-    world.task_micros = 5_000;
+    world.delays().task_micros = 5_000;
     world.heal();
-    world.until("chunks come in", |w| (w.received > 500_000).then_some(()));
-    assert_eq!(world.installed, 0);
+    world.until("chunks come in", |w| (w.counts().chunk_bytes_written > 500_000).then_some(()));
+    assert_eq!(world.counts().snapshots_installed, 0);
     world.kill(leader);
     let next = world.await_leader();
     assert_ne!(next, late, "it has not got what is committed");
     await_equal(&mut world, next, late, 1_000);
-    assert_eq!(world.installed, 1);
+    assert_eq!(world.counts().snapshots_installed, 1);
     world.start(leader);
     await_equal(&mut world, next, leader, 1_001);
     world.assert_no_trouble();
@@ -115,9 +140,9 @@ fn another_leader_brings_the_snapshot_when_the_first_dies_in_the_middle() {
 #[test]
 fn a_receiver_that_dies_in_the_middle_begins_again() {
     let (mut world, leader, late) = lagging(34);
-    world.task_micros = 5_000;
+    world.delays().task_micros = 5_000;
     world.heal();
-    world.until("chunks come in", |w| (w.received > 500_000).then_some(()));
+    world.until("chunks come in", |w| (w.counts().chunk_bytes_written > 500_000).then_some(()));
     world.kill(late);
     world.start(late);
     await_equal(&mut world, leader, late, 1_000);
@@ -131,17 +156,17 @@ fn a_receiver_that_dies_in_the_middle_begins_again() {
 #[test]
 fn a_follower_catches_up_while_snapshots_are_made_faster_than_they_are_sent() {
     let (mut world, leader, late) = lagging(35);
-    world.task_micros = 120_000;
+    world.delays().task_micros = 120_000;
     world.heal();
     let begun = world.status(leader).snapshot;
     let mut seq = 2_000;
-    while world.installed == 0 {
+    while world.counts().snapshots_installed == 0 {
         seq += 1;
         world.commit(leader, seq, &[8; 6_000]);
         assert!(seq < 4_000, "it never catches up");
     }
     assert!(world.status(leader).snapshot > begun, "newer ones were made meanwhile");
-    world.task_micros = 2_000;
+    world.delays().task_micros = 2_000;
     await_equal(&mut world, leader, late, 10_000);
     world.assert_no_trouble();
 }
@@ -150,19 +175,23 @@ fn a_follower_catches_up_while_snapshots_are_made_faster_than_they_are_sent() {
 fn a_sender_waits_for_a_receiver_whose_disk_is_slow() {
     let (mut world, leader, late) = lagging(36);
     world.heal();
-    world.until("chunks come in", |w| (w.received > 300_000).then_some(()));
-    world.stuck_tasks.insert(late);
+    world.until("chunks come in", |w| (w.counts().chunk_bytes_written > 300_000).then_some(()));
+    hold_tasks(&mut world, late, true);
     world.run_for(Duration::from_secs(8));
-    let ahead = world.chunk_bytes_sent - world.received;
+    let ahead = world.counts().chunk_bytes_sent - world.counts().chunk_bytes_written;
     assert!(ahead <= WINDOW, "{ahead} bytes are ahead of the disk");
-    assert_eq!(world.snapshots_sent, 1, "it waits, and does not begin again");
+    assert_eq!(world.counts().snapshots_sent, 1, "it waits, and does not begin again");
     // After the timeout the leader gives up. Later it continues from the same position.
     world.run_for(Duration::from_secs(30));
-    assert!(world.snapshots_sent > 1);
-    world.stuck_tasks.clear();
+    assert!(world.counts().snapshots_sent > 1);
+    hold_tasks(&mut world, late, false);
     await_equal(&mut world, leader, late, 1_000);
     let len = snapshot_len(&world, leader);
-    assert!(world.chunk_bytes_sent <= len + 10 * WINDOW, "{}", world.chunk_bytes_sent);
+    assert!(
+        world.counts().chunk_bytes_sent <= len + 10 * WINDOW,
+        "{}",
+        world.counts().chunk_bytes_sent
+    );
     world.assert_no_trouble();
 }
 
@@ -171,25 +200,23 @@ fn a_snapshot_that_a_slow_disk_installs_does_not_time_out() {
     let (mut world, leader, late) = lagging(37);
     let len = snapshot_len(&world, leader);
     world.heal();
-    world.until("all has come in", |w| (w.received == len).then_some(()));
-    world.stuck_tasks.insert(late);
+    world.until("all has come in", |w| (w.counts().chunk_bytes_written == len).then_some(()));
+    hold_tasks(&mut world, late, true);
     world.run_for(Duration::from_secs(60));
-    assert_eq!((world.snapshots_sent, world.installed), (1, 0));
-    world.stuck_tasks.clear();
+    assert_eq!((world.counts().snapshots_sent, world.counts().snapshots_installed), (1, 0));
+    hold_tasks(&mut world, late, false);
     await_equal(&mut world, leader, late, 1_000);
-    assert_eq!((world.snapshots_sent, world.installed), (1, 1));
+    assert_eq!((world.counts().snapshots_sent, world.counts().snapshots_installed), (1, 1));
     world.assert_no_trouble();
 }
 
 #[test]
 fn a_log_that_no_snapshot_bounds_takes_no_more_until_one_is_durable() {
-    let mut world = World::with(3, 38, |config| {
+    let (mut world, leader) = World::founded_with(3, 38, |config| {
         small(config);
         config.log.bytes_max = 60_000;
     });
-    world.found();
-    let leader = world.await_leader();
-    world.stuck_tasks.insert(leader);
+    hold_tasks(&mut world, leader, true);
     let mut refused = 0;
     for seq in 1..=300 {
         let command = world.propose(leader, seq, &[7; 1_000]);
@@ -198,7 +225,7 @@ fn a_log_that_no_snapshot_bounds_takes_no_more_until_one_is_durable() {
     }
     assert!((200..280).contains(&refused), "{refused}");
     assert!(world.status(leader).log_bytes < 70_000);
-    world.stuck_tasks.clear();
+    hold_tasks(&mut world, leader, false);
     world.until("a snapshot", |w| w.status(leader).snapshot);
     world.run_for(Duration::from_millis(100));
     for seq in 1_001..=1_200 {
@@ -210,12 +237,10 @@ fn a_log_that_no_snapshot_bounds_takes_no_more_until_one_is_durable() {
 
 #[test]
 fn a_snapshot_larger_than_the_bound_of_the_log_does_not_stop_it() {
-    let mut world = World::with(1, 39, |config| {
+    let (mut world, leader) = World::founded_with(1, 39, |config| {
         small(config);
         config.log.bytes_max = 60_000;
     });
-    world.found();
-    let leader = world.await_leader();
     for seq in 1..=400 {
         world.commit(leader, seq, &[7; 1_000]);
     }
@@ -229,13 +254,13 @@ fn a_snapshot_larger_than_the_bound_of_the_log_does_not_stop_it() {
 fn a_confirmed_snapshot_counts_after_a_crash_before_the_log_has_followed_it() {
     let (mut world, leader, late) = lagging(31);
     world.heal();
-    world.until("it is installed", |w| (w.installed > 0).then_some(()));
-    world.stuck.insert(late);
+    world.until("it is installed", |w| (w.counts().snapshots_installed > 0).then_some(()));
+    world.hold_disk(late, true);
     world.run_for(Duration::from_millis(50));
     let promise = world.engine(leader).promise_of(late).unwrap();
     assert_eq!(promise.upto.map(|it| it.1), world.status(late).snapshot);
     world.kill(late);
-    assert_eq!(world.servers[&late].disk.purged, None);
+    assert_eq!(world.disk(late).purged, None);
     world.start(late);
     assert!(!world.engine(late).footing().breaks(&promise));
 }
@@ -249,17 +274,17 @@ fn servers_take_snapshots_after_different_amounts_of_log() {
 #[test]
 fn a_transfer_begins_again_as_soon_as_the_disk_has_room() {
     let (mut world, leader, late) = lagging(31);
-    world.stuck_tasks.insert(late);
+    hold_tasks(&mut world, late, true);
     world.heal();
-    let write = world.until("a chunk comes in", |w| Some(w.servers[&late].tasks.front()?.0));
+    let write = world
+        .until("a chunk comes in", |w| Some(w.cluster.servers[w.slot(late)].disk.tasks.front()?.1));
     world.engine(late).on_disk_full();
     world.engine(late).on_snapshot_done(write, SnapshotDone::Received(Err("full".to_owned())));
-    world.stuck_tasks.clear();
+    hold_tasks(&mut world, late, false);
     world.run_for(Duration::from_secs(1));
-    assert_eq!(world.installed, 0);
+    assert_eq!(world.counts().snapshots_installed, 0);
     world.engine(late).on_disk_free();
-    world.touch(late);
     world.run_for(Duration::from_secs(3));
-    assert_eq!(world.installed, 1);
+    assert_eq!(world.counts().snapshots_installed, 1);
     await_equal(&mut world, leader, late, 1_000);
 }

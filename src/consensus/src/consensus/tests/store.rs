@@ -8,7 +8,7 @@ use openraft::{EntryPayload, StorageError};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::world::Tally;
+use super::support::Tally;
 use crate::codec::log::SegmentNumber;
 use crate::codec::memory_disk::MemoryDisk;
 use crate::codec::memory_reader::MemoryReader;

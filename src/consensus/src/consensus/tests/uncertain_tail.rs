@@ -4,35 +4,20 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::world::{Note, World, id};
+use super::support::{Note, World, id};
 use crate::codec::record::Doubt;
 use crate::consensus::*;
 use crate::id::{LogIndex, NodeId};
 
-fn others(world: &World, leader: NodeId) -> Vec<NodeId> {
-    world.servers.keys().copied().filter(|node| *node != leader).collect()
-}
-
-/// Does what recovery does to the disk of a dead server if it cannot read the last `count` entries.
-fn cut(world: &mut World, node: NodeId, count: usize) {
-    let disk = &mut world.servers.get_mut(&node).unwrap().disk;
-    let kept = disk.entries.len() - count;
-    let next = disk.entries[kept].0;
-    disk.entries.truncate(kept);
-    // The hint about committed entries was written after these entries, so it is lost too.
-    disk.committed = None;
-    disk.doubt = Some(Doubt { next, segment: 1, offset: 4_096, len: 512 });
-}
-
-/// Removes entries in the same way, but without a doubt.
+/// Removes entries like [`World::cut_log`], but without a doubt. Raft does not survive that.
 fn lose(world: &mut World, node: NodeId, count: usize) {
-    cut(world, node, count);
-    world.servers.get_mut(&node).unwrap().disk.doubt = None;
+    world.stop_checks();
+    world.cut_log(node, count);
+    world.edit_disk(node, |log| log.doubt = None);
 }
 
 fn kill_all(world: &mut World) {
-    let all: Vec<NodeId> = world.servers.keys().copied().collect();
-    all.into_iter().for_each(|node| world.kill_if_up(node));
+    world.ids().into_iter().for_each(|node| world.kill(node));
 }
 
 fn is_in_doubt(world: &World, node: NodeId) -> bool {
@@ -40,7 +25,7 @@ fn is_in_doubt(world: &World, node: NodeId) -> bool {
 }
 
 fn settled(world: &World, node: NodeId) -> Option<Settled> {
-    world.log.iter().find_map(|(by, note)| match note {
+    world.notes().iter().find_map(|(by, note)| match note {
         Note::Settled(how) if *by == node => Some(*how),
         Note::Settled(_)
         | Note::Proposed(..)
@@ -58,7 +43,7 @@ fn await_settled(world: &mut World, node: NodeId) -> Settled {
 fn await_everywhere(world: &mut World, index: LogIndex) {
     world.until("all hold it", |w| {
         let holds = |node: &NodeId| w.status(*node).applied >= Some(index);
-        w.servers.keys().all(holds).then_some(())
+        w.ids().iter().all(holds).then_some(())
     });
 }
 
@@ -71,8 +56,8 @@ fn the_others_elect_and_the_one_in_doubt_settles_when_it_has_caught_up() {
         }
         world.run_for(Duration::from_millis(300));
         kill_all(&mut world);
-        let victim = others(&world, leader)[0];
-        cut(&mut world, victim, 7);
+        let victim = world.others(leader)[0];
+        world.cut_log(victim, 7);
         world.start(victim);
         world.run_for(Duration::from_secs(3));
         assert!(is_in_doubt(&world, victim));
@@ -83,11 +68,11 @@ fn the_others_elect_and_the_one_in_doubt_settles_when_it_has_caught_up() {
         let next = world.await_leader();
         assert_ne!(next, victim);
         assert_eq!(await_settled(&mut world, victim), Settled::ByLeader);
-        assert_eq!(world.servers[&victim].disk.doubt, None, "durably");
+        assert_eq!(world.disk(victim).doubt, None, "durably");
         let index = world.commit(next, 30, b"after");
         await_everywhere(&mut world, index);
-        assert_eq!(world.tally(victim), world.tally(next));
-        assert_eq!(world.tally(next).0.len(), 21);
+        assert_eq!(world.machine(victim), world.machine(next));
+        assert_eq!(world.machine(next).0.len(), 21);
         world.assert_no_trouble();
     }
 }
@@ -101,14 +86,14 @@ fn under_a_live_leader_it_settles_and_gets_back_what_it_had_confirmed() {
         }
         world.run_for(Duration::from_millis(300));
         let term = world.status(leader).term;
-        let victim = others(&world, leader)[1];
+        let victim = world.others(leader)[1];
         world.kill(victim);
-        cut(&mut world, victim, 9);
+        world.cut_log(victim, 9);
         world.start(victim);
         assert_eq!(await_settled(&mut world, victim), Settled::ByLeader);
         let index = world.commit(leader, 30, b"after");
         await_everywhere(&mut world, index);
-        assert_eq!(world.tally(victim), world.tally(leader));
+        assert_eq!(world.machine(victim), world.machine(leader));
         assert_eq!(world.status(leader).term, term, "the leader stays");
         world.assert_no_trouble();
         // The server votes again: there is a quorum only with it, since the leader is gone.
@@ -127,8 +112,10 @@ fn when_all_are_in_doubt_they_elect_once_all_answer() {
         }
         world.run_for(Duration::from_millis(300));
         kill_all(&mut world);
+        // Committed entries are lost on all servers.
+        world.stop_checks();
         for n in 1..=count {
-            cut(&mut world, id(n), 2);
+            world.cut_log(id(n), 2);
         }
         for n in 1..count {
             world.start(id(n));
@@ -159,9 +146,9 @@ fn two_of_three_in_doubt_wait_for_the_third() {
     }
     world.run_for(Duration::from_millis(300));
     kill_all(&mut world);
-    let [a, b] = others(&world, leader)[..] else { panic!("three servers") };
-    cut(&mut world, a, 3);
-    cut(&mut world, b, 4);
+    let [a, b] = world.others(leader)[..] else { panic!("three servers") };
+    world.cut_log(a, 3);
+    world.cut_log(b, 4);
     world.start(a);
     world.start(b);
     world.run_for(Duration::from_secs(5));
@@ -175,22 +162,21 @@ fn two_of_three_in_doubt_wait_for_the_third() {
     assert_eq!(await_settled(&mut world, a), Settled::WithoutQuorum);
     let index = world.commit(next, 30, b"after");
     await_everywhere(&mut world, index);
-    assert_eq!(world.tally(a).0.len(), 6);
+    assert_eq!(world.machine(a).0.len(), 6);
     world.assert_no_trouble();
 }
 
 #[test]
 fn a_cut_of_the_first_write_keeps_no_server_from_founding_the_cluster() {
     for victim in [id(1), id(2)] {
-        let mut world = World::new(3, 1);
+        let mut world = World::with_delays(3, 1, |_| ());
         kill_all(&mut world);
-        world.servers.get_mut(&victim).unwrap().disk.doubt =
-            Some(Doubt { next: LogIndex(0), segment: 1, offset: 64, len: 0 });
+        let doubt = Doubt { next: LogIndex(0), segment: 1, offset: 64, len: 0 };
+        world.edit_disk(victim, |log| log.doubt = Some(doubt));
         [id(1), id(2)].into_iter().for_each(|node| world.start(node));
-        world.found();
         world.await_leader();
         assert!(!is_in_doubt(&world, victim));
-        assert_eq!(world.servers[&victim].disk.doubt, None);
+        assert_eq!(world.disk(victim).doubt, None);
     }
 }
 
@@ -200,8 +186,8 @@ fn a_restart_does_not_end_a_doubt() {
     world.commit(leader, 1, b"x");
     world.run_for(Duration::from_millis(300));
     kill_all(&mut world);
-    let victim = others(&world, leader)[0];
-    cut(&mut world, victim, 1);
+    let victim = world.others(leader)[0];
+    world.cut_log(victim, 1);
     for _ in 0..3 {
         world.start(victim);
         world.run_for(Duration::from_secs(2));
@@ -220,20 +206,19 @@ fn leadership_is_not_handed_to_a_server_in_doubt() {
     let (mut world, leader) = World::founded(3, 16);
     world.commit(leader, 1, b"x");
     world.run_for(Duration::from_millis(300));
-    let [a, b] = others(&world, leader)[..] else { panic!("three servers") };
+    let [a, b] = world.others(leader)[..] else { panic!("three servers") };
     world.kill(a);
-    cut(&mut world, a, 1);
+    world.cut_log(a, 1);
     // Without a reply from the leader the server stays in doubt, although its own replies arrive.
-    world.mute.insert((leader, a));
+    world.mute(leader, a);
     world.start(a);
     world.run_for(Duration::from_millis(500));
     assert!(is_in_doubt(&world, a));
     assert!(world.engine(leader).is_in_doubt(a));
     let refused = world.engine(leader).transfer(a);
     assert!(matches!(refused, Err(TransferError::InDoubt | TransferError::NotReachable)));
-    world.mute.clear();
+    world.heal();
     world.engine(leader).transfer(b).unwrap();
-    world.touch(leader);
     world.until("the handover", |w| (w.leader() == Some(b)).then_some(()));
     assert_eq!(await_settled(&mut world, a), Settled::ByLeader);
 }
@@ -242,7 +227,7 @@ fn leadership_is_not_handed_to_a_server_in_doubt() {
 /// campaigns and needs A's vote.
 fn lose_a_copy(seed: u64, lost: fn(&mut World, NodeId, usize)) -> (World, [NodeId; 3]) {
     let (mut world, b) = World::founded(3, seed);
-    let [a, c] = others(&world, b)[..] else { panic!("three servers") };
+    let [a, c] = world.others(b)[..] else { panic!("three servers") };
     world.commit(b, 1, b"before");
     world.run_for(Duration::from_millis(300));
     world.isolate(c);
@@ -262,14 +247,14 @@ fn without_the_rule_an_acknowledged_entry_is_lost() {
     let index = world.commit(next, 3, b"instead");
     world.start(b);
     await_everywhere(&mut world, index);
-    for tally in world.servers.keys().map(|node| world.tally(*node)) {
+    for tally in world.ids().iter().map(|node| world.machine(*node)) {
         assert_eq!(tally.0, [&b"before"[..], b"instead"]);
     }
 }
 
 #[test]
 fn with_the_rule_an_acknowledged_entry_waits_for_who_has_it() {
-    let (mut world, [a, b, c]) = lose_a_copy(17, cut);
+    let (mut world, [a, b, c]) = lose_a_copy(17, World::cut_log);
     world.run_for(Duration::from_secs(10));
     assert_eq!(world.leader(), None);
     assert_eq!(world.engine(a).waiting(), Some(Waiting::Voters(BTreeSet::from([b]))));
@@ -279,7 +264,7 @@ fn with_the_rule_an_acknowledged_entry_waits_for_who_has_it() {
     assert_eq!(next, b);
     let index = world.commit(next, 3, b"after");
     await_everywhere(&mut world, index);
-    for tally in world.servers.keys().map(|node| world.tally(*node)) {
+    for tally in world.ids().iter().map(|node| world.machine(*node)) {
         assert_eq!(tally.0, [&b"before"[..], b"acknowledged", b"after"]);
     }
     world.assert_no_trouble();
@@ -302,10 +287,10 @@ fn chaos_with_cuts_loses_nothing_that_a_quorum_of_whole_logs_has() {
             for victim in BTreeSet::from([first, second]) {
                 world.kill(victim);
                 // Raft's first entries, which founded the cluster, were sealed long ago.
-                let spare = world.servers[&victim].disk.entries.len().saturating_sub(2) as u64;
+                let spare = world.disk(victim).entries.len().saturating_sub(2) as u64;
                 let count = world.draw(4).min(spare);
-                if count > 0 && world.servers[&victim].disk.doubt.is_none() {
-                    cut(&mut world, victim, usize::try_from(count).unwrap());
+                if count > 0 && world.disk(victim).doubt.is_none() {
+                    world.cut_log(victim, usize::try_from(count).unwrap());
                 }
             }
             let pause = world.draw(600);
@@ -313,14 +298,14 @@ fn chaos_with_cuts_loses_nothing_that_a_quorum_of_whole_logs_has() {
             world.start_all();
             // More copies may be lost only after the earlier ones are restored.
             world.until("no doubt is left", |w| {
-                w.servers.keys().all(|node| !is_in_doubt(w, *node)).then_some(())
+                w.ids().iter().all(|node| !is_in_doubt(w, *node)).then_some(())
             });
             leader = world.await_leader();
         }
         let index = world.commit(leader, 1_000, b"end");
         await_everywhere(&mut world, index);
         let expected: Vec<Vec<u8>> = (1..=seq).map(|seq| seq.to_le_bytes().to_vec()).collect();
-        let found = world.tally(leader).0;
+        let found = world.machine(leader).0;
         assert_eq!(found[..found.len() - 1], expected[..], "seed {seed}");
         world.assert_no_trouble();
     }
