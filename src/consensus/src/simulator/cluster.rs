@@ -373,7 +373,10 @@ impl<W: Workload> Cluster<W> {
         let turns = self.turns;
         for slot in self.slots() {
             while self.complete(slot, !self.servers[slot].disk.held) {}
-            if self.servers[slot].process.as_ref().is_some_and(|it| it.has_input) {
+            let server = &mut self.servers[slot];
+            // After a completed write, openraft waits a microsecond before it takes the next one.
+            if let Some(at) = server.deadline().filter(|at| *at <= self.now + 2 * TICK) {
+                server.clock_offset += at.saturating_since(self.now);
                 self.turn(slot);
             }
         }

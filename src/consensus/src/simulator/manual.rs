@@ -83,7 +83,8 @@ impl<W: Workload + Default> ManualCluster<W> {
 
 /// Turns, clocks and messages.
 impl<W: Workload> ManualCluster<W> {
-    /// Runs the servers and their disks until none has anything to do.
+    /// Runs the servers and their disks until none has anything to do. That may take microseconds
+    /// on their clocks.
     pub fn settle(&mut self) {
         let is_settled = (0..SETTLED_WITHIN).any(|_| !self.cluster.run_inputs());
         assert!(is_settled, "progress: a server stays busy without any input");
