@@ -37,6 +37,7 @@ mod commit_notice;
 mod config;
 mod content;
 mod deprecated;
+mod doubt_rules;
 mod durable_position;
 mod effect;
 mod election_timer;

@@ -22,13 +22,12 @@
 //! in doubt: the log syncs it twice before it counts, so damage to it is always detected. So
 //! a server without a vote has acknowledged nothing, and is in no doubt.
 
+use super::doubt_rules::outlook;
 use super::effect::Effect;
 use super::engine::Engine;
 use super::machine::Machine;
 use super::message::{Ballot, Message, TransferRefused};
-use super::peer_log_state::{
-    PeerLogState, Reach, Settled, Trust, Voters, Waiting, outlook, reach_of,
-};
+use super::peer_log_state::{PeerLogState, Reach, Settled, Trust, Voters, Waiting, reach_of};
 use super::store::Known;
 use super::types::{LogId, Vote};
 use crate::id::NodeId;

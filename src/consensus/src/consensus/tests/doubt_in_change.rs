@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::consensus::peer_log_state::{PeerLogState, Reach, Trust, Voters, outlook};
+use crate::consensus::doubt_rules::outlook;
+use crate::consensus::peer_log_state::{PeerLogState, Reach, Trust, Voters};
 use crate::id::{LogIndex, NodeId, Term};
 
 type Halves = Vec<BTreeSet<NodeId>>;

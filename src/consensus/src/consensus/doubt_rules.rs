@@ -1,0 +1,181 @@
+//! The decisions of a server whose log was cut, as pure functions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::peer_log_state::{PeerLogState, Reach, Trust, Voters, Waiting};
+use crate::id::NodeId;
+use crate::quorum;
+
+/// Returns the shortest log that a new leader may have, if no leader can be elected without servers
+/// in doubt, of which `me` is one. Returns what `me` has to wait for otherwise.
+pub(super) fn outlook(
+    me: NodeId,
+    own: &PeerLogState,
+    peers: &BTreeMap<NodeId, PeerLogState>,
+) -> Result<Reach, Waiting> {
+    // The entries that this server has lost may include the last change of the voters.
+    let known = peers.values().chain([own]).filter_map(|standing| standing.membership.as_ref());
+    // A leader that removes itself can crash before the remaining voters have that entry. They
+    // still need its vote then.
+    let is_unheard_of = |it: &Voters| {
+        let lacks_it = |peer: &PeerLogState| peer.membership.as_ref() < Some(it);
+        it.halves.iter().flatten().all(|id| peers.get(id).is_some_and(lacks_it))
+    };
+    let known = known.filter(|it| !is_unheard_of(it));
+    let latest = known.filter(|known| known.halves.iter().all(|half| !half.is_empty())).max();
+    let Some(halves) = latest.map(|latest| &latest.halves) else {
+        return Err(Waiting::Leader);
+    };
+    let voters: BTreeSet<NodeId> = halves.iter().flatten().copied().collect();
+    if !voters.contains(&me) {
+        return Err(Waiting::Leader);
+    }
+    let is_silent = |id: &NodeId| *id != me && !peers.contains_key(id);
+    let silent: BTreeSet<NodeId> = voters.iter().copied().filter(is_silent).collect();
+    if !silent.is_empty() {
+        return Err(Waiting::Voters(silent));
+    }
+    let is_sure = |id: &&NodeId| {
+        **id != me && peers.get(id).is_some_and(|standing| standing.trust == Trust::Sure)
+    };
+    let is_quorum = |half: &BTreeSet<NodeId>| {
+        quorum::is_reached(half.iter().filter(is_sure).count(), half.len())
+    };
+    let someone_wins = voters.iter().filter(is_sure).any(|id| can_win(*id, peers));
+    // A log that was cut further on may be the only one with an entry that this one has lost.
+    let others = voters.iter().filter(|id| **id != me).filter_map(|id| peers.get(id));
+    let reaches = others.map(|it| it.reach);
+    match reaches.max().unwrap_or_default() {
+        Reach::Growing => Err(Waiting::Leader),
+        Reach::Empty | Reach::Upto(..) if halves.iter().all(is_quorum) && someone_wins => {
+            Err(Waiting::Election)
+        }
+        least @ (Reach::Empty | Reach::Upto(..)) => Ok(least),
+    }
+}
+
+/// Returns whether the peers that are not in doubt can elect `candidate`. It counts votes by the
+/// membership in its own log, which may be an older one, and does not campaign without being in it.
+fn can_win(candidate: NodeId, peers: &BTreeMap<NodeId, PeerLogState>) -> bool {
+    let Some(PeerLogState { membership: Some(known), reach, .. }) = peers.get(&candidate) else {
+        return false;
+    };
+    let grants = |id: &&NodeId| {
+        peers.get(id).is_some_and(|it| it.trust == Trust::Sure && it.reach <= *reach)
+    };
+    let agrees = |half: &BTreeSet<NodeId>| {
+        quorum::is_reached(half.iter().filter(grants).count(), half.len())
+    };
+    known.halves.iter().any(|half| half.contains(&candidate)) && known.halves.iter().all(agrees)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::{LogIndex, Term};
+
+    fn standing(trust: Trust, voters: &[&[u64]]) -> PeerLogState {
+        let half = |ids: &&[u64]| ids.iter().map(|id| NodeId(*id)).collect();
+        let halves: Vec<BTreeSet<NodeId>> = voters.iter().map(half).collect();
+        let index = LogIndex(halves.iter().map(|half| half.len() as u64).sum());
+        let membership = (!halves.is_empty()).then_some(Voters { term: Term(1), index, halves });
+        PeerLogState { trust, membership, reach: Reach::Empty }
+    }
+
+    fn look(own: &[&[u64]], peers: &[(u64, Trust, &[&[u64]])]) -> Result<Reach, Waiting> {
+        let peers = peers.iter().map(|(id, trust, voters)| (NodeId(*id), standing(*trust, voters)));
+        outlook(NodeId(1), &standing(InDoubt, own), &peers.collect())
+    }
+
+    use Trust::{InDoubt, Sure};
+
+    const ANY: Result<Reach, Waiting> = Ok(Reach::Empty);
+
+    const ABC: &[&[u64]] = &[&[1, 2, 3]];
+
+    #[test]
+    fn a_single_voter_waits_for_nobody() {
+        assert_eq!(look(&[&[1]], &[]), ANY);
+    }
+
+    #[test]
+    fn every_voter_has_to_answer() {
+        let silent = Waiting::Voters(BTreeSet::from([NodeId(3)]));
+        assert_eq!(look(ABC, &[(2, InDoubt, ABC)]), Err(silent));
+    }
+
+    #[test]
+    fn a_quorum_without_doubt_elects_first() {
+        assert_eq!(look(ABC, &[(2, Sure, ABC), (3, Sure, ABC)]), Err(Waiting::Election));
+        assert_eq!(look(ABC, &[(2, Sure, ABC), (3, InDoubt, ABC)]), ANY);
+    }
+
+    #[test]
+    fn both_halves_of_a_joint_membership_need_their_quorum() {
+        let joint: &[&[u64]] = &[&[1, 2, 3], &[1, 4, 5]];
+        let (b, c) = ((2, Sure, joint), (3, Sure, joint));
+        assert_eq!(
+            look(joint, &[b, c, (4, Sure, joint), (5, Sure, joint)]),
+            Err(Waiting::Election)
+        );
+        assert_eq!(look(joint, &[b, c, (4, Sure, joint), (5, InDoubt, joint)]), ANY);
+    }
+
+    #[test]
+    fn a_later_membership_of_a_peer_counts() {
+        let later: &[&[u64]] = &[&[1, 2, 3, 4, 5]];
+        let silent = Waiting::Voters(BTreeSet::from([NodeId(4), NodeId(5)]));
+        assert_eq!(look(ABC, &[(2, InDoubt, ABC), (3, Sure, later)]), Err(silent));
+        assert_eq!(look(ABC, &[(2, Sure, &[&[2, 3, 4, 5]])]), Err(Waiting::Leader));
+    }
+
+    #[test]
+    fn a_removal_counts_only_if_a_remaining_voter_may_have_it() {
+        let mut removed = standing(InDoubt, &[&[2]]);
+        removed.membership.as_mut().unwrap().index = LogIndex(9);
+        let look = |other| outlook(NodeId(1), &removed, &BTreeMap::from([(NodeId(2), other)]));
+        assert_eq!(look(standing(Sure, &[&[1, 2], &[2]])), ANY);
+        assert_eq!(look(PeerLogState { trust: Sure, ..removed.clone() }), Err(Waiting::Leader));
+        assert_eq!(outlook(NodeId(1), &removed, &BTreeMap::new()), Err(Waiting::Leader));
+    }
+
+    #[test]
+    fn those_who_never_had_an_entry_elect_nobody() {
+        assert_eq!(look(ABC, &[(2, Sure, &[]), (3, Sure, &[])]), ANY);
+        assert_eq!(look(ABC, &[(2, Sure, &[]), (3, Sure, ABC)]), Err(Waiting::Election));
+        assert_eq!(look(&[], &[(2, Sure, &[])]), Err(Waiting::Leader));
+    }
+
+    #[test]
+    fn a_candidate_needs_the_voters_that_it_knows_and_a_log_that_they_accept() {
+        let at = |index, trust, voters| {
+            let mut it = standing(trust, voters);
+            it.membership.as_mut().unwrap().index = LogIndex(index);
+            PeerLogState { reach: Reach::Upto(Term(1), LogIndex(index)), ..it }
+        };
+        let look = |own, b, c| {
+            let peers = [(NodeId(2), at(2, Sure, b)), (NodeId(3), at(1, Sure, c))];
+            outlook(NodeId(1), &at(3, InDoubt, own), &peers.into())
+        };
+        let joint: &[&[u64]] = &[&[1, 2], &[1, 2, 3]];
+        let least = Ok(Reach::Upto(Term(1), LogIndex(2)));
+        assert_eq!(look(ABC, joint, &[&[1, 2]]), least);
+        assert_eq!(look(ABC, joint, ABC), least);
+        assert_eq!(look(ABC, ABC, joint), Err(Waiting::Election));
+    }
+
+    #[test]
+    fn the_longest_log_is_the_least_that_a_leader_has_to_hold() {
+        let with = |trust, reach| PeerLogState { reach, ..standing(trust, ABC) };
+        let look = |b, c| {
+            let peers = BTreeMap::from([(NodeId(2), b), (NodeId(3), c)]);
+            outlook(NodeId(1), &standing(InDoubt, ABC), &peers)
+        };
+        let (short, long) = (Reach::Upto(Term(2), LogIndex(9)), Reach::Upto(Term(3), LogIndex(4)));
+        assert_eq!(look(with(Sure, short), with(InDoubt, long)), Ok(long));
+        assert_eq!(look(with(Sure, long), with(InDoubt, short)), Ok(long));
+        assert_eq!(look(with(Sure, short), with(Sure, long)), Err(Waiting::Election));
+        assert_eq!(look(with(Sure, Reach::Growing), with(InDoubt, long)), Err(Waiting::Leader));
+        assert!(Reach::Empty < short && short < long && long < Reach::Growing);
+    }
+}
