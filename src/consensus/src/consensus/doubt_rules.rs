@@ -1,29 +1,81 @@
-//! The decisions of a server whose log was cut, as pure functions.
+//! The decisions of a server whose log was cut, as pure functions, each with its argument.
+//!
+//! [`uncertain_tail`](super::uncertain_tail) applies them in the engine. The model in `sim/model`
+//! calls the same functions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::peer_log_state::{PeerLogState, Reach, Trust, Voters, Waiting};
-use crate::id::NodeId;
+use super::peer_log_state::{PeerLogState, Reach, Settled, Trust, Voters, Waiting};
+use crate::id::{LogIndex, NodeId, Term};
 use crate::quorum;
 
+/// Returns whether a cut puts a server in doubt. A log `is_fresh` if it has no vote and no entry.
+///
+/// A server stores the vote of a leader before it acknowledges an entry, and a cut never removes a
+/// vote. So a server with a fresh log has acknowledged nothing.
+pub fn is_doubted_after_cut(is_fresh: bool) -> bool {
+    !is_fresh
+}
+
+/// Returns whether a log holds everything that the leader of `term` has committed, and everything
+/// that this leader believes it to hold. `prev` and `commit` are those of its last heartbeat.
+///
+/// Entries of earlier leaders that matter lie before the first entry that this leader committed in
+/// its own term. For entries of its own term, the leader may have counted an acknowledgement that
+/// the server gave before the cut. Its heartbeat shows this, since `prev` is the last entry that
+/// the leader believes the server to hold.
+pub fn is_caught_up(
+    term: Term,
+    prev: Option<(Term, LogIndex)>,
+    commit: (Term, LogIndex),
+    holds: &dyn Fn((Term, LogIndex)) -> bool,
+) -> bool {
+    commit.0 == term && holds(commit) && prev.is_none_or(holds)
+}
+
+/// Returns whether a server in doubt with this [`outlook`] may vote for a candidate whose log ends
+/// at `candidate`.
+///
+/// If any voter still has a committed entry that the server has lost, the longest log has it too,
+/// and so has every log that is at least as long.
+pub fn may_vote(outlook: &Result<Reach, Waiting>, candidate: Reach) -> bool {
+    outlook.as_ref().is_ok_and(|least| candidate >= *least)
+}
+
+/// Returns how the doubt of a server ends now, if it does. Its log ends at `own`.
+///
+/// A server that [may vote](may_vote) for its own log has all that can still be known, and from
+/// then on Raft's comparison of logs is at least as strict as the doubt. A server that `has_voted`
+/// in doubt may have elected a leader without the lost entries, so that leader proves nothing.
+pub fn settlement(
+    is_caught_up: bool,
+    has_voted: bool,
+    outlook: &Result<Reach, Waiting>,
+    own: Reach,
+) -> Option<Settled> {
+    if is_caught_up && !has_voted {
+        Some(Settled::ByLeader)
+    } else if is_caught_up || may_vote(outlook, own) {
+        Some(Settled::WithoutQuorum)
+    } else {
+        None
+    }
+}
+
 /// Returns the shortest log that a new leader may have, if no leader can be elected without servers
-/// in doubt, of which `me` is one. Returns what `me` has to wait for otherwise.
-pub(super) fn outlook(
+/// in doubt, of which `me` is one.
+///
+/// A committed entry was on a majority of the voters, and any one of them may be the last that has
+/// it. So every voter has to answer, and the longest of their logs counts, also if it was cut.
+///
+/// # Errors
+/// What `me` has to wait for, if it must not vote yet.
+pub fn outlook(
     me: NodeId,
     own: &PeerLogState,
     peers: &BTreeMap<NodeId, PeerLogState>,
 ) -> Result<Reach, Waiting> {
-    // The entries that this server has lost may include the last change of the voters.
-    let known = peers.values().chain([own]).filter_map(|standing| standing.membership.as_ref());
-    // A leader that removes itself can crash before the remaining voters have that entry. They
-    // still need its vote then.
-    let is_unheard_of = |it: &Voters| {
-        let lacks_it = |peer: &PeerLogState| peer.membership.as_ref() < Some(it);
-        it.halves.iter().flatten().all(|id| peers.get(id).is_some_and(lacks_it))
-    };
-    let known = known.filter(|it| !is_unheard_of(it));
-    let latest = known.filter(|known| known.halves.iter().all(|half| !half.is_empty())).max();
-    let Some(halves) = latest.map(|latest| &latest.halves) else {
+    let Some(Voters { halves, .. }) = latest_voters(own, peers) else {
         return Err(Waiting::Leader);
     };
     let voters: BTreeSet<NodeId> = halves.iter().flatten().copied().collect();
@@ -54,6 +106,24 @@ pub(super) fn outlook(
     }
 }
 
+/// Returns the latest membership that a server or its peers know.
+///
+/// The entries that the server has lost may include the last change of the voters, so those of the
+/// peers count too. A membership that none of its own voters has does not count: a leader that
+/// removes itself can crash before they have that entry, and they still need its vote then.
+pub fn latest_voters<'a>(
+    own: &'a PeerLogState,
+    peers: &'a BTreeMap<NodeId, PeerLogState>,
+) -> Option<&'a Voters> {
+    let known = peers.values().chain([own]).filter_map(|standing| standing.membership.as_ref());
+    let is_unheard_of = |it: &Voters| {
+        let lacks_it = |peer: &PeerLogState| peer.membership.as_ref() < Some(it);
+        it.halves.iter().flatten().all(|id| peers.get(id).is_some_and(lacks_it))
+    };
+    let known = known.filter(|it| !is_unheard_of(it));
+    known.filter(|known| known.halves.iter().all(|half| !half.is_empty())).max()
+}
+
 /// Returns whether the peers that are not in doubt can elect `candidate`. It counts votes by the
 /// membership in its own log, which may be an older one, and does not campaign without being in it.
 fn can_win(candidate: NodeId, peers: &BTreeMap<NodeId, PeerLogState>) -> bool {
@@ -72,7 +142,6 @@ fn can_win(candidate: NodeId, peers: &BTreeMap<NodeId, PeerLogState>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{LogIndex, Term};
 
     fn standing(trust: Trust, voters: &[&[u64]]) -> PeerLogState {
         let half = |ids: &&[u64]| ids.iter().map(|id| NodeId(*id)).collect();

@@ -9,25 +9,24 @@
 //! is safe: any of them that is committed is on a majority of the voters of that membership, and
 //! the candidate needs a majority of the same voters.
 
-use super::engine::Engine;
-use super::machine::Machine;
-use super::types::LogId;
+use super::peer_log_state::{PeerLogState, Reach, Trust};
 use crate::id::NodeId;
 
-impl<M: Machine> Engine<M> {
-    /// Returns whether this server is a learner, and a candidate whose log ends with `last` is in
-    /// the middle of a change that begins at this server's membership.
-    pub(super) fn is_promoted_by(&self, candidate: NodeId, last: Option<LogId>) -> bool {
-        let theirs = self.doubts.peers.get(&candidate).and_then(|it| it.membership.as_ref());
-        let Some((reading, theirs)) = self.reading().zip(theirs) else { return false };
-        let own = &reading.membership_config;
-        let ([voters], [old, _]) = (&own.get_joint_config()[..], &theirs.halves[..]) else {
-            return false;
-        };
-        voters == old
-            && !voters.contains(&self.config.id)
-            && last >= *own.log_id()
-            // The lost end of a log may have held the promotion.
-            && self.store.doubt().is_none()
-    }
+/// Returns whether `me` is a learner by its `own` log, and a `candidate` whose log ends at `last`
+/// is in the middle of a change that begins at the membership of that log.
+pub fn is_promoted_by(
+    me: NodeId,
+    own: &PeerLogState,
+    candidate: &PeerLogState,
+    last: Reach,
+) -> bool {
+    let (Some(known), Some(theirs)) = (&own.membership, &candidate.membership) else {
+        return false;
+    };
+    let ([voters], [old, _]) = (&known.halves[..], &theirs.halves[..]) else { return false };
+    voters == old
+        && !voters.contains(&me)
+        && last >= Reach::Upto(known.term, known.index)
+        // The lost end of a log may have held the promotion.
+        && own.trust == Trust::Sure
 }

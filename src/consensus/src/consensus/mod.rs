@@ -87,5 +87,14 @@ pub use snapshots::{Restore, SnapshotDone, SnapshotSource, SnapshotTask, TaskId}
 pub use status::{Follower, Role, Status};
 pub use types::{Entry, LogId, Payload, Peer, SnapshotMeta, Vote};
 
+/// The voting rules that this crate adds to Raft, for the model checker.
+#[doc(hidden)]
+pub mod rules {
+    pub use super::doubt_rules::{
+        is_caught_up, is_doubted_after_cut, latest_voters, may_vote, outlook, settlement,
+    };
+    pub use super::learner_vote::is_promoted_by;
+}
+
 #[cfg(test)]
 mod tests;

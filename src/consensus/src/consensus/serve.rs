@@ -12,9 +12,11 @@ use openraft::raft::{
 use super::effect::Effect;
 use super::engine::{Engine, Raft};
 use super::incoming::Announced;
+use super::learner_vote::is_promoted_by;
 use super::machine::Machine;
 use super::message::{Appended, Ballot, Message, RpcId, TransferRefused};
 use super::network::Reply;
+use super::peer_log_state::reach_of;
 use super::peers::{Inadmissible, View};
 use super::store::Known;
 use super::types::{LogId, TypeConfig, Vote};
@@ -242,6 +244,14 @@ impl<M: Machine> Engine<M> {
     /// would accept the position even from a message that it rejects.
     fn current(&self, vote: Vote, commit: Option<LogId>) -> Option<LogId> {
         commit.filter(|_| self.accepted_vote().is_none_or(|known| vote >= known))
+    }
+
+    /// Returns whether this server is a learner that votes for `candidate`, whose log ends with
+    /// `last`, in spite of a newer log.
+    fn is_promoted_by(&self, candidate: NodeId, last: Option<LogId>) -> bool {
+        self.doubts.peers.get(&candidate).is_some_and(|theirs| {
+            is_promoted_by(self.config.id, &self.standing(), theirs, reach_of(last))
+        })
     }
 
     /// Returns the vote of the leader that has asked a candidate to run, if this server follows

@@ -28,6 +28,7 @@ use openraft::{OptionalSend, rt};
 
 use self::reader::EntryReader;
 use super::channels::{lock, oneshot};
+use super::doubt_rules::is_doubted_after_cut;
 use super::durable_position::DurablePosition;
 use super::log_reads::{LogReads, Missing, READ_BYTES};
 use super::runtime::Instant;
@@ -310,7 +311,7 @@ impl LogStore {
     /// Ends a doubt about a log without a vote, which cannot have acknowledged anything. The
     /// record of that comes before any vote, so nothing has to wait for it.
     pub(crate) fn settle_if_fresh(&self) {
-        if self.is_fresh() && lock(&self.inner).doubt.take().is_some() {
+        if !is_doubted_after_cut(self.is_fresh()) && lock(&self.inner).doubt.take().is_some() {
             self.settle();
         }
     }

@@ -14,7 +14,8 @@
 //!   has a longer log, this server stays in doubt, and votes only for a candidate whose log is at
 //!   least as long as that one.
 //!
-//! The end of the doubt is durable before the server votes normally again.
+//! The end of the doubt is durable before the server votes normally again. The decisions are the
+//! pure functions of [`doubt_rules`](super::doubt_rules).
 //!
 //! A server in doubt accepts appends. Its reply says that its log matches the leader's up to this
 //! entry and is durable there, which is true whatever it lost before. A vote would say that its log
@@ -22,15 +23,15 @@
 //! in doubt: the log syncs it twice before it counts, so damage to it is always detected. So
 //! a server without a vote has acknowledged nothing, and is in no doubt.
 
-use super::doubt_rules::outlook;
+use super::doubt_rules::{is_caught_up, may_vote, outlook, settlement};
 use super::effect::Effect;
 use super::engine::Engine;
 use super::machine::Machine;
 use super::message::{Ballot, Message, TransferRefused};
-use super::peer_log_state::{PeerLogState, Reach, Settled, Trust, Voters, Waiting, reach_of};
+use super::peer_log_state::{PeerLogState, Reach, Trust, Voters, Waiting, reach_of};
 use super::store::Known;
-use super::types::{LogId, Vote};
-use crate::id::NodeId;
+use super::types::{LogId, Vote, index_of, term_of};
+use crate::id::{LogIndex, NodeId, Term};
 
 impl<M: Machine> Engine<M> {
     /// Returns the state of this server's log, which is sent to all peers at the start of a session
@@ -46,8 +47,8 @@ impl<M: Machine> Engine<M> {
         };
         let stored = &reading.membership_config;
         let membership = stored.log_id().as_ref().map(|id| Voters {
-            term: super::types::term_of(id),
-            index: super::types::index_of(id),
+            term: term_of(id),
+            index: index_of(id),
             halves: stored.membership().get_joint_config().clone(),
         });
         PeerLogState { trust, membership, reach }
@@ -85,7 +86,11 @@ impl<M: Machine> Engine<M> {
     /// Returns what this server waits for, if it is in doubt.
     pub fn waiting(&self) -> Option<Waiting> {
         self.store.doubt()?;
-        outlook(self.config.id, &self.standing(), &self.doubts.peers).err()
+        self.outlook().err()
+    }
+
+    fn outlook(&self) -> Result<Reach, Waiting> {
+        outlook(self.config.id, &self.standing(), &self.doubts.peers)
     }
 
     /// Returns the rejection of a request that a server in doubt must not grant.
@@ -123,8 +128,7 @@ impl<M: Machine> Engine<M> {
 
     /// Returns whether a server in doubt may vote for a candidate whose log ends with `last`.
     fn may_vote_for(&self, last: Option<LogId>) -> bool {
-        let least = outlook(self.config.id, &self.standing(), &self.doubts.peers);
-        least.is_ok_and(|least| reach_of(last) >= least)
+        may_vote(&self.outlook(), reach_of(last))
     }
 
     /// Settles the doubt if the conditions hold. The host must be entered.
@@ -138,35 +142,26 @@ impl<M: Machine> Engine<M> {
         if self.doubts.settling.is_some() {
             return;
         }
-        let how = if self.is_caught_up() && !self.doubts.has_voted {
-            Settled::ByLeader
-        } else if self.is_caught_up() || self.may_vote_for(self.store.last()) {
-            Settled::WithoutQuorum
-        } else {
+        let (is_caught_up, has_voted) = (self.is_caught_up(), self.doubts.has_voted);
+        let Some(how) = settlement(is_caught_up, has_voted, &self.outlook(), self.reach()) else {
             return;
         };
         self.doubts.settling = Some((doubt, how));
         self.store.settle();
     }
 
-    /// Returns whether the log holds everything that the leader has committed, and everything that
-    /// the leader believes it to hold.
-    ///
-    /// Entries of earlier leaders that matter lie before the first entry that this leader committed
-    /// in its own term. For entries of its own term, the leader may have counted an acknowledgement
-    /// that this server gave before the cut. Its heartbeat shows this, since it names the last
-    /// entry that the leader believes this server to hold.
+    /// Returns whether this server follows the leader of the last heartbeat, and has
+    /// [caught up](is_caught_up) with it.
     fn is_caught_up(&self) -> bool {
         let Some((vote, prev, commit)) = self.doubts.heartbeat else { return false };
-        let holds = |id: LogId| match self.store.at(id.index) {
-            Known::Is(known) => known == id,
+        let position = |id: LogId| (term_of(&id), index_of(&id));
+        let holds = |(term, index): (Term, LogIndex)| match self.store.at(index.0) {
+            Known::Is(known) => position(known) == (term, index),
             Known::Purged => true,
             Known::Absent => false,
         };
         self.store.vote() == Some(vote)
             && vote.committed
-            && *commit.leader_id == vote.leader_id.term
-            && holds(commit)
-            && prev.is_none_or(holds)
+            && is_caught_up(Term(vote.leader_id.term), prev.map(position), position(commit), &holds)
     }
 }
