@@ -30,6 +30,9 @@ const REPAIR: Duration = Duration::from_secs(15);
 /// The timeout of an attempt to connect, and the longest pause after it.
 const RECONNECT: Duration = Duration::from_millis(2_000 + 1_200);
 
+/// The most sessions of two machines after a fault. A node can be refused, and start anew.
+const SESSIONS_MAX: usize = 6;
+
 /// Something that a cluster without a fault is about to do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
@@ -67,6 +70,8 @@ pub(super) struct Resumption {
     since: BTreeMap<Stage, Mono>,
     /// The pairs of a server and another node that have had a session, each with its address.
     acquainted: BTreeSet<[(NodeId, IpAddr); 2]>,
+    /// The sessions that each pair of machines has had since the last fault.
+    used: BTreeMap<(usize, usize), BTreeSet<ConnId>>,
     /// The longest recent delays of links and disks, each with its time. Later ones are shorter.
     delays: VecDeque<(Mono, Duration)>,
 }
@@ -99,6 +104,7 @@ impl Sim {
         let mut before = std::mem::take(&mut self.resumption.since);
         if self.failover.changed >= self.resumption.checked {
             before.clear();
+            self.resumption.used.clear();
         } else if sessions != self.resumption.sessions {
             before.retain(|stage, _| matches!(stage, Stage::Session(..)));
         }
@@ -155,13 +161,29 @@ impl Sim {
                 continue;
             }
             let pair = [a, b].map(|it| (self.machines[it].config.id(), self.actual_ip(it)));
-            if self.session_between(a, b).is_some() {
+            if let Some(session) = self.session_between(a, b) {
                 self.resumption.acquainted.insert(pair);
+                self.check_session_lasts((a, b), session);
             } else if self.resumption.acquainted.contains(&pair) && self.net.loss() == 0 {
                 missing.push(Stage::Session(a, b));
             }
         }
         missing
+    }
+
+    /// Checks that two machines in service do not replace their session again and again.
+    fn check_session_lasts(&mut self, (a, b): (usize, usize), session: ConnId) {
+        let options = &self.options;
+        // A packet that is lost or long overtaken ends its session.
+        if (options.loss, options.tail, options.regions) != (0, 0, 1) || options.latency.to > 40_000
+        {
+            return;
+        }
+        let used = self.resumption.used.entry((a, b)).or_default();
+        if used.insert(session) && used.len() > SESSIONS_MAX {
+            let (a, b) = (host_name(a), host_name(b));
+            self.violated(CHECKER, &format!("{a} and {b} keep replacing their session"));
+        }
     }
 
     /// Returns what the machines in service owe now.

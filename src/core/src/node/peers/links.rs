@@ -545,6 +545,11 @@ impl Links {
         let id = hello.id;
         let known = self.peers.get(&id).and_then(|peer| peer.session);
         if let Some(old) = known.filter(|&old| old != session) {
+            // Former ids of a node share its address. If their dials began again, they would
+            // replace each other's sessions for as long as gossip remembers these ids.
+            for dial in self.dials.values_mut().filter(|it| it.state == DialState::Connected(old)) {
+                dial.state = DialState::Connected(session);
+            }
             events.extend(self.close(now, old));
         }
         if let Some(entry) = self.sessions.get_mut(&session) {

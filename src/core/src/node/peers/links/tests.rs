@@ -274,6 +274,25 @@ fn pauses_after_refusals_begin_short_and_grow() {
     }
 }
 
+#[test]
+fn former_ids_at_the_address_of_a_node_do_not_replace_its_session() {
+    let (me, other) = (hello("a", 5, 1), hello("b", 1, 1));
+    let mut links = Links::new(me, BTreeMap::new(), 1);
+    let now = Mono::from_micros(1);
+    links.want(now, [1, 2].map(|former| (NodeId(former), other.peer_addr.clone())).into());
+    links.on_timeout(now);
+    let messages = vec![Message::Hello(Box::new(other))];
+    let payload =
+        encode(&Envelope { wall: Wall::from_micros(0), messages, stamp: None, flow: None });
+    for number in [1, 2] {
+        links.on_connected(now, SessionId(number), Some(DialId(number)), somebody());
+        assert!(is_up(&links.on_frame(now, SessionId(number), &payload, |_| Known::default())));
+    }
+    assert_eq!(links.poll_timeout(), None, "no dial waits");
+    links.on_disconnected(now, SessionId(2));
+    assert!(links.poll_timeout().is_some());
+}
+
 fn with(footing: (u64, u64), boot: u64, nonce: u64) -> Hello {
     let (term, index) = footing;
     let last = Some((Term(term), LogIndex(index)));
