@@ -195,7 +195,11 @@ impl From<Fault> for Detection {
             Fault::ChildForgottenByTheNextLeader => {
                 by(&["chains", "service", "settles"]).plan("scenarios/rules_through_outages")
             }
-            Fault::ChildOpenedTwice => by(&["chains"]).plan("scenarios/rules_of_runs"),
+            Fault::ChildOpenedTwice => by(&["workflows"]),
+            Fault::OneParentIsEnough | Fault::PartialFailureSucceeds => by(&["workflows"]),
+            Fault::LongestDescriptionRefused => by(&["size limits"]),
+            Fault::ReconnectsSlowly => by(&["resumption"]),
+            Fault::QuotaCountsTwice => by(&["teams"]),
             Fault::ClocksOfAgentsCount => {
                 by(&["run ledger", "cluster clock"]).plan("scenarios/clocks_of_agents_ahead")
             }
@@ -245,7 +249,7 @@ impl From<Fault> for Detection {
                 .plan("corpus/started-again-behind-a-late-snapshot")
                 .seen_in(CRONCLAVE),
             Fault::LateSuccessStartsNoChild => {
-                by(&["chains"]).plan("scenarios/lost_runs_end_after_all")
+                by(&["workflows"]).plan("scenarios/lost_runs_end_after_all")
             }
             Fault::LaunchBeforeJournal => by(&["run ledger"]),
             Fault::LeadsBeforeItsOwnTail => {

@@ -124,6 +124,8 @@ faults! {
         JobOnAnotherTeamsNode = "job-on-another-teams-node",
         /// A team can start one run more than its quota allows.
         QuotaOffByOne = "quota-off-by-one",
+        /// Each start counts twice for a team's quota of runs per minute.
+        QuotaCountsTwice = "quota-counts-twice",
         /// A notification rule of a team hears of the jobs of all teams.
         RuleHearsOfAllTeams = "rule-hears-of-all-teams",
         /// The numbers of runs that a team sees are those of the whole cluster.
@@ -154,6 +156,14 @@ faults! {
         ChildForgottenByTheNextLeader = "child-forgotten-by-the-next-leader",
         /// The end of a parent run creates two runs of its child job.
         ChildOpenedTwice = "child-opened-twice",
+        /// A child with independent parents runs as soon as one of them has ended.
+        OneParentIsEnough = "one-parent-is-enough",
+        /// A parent that has failed on some of its nodes counts as a success.
+        PartialFailureSucceeds = "partial-failure-succeeds",
+        /// A description of the greatest length is refused.
+        LongestDescriptionRefused = "longest-description-refused",
+        /// A node waits five seconds before it connects again.
+        ReconnectsSlowly = "reconnects-slowly",
         /// The clocks of agents count for the cluster's clock, as those of voters do.
         ClocksOfAgentsCount = "clocks-of-agents-count",
         /// The last part of a transaction commits although earlier ones were dropped.
