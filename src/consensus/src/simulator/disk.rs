@@ -80,15 +80,13 @@ fn is_same(a: &Recovered, b: &Recovered) -> bool {
 
 impl Disk {
     pub(super) fn new(node: NodeId, setup: &Setup) -> Self {
-        let mut contents = Contents::default();
-        contents.leaves_entries = true;
         Self {
             log: MemoryDisk::new(node)
                 .with_segment_len(setup.segment_len)
                 .with_sector_len(setup.sector_len),
             readable: None,
             snapshots: MemorySnapshots::default(),
-            contents,
+            contents: Contents { leaves_entries: true, ..Contents::default() },
             superblock: None,
             synced: Recovered::default(),
             writing: None,

@@ -12,8 +12,8 @@ pub use super::steps::STEP_LEN;
 use super::trace::Trace;
 
 /// Runs one input, and panics at a violation. `trace` gets a line for each step and each effect.
-// Not `fn(..)`: a function without generics would be compiled with the library, and so would a whole
-// engine, also for programs that do not call it.
+// This function is generic on purpose. Otherwise the library would compile a whole engine for it,
+// also for programs that do not call it.
 pub fn fuzz_cluster(input: &[u8], trace: impl FnMut(Arguments<'_>) + 'static) {
     let Some((setup, steps)) = input.split_first_chunk() else { return };
     let trace = Trace::Effects(Box::new(trace));

@@ -1,17 +1,37 @@
-//! Simulated clusters of one to seven servers of this crate.
+//! A deterministic simulator for clusters of 1 to 7 engines with your own state machine.
 //!
-//! An input is a list of [`steps`]. Each is a fault or a request, and says how far the cluster runs
-//! afterwards: not at all, some rounds, some time, or up to an event. A violation is a panic.
+//! It needs the feature `sim`. Implement [`Workload`], and call [`run`] with many seeds. A cluster
+//! runs on the calling thread, in simulated time, and with the real formats of the log and the
+//! snapshots. So a [`Failure`] repeats exactly from its seed. [`tolerated_losses`] measures the
+//! size of the quorum. `examples/kv` uses both.
 //!
-//! | module | simulates | checks |
-//! |---|---|---|
-//! | [`cluster`] | processes and time | no server halts, or rejects a correct peer |
-//! | [`network`] | sessions and their lanes | |
-//! | [`disk`] | the log and snapshot files | a start finds all that was synced, or refuses |
-//! | [`safety`] | | the safety properties of Raft |
-//! | [`members`] | bootstrap and autopilot | one cluster; no voter is removed early or unsafely |
-//! | [`gossip`] | datagrams, strangers, copies | all nodes find each other, and only each other |
-//! | [`ending`] | the end of all faults | progress, fast failover, a stable leader, rescue |
+//! # Faults
+//!
+//! | part | faults |
+//! |---|---|
+//! | network | partitions, also one-sided; delayed, lost and repeated messages; damaged snapshots |
+//! | processes | crashes, pauses, late timers |
+//! | disks | slow and full disks, torn writes, failed syncs, damaged and lost files, lost disks |
+//! | operators | leadership transfers; new learners; changes of the voters, also unwise ones |
+//!
+//! # Checks
+//!
+//! | source | checks |
+//! |---|---|
+//! | `replicas.rs` | the invariant; equal replies and states on all servers, also after snapshots |
+//! | `safety.rs` | the safety properties of Raft; durable commits; no stale read index |
+//! | `cluster.rs` | no server halts, or rejects a correct peer |
+//! | `disk.rs` | a start finds all that was synced, or refuses |
+//! | `members.rs` | one cluster is bootstrapped; the autopilot removes no voter early or unsafely |
+//! | `gossip.rs` | all nodes find each other, and only each other |
+//! | `ending.rs` | after the last fault: progress, fast failover, a stable leader, rescue |
+//!
+//! # Limits
+//!
+//! - The simulator drives the engines itself, so it tests your machine, but not your driver.
+//! - A failure begins as a panic, which the panic hook prints. With `panic = "abort"` it ends the
+//!   process.
+//! - Another version of this crate may choose other faults for the same seed.
 
 mod cluster;
 pub(crate) mod delays;
@@ -27,10 +47,14 @@ pub mod manual;
 mod members;
 mod network;
 mod replicas;
+mod runs;
 mod safety;
 mod setup;
 mod steps;
+mod tolerance;
 mod trace;
 mod workload;
 
+pub use runs::{Failure, Report, run};
+pub use tolerance::tolerated_losses;
 pub use workload::Workload;

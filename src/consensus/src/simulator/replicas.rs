@@ -1,7 +1,7 @@
 //! Compares the state machines of the servers with a reference, and checks the invariant on that.
 //!
 //! The reference applies each committed command once, and never restarts or reads a snapshot. So a
-//! server differs from it if `apply` is not deterministic, or if a snapshot loses part of the state.
+//! server differs from it if `apply` is not deterministic, or if a snapshot loses some state.
 
 use super::cluster::Cluster;
 use super::workload::Workload;
@@ -64,5 +64,51 @@ impl<W: Workload> Cluster<W> {
                 id.0
             );
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::codec::snapshot::History;
+    use crate::consensus::Machine;
+    use crate::id::NodeId;
+    use crate::simulator::manual::{ManualCluster, Tally};
+
+    const SERVER: NodeId = NodeId(1);
+    const MOMENT: Duration = Duration::from_millis(20);
+
+    /// Returns a single server that has a snapshot of one command.
+    fn with_snapshot() -> ManualCluster {
+        let mut it = ManualCluster::with_config(1, 1, 1, |it| it.log.snapshot_after_bytes = 500);
+        it.run_for(MOMENT);
+        it.propose(SERVER, 1, &[7; 1_000]);
+        it.run_for(MOMENT);
+        it
+    }
+
+    #[test]
+    fn a_snapshot_that_loses_state_is_noticed() {
+        let mut it = with_snapshot();
+        it.kill(SERVER);
+        let old = it.disk(SERVER).snapshot.clone().unwrap();
+        let (files, empty) = (&mut it.cluster.servers[0].disk.snapshots, Tally::default());
+        files.build(old.index(), &old.meta, &empty.snapshot(), &History::default());
+        it.start(SERVER);
+        let failure = it.cluster.catch_failure(|it| it.run_for(20)).unwrap_err();
+        assert!(failure.reason.contains("server 1 has Tally([]), not"), "{failure}");
+    }
+
+    #[test]
+    fn a_reply_that_differs_from_the_reference_is_noticed() {
+        let mut it = with_snapshot();
+        it.propose(SERVER, 2, b"second");
+        it.run_for(MOMENT);
+        it.cluster.reference.replies[1] = 99;
+        it.kill(SERVER);
+        it.start(SERVER);
+        let failure = it.cluster.catch_failure(|it| it.run_for(20)).unwrap_err();
+        assert!(failure.reason.ends_with("with 2, not with 99"), "{failure}");
     }
 }

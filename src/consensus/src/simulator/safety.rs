@@ -55,6 +55,8 @@ pub(super) struct Safety {
     pub(super) commands: Vec<(Position, Bytes)>,
     /// The last committed voters: two sets during a change.
     pub(super) halves: Vec<Voters>,
+    /// Number of changes of the voters that were committed to their end.
+    pub(super) voter_changes: usize,
     /// Each set of voters that was ever in a log.
     pub(super) all_halves: BTreeSet<Voters>,
     /// The synced vote of each server in each term.
@@ -173,6 +175,7 @@ impl Safety {
             let overlaps =
                 self.halves.is_empty() || halves.iter().any(|it| self.halves.contains(it));
             assert!(overlaps, "membership: the voters change without a joint configuration");
+            self.voter_changes += usize::from(self.halves.len() > halves.len());
             self.halves.clone_from(halves);
             halves.iter().all(has_it)
         } else {

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use super::fixtures::Chance;
 use crate::consensus::{EngineConfig, LogBounds};
 use crate::id::NodeId;
 use crate::membership::Profile;
 
 /// Number of bytes at the start of an input that choose the settings.
 pub const SETUP_LEN: usize = 8;
+
+/// Numbers of servers, each as often as the fuzzer should choose it.
+const SIZES: [usize; 16] = [3, 3, 3, 3, 3, 3, 3, 1, 2, 4, 4, 4, 5, 5, 6, 7];
 
 /// A number that is used up by one choice after the other.
 pub(super) struct Choices(pub(super) u64);
@@ -67,10 +71,18 @@ impl Setup {
         }
     }
 
+    /// Returns random settings for this number of servers.
+    pub(super) fn random(servers: usize, seed: u64, chance: &mut Chance) -> Self {
+        let mut bytes = chance.next().to_le_bytes();
+        let size = SIZES.iter().position(|it| *it == servers).expect("the size was checked");
+        bytes[0] = bytes[0] - bytes[0] % SIZES.len() as u8 + size as u8;
+        Self { seed, ..Self::read(bytes) }
+    }
+
     pub(super) fn read(bytes: [u8; SETUP_LEN]) -> Self {
         let [mut size, mut founding, mut members, mut files, mut log, mut more, ..] =
             bytes.map(|byte| Choices(byte.into()));
-        let servers: usize = size.of(&[3, 3, 3, 3, 3, 3, 3, 1, 2, 4, 4, 4, 5, 5, 6, 7]);
+        let servers: usize = size.of(&SIZES);
         let founders = servers.saturating_sub(size.of(&[0, 0, 0, 0, 1, 1, 2, 4])).max(1);
         let profile = members.of(&[Profile::Local, Profile::Local, Profile::Lan, Profile::Wan]);
         Self {

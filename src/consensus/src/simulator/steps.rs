@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::cluster::{Cluster, Event};
 use super::disk::{BUILDS, TRANSFERS, kept};
+use super::fixtures::Chance;
 use super::forge::forge;
 use super::network::Frame;
 use super::safety::is_majority;
@@ -60,6 +61,40 @@ impl<W: Workload> Cluster<W> {
         (11, "gossip", |cluster, slot, with| cluster.gossip.disturb(cluster.now, slot, with)),
     ];
 
+    fn action(byte: u8) -> Option<(&'static str, Action<W>)> {
+        let mut end = 0;
+        Self::ACTIONS.into_iter().find_map(|(share, name, action)| {
+            end += share;
+            (byte < end).then_some((name, action))
+        })
+    }
+
+    /// Returns steps of a few random kinds, which meet each other more often than all kinds would
+    /// (swarm testing). Forged messages are left out: most of them end the run.
+    pub(super) fn random_steps(servers: usize, chance: &mut Chance) -> Vec<[u8; STEP_LEN]> {
+        let is = |kind, name| Self::action(kind).is_some_and(|it| it.0 == name);
+        let mut kinds: Vec<u8> = (0..4 + chance.below(10)).map(|_| chance.next() as u8).collect();
+        kinds.retain(|kind| !is(*kind, "forge"));
+        kinds.extend(
+            ["heal all", "propose"].map(|name| (0..=255).find(|it| is(*it, name))).iter().flatten(),
+        );
+        let count = 16 + chance.below(24);
+        let step = |_| {
+            let [_, server, details, then, ..] = chance.next().to_le_bytes();
+            [kinds[chance.below(kinds.len() as u64) as usize], server, details, then]
+        };
+        let mut steps: Vec<_> = (0..count).map(step).collect();
+        // Most runs leave a majority of the disks intact, so that the cluster has to recover.
+        let mut spare = if chance.below(8) == 0 { steps.len() } else { (servers - 1) / 2 };
+        steps.retain(|[kind, ..]| {
+            let is_loss = is(*kind, "damage") || is(*kind, "wipe");
+            let is_kept = !is_loss || spare > 0;
+            spare = spare.saturating_sub(is_loss.into());
+            is_kept
+        });
+        steps
+    }
+
     /// Starts the servers, takes the steps, and heals all faults. Returns the result of
     /// [`Cluster::end`].
     pub(super) fn run_steps(&mut self, steps: &[[u8; STEP_LEN]]) -> bool {
@@ -84,11 +119,7 @@ impl<W: Workload> Cluster<W> {
             1 => self.focus,
             _ => (self.leader() + server.below(32)) % self.setup.servers,
         };
-        let mut end = 0;
-        if let Some((_, name, action)) = Self::ACTIONS.into_iter().find(|(share, ..)| {
-            end += share;
-            bytes[0] < end
-        }) {
+        if let Some((name, action)) = Self::action(bytes[0]) {
             let id = self.servers[self.focus].id;
             self.trace.effect(format_args!("STEP {name} {id:?} {bytes:?}"));
             self.trace.event(self.now, format_args!("STEP {name} (server {})", id.0));

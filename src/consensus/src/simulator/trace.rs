@@ -26,6 +26,10 @@ impl Trace {
         matches!(self, Self::Events(_))
     }
 
+    pub(super) fn take_events(&mut self) -> Vec<String> {
+        if let Self::Events(lines) = self { std::mem::take(lines) } else { Vec::new() }
+    }
+
     pub(super) fn event(&mut self, now: Mono, text: Arguments<'_>) {
         if let Self::Events(lines) = self {
             lines.push(format!("{:>6} ms  {text}", now.saturating_since(START).as_millis()));

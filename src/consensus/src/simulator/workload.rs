@@ -16,8 +16,8 @@ pub trait Workload {
     /// Returns the next command to propose. All random choices have to be derived from `random`.
     ///
     /// Each proposal is committed at most once. To simulate a client that retries, return an
-    /// earlier command again. `len` suggests a length of up to 600 bytes: long commands fill the
-    /// log, so that servers need snapshots.
+    /// earlier command again. `len` suggests a length of up to 600 bytes, and may be ignored. Long
+    /// commands fill the log sooner.
     fn command(&mut self, random: u64, len: usize) -> Bytes;
 
     /// Checks the invariant. It is called once for each committed command, in the order of the log,

@@ -57,7 +57,10 @@ fn a_frame_can_be_dropped_or_repeated_within_its_session() {
     let before = cluster.status(a).committed;
     cluster.propose(a, 1, b"x");
     cluster.settle();
-    let has_entries = |it: &Envelope| matches!(&it.frame, Frame::Raft(Message::Append { entries, .. }) if !entries.is_empty());
+    let has_entries = |it: &Envelope| {
+        let Frame::Raft(Message::Append { entries, .. }) = &it.frame else { return false };
+        !entries.is_empty()
+    };
     let waiting = cluster.take_messages();
     let append = waiting.iter().find(|it| it.to == b && has_entries(it)).unwrap();
     assert_eq!(cluster.status(a).committed, before);
