@@ -4,7 +4,6 @@
 pub mod frame;
 pub mod log;
 pub mod memory_disk;
-#[doc(hidden)]
 pub mod memory_reader;
 pub mod memory_snapshots;
 pub mod record;

@@ -360,7 +360,8 @@ impl<M: Machine> Engine<M> {
         }
     }
 
-    #[doc(hidden)]
+    /// Advances the clock without running. Call it before [`Engine::on_disconnected`], which times
+    /// an early election from the moment at which the session with the leader has ended.
     pub fn set_now(&mut self, now: Mono) {
         self.now = self.now.max(now);
         self.host.set_now(self.now);
