@@ -11,6 +11,7 @@ N_JOBS ?= 100000
 JOBS ?= 2
 # Only what the demo needs, in a directory of its own: whatever else was built stays as it is.
 DEMO = $(CARGO) run --locked --profile quick -p cronclave --no-default-features --features server -- demo
+KV = $(CARGO) run --locked --profile quick -p cronclave-consensus --features sim --example kv --
 SIM = $(CARGO) run --locked --release -q -p cronclave-sim --features sim --
 AUTO = $(CARGO) run --locked -q -p cronclave-sim --features auto --bin mutants-auto --
 WASM := wasm32-unknown-unknown
@@ -46,6 +47,10 @@ lab-serve: lab ## Serve a simulated cluster that you can break in the browser
 quorum: ## Verify quorum size and failure tolerance of 1 to 7 servers
 	$(SIM_TEST) -q --no-run --test simulations
 	$(SIMULATOR) quorum
+
+engine: N = 5
+engine: ## Verify the same with only the consensus engine, and simulate faults (N=5 seeds a size)
+	$(KV) verify $(N)
 
 ##@ Develop
 
@@ -83,6 +88,9 @@ sim: ## Run simulated clusters (SEED=1 N=20)
 replay: ## Show the log of one simulation (SEED=7, or PLAN=FILE)
 	$(SIM_TEST) -q --no-run --test simulations
 	$(SIMULATOR) $(if $(PLAN),replay $(PLAN),run $(SEED)) $(or $(WITH),--log short)
+
+engine-replay: ## Show the trace of one simulation of `make engine` (SEED=7)
+	$(KV) replay $(SEED)
 
 # The first half runs what ships. The second one continues with assertions, and prints the branches that it has not reached.
 HUNT = hunt --minutes $(shell expr \( $(MINUTES) + 1 \) / 2) --jobs $(JOBS)

@@ -2,7 +2,7 @@
 //!
 //! Each part is a state machine that takes inputs and the time, and returns effects. The same seed
 //! and inputs give the same effects. The caller, called the driver, owns sockets, files and clocks.
-//! `examples/counter.rs` is a small driver for three servers.
+//! `examples/kv` is a complete driver for a key-value store.
 //!
 //! | module | contents |
 //! |---|---|
@@ -11,6 +11,7 @@
 //! | [`leader`] | the health of voters, requests to remove one, and the choice of the next leader |
 //! | [`codec`] | the formats of the log, snapshots and frames, and disks in memory |
 //! | [`quorum`] | the size of a majority |
+//! | `simulator` | with the feature `sim`: clusters of your state machine under seeded faults |
 //!
 //! A cluster with fixed members needs neither `membership` nor `leader`.
 //!
@@ -26,7 +27,8 @@
 //! - authenticate peers, and report the start and end of each session;
 //! - deliver the messages of a [lane](consensus::Lane) in order, and only in their session;
 //! - send the [state of the log](consensus::Engine::standing) to new peers, and when it changes;
-//! - use a clock that never goes back;
+//! - use a clock that never goes back, and [set](consensus::Engine::set_now) it before it reports
+//!   the end of a session;
 //! - give a server that has lost its disk a new id, because it has forgotten its vote.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]

@@ -1,5 +1,8 @@
 //! The fuzz target `cluster`, whose input chooses the settings and the steps of a cluster.
 //!
+//! Each step is a fault or a request, and says how far the cluster runs afterwards: not at all,
+//! some rounds, some time, or up to an event.
+//!
 //! `fuzz/fuzz_targets/cluster.rs` runs it, and `tests/corpus.rs` replays its corpus.
 
 use std::fmt::Arguments;
