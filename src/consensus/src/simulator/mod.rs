@@ -34,6 +34,8 @@
 //! - Another version of this crate may choose other faults for the same seed.
 
 mod cluster;
+#[doc(hidden)]
+pub mod compiled;
 pub(crate) mod delays;
 pub(crate) mod disk;
 mod ending;
