@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::learner_vote::is_promoted_by;
 use super::peer_log_state::{PeerLogState, Reach, Settled, Trust, Voters, Waiting};
 use crate::id::{LogIndex, NodeId, Term};
 use crate::quorum;
@@ -68,6 +69,9 @@ pub fn settlement(
 /// A committed entry was on a majority of the voters, and any one of them may be the last that has
 /// it. So every voter has to answer, and the longest of their logs counts, also if it was cut.
 ///
+/// The exception is a learner that has not heard of its [promotion](is_promoted_by). No commit has
+/// needed the end of its log. It never campaigns, so if that log counted, nobody might be elected.
+///
 /// # Errors
 /// What `me` has to wait for, if it must not vote yet.
 pub fn outlook(
@@ -75,7 +79,7 @@ pub fn outlook(
     own: &PeerLogState,
     peers: &BTreeMap<NodeId, PeerLogState>,
 ) -> Result<Reach, Waiting> {
-    let Some(Voters { halves, .. }) = latest_voters(own, peers) else {
+    let Some(latest @ Voters { halves, .. }) = latest_voters(own, peers) else {
         return Err(Waiting::Leader);
     };
     let voters: BTreeSet<NodeId> = halves.iter().flatten().copied().collect();
@@ -94,9 +98,13 @@ pub fn outlook(
         quorum::is_reached(half.iter().filter(is_sure).count(), half.len())
     };
     let someone_wins = voters.iter().filter(is_sure).any(|id| can_win(*id, peers));
-    // A log that was cut further on may be the only one with an entry that this one has lost.
-    let others = voters.iter().filter(|id| **id != me).filter_map(|id| peers.get(id));
-    let reaches = others.map(|it| it.reach);
+    let is_learner = |id: NodeId, peer: &PeerLogState| {
+        let all = peers.values().chain([own]);
+        let mut promoters = all.filter(|it| it.membership.as_ref() == Some(latest));
+        peer.reach != Reach::Growing && promoters.any(|it| is_promoted_by(id, peer, it, it.reach))
+    };
+    let others = peers.iter().filter(|(id, _)| **id != me && voters.contains(id));
+    let reaches = others.filter(|(id, peer)| !is_learner(**id, peer)).map(|(_, it)| it.reach);
     match reaches.max().unwrap_or_default() {
         Reach::Growing => Err(Waiting::Leader),
         Reach::Empty | Reach::Upto(..) if halves.iter().all(is_quorum) && someone_wins => {
@@ -231,6 +239,25 @@ mod tests {
         assert_eq!(look(ABC, joint, &[&[1, 2]]), least);
         assert_eq!(look(ABC, joint, ABC), least);
         assert_eq!(look(ABC, ABC, joint), Err(Waiting::Election));
+    }
+
+    #[test]
+    fn the_log_of_a_learner_that_is_being_promoted_does_not_count() {
+        let end = |term| Reach::Upto(Term(term), LogIndex(7));
+        let promoter =
+            PeerLogState { reach: end(1), ..standing(Sure, &[&[1, 2, 3], &[1, 2, 3, 4]]) };
+        let look = |trust, reach| {
+            let learner = PeerLogState { reach, ..standing(trust, ABC) };
+            let peers = [(2, standing(InDoubt, ABC)), (3, promoter.clone()), (4, learner)];
+            outlook(
+                NodeId(1),
+                &standing(InDoubt, ABC),
+                &peers.map(|it| (NodeId(it.0), it.1)).into(),
+            )
+        };
+        assert_eq!(look(Sure, end(2)), Ok(end(1)));
+        assert_eq!(look(InDoubt, end(2)), Ok(end(2)), "it may have lost its promotion");
+        assert_eq!(look(Sure, Reach::Growing), Err(Waiting::Leader));
     }
 
     #[test]
