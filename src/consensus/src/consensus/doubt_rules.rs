@@ -68,6 +68,8 @@ pub fn settlement(
 ///
 /// A committed entry was on a majority of the voters, and any one of them may be the last that has
 /// it. So every voter has to answer, and the longest of their logs counts, also if it was cut.
+/// As long as none of the latest voters has the entry that makes them voters, the change is not
+/// over for them: the voters that they know count too, such as a leader that removes itself.
 ///
 /// The exception is a learner that has not heard of its [promotion](is_promoted_by). No commit has
 /// needed the end of its log. It never campaigns, so if that log counted, nobody might be elected.
@@ -82,9 +84,16 @@ pub fn outlook(
     let Some(latest @ Voters { halves, .. }) = latest_voters(own, peers) else {
         return Err(Waiting::Leader);
     };
-    let voters: BTreeSet<NodeId> = halves.iter().flatten().copied().collect();
+    let mut voters: BTreeSet<NodeId> = halves.iter().flatten().copied().collect();
     if !voters.contains(&me) {
         return Err(Waiting::Leader);
+    }
+    let reports = voters.iter().filter_map(|id| if *id == me { Some(own) } else { peers.get(id) });
+    let has_latest = |it: &PeerLogState| it.membership.as_ref() == Some(latest);
+    match reports.filter_map(|it| it.membership.as_ref()).max() {
+        Some(known) => voters.extend(known.halves.iter().flatten()),
+        // They have lost their whole logs, so only the peers with that entry show who was a voter.
+        None => voters.extend(peers.iter().filter(|(_, it)| has_latest(it)).map(|(id, _)| id)),
     }
     let is_silent = |id: &NodeId| *id != me && !peers.contains_key(id);
     let silent: BTreeSet<NodeId> = voters.iter().copied().filter(is_silent).collect();
@@ -99,8 +108,7 @@ pub fn outlook(
     };
     let someone_wins = voters.iter().filter(is_sure).any(|id| can_win(*id, peers));
     let is_learner = |id: NodeId, peer: &PeerLogState| {
-        let all = peers.values().chain([own]);
-        let mut promoters = all.filter(|it| it.membership.as_ref() == Some(latest));
+        let mut promoters = peers.values().chain([own]).filter(|it| has_latest(it));
         peer.reach != Reach::Growing && promoters.any(|it| is_promoted_by(id, peer, it, it.reach))
     };
     let others = peers.iter().filter(|(id, _)| **id != me && voters.contains(id));
@@ -214,6 +222,23 @@ mod tests {
         assert_eq!(look(standing(Sure, &[&[1, 2], &[2]])), ANY);
         assert_eq!(look(PeerLogState { trust: Sure, ..removed.clone() }), Err(Waiting::Leader));
         assert_eq!(outlook(NodeId(1), &removed, &BTreeMap::new()), Err(Waiting::Leader));
+    }
+
+    #[test]
+    fn the_old_voters_count_until_a_remaining_one_has_the_end_of_the_change() {
+        let end = Reach::Upto(Term(1), LogIndex(9));
+        let mut removed = PeerLogState { reach: end, ..standing(Sure, &[&[1, 2]]) };
+        removed.membership.as_mut().unwrap().index = LogIndex(9);
+        let look = |before, other| {
+            let peers = [(NodeId(2), other), (NodeId(3), removed.clone())];
+            outlook(NodeId(1), &standing(InDoubt, before), &peers.into())
+        };
+        assert_eq!(look(ABC, standing(InDoubt, ABC)), Ok(end));
+        assert_eq!(look(&[], standing(InDoubt, &[])), Ok(end));
+        let four: &[&[u64]] = &[&[1, 2, 3, 4]];
+        let silent = Waiting::Voters(BTreeSet::from([NodeId(4)]));
+        assert_eq!(look(four, standing(InDoubt, four)), Err(silent));
+        assert_eq!(look(four, removed.clone()), Ok(end), "server 4 is no longer awaited");
     }
 
     #[test]
