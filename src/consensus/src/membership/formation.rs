@@ -613,6 +613,7 @@ enum Verdict {
     Refuse(Refusal),
 }
 
+mod checking;
 mod waiting;
 
 #[cfg(test)]
