@@ -150,6 +150,9 @@ test-both-worlds: ## Replay all stored plans in both simulated worlds
 test-exhaustive: ## Check all workflows of four jobs over three nights
 	$(TEST) --test scheduler -- --ignored soak::
 
+test-model: ## Check the voting rules and the bootstrap within the large bounds
+	$(CARGO) test --locked -p cronclave-model -- --ignored --nocapture --test-threads 1 soak::
+
 FUTURE = $(TEST) --no-fail-fast --config 'target."cfg(unix)".runner = "$(CURDIR)/tests/future/run.sh"'
 test-future: ## Run the tests with the clock three years ahead (needs root)
 	$(FUTURE) --tests
