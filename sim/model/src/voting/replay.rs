@@ -55,6 +55,8 @@ pub(super) struct Replay<'a> {
     /// The log of the server whose messages are late, and its requests for votes.
     late: (Vec<consensus::Entry>, BTreeMap<(NodeId, NodeId), Message>),
     copy: Option<DiskCopy>,
+    /// The servers that were asked for a change of the voters.
+    asked_to_change: Set,
 }
 
 fn configure(config: &mut EngineConfig) {
@@ -72,9 +74,10 @@ impl<'a> Replay<'a> {
         cluster.stop_checks();
         // The founder initializes the cluster when it starts.
         cluster.kill(node_id(0));
-        let (requests, late) = Default::default();
+        let (requests, late, asked_to_change) = Default::default();
         let state = model.empty_state();
-        let mut replay = Self { model, state, cluster, requests, late, copy: None };
+        let mut replay =
+            Self { model, state, cluster, requests, late, copy: None, asked_to_change };
         replay.take_all(&model.prologue()).unwrap();
         replay
     }
@@ -88,7 +91,7 @@ impl<'a> Replay<'a> {
         let next = self.model.after(&self.state, step);
         let result = self.perform(step, &next).and_then(|()| self.compare(&next));
         if let Err(Stop::Differs(what)) = &result {
-            self.check_timers(&next)?;
+            self.check_own_steps(&next)?;
             return Err(Stop::Differs(format!("{what}, at {step:?} from\n{:?}", self.state)));
         }
         self.state = next;
@@ -137,6 +140,7 @@ impl<'a> Replay<'a> {
                 self.leader(leader)?.add_learner(node_id(leader), node_id(learner));
             }
             Step::ChangeVoters { leader, voters } => {
+                self.asked_to_change = self.asked_to_change.with(leader);
                 self.leader(leader)?.change_voters(node_id(leader), node_ids(voters));
             }
             Step::Crash { id, len } => {
@@ -412,14 +416,23 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Fails if an engine has acted on a timer that no step can hold back.
-    fn check_timers(&self, next: &State) -> Result<(), Stop> {
+    /// Fails if an engine has done something by itself that no step can hold back.
+    fn check_own_steps(&self, next: &State) -> Result<(), Stop> {
         for id in self.running().ids() {
             let (server, status) = (self.state.server(id), self.cluster.status(node_id(id)));
             let membership = next.server(id).log.membership();
             if membership.is_quorum(Set(0).with(id)) && status.term.0 > next.server(id).term.into()
             {
                 return Err(Stop::OutsideModel("the only voter has elected itself"));
+            }
+            // A server that leads again ends its change, even if another leader has done so.
+            let (expected, real) = (next.server(id).log, self.log(id));
+            if self.asked_to_change.has(id)
+                && real.len() == expected.len() + 1
+                && real.starts_with(&expected)
+                && real.memberships().next() == Some((expected.len(), membership))
+            {
+                return Err(Stop::OutsideModel("a leader repeats the end of a change"));
             }
             let is_removed = matches!(server.role, Role::Leader { commit, .. } if commit > 0
                 && !server.log.prefix(commit).membership().voters().has(id));

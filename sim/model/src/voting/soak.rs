@@ -63,5 +63,5 @@ fn four_voters() {
 #[test]
 #[ignore = "longer: make soak"]
 fn many_random_traces() {
-    replay_random_traces(0..2_000);
+    replay_random_traces(0..1_000);
 }

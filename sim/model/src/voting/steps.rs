@@ -193,7 +193,10 @@ impl Voting {
         let least = len.saturating_sub(self.bounds.lost_entries).max(kept);
         if let Role::Leader { matched, commit } = server.role {
             let is_unsynced = |index: &u8| {
-                let holders = self.bounds.servers().filter(|it| matched[it as usize] > *index);
+                // A committed entry is unsynced only if a quorum has it without the leader.
+                let held =
+                    |it: Id| matched[it as usize].min(state.server(it).log.common(&server.log));
+                let holders = self.bounds.servers().filter(|it| held(it) > *index);
                 let mut memberships = server.log.memberships().take(2);
                 server.log.entries()[*index as usize].term() == server.term
                     && (*index >= commit || memberships.all(|(_, it)| it.is_quorum(holders)))
