@@ -34,6 +34,7 @@
 //! - Another version of this crate may choose other faults for the same seed.
 
 mod cluster;
+#[cfg(feature = "model-checker")]
 #[doc(hidden)]
 pub mod compiled;
 pub(crate) mod delays;
