@@ -21,7 +21,7 @@ use super::{Node, ROUNDS_MAX, level, status};
 use crate::consensus::{self, Effect, SnapshotTask};
 use crate::dispatch::agent;
 use crate::dispatch::message::Message as Dispatch;
-use crate::id::{ClusterId, LogIndex, NodeId, RequestId, WriteId};
+use crate::id::{ClusterId, LogIndex, NodeId, RequestId, Term, WriteId};
 use crate::state::delivery::DeliveryResult;
 
 impl Node {
@@ -54,7 +54,7 @@ impl Node {
     fn round(&mut self) -> bool {
         let mut acted = self.run_peers();
         acted |= self.run_replica();
-        acted |= self.run_agent();
+        acted |= self.run_agent(self.peers.leader());
         acted |= self.watch_history();
         acted |= self.run_lead();
         acted |= self.run_clients();
@@ -325,11 +325,23 @@ impl Node {
             }
             Dispatch::Cancel { term, execution, reason } => {
                 self.agent.on_cancel(term, execution, reason);
+                self.answer_new_leader(from, term);
             }
-            Dispatch::Inquire { term, execution } => self.agent.on_inquiry(term, execution),
+            Dispatch::Inquire { term, execution } => {
+                self.agent.on_inquiry(term, execution);
+                self.answer_new_leader(from, term);
+            }
             Dispatch::Withdraw { term, execution, result } => {
                 self.agent.on_withdrawal(self.now.wall, term, execution, result);
             }
+        }
+    }
+
+    /// Sends the agent's answer to the leader of `term`, if this node does not know it as its leader
+    /// yet. Such an answer is in no journal, so it is not reported again when the leader is known.
+    fn answer_new_leader(&mut self, leader: NodeId, term: Term) {
+        if self.peers.leader() != Some(leader) && term >= self.peers.leader_term() {
+            self.run_agent(Some(leader));
         }
     }
 
@@ -530,7 +542,8 @@ impl Node {
         true
     }
 
-    fn run_agent(&mut self) -> bool {
+    /// Carries out the effects of the agent, whose reports go to `leader`.
+    fn run_agent(&mut self, leader: Option<NodeId>) -> bool {
         let mut acted = false;
         while let Some(effect) = self.agent.poll_effect() {
             acted = true;
@@ -549,7 +562,7 @@ impl Node {
                 agent::Effect::TakeOver(id) => self.outputs.push_back(Output::TakeOver(id)),
                 agent::Effect::Release(id) => self.outputs.push_back(Output::Release(id)),
                 agent::Effect::Report(report) => {
-                    if let Some(leader) = self.peers.leader() {
+                    if let Some(leader) = leader {
                         self.send_dispatch(leader, Dispatch::Report(report));
                     }
                 }

@@ -1,7 +1,7 @@
 //! Tests of what a node learns from its peers, and what it reports about them.
 
 use super::*;
-use crate::codec::encode;
+use crate::codec::{decode, encode};
 use crate::consensus::{PeerLogState, Trust};
 use crate::node::message::{Envelope, Hello, Message};
 use crate::node::request::MemberStatus;
@@ -75,6 +75,20 @@ fn people_learn_who_came_who_left_and_who_is_lost() {
     bench.told();
     bench.part(session);
     assert_eq!(bench.told(), ["member a1 has left"]);
+}
+
+#[test]
+fn a_leader_that_is_not_known_yet_gets_the_answers_to_its_cancel_and_its_inquiry() {
+    let (term, execution) = (Term(2), ExecutionId::default());
+    let cancel = Dispatch::Cancel { term, execution, reason: "no".to_owned() };
+    for question in [cancel, Dispatch::Inquire { term, execution }] {
+        let mut bench = Bench::boot(NodeConfig { role: NodeRole::Agent, ..config(1) });
+        let session = bench.meet(1, "s1", |hello| hello.server = true);
+        bench.hear(session, Message::Dispatch(question));
+        let sent = bench.sent.iter().map(|it| decode::<Envelope>("envelope", &it.1).unwrap());
+        let mut messages = sent.flat_map(|it| it.messages);
+        assert!(messages.any(|it| matches!(it, Message::Dispatch(Dispatch::Report(_)))));
+    }
 }
 
 #[test]
