@@ -36,7 +36,9 @@ impl Deadlines {
             if run.outcome == Outcome::Waiting || run.course.awaits_slots {
                 // The rerun of a workflow keeps its trigger, but its time is long past.
                 let job = state.job(&run.job).filter(|_| run.course.workflow.is_none());
-                let (grace, exemption) = known.unwrap_or_default();
+                // Further nodes and the steps of a run have waited as a part of it.
+                let (grace, exemption) =
+                    known.or(before.get(&run.run()).copied()).unwrap_or_default();
                 self.waiting.extend(job.map(|job| {
                     let grace = grace.max(lateness_by(state.misfire(), &job.spec).grace);
                     (run.id, (grace, exemption.or_else(|| exemption_of(state, job, run))))
