@@ -277,8 +277,11 @@ impl StepRuns {
         };
         let team = |it: &Execution| owner(after.teams(), it.job.as_str());
         let ends = Vec::from_iter(self.of_run(run));
-        let has_all =
-            matches!(ends[..], [only] if only.course.results.is_some() && only.node.is_some());
+        let gives_all = |it: &Execution| {
+            let has = |name| it.course.results.as_ref().is_some_and(|it| it.contains_key(name));
+            it.node.is_some() && step.results.keys().all(has)
+        };
+        let has_all = matches!(ends[..], [only] if gives_all(only));
         // A run has no record if its job is deleted in the entry that creates it.
         let is_deleted =
             ends.is_empty() && step.link().is_some_and(|it| after.job(&it.job).is_none());
