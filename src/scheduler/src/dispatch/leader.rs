@@ -45,6 +45,7 @@ use self::claim_pace::ClaimPace;
 pub use self::entry_size::in_entries;
 use self::lookups::Lookups;
 use self::orders::OrderScan;
+use self::place::RestOfPass;
 use self::room::Room;
 pub use self::tell::OutgoingMessage;
 use self::tell::{Flight, Remaining, Retry};
@@ -60,7 +61,6 @@ use crate::jobs::nodes::NodeLimits;
 use crate::jobs::placement::{Demand, Host};
 use crate::jobs::teams::Audience;
 use crate::planted::stress::{Limit, limit};
-use crate::state::Place;
 use crate::state::State;
 use crate::state::admission::Hold;
 use crate::state::claim::{Claim, Plan};
@@ -210,10 +210,7 @@ pub struct Leader {
     is_ending_pauses: bool,
     /// The same for a step of a pass.
     is_passing: bool,
-    /// The waiting execution at which the next step begins to look for nodes.
-    place_next: Place,
-    /// The nodes that are reserved for executions before that one.
-    place_reserved: BTreeSet<NodeId>,
+    rest_of_pass: RestOfPass,
     /// When to look next for runs that have waited too long.
     late_look_at: Mono,
     /// When to look next for runs that start or end later than expected.
@@ -267,8 +264,7 @@ impl Leader {
             is_marking: false,
             is_ending_pauses: false,
             is_passing: false,
-            place_next: Place::default(),
-            place_reserved: BTreeSet::new(),
+            rest_of_pass: RestOfPass::default(),
             late_look_at: since.mono,
             mark_look_at: since.mono,
             link_look_at: since.mono,

@@ -27,6 +27,7 @@ use crate::state::admission::{
 };
 use crate::state::command::Placement;
 use crate::state::level::Level;
+use crate::state::placement_order::Full;
 use crate::state::quotas::until_next_minute;
 use crate::time::{Mono, Now};
 
@@ -75,6 +76,17 @@ impl Deadline {
     fn reason(self, why: &dyn Display) -> String {
         Reason::Expired { after: self.grace, option: "misfire grace", why }.to_string()
     }
+}
+
+/// Where the next step goes on, if one step could not look at all waiting executions.
+///
+/// It sees no more room than the earlier steps of the pass. Room that has become free meanwhile is
+/// given out by the next pass, since the executions before `from` have the first right to it.
+#[derive(Debug, Default)]
+pub(super) struct RestOfPass {
+    from: Place,
+    room: Room,
+    full: Full,
 }
 
 /// One look at the waiting executions.
@@ -131,15 +143,16 @@ impl Leader {
         if now.mono < self.booted + self.patience.settle {
             return;
         }
-        let from = std::mem::take(&mut self.place_next);
+        let RestOfPass { from, room, full } = std::mem::take(&mut self.rest_of_pass);
         if from > Place::default() {
             wake_at(step, now.mono + LOOKS_EVERY);
         }
         let at = (now.wall, self.patience.misfire_grace);
         let mut next = state.next_to_place_at(from, at, limit(Limit::Looks, LOOKS_MAX));
-        let (room, view) = (Room::default(), AdmissionView::new(state, now.wall));
+        next.keep_full(full);
+        let view = AdmissionView::new(state, now.wall);
         let mut pass = Pass { nodes, room, view, is_queue_blocked: false };
-        pass.room.reserved = std::mem::take(&mut self.place_reserved);
+
         let mut begun: BTreeSet<&JobName> = BTreeSet::new();
         let mut size = EntrySize::default();
         while let Some(record) = next.pop_for(|it| pass.room.shared_nodes_for(state, it, nodes)) {
@@ -169,8 +182,9 @@ impl Leader {
                 next.skip_queue();
             }
         }
-        if let Some(rest) = next.rest.filter(|_| !size.is_full(&step.placements)) {
-            (self.place_next, self.place_reserved) = (rest, pass.room.reserved);
+        if let Some(from) = next.rest.filter(|_| !size.is_full(&step.placements)) {
+            let (room, full) = (pass.room.held(state, nodes), std::mem::take(&mut next.full));
+            self.rest_of_pass = RestOfPass { from, room, full };
             wake_at(step, now.mono + LOOKS_EVERY);
         }
         if next.awaits_minute {

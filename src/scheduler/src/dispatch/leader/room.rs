@@ -24,8 +24,10 @@ pub(super) struct Room {
     /// The last entry of that state.
     of: Option<LogIndex>,
     taken: BTreeMap<NodeId, u32>,
+    /// Slots that count as used, even if the state has fewer in use.
+    held: BTreeMap<NodeId, u32>,
     /// Nodes whose slots are kept for a run that needs more than are free.
-    pub(super) reserved: BTreeSet<NodeId>,
+    reserved: BTreeSet<NodeId>,
 }
 
 /// How well a node suits a run. The least one is chosen.
@@ -45,7 +47,15 @@ enum Suitability {
 
 impl Room {
     fn used(&self, state: &State, node: &NodeView) -> u32 {
-        state.slots_in_use(node.id).saturating_add(self.taken.get(&node.id).copied().unwrap_or(0))
+        let of = |slots: &BTreeMap<NodeId, u32>| slots.get(&node.id).copied().unwrap_or(0);
+        state.slots_in_use(node.id).max(of(&self.held)).saturating_add(of(&self.taken))
+    }
+
+    /// Returns the room for a later state, in which no node has more free slots than now.
+    pub(super) fn held(self, state: &State, nodes: &[NodeView]) -> Self {
+        let limited = nodes.iter().filter(|it| it.limits.max_runs.is_some());
+        let held = limited.map(|it| (it.id, self.used(state, it))).collect();
+        Self { held, reserved: self.reserved, ..Self::default() }
     }
 
     /// Returns whether an execution with this many slots can start on a node now.

@@ -81,6 +81,14 @@ pub struct NextToPlace<'a> {
     pub(crate) awaits_minute: bool,
     /// The oldest execution that was left out because its team has had all its looks.
     pub(crate) rest: Option<Place>,
+    pub(crate) full: Full,
+}
+
+/// The limits and quotas that have held back an execution in a pass.
+#[derive(Debug, Default)]
+pub(crate) struct Full {
+    limits: BTreeSet<String>,
+    teams: BTreeSet<String>,
 }
 
 #[derive(Default)]
@@ -184,6 +192,7 @@ impl State {
             turn: ExecutionId { claim: LogIndex(u64::MAX), slot: 0 },
             awaits_minute: false,
             rest: None,
+            full: Full::default(),
         }
     }
 
@@ -275,6 +284,19 @@ impl State {
 }
 
 impl<'a> NextToPlace<'a> {
+    /// Leaves no room in the limits and quotas that were full in an earlier step of this pass.
+    pub(crate) fn keep_full(&mut self, full: Full) {
+        for label in &full.limits {
+            if let Some(limit) = self.scarce.get_mut(label.as_str()) {
+                limit.room = 0;
+            }
+        }
+        for line in self.unsorted.iter_mut().filter(|it| full.teams.contains(it.team)) {
+            line.room[0] = 0;
+        }
+        self.full = full;
+    }
+
     /// Returns the next execution, as if no node had a limit.
     pub fn pop(&mut self) -> Option<&'a Arc<Execution>> {
         self.pop_for(|_| Vec::new())
@@ -308,7 +330,9 @@ impl<'a> NextToPlace<'a> {
             let (&(_, Place { id, .. }), &Queue { lane, number, .. }) =
                 line.queues.first_key_value()?;
             self.awaits_minute |= lane.uses_quota && line.room[1] == 0;
-            if !(self.blocked.contains(&number) || (lane.uses_quota && line.room.contains(&0))) {
+            if lane.uses_quota && line.room.contains(&0) {
+                self.full.teams.insert(line.team.to_owned());
+            } else if !self.blocked.contains(&number) {
                 return Some((id, lane));
             }
             line.queues.pop_first();
@@ -344,7 +368,10 @@ impl<'a> NextToPlace<'a> {
     fn take_head(&mut self, line: &mut Line<'a>) -> Option<&'a Arc<Execution>> {
         let ((_, place @ Place { id, .. }), mut queue) = line.queues.pop_first()?;
         let (record, lane, number) = (self.state.open_execution(id)?, queue.lane, queue.number);
-        if self.scarce_of(lane).any(|(_, it)| it.room == 0) {
+        let full = self.scarce_of(lane).filter(|(_, it)| it.room == 0);
+        let full = Vec::from_iter(full.map(|(label, _)| label.to_owned()));
+        if !full.is_empty() {
+            self.full.limits.extend(full);
             if lane.labels.len() > 1 && self.lacks_only_limits(record) {
                 self.reserve_limits(id, lane);
             }

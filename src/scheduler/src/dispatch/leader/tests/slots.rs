@@ -9,6 +9,7 @@ use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
 use crate::jobs::notifications::{Notify, Occasion};
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_details::{Mark, RunRequest};
+use crate::planted::stress::{Limit, Stress};
 use crate::state::acknowledgements::Acknowledge;
 use crate::state::command::ClusterRule;
 use crate::state::run_command::{MarkDone, RunCommand};
@@ -103,6 +104,35 @@ fn nodes_fill_evenly_and_never_beyond_their_slots() {
     bench.change(Command::Claim(vec![claim; 25]));
     assert_eq!((bench.active().len(), bench.state.waiting().count()), (30, 10));
     assert_eq!(bench.loads(), [2, 4, 6, 8, 10]);
+}
+
+#[test]
+fn room_that_becomes_free_during_a_long_pass_goes_to_the_oldest_run() {
+    let limits = [(Limit::Looks, 2)].into();
+    crate::planted::stress::apply(&changed!(Stress::default(), limits = limits), 1);
+
+    let mut bench = fleet(&[1, 1, 1]);
+    bench.nodes[2].tags = Bench::new(&[("c", &[])]).nodes[0].tags.clone();
+    let jobs = ["j0", "j1", "j2", "j3", "j4", "j5", "j6"];
+    for job in jobs {
+        bench.define(job, json!({}));
+    }
+    bench.start(&jobs);
+    assert_eq!(bench.step().placements, []);
+    bench.end_first(Outcome::Succeeded);
+    bench.end_first(Outcome::Succeeded);
+    assert_eq!(Vec::from_iter(bench.active().iter().map(|it| &it[..2])), ["j2", "j3"]);
+
+    let mut bench = fleet(&[1, 0]);
+    bench.change(Command::Rule(ClusterRule::Limit { label: "db".to_owned(), max: Some(1) }));
+    bench.define("x", json!({ "tags": { "host": "a:1" } }));
+    for job in ["d0", "d1", "d2"] {
+        bench.define(job, json!({ "tags": { "host": "b:1" }, "metadata": { "db": "" } }));
+    }
+    bench.start(&["d0", "x", "d1", "x", "x", "x", "d2"]);
+    assert_eq!(bench.step().placements, []);
+    bench.end_first(Outcome::Succeeded);
+    assert_eq!(bench.active(), ["x@a", "d1@b"]);
 }
 
 #[test]
