@@ -90,10 +90,15 @@ pub fn outlook(
     }
     let reports = voters.iter().filter_map(|id| if *id == me { Some(own) } else { peers.get(id) });
     let has_latest = |it: &PeerLogState| it.membership.as_ref() == Some(latest);
-    match reports.filter_map(|it| it.membership.as_ref()).max() {
+    // If they have lost their whole logs, only the other peers show who was a voter.
+    let earlier = peers.values().filter_map(|it| it.membership.as_ref()).filter(|it| *it < latest);
+    match reports.filter_map(|it| it.membership.as_ref()).max().or_else(|| earlier.max()) {
         Some(known) => voters.extend(known.halves.iter().flatten()),
-        // They have lost their whole logs, so only the peers with that entry show who was a voter.
-        None => voters.extend(peers.iter().filter(|(_, it)| has_latest(it)).map(|(id, _)| id)),
+        None => {
+            // Each log with that entry has all before it. A longer one may be that of a learner.
+            let holders = peers.iter().filter(|(_, it)| has_latest(it));
+            voters.extend(holders.min_by_key(|(_, it)| it.reach).map(|(id, _)| id));
+        }
     }
     let is_silent = |id: &NodeId| *id != me && !peers.contains_key(id);
     let silent: BTreeSet<NodeId> = voters.iter().copied().filter(is_silent).collect();
@@ -235,6 +240,11 @@ mod tests {
         };
         assert_eq!(look(ABC, standing(InDoubt, ABC)), Ok(end));
         assert_eq!(look(&[], standing(InDoubt, &[])), Ok(end));
+        // Server 3 was a learner by the earlier membership, which only server 4 still has.
+        let before = standing(Sure, &[&[1, 2, 4]]);
+        let peers = [(2, standing(InDoubt, &[])), (3, removed.clone()), (4, before)];
+        let peers = peers.map(|(id, it)| (NodeId(id), it)).into();
+        assert_eq!(outlook(NodeId(1), &standing(InDoubt, &[]), &peers), ANY);
         let four: &[&[u64]] = &[&[1, 2, 3, 4]];
         let silent = Waiting::Voters(BTreeSet::from([NodeId(4)]));
         assert_eq!(look(four, standing(InDoubt, four)), Err(silent));
