@@ -37,7 +37,8 @@ where
 {
     let begun = Instant::now();
     let mut outcome = search_within(model(), usize::MAX);
-    println!("{name}: {} states in {:.1?}", outcome.states, begun.elapsed());
+    let until = if outcome.counterexample.is_some() { ", up to a violation" } else { "" };
+    println!("{name}: {} states in {:.1?}{until}", outcome.states, begun.elapsed());
     // Stateright goes on for a while after a violation, and keeps the last one.
     while let Some(len) = outcome.counterexample.as_ref().map(|it| it.steps.len())
         && let Some(shorter) = search_within(model(), len + 1).counterexample

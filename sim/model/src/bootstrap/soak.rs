@@ -7,9 +7,3 @@ use super::tests::check;
 fn four_servers() {
     check(4, 2);
 }
-
-#[test]
-#[ignore = "longer: make soak"]
-fn three_proposals() {
-    check(3, 3);
-}

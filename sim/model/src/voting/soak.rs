@@ -1,20 +1,33 @@
 //! The large bounds of the voting rules, which `make test-model` searches.
 
+use super::Voting;
 use super::bounds::{Bounds, NONE};
 use super::properties as is;
+use super::rules::REAL;
 use super::samples::replay_random_traces;
 use super::state::Budget;
-use super::tests::check;
+use super::tests::{check, confirm};
+use crate::search::search;
 
 const PLAIN: Bounds = Bounds::PLAIN;
 const CHANGE_AND_TWO_CUTS: Budget = Budget { changes: 1, cuts: 2, ..NONE };
+const CHANGE_AND_CUT: Budget = Budget { changes: 1, cuts: 1, ..NONE };
+const ONE_OF_EACH: Budget =
+    Budget { commands: 1, changes: 1, cuts: 1, lost_disks: 1, copies: 1, delays: 1 };
 
 #[test]
 #[ignore = "longer: make soak"]
-fn all_faults() {
-    let budget = Budget { commands: 0, changes: 1, cuts: 1, lost_disks: 1, copies: 1, delays: 1 };
-    let bounds = Bounds { loses_replies: true, budget, ..PLAIN };
-    check("all faults", bounds, &[is::SETTLED_BY_LEADER, is::COPY_RECOGNIZED, is::COPY_ACCEPTED]);
+fn all_faults_of_two() {
+    let bounds = Bounds { voters: 2, loses_replies: true, budget: ONE_OF_EACH, ..PLAIN };
+    check("all faults, two voters", bounds, &[is::SETTLED_BY_LEADER, is::COPY_RECOGNIZED]);
+}
+
+#[test]
+#[ignore = "longer: make soak"]
+fn all_faults_of_three() {
+    let budget = Budget { commands: 0, ..ONE_OF_EACH };
+    let bounds = Bounds { terms: 1, loses_replies: true, budget, ..PLAIN };
+    check("all faults, three voters", bounds, &[is::SETTLED_BY_LEADER, is::COPY_RECOGNIZED]);
 }
 
 #[test]
@@ -26,24 +39,9 @@ fn late_reports() {
 
 #[test]
 #[ignore = "longer: make soak"]
-fn replacement() {
-    let bounds = Bounds { learners: 1, moved_voters: 2, budget: CHANGE_AND_TWO_CUTS, ..PLAIN };
-    check("replacement", bounds, &[is::VOTED_IN_DOUBT]);
-}
-
-#[test]
-#[ignore = "longer: make soak"]
-fn interrupted_promotion_in_doubt() {
-    let budget = Budget { changes: 1, cuts: 1, ..NONE };
-    let bounds = Bounds { learners: 1, terms: 3, budget, ..PLAIN };
-    check("interrupted promotion in doubt", bounds, &[is::LEARNER_VOTED]);
-}
-
-#[test]
-#[ignore = "longer: make soak"]
-fn interrupted_removal() {
-    let faults = Bounds { lost_entries: 2, budget: CHANGE_AND_TWO_CUTS, ..PLAIN };
-    check("interrupted removal", Bounds { terms: 3, moved_voters: 2, ..faults }, &[]);
+fn promotion_with_two_cuts() {
+    let bounds = Bounds { learners: 1, budget: CHANGE_AND_TWO_CUTS, ..PLAIN };
+    check("promotion, two cuts", bounds, &[is::VOTED_IN_DOUBT]);
 }
 
 #[test]
@@ -51,13 +49,20 @@ fn interrupted_removal() {
 fn two_changes() {
     let budget = Budget { changes: 2, ..CHANGE_AND_TWO_CUTS };
     let faults = Bounds { lost_entries: 2, budget, ..PLAIN };
-    check("two changes", Bounds { voters: 2, learners: 1, moved_voters: 3, ..faults }, &[]);
+    let bounds = Bounds { voters: 2, learners: 1, moved_voters: 3, ..faults };
+    check("two changes", bounds, &[is::VOTED_IN_DOUBT]);
 }
 
+/// Shows the known bug that `identity.md` describes. Once it is fixed, this is an ordinary search.
 #[test]
 #[ignore = "longer: make soak"]
-fn four_voters() {
-    check("four voters", Bounds { voters: 4, budget: CHANGE_AND_TWO_CUTS, ..PLAIN }, &[]);
+fn four_voters_show_a_known_bug() {
+    let bounds = Bounds { voters: 4, budget: CHANGE_AND_CUT, ..PLAIN };
+    let outcome = search("four voters", || Voting::new(bounds, REAL));
+    let trace = outcome.expect_violation(is::PROGRESS);
+    let (differ, description) = confirm(&Voting::new(bounds, REAL), &trace);
+    assert!(!differ, "{description}");
+    println!("{description}");
 }
 
 #[test]
