@@ -337,7 +337,7 @@ impl Node {
         }
     }
 
-    /// Sends the agent's answer to the leader of `term`, if this node does not know it as its leader
+    /// Sends the agent's answer to the leader of `term`, if this node does not know that leader
     /// yet. Such an answer is in no journal, so it is not reported again when the leader is known.
     fn answer_new_leader(&mut self, leader: NodeId, term: Term) {
         if self.peers.leader() != Some(leader) && term >= self.peers.leader_term() {
