@@ -508,6 +508,14 @@ impl Peers {
         for them in self.roster.members().filter(dials) {
             targets.insert(them.id, them.peer_addr().to_string());
         }
+        // Gossip may still name the address of a copy of the server, long after that copy has died.
+        // So the address of the last session is tried too, under an id that no node has.
+        let last_seen = |(id, addr): (&NodeId, &String)| {
+            let peer = self.links.peer(*id).filter(|it| it.session.is_none())?;
+            (peer.hello.peer_addr != *addr).then(|| (NodeId(!id.0), peer.hello.peer_addr.clone()))
+        };
+        let others = Vec::from_iter(targets.iter().filter_map(last_seen));
+        targets.extend(others);
         targets.extend(self.possible_successors());
         targets
     }
