@@ -100,6 +100,8 @@ impl Suite {
         let is = |fault: &Fault| subject == Subject::Mutant(Mutant::Node(*fault));
         match self {
             Self::Simulator if LEAKS.iter().any(is) => None,
+            // It is in the snapshots in memory, and simulated nodes have real files.
+            Self::Simulator if is(&Fault::LateSnapshotReplacesNewer) => None,
             Self::Simulator => {
                 Some(subject.detection().map_or(&[], |Detection { found_by, .. }| {
                     let (FoundBy::Checkers(names) | FoundBy::Gates(names)) = found_by;
