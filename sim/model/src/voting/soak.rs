@@ -1,13 +1,10 @@
 //! The large bounds of the voting rules, which `make test-model` searches.
 
-use super::Voting;
 use super::bounds::{Bounds, NONE};
 use super::properties as is;
-use super::rules::REAL;
 use super::samples::replay_random_traces;
 use super::state::Budget;
-use super::tests::{check, confirm};
-use crate::search::search;
+use super::tests::check;
 
 const PLAIN: Bounds = Bounds::PLAIN;
 const CHANGE_AND_TWO_CUTS: Budget = Budget { changes: 1, cuts: 2, ..NONE };
@@ -53,16 +50,18 @@ fn two_changes() {
     check("two changes", bounds, &[is::VOTED_IN_DOUBT]);
 }
 
-/// Shows the known bug that `identity.md` describes. Once it is fixed, this is an ordinary search.
 #[test]
 #[ignore = "longer: make soak"]
-fn four_voters_show_a_known_bug() {
+fn four_voters() {
     let bounds = Bounds { voters: 4, budget: CHANGE_AND_CUT, ..PLAIN };
-    let outcome = search("four voters", || Voting::new(bounds, REAL));
-    let trace = outcome.expect_violation(is::PROGRESS);
-    let (differ, description) = confirm(&Voting::new(bounds, REAL), &trace);
-    assert!(!differ, "{description}");
-    println!("{description}");
+    check("four voters", bounds, &[is::SETTLED_BY_LEADER]);
+}
+
+#[test]
+#[ignore = "longer: make soak"]
+fn replacement() {
+    let bounds = Bounds { learners: 1, moved_voters: 2, budget: CHANGE_AND_CUT, ..PLAIN };
+    check("replacement", bounds, &[is::SETTLED_BY_LEADER]);
 }
 
 #[test]

@@ -68,8 +68,8 @@ pub fn settlement(
 ///
 /// A committed entry was on a majority of the voters, and any one of them may be the last that has
 /// it. So every voter has to answer, and the longest of their logs counts, also if it was cut.
-/// As long as none of the latest voters has the entry that makes them voters, the change is not
-/// over for them: the voters that they know count too, such as a leader that removes itself.
+/// As long as a quorum of the latest voters lacks the entry that makes them voters, the change is
+/// not over for them: they may have followed any voter that they know, so those count too.
 ///
 /// The exception is a learner that has not heard of its [promotion](is_promoted_by). No commit has
 /// needed the end of its log. It never campaigns, so if that log counted, nobody might be elected.
@@ -88,11 +88,20 @@ pub fn outlook(
     if !voters.contains(&me) {
         return Err(Waiting::Leader);
     }
-    let reports = voters.iter().filter_map(|id| if *id == me { Some(own) } else { peers.get(id) });
+    let report = |id: &NodeId| if *id == me { Some(own) } else { peers.get(id) };
     let has_latest = |it: &PeerLogState| it.membership.as_ref() == Some(latest);
+    // Several entries can name the same voters, as when a new leader ends a change again.
+    let is_behind =
+        |it: &&PeerLogState| it.membership.as_ref().is_none_or(|it| it.halves != *halves);
+    let is_over = halves.iter().any(|half| {
+        let behind = half.iter().filter_map(report).filter(is_behind);
+        !quorum::is_reached(behind.count(), half.len())
+    });
+    let reports = voters.iter().filter_map(report).filter(|it| is_over || is_behind(it));
+    let known = reports.filter_map(|it| it.membership.as_ref()).max();
     // If they have lost their whole logs, only the other peers show who was a voter.
     let earlier = peers.values().filter_map(|it| it.membership.as_ref()).filter(|it| *it < latest);
-    match reports.filter_map(|it| it.membership.as_ref()).max().or_else(|| earlier.max()) {
+    match known.or_else(|| earlier.max()) {
         Some(known) => voters.extend(known.halves.iter().flatten()),
         None => {
             // Each log with that entry has all before it. A longer one may be that of a learner.
@@ -249,6 +258,19 @@ mod tests {
         let silent = Waiting::Voters(BTreeSet::from([NodeId(4)]));
         assert_eq!(look(four, standing(InDoubt, four)), Err(silent));
         assert_eq!(look(four, removed.clone()), Ok(end), "server 4 is no longer awaited");
+    }
+
+    #[test]
+    fn the_old_voters_count_while_a_quorum_of_the_remaining_ones_lacks_the_end_of_the_change() {
+        let joint = standing(InDoubt, &[&[1, 2, 3, 4], &[1, 2, 3]]);
+        let mut ended = standing(InDoubt, ABC);
+        ended.membership.as_mut().unwrap().index = LogIndex(9);
+        let look = |third: &PeerLogState| {
+            let peers = [(NodeId(2), ended.clone()), (NodeId(3), third.clone())];
+            outlook(NodeId(1), &joint, &peers.into())
+        };
+        assert_eq!(look(&joint), Err(Waiting::Voters(BTreeSet::from([NodeId(4)]))));
+        assert_eq!(look(&ended), ANY);
     }
 
     #[test]
