@@ -67,8 +67,8 @@ impl Voting {
     ///
     /// A set has to be a quorum of the committed membership, and of each later one that its
     /// servers may act on. If the log of one of them was cut, it has to include all those voters.
-    /// If the remaining voters have all lost the committed membership, the earlier voters that they
-    /// know are needed too, and nothing is promised if that membership has ended a change.
+    /// If a quorum of the remaining voters lacks the committed membership, the earlier voters that
+    /// they know are needed too. If all lack it, and it has ended a change, nothing is promised.
     pub(super) fn quorums(&self, state: &State) -> impl Iterator<Item = Set> {
         let up = self.bounds.servers().filter(|id| state.server(id).role != Role::Gone);
         let whole = up.filter(|id| !state.server(id).is_in_doubt || state.server(id).is_fresh());
@@ -84,6 +84,7 @@ impl Voting {
         let index = state.committed.memberships().next().map(|(index, _)| index);
         let has_it = |id| index.is_none_or(|it| state.server(id).log.common(&state.committed) > it);
         let keepers = committed.new.filter(has_it);
+        let is_behind = committed.is_quorum(committed.voters().filter(|id| !has_it(id)));
         up.subsets().filter(move |servers| {
             let known = |by: Set| {
                 let ids = Set(by.0 & servers.0).ids();
@@ -92,7 +93,8 @@ impl Voting {
             let is_enough = if whole.includes(*servers) {
                 known(viable).all(|it| it.is_quorum(*servers))
             } else if servers.0 & keepers.0 != 0 {
-                known(later).all(|it| servers.includes(it.voters()))
+                let earlier = if is_behind { informed } else { Set(0) };
+                known(later).chain(known(earlier)).all(|it| servers.includes(it.voters()))
             } else {
                 committed.is_joint() && known(informed).all(|it| servers.includes(it.voters()))
             };
