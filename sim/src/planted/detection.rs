@@ -200,9 +200,8 @@ impl From<Fault> for Detection {
             Fault::LongestDescriptionRefused => by(&["size limits"]),
             Fault::ReconnectsSlowly => by(&["resumption"]),
             Fault::QuotaCountsTwice => by(&["teams"]),
-            Fault::ClocksOfAgentsCount => {
-                by(&["run ledger", "cluster clock"]).plan("scenarios/clocks_of_agents_ahead")
-            }
+            Fault::ClocksOfAgentsCount => by(&["run ledger", "cluster clock", "resumption"])
+                .plan("scenarios/clocks_of_agents_ahead"),
             Fault::CopyAccepted => by(&["copies"]).plan("scenarios/copy_beside_its_original"),
             Fault::DeadCopyKeepsItsPlace => {
                 by(&["expectations"]).plan("corpus/original-after-its-copy").seen_in(CRONCLAVE)
@@ -304,9 +303,9 @@ impl From<Fault> for Detection {
             Fault::NoticesDroppedWithAChange => {
                 by(&["notices"]).plan("scenarios/administrator_at_work")
             }
-            Fault::OldAddressDialledOnce => {
-                by(&["reasons", "progress"]).plan("corpus/agent-after-a-copy").seen_in(CRONCLAVE)
-            }
+            Fault::OldAddressDialledOnce => by(&["resumption", "reasons", "progress"])
+                .plan("corpus/agent-after-a-copy")
+                .seen_in(CRONCLAVE),
             Fault::OldListOfExecutions => {
                 by(&["lists of executions"]).plan("scenarios/one_job_of_many_clients")
             }
