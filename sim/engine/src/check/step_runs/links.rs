@@ -279,7 +279,8 @@ impl StepRuns {
         let ends = Vec::from_iter(self.of_run(run));
         let gives_all = |it: &Execution| {
             let has = |name| it.course.results.as_ref().is_some_and(|it| it.contains_key(name));
-            it.node.is_some() && step.results.keys().all(has)
+            // A rerun on some of the nodes is a part of a run on several.
+            it.node.is_some() && it.required_nodes().is_empty() && step.results.keys().all(has)
         };
         let has_all = matches!(ends[..], [only] if gives_all(only));
         // A run has no record if its job is deleted in the entry that creates it.
