@@ -192,6 +192,18 @@ impl TeamRules {
         }
     }
 
+    /// Checks that the write of a member of `team` has changed only tokens of that team.
+    fn check_tokens_of_member(&mut self, judge: &mut Judge, actual: &Actual, team: &str) {
+        let Actual { before, after, .. } = actual;
+        let (old, new) = (&before.access().tokens, &after.access().tokens);
+        for (name, token) in old.iter().chain(new).filter(|(it, _)| old.get(*it) != new.get(*it)) {
+            let may = [name.split_once('/'), token.role.split_once(':')]
+                .iter()
+                .all(|it| it.is_some_and(|it| it.0 == team));
+            self.count.check(judge, may, || format!("{team} has changed {name}: {}", token.role));
+        }
+    }
+
     /// Checks what the write of a member of `team` has done.
     fn check_member(&mut self, judge: &mut Judge, actual: &Actual, team: &str) {
         let Actual { before, after, .. } = actual;
@@ -222,13 +234,7 @@ impl TeamRules {
                     .check(judge, teams.any(|it| it == team), || format!("{key} follows {parent}"));
             }
         }
-        let (old, new) = (&before.access().tokens, &after.access().tokens);
-        for (name, token) in old.iter().chain(new).filter(|(it, _)| old.get(*it) != new.get(*it)) {
-            let may = [name.split_once('/'), token.role.split_once(':')]
-                .iter()
-                .all(|it| it.is_some_and(|it| it.0 == team));
-            self.count.check(judge, may, || format!("{team} has changed {name}: {}", token.role));
-        }
+        self.check_tokens_of_member(judge, actual, team);
         let is_child = |job: &JobName| {
             [before, after].iter().filter_map(|it| it.job(job)).any(|it| it.spec.is_child())
         };

@@ -88,8 +88,8 @@ impl StepRuns {
         let is_well = !(spec.disabled
             || spec.ephemeral
             || spec.rules().depends_on_past
-            || spec.is_workflow())
-            && !is_paused(state, spec)
+            || spec.is_workflow()
+            || is_paused(state, spec))
             && state.backfill_of(&spec.name).is_none()
             && state.teams().is_empty()
             && failed.iter().flat_map(|it| &it.node).all(|it| {

@@ -36,7 +36,7 @@ fn rerun_of_a_job_that_has_lost_its_steps_counts_only_those_for_the_quota() {
     let run = cluster.ask(&json!({})).first;
     cluster.fail("a");
     cluster.put(json!({}));
-    let team = Team { prefixes: vec!["job".to_owned()], ..Team::default() };
+    let team = changed!(Team::default(), prefixes = vec!["job".to_owned()]);
     let (name, team) = ("t".to_owned(), Some(Arc::new(team)));
     cluster.apply(Command::Access(AccessChange::SetTeam { name, team }));
     cluster.repeat(run, RepeatFrom::Failures, None);
