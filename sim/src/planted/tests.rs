@@ -168,10 +168,12 @@ fn a_name_that_none_of_the_suites_has_is_refused() {
 }
 
 #[test]
-fn a_plain_run_tries_every_fault() {
+fn a_plain_run_tries_every_fault_but_one_that_only_the_fuzzer_can_reach() {
     let chosen = choose(&options(&[])).unwrap();
     let tried: BTreeSet<Subject> = chosen.into_iter().flat_map(|(_, subjects)| subjects).collect();
-    assert_eq!(tried, Subject::all().collect());
+    let others = Vec::from_iter(Subject::all().filter(|it| !tried.contains(it)));
+    assert_eq!(Vec::from_iter(others.iter().map(|it| it.name())), ["late-snapshot-replaces-newer"]);
+    assert!(Suite::Fuzzer.subjects().any(|it| it == others[0]));
 }
 
 #[test]
