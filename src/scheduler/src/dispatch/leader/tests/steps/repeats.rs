@@ -39,10 +39,11 @@ fn rerun_of_a_job_that_has_lost_its_steps_counts_only_those_for_the_quota() {
     let team = changed!(Team::default(), prefixes = vec!["job".to_owned()]);
     let (name, team) = ("t".to_owned(), Some(Arc::new(team)));
     cluster.apply(Command::Access(AccessChange::SetTeam { name, team }));
-    cluster.repeat(run, RepeatFrom::Failures, None);
-    // The team has no node, so the run begins, and its step waits.
+    cluster.repeat(run, RepeatFrom::Failures, Some(Version::Original));
     assert_eq!(cluster.bench.state.open_execution(run).unwrap().outcome, Outcome::Running);
-    assert_eq!(cluster.bench.state.usage("t", cluster.bench.now.wall).runs_this_minute, 0);
+    let steps = cluster.bench.state.assigned().filter(|it| it.course.step.is_some());
+    assert_eq!(steps.count(), 1);
+    assert_eq!(cluster.bench.state.usage("t", cluster.bench.now.wall).runs_this_minute, 1);
 }
 
 #[test]
