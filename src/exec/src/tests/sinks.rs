@@ -24,6 +24,13 @@ fn named(name: &str, config: &[(&str, &str)]) -> Named {
     Named { name: name.to_owned(), config: config.collect() }
 }
 
+/// Receives a line of syslog. The end of any child process interrupts a read that has a timeout.
+fn line(log: &UnixDatagram) -> String {
+    let mut bytes = [0; 200];
+    let len = rustix::io::retry_on_intr(|| rustix::io::read(log, &mut bytes)).unwrap();
+    String::from_utf8_lossy(&bytes[..len]).into_owned()
+}
+
 /// Waits until a condition is true, since a sink may be behind.
 async fn until(is_so: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(10);
@@ -59,13 +66,9 @@ async fn each_line_goes_to_syslog_as_text() {
     let config = [("socket", path.to_str().unwrap()), ("forward", "true")];
     let result = run("printf 'a\\033[31m\\nb'", vec![named("syslog", &config)]).await;
     assert_eq!(result.output, "a\u{1b}[31m\nb");
-    let line = || {
-        let mut bytes = [0; 200];
-        let len = log.recv(&mut bytes).unwrap();
-        String::from_utf8_lossy(&bytes[..len]).into_owned()
-    };
-    assert_eq!(line(), "<78>cronclave[7-1]: nightly: a [31m");
-    assert_eq!(line(), "<78>cronclave[7-1]: nightly: b");
+
+    assert_eq!(line(&log), "<78>cronclave[7-1]: nightly: a [31m");
+    assert_eq!(line(&log), "<78>cronclave[7-1]: nightly: b");
 }
 
 #[tokio::test]
@@ -79,17 +82,13 @@ async fn a_syslog_that_starts_again_has_the_lines_that_follow() {
     let config = config.map(|(key, text)| (key.to_owned(), text));
     let named = Named { name: "syslog".to_owned(), config: config.into_iter().collect() };
     let ended = tokio::spawn(async move { run(&command, vec![named]).await });
-    let line = |log: UnixDatagram| {
-        let mut bytes = [0; 200];
-        let len = log.recv(&mut bytes).unwrap();
-        String::from_utf8_lossy(&bytes[..len]).into_owned()
-    };
-    assert!(spawn_blocking(move || line(log)).await.unwrap().ends_with("nightly: one"));
+
+    assert!(spawn_blocking(move || line(&log)).await.unwrap().ends_with("nightly: one"));
     std::fs::remove_file(&path).unwrap();
     let log = UnixDatagram::bind(&path).unwrap();
     log.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
     std::fs::write(&go, "").unwrap();
-    assert!(spawn_blocking(move || line(log)).await.unwrap().ends_with("nightly: two"));
+    assert!(spawn_blocking(move || line(&log)).await.unwrap().ends_with("nightly: two"));
     ended.await.unwrap();
 }
 
