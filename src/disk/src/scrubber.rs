@@ -39,6 +39,8 @@ enum Stage {
     Waiting(Duration),
     /// The log is checked up to this end, with reads of this length.
     Log(SegmentCheck, (SegmentNumber, u64), u64),
+    /// The last segment is read from this offset on, behind its records.
+    LogRest(SegmentNumber, u64),
     /// The snapshot with this number is checked.
     Snapshot(Option<(u64, Box<SnapshotCheck>)>),
     History(Option<PageCheck>),
@@ -98,6 +100,7 @@ impl Scrubber {
             }
             Stage::Waiting(_) => self.begin_pass().map(Some),
             Stage::Log(check, end, window) => self.check_log(check, end, window).map(Some),
+            Stage::LogRest(segment, at) => self.check_log_rest(segment, at).map(Some),
             Stage::Snapshot(check) => self.check_snapshot(check).map(Some),
             Stage::History(check) => self.check_history(check),
         };
@@ -131,11 +134,10 @@ impl Scrubber {
     ) -> io::Result<Stage> {
         let from @ (segment, at) = (check.segment, check.at);
         if from >= end {
-            return Ok(Stage::Snapshot(None));
+            return Ok(Stage::LogRest(end.0, end.1));
         }
         let mut advance = || {
-            let file =
-                files::file_path(&self.dir.join(LOG_DIR), segment.0, SEGMENT).open(Mode::Read)?;
+            let file = self.segment_path(segment).open(Mode::Read)?;
             let rest = if segment == end.0 { end.1 } else { file.stat()?.len }.saturating_sub(at);
             let bytes = file.read_uncached(at, rest.min(window))?;
             self.bytes += bytes.len() as u64;
@@ -149,18 +151,44 @@ impl Scrubber {
             Ok(()) => return Ok(Stage::Log(check, end, WINDOW_LEN)),
             // The end marker is left out, since the writer replaces it.
             Err(_) if (check.segment, check.at) == end => {}
-            Err(error) if is_damage(&error) => {
-                if self.log.damage().is_none_or(|known| known.0 < segment)
-                    && self.log.note_damage(segment)
-                {
-                    self.findings.note(&error);
-                }
-            }
-            // The segment is purged, or the writer is about to restore its name.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
+            Err(error) => self.on_log_error(segment, error)?,
         }
         Ok(Stage::Log(SegmentCheck::new(segment.next()), end, WINDOW_LEN))
+    }
+
+    /// Looks for bad sectors in the unused part of a segment. A start reads that too, since it does
+    /// not know where the records end, and would give up the whole log for one.
+    fn check_log_rest(&mut self, segment: SegmentNumber, at: u64) -> io::Result<Stage> {
+        let read = self.segment_path(segment).open(Mode::Read).and_then(|file| {
+            file.read_uncached(at, file.stat()?.len.saturating_sub(at).min(WINDOW_LEN))
+        });
+        match read {
+            // A file that is reused is full of old records. Zeros were never written.
+            Ok(bytes) if bytes.iter().any(|byte| *byte != 0) => {
+                self.bytes += bytes.len() as u64;
+                return Ok(Stage::LogRest(segment, at + bytes.len() as u64));
+            }
+            Ok(_) => {}
+            Err(error) => self.on_log_error(segment, error)?,
+        }
+        Ok(Stage::Snapshot(None))
+    }
+
+    fn segment_path(&self, segment: SegmentNumber) -> DiskPath {
+        files::file_path(&self.dir.join(LOG_DIR), segment.0, SEGMENT)
+    }
+
+    /// Notes the damage of a segment. Returns an error that is none.
+    fn on_log_error(&self, segment: SegmentNumber, error: io::Error) -> io::Result<()> {
+        if !is_damage(&error) {
+            // The segment may be purged, or the writer may be about to restore its name.
+            return if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) };
+        }
+        if self.log.damage().is_none_or(|known| known.0 < segment) && self.log.note_damage(segment)
+        {
+            self.findings.note(&error);
+        }
+        Ok(())
     }
 
     fn check_snapshot(&mut self, check: Option<(u64, Box<SnapshotCheck>)>) -> io::Result<Stage> {

@@ -128,6 +128,26 @@ fn sweep_of_the_repairs_of_a_running_server() {
     sweep(&machine, work, Machine::has_everything);
 }
 
+/// A reused segment is full of old records, which a start reads too.
+#[test]
+fn a_running_server_finds_a_bad_sector_behind_the_last_record() {
+    let (mut machine, mut tried) = (filled(false), 0);
+    for _ in 0..8 {
+        machine.save(1);
+        machine.lose_power(0);
+        let machine = machine.copy();
+        let mut server = Server::start(&machine.fs).unwrap();
+        let last = machine.files().into_iter().rfind(|it| it.name().ends_with(".log")).unwrap();
+        let bytes = last.read(u64::MAX).unwrap().unwrap();
+        let at = bytes.iter().rposition(|byte| *byte != 0).unwrap() as u64;
+        tried += u32::from(at / 512 > server.files.log.reader().span().unwrap().1.1 / 512);
+        machine.fs.harm(last.as_path(), at, Harm::BadSector);
+        server.wait(12).unwrap();
+        assert_eq!(server.files.data.findings.get().found, 1, "{at}");
+    }
+    assert!(tried > 0, "no segment was reused");
+}
+
 #[test]
 fn sweep_of_a_rejoin_a_restore_and_a_recovery() {
     for has_volumes in [false, true] {
