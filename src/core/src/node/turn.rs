@@ -21,7 +21,7 @@ use super::{Node, ROUNDS_MAX, level, status};
 use crate::consensus::{self, Effect, SnapshotTask};
 use crate::dispatch::agent;
 use crate::dispatch::message::Message as Dispatch;
-use crate::id::{ClusterId, LogIndex, NodeId, RequestId, Term, WriteId};
+use crate::id::{ClusterId, LogIndex, NodeId, RequestId, WriteId};
 use crate::state::delivery::DeliveryResult;
 
 impl Node {
@@ -54,7 +54,7 @@ impl Node {
     fn round(&mut self) -> bool {
         let mut acted = self.run_peers();
         acted |= self.run_replica();
-        acted |= self.run_agent(self.peers.leader());
+        acted |= self.run_agent();
         acted |= self.watch_history();
         acted |= self.run_lead();
         acted |= self.run_clients();
@@ -171,7 +171,7 @@ impl Node {
             PeersEffect::Up(peer) => {
                 self.replica.with(|engine| engine.on_connected(peer));
                 self.on_hello(peer);
-                if self.peers.leader() == Some(peer) {
+                if self.peers.leader_for_reports() == Some(peer) {
                     self.agent.report_all();
                 }
             }
@@ -325,23 +325,12 @@ impl Node {
             }
             Dispatch::Cancel { term, execution, reason } => {
                 self.agent.on_cancel(term, execution, reason);
-                self.answer_new_leader(from, term);
             }
-            Dispatch::Inquire { term, execution } => {
-                self.agent.on_inquiry(term, execution);
-                self.answer_new_leader(from, term);
-            }
+            Dispatch::Inquire { term, execution } => self.agent.on_inquiry(term, execution),
+            Dispatch::Renewal { execution, request } => self.agent.on_renewal(execution, request),
             Dispatch::Withdraw { term, execution, result } => {
                 self.agent.on_withdrawal(self.now.wall, term, execution, result);
             }
-        }
-    }
-
-    /// Sends the agent's answer to the leader of `term`, if this node does not know that leader
-    /// yet. Such an answer is in no journal, so it is not reported again when the leader is known.
-    fn answer_new_leader(&mut self, leader: NodeId, term: Term) {
-        if self.peers.leader() != Some(leader) && term >= self.peers.leader_term() {
-            self.run_agent(Some(leader));
         }
     }
 
@@ -542,8 +531,8 @@ impl Node {
         true
     }
 
-    /// Carries out the effects of the agent, whose reports go to `leader`.
-    fn run_agent(&mut self, leader: Option<NodeId>) -> bool {
+    /// Carries out the effects of the agent.
+    fn run_agent(&mut self) -> bool {
         let mut acted = false;
         while let Some(effect) = self.agent.poll_effect() {
             acted = true;
@@ -561,8 +550,11 @@ impl Node {
                 }
                 agent::Effect::TakeOver(id) => self.outputs.push_back(Output::TakeOver(id)),
                 agent::Effect::Release(id) => self.outputs.push_back(Output::Release(id)),
+                agent::Effect::Renew(id, request) => {
+                    self.outputs.push_back(Output::Renew(id, request))
+                }
                 agent::Effect::Report(report) => {
-                    if let Some(leader) = leader {
+                    if let Some(leader) = self.peers.leader_for_reports() {
                         self.send_dispatch(leader, Dispatch::Report(report));
                     }
                 }

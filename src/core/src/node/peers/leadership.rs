@@ -181,6 +181,18 @@ impl Peers {
         self.leadership.leader
     }
 
+    /// Returns the server that gets the reports on executions. A server takes orders before its
+    /// Raft has heard of their leader, and even before it is a member. So a leader's word counts.
+    pub(in crate::node) fn leader_for_reports(&self) -> Option<NodeId> {
+        let Leadership { term, leader, claimed, .. } = self.leadership;
+        let is_newer = |&(claimed, by): &(Term, NodeId)| {
+            (claimed > term || (claimed == term && leader.is_none()))
+                && !self.leadership.has_disclaimed(by)
+                && self.is_linked(by)
+        };
+        claimed.filter(is_newer).map(|(_, by)| by).or(leader)
+    }
+
     /// Returns the term of the leader, or the last known term if there is no leader.
     pub(in crate::node) fn leader_term(&self) -> Term {
         self.leadership.term

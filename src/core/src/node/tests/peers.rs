@@ -78,12 +78,15 @@ fn people_learn_who_came_who_left_and_who_is_lost() {
 }
 
 #[test]
-fn a_leader_that_is_not_known_yet_gets_the_answers_to_its_cancel_and_its_inquiry() {
+fn a_server_that_is_no_member_yet_answers_the_cancel_and_the_inquiry_of_a_leader() {
     let (term, execution) = (Term(2), ExecutionId::default());
     let cancel = Dispatch::Cancel { term, execution, reason: "no".to_owned() };
     for question in [cancel, Dispatch::Inquire { term, execution }] {
-        let mut bench = Bench::boot(NodeConfig { role: NodeRole::Agent, ..config(1) });
-        let session = bench.meet(1, "s1", |hello| hello.server = true);
+        let role = NodeRole::Server { bootstrap_expect: 0 };
+        let mut bench = Bench::boot(NodeConfig { role, ..config(1) });
+        let mut leader = None;
+        let session = bench.meet(1, "s1", |hello| (hello.server, leader) = (true, Some(hello.id)));
+        bench.hear(session, Message::Leads { term, leader, watch: None });
         bench.hear(session, Message::Dispatch(question));
         let sent = bench.sent.iter().map(|it| decode::<Envelope>("envelope", &it.1).unwrap());
         let mut messages = sent.flat_map(|it| it.messages);
