@@ -280,9 +280,6 @@ impl From<Fault> for Detection {
             Fault::DistanceIgnored => by(&["leader at the fault", "writes"])
                 .plan("scenarios/servers_half_a_second_apart")
                 .seen_in(CRONCLAVE),
-            Fault::ElectionsNeverSlowDown => {
-                by(&["service"]).plan("scenarios/votes_on_slow_disks").seen_in(CRONCLAVE)
-            }
             Fault::SkipNotPassedOn => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
             Fault::TimeNotInherited => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
             Fault::TimeoutsStayLong => {

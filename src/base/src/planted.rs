@@ -192,8 +192,7 @@ faults! {
         DisabledNotShown = "disabled-not-shown",
         /// Raft's timeouts do not follow the round trips between servers.
         DistanceIgnored = "distance-ignored",
-        /// Elections that nobody wins are repeated with the same timeouts.
-        ElectionsNeverSlowDown = "elections-never-slow-down",
+
         /// One element of a `for_each` more than `at_once` allows runs at the same time.
         ElementTooMany = "element-too-many",
         /// A change of the key overwrites a secret that was set in the meantime.

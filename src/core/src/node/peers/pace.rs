@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use super::message::Stamp;
 use crate::consensus::{MULTIPLIER_MAX, Role, Status};
-use crate::id::{SessionId, Term};
+use crate::id::SessionId;
 use crate::time::Mono;
 
 /// Round trip that a factor of 1 allows: two thirds of the time in which a heartbeat has to be
@@ -37,19 +37,13 @@ const AGE_MAX: Duration = Duration::from_secs(3);
 /// Time for which a lower factor has to be enough before it is used.
 const HOLD: Duration = Duration::from_secs(3);
 
-/// The factor doubles each time this server has lost so many elections that nobody won.
-const ELECTIONS: u32 = 3;
-
-/// Time after which lost elections are forgotten.
-const ELECTIONS_AGE_MAX: Duration = Duration::from_secs(10);
-
 /// The factor for Raft's timeouts. See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     paths: BTreeMap<SessionId, Path>,
     /// The factor that this server's own round trips need.
     measured: u32,
-    elections: Elections,
+
     /// The factor in use, and when it was last needed.
     used: (u32, Mono),
     /// The factor that stamps carry.
@@ -64,15 +58,6 @@ struct Path {
     round_trips: [Duration; SAMPLES],
     /// End of the last round trip.
     measured_at: Mono,
-}
-
-/// Elections in which this server has been a candidate since it last knew a leader.
-#[derive(Debug, Default)]
-struct Elections {
-    count: u32,
-    last: (Term, Mono),
-    /// The factor that they have led to.
-    needed: u32,
 }
 
 impl Pace {
@@ -118,33 +103,16 @@ impl Pace {
         }
         let trip = self.round_trip(now);
         self.measured = self.measured.clamp(steps(trip, RAISE_ABOVE), steps(trip, LOWER_BELOW));
-        self.elections.count(now, raft, self.used.0.max(least));
-        let own = self.measured.max(self.elections.needed);
+
         let heard = self.paths.values().filter_map(|path| path.heard);
         let heard = heard.filter(|(_, at)| now <= *at + AGE_MAX).map(|(stamp, _)| stamp.multiplier);
-        let needed = heard.fold(own, u32::max).min(MULTIPLIER_MAX);
+        let needed = heard.fold(self.measured, u32::max).min(MULTIPLIER_MAX);
         let may_fall = now >= self.used.1 + HOLD;
         if needed >= self.used.0 || may_fall {
             self.used = (needed, now);
         }
-        self.announced = if raft.role == Role::Leader { self.used.0 } else { own };
+        self.announced = if raft.role == Role::Leader { self.used.0 } else { self.measured };
         self.used.0.max(least)
-    }
-}
-
-impl Elections {
-    /// Counts a new election. A vote waits for the voter's disk, which no round trip shows.
-    fn count(&mut self, now: Mono, raft: &Status, multiplier: u32) {
-        if raft.leader.is_some() || now > self.last.1 + ELECTIONS_AGE_MAX {
-            (self.count, self.needed) = (0, 0);
-        }
-        if raft.role == Role::Candidate && raft.term > self.last.0 {
-            self.last = (raft.term, now);
-            self.count += 1;
-            if self.count > ELECTIONS {
-                (self.count, self.needed) = (1, multiplier * 2);
-            }
-        }
     }
 }
 
@@ -156,7 +124,6 @@ fn steps(trip: Duration, step: Duration) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::NodeId;
 
     const SESSION: SessionId = SessionId(1);
 
@@ -217,15 +184,5 @@ mod tests {
         assert_eq!(pair.talk(5, 300), 1);
         pair.here.forget(SessionId(2));
         assert_eq!(pair.talk(1, 300), 5);
-    }
-
-    #[test]
-    fn elections_without_a_winner_double_the_factor() {
-        let mut pace = Pace::default();
-        let stands = |term| Status { role: Role::Candidate, term: Term(term), ..Status::default() };
-        let factors = [1, 2, 3, 4, 5, 6, 7].map(|term| pace.choose(Mono::ZERO, &stands(term), 1));
-        assert_eq!(factors, [1, 1, 1, 2, 2, 2, 4]);
-        let led = Status { leader: Some(NodeId(1)), ..Status::default() };
-        assert_eq!(pace.choose(Mono::ZERO + HOLD, &led, 1), 1);
     }
 }
