@@ -122,6 +122,10 @@ exemptions! {
     PausedByFailures in "guides/fleet":
         "Only `cronclave resume --job NAME` ends the pause; saving or applying the job does \
          not.",
+    SnapshotRetried in "guides/recovery":
+        "A snapshot for which it had no room is sent again within ten seconds.",
+    ParametersForgotten in "guides/rerun":
+        "If the history has deleted the regular run, the present defaults apply.",
     WrongClocks in "internals/guarantees":
         "The guarantees assume that a majority of the servers keeps its synced data and has \
          correct clocks.",

@@ -96,8 +96,13 @@ impl TeamRules {
             self.versions.push((index, teams.clone()));
             self.starts.retain(|(team, _), _| teams.get(team).is_some());
         }
-        if model.last_stamp.as_secs() / 60 < before.last_stamp().as_secs() / 60 {
-            self.starts.clear();
+        let (now, minute) = (model.last_stamp, model.last_stamp.as_secs() / 60);
+        // A clock that is set back returns to a minute whose starts may count again, or not.
+        if minute < before.last_stamp().as_secs() / 60 {
+            self.starts.retain(|(team, at), starts| {
+                *starts = before.usage(team, now).runs_this_minute.min(*starts);
+                *at == minute
+            });
         }
         if teams.is_empty() {
             return;

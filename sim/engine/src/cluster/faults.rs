@@ -370,6 +370,7 @@ impl Sim {
 
     fn mend(&mut self, from: usize, to: usize) {
         self.net.mend(from, to);
+        self.release_answers(from, to);
         self.control.push(Control::Link(from, to));
         if std::mem::take(&mut self.hung[to][from])
             && let Some(host) = &mut self.machines[to].host

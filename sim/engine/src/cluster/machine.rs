@@ -69,6 +69,8 @@ pub(crate) struct Machine {
     pub(crate) processes: BTreeMap<ExecutionId, Process>,
     /// Results of processes that wait until a node has made them durable: see `live-restore`.
     pub(crate) kept: BTreeMap<ExecutionId, RunResult>,
+    /// When its node has last failed to write a snapshot of another server.
+    pub(crate) refused_snapshot_at: Option<Mono>,
     /// The number of its slots.
     pub(crate) max_runs: Option<u32>,
     /// Number of the last write to the log, over all nodes and disks.
@@ -175,6 +177,7 @@ impl Machine {
             is_off: false,
             processes: BTreeMap::new(),
             kept: BTreeMap::new(),
+            refused_snapshot_at: None,
             max_runs: options.max_runs_of(host),
             write_last: 0,
             lost_disks: 0,

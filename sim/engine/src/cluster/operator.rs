@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cronclave_core::dispatch::output::{self, Patience, Position, Question};
-use cronclave_core::id::NodeId;
+use cronclave_core::id::{LogIndex, NodeId};
 use cronclave_core::node::problems::{self, Known, Upkeep};
 use cronclave_core::node::request::{
     Member, MemberStatus, NodeStatus, RaftRole, Reply, Request, RequestError,
@@ -66,6 +66,9 @@ pub(super) struct Operator {
     outputs: BTreeMap<OpId, (usize, bool)>,
     /// The errors in the last reports, each with the time since which it lasts.
     untruths: BTreeMap<(usize, String), Mono>,
+    /// The last entry that each learner had applied, and when one last came closer to the leader.
+    learners: BTreeMap<usize, Option<LogIndex>>,
+    caught_up_at: Mono,
 }
 
 impl Sim {
@@ -74,6 +77,8 @@ impl Sim {
         let statuses = std::mem::take(&mut self.operator.statuses);
         let members = std::mem::take(&mut self.operator.members);
         let before = std::mem::take(&mut self.operator.untruths);
+        self.follow_learners();
+        let changed = self.failover.changed.max(self.operator.caught_up_at);
         self.note_claims(statuses.iter().map(|(host, (status, _))| (*host, status)));
         for (host, (status, processes)) in &statuses {
             let Some(members) = members.get(host).filter(|_| self.is_well(*host)) else { continue };
@@ -83,7 +88,7 @@ impl Sim {
             wrong.extend((status.running != *processes).then(|| "miscounts its runs".to_owned()));
             for key in wrong.into_iter().map(|text| (*host, text)) {
                 let since = before.get(&key).copied().unwrap_or(self.now);
-                if since.max(self.failover.changed) + RECOVERY * self.slowness() + LAG < self.now {
+                if since.max(changed) + RECOVERY * self.slowness() + LAG < self.now {
                     let text = format!("{} {}: {status:?}, {members:?}", host_name(*host), key.1);
                     self.violated(CHECKER, &text);
                 }
@@ -100,6 +105,23 @@ impl Sim {
             }
         }
         self.follow_output();
+    }
+
+    /// Notes that a learner is catching up. Until it votes, the cluster has not recovered.
+    fn follow_learners(&mut self) {
+        let before = std::mem::take(&mut self.operator.learners);
+        let Some(leader) = self.leader().and_then(|it| self.status_of(it)) else { return };
+        let (hosts, committed) = (leader.learners.iter(), leader.committed);
+        let hosts = hosts.filter_map(|id| self.host_with_id(*id));
+        let now: BTreeMap<_, _> =
+            hosts.filter_map(|it| Some((it, self.status_of(it)?.applied))).collect();
+        if now
+            .iter()
+            .any(|(host, applied)| before.get(host) < Some(applied) && *applied < committed)
+        {
+            self.operator.caught_up_at = self.now;
+        }
+        self.operator.learners = now;
     }
 
     /// Asks some server for the output of some process.

@@ -47,6 +47,8 @@ pub(super) struct Protocol {
     reads: BTreeMap<(usize, u64, u64), (Mono, Option<LogIndex>)>,
     /// The last answer of each server to the leader on a machine.
     answers: BTreeMap<(usize, NodeId), Answer>,
+    /// The last answers that were sent over a cut link, by sender and receiver.
+    held: BTreeMap<(usize, usize), Answer>,
     servers: BTreeMap<usize, Server>,
     /// The cluster to which each server is pledged.
     pledges: BTreeMap<NodeId, ClusterId>,
@@ -108,6 +110,11 @@ struct Doubt {
 }
 
 impl Protocol {
+    fn on_answer(&mut self, (leader, by): (usize, NodeId), answer: Answer) {
+        let known = self.answers.entry((leader, by)).or_insert(answer);
+        *known = Answer { term: known.term.max(answer.term), at: known.at.max(answer.at) };
+    }
+
     pub(super) fn on_boot(&mut self, host: usize, is_in_doubt: bool) {
         let doubt = is_in_doubt.then(Doubt::default);
         self.servers.insert(host, Server { doubt, ..Server::default() });
@@ -348,10 +355,11 @@ impl Sim {
         let (Call { term, .. }, me) = (call, self.machines[from].config.id());
         // An answer that waits for a narrow link may leave after the link is repaired.
         let may_arrive = !self.net.is_cut(from, to) || self.net.has_bottleneck();
-        if call.ballot != Some(Ballot::Pre) && may_arrive {
-            let answer = Answer { term, at: (self.now, self.clock_of(to)) };
-            let known = self.protocol.answers.entry((to, me)).or_insert(answer);
-            *known = Answer { term: known.term.max(term), ..answer };
+        let answer = Answer { term, at: (self.now, self.clock_of(to)) };
+        match (call.ballot == Some(Ballot::Pre), may_arrive) {
+            (true, _) => {}
+            (false, true) => self.protocol.on_answer((to, me), answer),
+            (false, false) => drop(self.protocol.held.insert((from, to), answer)),
         }
         match message {
             Raft::VoteReply { granted: true, .. } => return self.check_vote(from, to, call),
@@ -424,6 +432,13 @@ impl Sim {
             .status_of(host)
             .filter(|it| !it.is_joint && (it.is_settled || it.leader.is_none()));
         status.is_none_or(|it| is_majority(&it.voters, |id| id == me || agrees(id)))
+    }
+
+    /// A link is mended, so the answers that are on their way over it may arrive.
+    pub(super) fn release_answers(&mut self, from: usize, to: usize) {
+        if let Some(answer) = self.protocol.held.remove(&(from, to)) {
+            self.protocol.on_answer((to, self.machines[from].config.id()), answer);
+        }
     }
 
     /// Returns when a server last answered the leader on `host`, if that was in its present term

@@ -14,9 +14,10 @@ use cronclave_core::time::Mono;
 
 use super::Sim;
 use super::clients::TICK;
-use super::machine::host_name;
+use super::machine::{Machine, host_name};
 use super::running_node::LINKS_EVERY;
 use super::sessions::ConnId;
+use crate::check::exemptions::Exemption;
 use crate::check::runs::service::Duty;
 
 const CHECKER: &str = "resumption";
@@ -26,6 +27,9 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 
 /// A leader replaces a damaged snapshot after ten seconds, at its next attempt to send it.
 const REPAIR: Duration = Duration::from_secs(15);
+
+/// A leader sends a snapshot again when its receiver has not answered for this long.
+const SNAPSHOT_RETRY: Duration = Duration::from_secs(10);
 
 /// The timeout of an attempt to connect, and the longest pause after it.
 const RECONNECT: Duration = Duration::from_millis(2_000 + 1_200);
@@ -116,7 +120,7 @@ impl Sim {
             let (since, bound) =
                 (before.get(&stage).copied().unwrap_or(now), self.bound_of(&stage));
             self.own_checks.compared(CHECKER, 1);
-            if since + bound < now {
+            if since + bound < now && !self.awaits_snapshot(&stage, bound) {
                 self.violated(
                     CHECKER,
                     &format!("{stage} for {bound:.2?}, though a quorum is well and its links work"),
@@ -124,6 +128,15 @@ impl Sim {
             }
             self.resumption.since.insert(stage, since);
         }
+    }
+
+    /// Returns whether a stage waits for a snapshot that a server could not write.
+    fn awaits_snapshot(&self, stage: &Stage, bound: Duration) -> bool {
+        let waits = |machine: &Machine| {
+            machine.refused_snapshot_at.is_some_and(|at| self.now <= at + SNAPSHOT_RETRY + bound)
+        };
+        matches!(stage, Stage::CatchUp(host, ..)
+            if Exemption::SnapshotRetried.allows(waits(&self.machines[*host])))
     }
 
     /// Notes with which of `hosts` the leader has kept its session since the last check.

@@ -56,6 +56,9 @@ impl Sim {
                 if matches!(done, SnapshotDone::Verified(Err(_))) {
                     self.checkers.note(Situation::DamagedSnapshotRejected);
                 }
+                if matches!(done, SnapshotDone::Received(Err(_))) {
+                    self.machines[index].refused_snapshot_at = Some(self.now);
+                }
                 self.give(index, Input::SnapshotDone { id, done });
             }
             Ok(Performed::ToBuild(source)) => {

@@ -147,7 +147,6 @@ impl StepRuns {
             });
         }
         self.check_requests(judge, (actual, applied), entry);
-        self.check_reruns(judge, (actual, applied), &entry.command);
     }
 
     /// Notes which executions a command cancels, and whether it is the second time for a run.

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cronclave_core::history::change::Change;
+use cronclave_core::history::retention::Limits;
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::backfill::BackfillStatus;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
@@ -67,11 +68,11 @@ impl StepRuns {
         });
     }
 
-    pub(super) fn check_reruns(
+    pub(crate) fn check_reruns(
         &mut self,
         judge: &mut Judge,
         (actual, applied): (&Actual, &AppliedEntry<'_>),
-        command: &Command,
+        (command, history): (&Command, Limits),
     ) {
         let state = applied.state;
         applied.changes.iter().for_each(|change| self.reruns.on_change(change));
@@ -104,7 +105,7 @@ impl StepRuns {
                 {
                     None
                 }
-                _ => self.reruns.wrong_start(state, record),
+                _ => self.reruns.wrong_start(state, record, history),
             };
             self.report(judge, record, wrong);
         }
@@ -143,7 +144,7 @@ impl Reruns {
     }
 
     /// Returns what is wrong with a new run of a rerun.
-    fn wrong_start(&self, state: &State, run: &Execution) -> Option<String> {
+    fn wrong_start(&self, state: &State, run: &Execution, history: Limits) -> Option<String> {
         let (spec, time) = (&state.job(&run.job)?.spec, run.time());
         let (earlier, nodes) = (self.ended(&run.job, time), &run.course.request.as_ref()?.nodes);
         let has_done_it = |it: &&Arc<Execution>| {
@@ -167,7 +168,14 @@ impl Reruns {
         let regular = earlier
             .iter()
             .rfind(|it| it.trigger == Trigger::Schedule && it.earlier_rounds().is_empty());
-        if let Some(regular) = regular.filter(|it| !have_same_params(it, run)) {
+        let has_defaults = || {
+            let defaults = spec.rules().params.with_defaults(Default::default());
+            run.course.request.as_ref().is_some_and(|it| it.params == defaults)
+        };
+        if let Some(regular) = regular.filter(|it| !have_same_params(it, run))
+            && !Exemption::ParametersForgotten
+                .allows(history != Limits::default() && has_defaults())
+        {
             return Some(format!("has other parameters than {}", regular.id));
         }
         let parents = spec.rules().parents.iter().filter_map(|it| state.job(it));
