@@ -14,6 +14,9 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, kill_process, lines, wait};
 
+/// The record of the starts, which stays in the folder of the supervisors.
+const STARTS: &str = "node.starts";
+
 /// A run that has started on the only server.
 struct Run {
     /// The path of its execution in the API.
@@ -83,8 +86,10 @@ fn folder(cluster: &Cluster) -> PathBuf {
     cluster.nodes[0].dir.join("data/supervisors")
 }
 
+/// Returns the files of supervisors and their results.
 fn files(cluster: &Cluster) -> Vec<PathBuf> {
-    fs::read_dir(folder(cluster)).into_iter().flatten().flatten().map(|it| it.path()).collect()
+    let all = fs::read_dir(folder(cluster)).into_iter().flatten().flatten().map(|it| it.path());
+    all.filter(|it| !it.ends_with(STARTS)).collect()
 }
 
 fn await_supervisors(cluster: &Cluster, count: usize) {
@@ -135,7 +140,8 @@ fn run_keeps_its_whole_output_and_exit_code_through_an_upgrade_and_two_crashes()
     cluster.signal(0, Signal::SIGTERM);
     assert_eq!(cluster.wait_exit(0).code(), Some(0));
     assert_eq!(cluster.supervisors(0).len(), 0, "a stop leaves no supervisor");
-    assert_eq!(fs::read_dir(data.join("supervisors")).unwrap().count(), 0);
+    let left = fs::read_dir(data.join("supervisors")).unwrap().map(|it| it.unwrap().file_name());
+    assert_eq!(Vec::from_iter(left), [STARTS]);
 }
 
 #[test]
@@ -187,6 +193,25 @@ fn result_that_the_agent_has_not_synced_is_reported_by_the_next_one() {
     cluster.kill_agent(0);
     start_again(&mut cluster);
     assert_eq!(ended(&cluster, &run.path)["exit_code"], 3);
+}
+
+#[test]
+fn run_that_has_not_reached_its_supervisor_starts_after_a_crash() {
+    let mut cluster = Cluster::start(1, 0);
+    let first = Run::start(&cluster, "first", "true", &json!({}));
+    let supervisor = Pid::from_raw(cluster.supervisors(0)[0].pid);
+    kill(supervisor, Signal::SIGSTOP).unwrap();
+    let file = cluster.path("ran");
+    let command = format!("echo >> {}", file.display());
+    let path =
+        start(&cluster, &json!({ "name": "a", "schedule": "@manually", "command": command }));
+    // The journal shares the log, so this write is synced after the order.
+    cluster.put_job(0, &json!({ "name": "b", "schedule": "@manually", "command": "true" }));
+    cluster.kill(0);
+    start_again(&mut cluster);
+    assert_eq!(ended(&cluster, &path)["outcome"], "succeeded");
+    assert_eq!(ended(&cluster, &first.path)["outcome"], "lost");
+    assert_eq!((lines(&file).len(), lines(&cluster.path("first.pid")).len()), (1, 1));
 }
 
 #[test]
@@ -285,6 +310,8 @@ fn restart_waits_for_runs_without_live_restore_or_if_no_supervisor_can_start() {
     for is_off in [true, false] {
         let mut cluster = Cluster::start_with(1, 0, &[&format!("--live-restore={}", !is_off)]);
         if !is_off {
+            wait("the record", || folder(&cluster).join(STARTS).exists().then_some(()));
+            fs::remove_dir_all(folder(&cluster)).unwrap();
             // The folder cannot be created.
             std::os::unix::fs::symlink("nowhere/else", folder(&cluster)).unwrap();
         }

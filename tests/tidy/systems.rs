@@ -20,8 +20,9 @@ const PORTABLE: [&str; 12] = [
 ];
 
 /// The beginnings of their paths that are built only for some systems.
-const SPECIFIC: [&str; 17] = [
+const SPECIFIC: [&str; 18] = [
     "process/src/system",
+    "process/src/boot_clock",
     "process/src/child_environment",
     "process/src/huge_pages",
     "process/src/inherited_state",

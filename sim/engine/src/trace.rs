@@ -100,6 +100,7 @@ fn hash_output(output: &Output) -> (&'static str, Hash) {
         Output::TakeOver(execution) => ("take-over", Hash::of(execution)),
         Output::Keys(task) => ("keys", Hash::of(task)),
         Output::Release(execution) => ("release", Hash::of(execution)),
+        Output::Renew(execution, request) => ("renew", Hash::of(&(execution, request))),
         Output::Kill { execution, reason } => ("kill", Hash::of(&(execution, reason))),
         Output::ReadOutput { reader, question } => {
             ("read-output", Hash::of(&(reader.node, reader.number, question)))

@@ -280,6 +280,10 @@ impl From<Fault> for Detection {
             Fault::DistanceIgnored => by(&["leader at the fault", "writes"])
                 .plan("scenarios/servers_half_a_second_apart")
                 .seen_in(CRONCLAVE),
+            Fault::LeaseNotAwaited => by(&["leases"]).plan("scenarios/leases_through_partitions"),
+            Fault::LeaseWithoutQuorum => {
+                by(&["leases"]).plan("scenarios/lease_of_a_deposed_leader")
+            }
             Fault::SkipNotPassedOn => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
             Fault::TimeNotInherited => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
             Fault::TimeoutsStayLong => {

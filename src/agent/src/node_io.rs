@@ -24,6 +24,7 @@ use cronclave_handle::http_auth::HttpAuth;
 use cronclave_net::peers::{Net, NetEvent};
 use cronclave_net::trust::Vault;
 use cronclave_notify::Notifier;
+use cronclave_process::boot_clock;
 use cronclave_providers::discovery::Finder;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinError, JoinSet};
@@ -98,7 +99,6 @@ impl ServerStorage {
 /// The [`World`] of one node, on tokio. See the [module](self).
 #[derive(Debug)]
 pub struct TokioWorld {
-    started: Instant,
     inputs: InputChannels,
     /// Inputs that were received while waiting. They are taken first.
     ready: VecDeque<Input>,
@@ -137,7 +137,6 @@ impl TokioWorld {
         counters: Arc<Counters>,
     ) -> Self {
         Self {
-            started: Instant::now(),
             inputs,
             ready: VecDeque::new(),
             net,
@@ -224,7 +223,7 @@ impl TokioWorld {
 
     /// Waits until an input is ready or the deadline has passed.
     pub async fn wait(&mut self, deadline: Option<Mono>) {
-        let now = self.mono();
+        let now = boot_clock::now();
         // Without a deadline, only an input wakes the node. An hour stands for "for ever".
         let patience = deadline.map_or(Duration::from_secs(3_600), |at| at.saturating_since(now));
         let until = tokio::time::Instant::now() + patience;
@@ -320,12 +319,6 @@ impl TokioWorld {
         }
     }
 
-    fn mono(&self) -> Mono {
-        let micros = self.started.elapsed().as_micros();
-        // Starts at 1 s, so that a deadline before the start differs from no deadline.
-        Mono::from_micros(u64::try_from(micros).unwrap_or(u64::MAX).saturating_add(1_000_000))
-    }
-
     /// Sends a task to the archive. Only servers have one, and only servers have tasks for it.
     fn ask(&mut self, tell: impl FnOnce(&Archive) -> Result<(), ArchiveStopped>) {
         let told =
@@ -382,7 +375,7 @@ impl TokioWorld {
 
 impl World for TokioWorld {
     fn now(&mut self) -> Now {
-        Now { mono: self.mono(), wall: wall() }
+        Now { mono: boot_clock::now(), wall: wall() }
     }
 
     fn next_input(&mut self) -> Option<Input> {
@@ -425,6 +418,7 @@ impl World for TokioWorld {
             Output::EndLeftover(id) => self.exec.end_leftover(id),
             Output::TakeOver(id) => self.exec.take_over(id),
             Output::Release(id) => self.exec.release(id),
+            Output::Renew(id, request) => self.exec.renew(id, request),
             Output::Keys(task) => drop(self.key_tasks.as_ref().map(|it| it.try_send(task))),
             Output::Kill { execution, reason } => self.exec.kill(execution, reason),
             Output::Tell(telling) => match &self.notifier {

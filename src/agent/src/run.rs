@@ -267,6 +267,8 @@ fn policy(config: &AgentConfig, data: &DataDir, executor: &Executor) -> Policy {
     // Also without `live-restore`, since the last start may have had it.
     policy.takes_over = true;
     policy.keeps_runs = executor.can_detach();
+    policy.enforces_leases = executor.enforces_leases();
+    policy.starts = executor.earlier_starts();
     policy.max_runs = config.settings().max_runs.get().ok().filter(|slots| *slots > 0);
     policy.leave_drain = patience(config.drain_timeout);
     policy.zone = config.zone_origin.clone();

@@ -257,6 +257,11 @@ faults! {
         LeadsBeforeItsOwnTail = "leads-before-its-own-tail",
         /// Voters wait for the end of the lease although the process of their leader has ended.
         LeaseAwaitedAfterDeath = "lease-awaited-after-death",
+
+        /// A leader gives up an execution with a lease as soon as one without.
+        LeaseNotAwaited = "lease-not-awaited",
+        /// A leader grants the lease of an execution without asking a quorum.
+        LeaseWithoutQuorum = "lease-without-quorum",
         /// A node that leaves refuses the executions that were assigned to it a moment before.
         LeaverRefusesOrders = "leaver-refuses-orders",
         /// A restarted node reports the end of an execution whose process has outlived it.

@@ -23,6 +23,7 @@ use tokio::process::{Child, Command};
 
 use super::confinement::{self, Confined, Failure, Sandbox};
 use super::environment::AGENT;
+use super::leases::Guard;
 use super::result_file::{self, ResultFile};
 use super::results::Results;
 use super::run_values::{self, Marked};
@@ -69,6 +70,8 @@ pub(super) struct Started {
     pub(super) result_file: Option<ResultFile>,
     /// The temporary directory of a confined process.
     pub(super) work_dir: Option<WorkDir>,
+    /// Has to be dropped after its processes have ended, if they have a lease.
+    pub(super) guard: Option<Guard>,
 }
 
 /// Reason why an execution could not be started. The text is stored as the reason of the execution,
@@ -344,7 +347,7 @@ impl ShellCommand {
         if let Some(id) = id {
             limits.give(id);
         }
-        Ok(Started { child, input, output, awaited, result_file, work_dir: None })
+        Ok(Started { child, input, output, awaited, result_file, work_dir: None, guard: None })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The time that an execution gets between SIGTERM and SIGKILL: [`Grace`].
 
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_jobs::executors::{Executor, kill_grace};
@@ -8,9 +9,11 @@ use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::leases::HeldLease;
+
 /// How long a process may take to end after it was asked to, before it is killed, unless its job
 /// sets `kill_grace`. No process gets longer once its node can wait no more for its stop.
-pub const KILL_GRACE: Duration = Duration::from_secs(2);
+pub const KILL_GRACE: Duration = kill_grace::DEFAULT;
 
 /// The grace period of an execution.
 #[derive(Clone, Debug)]
@@ -19,11 +22,17 @@ pub(super) struct Grace {
     own: Option<Duration>,
     /// Whether the node can wait no more for its stop.
     must_stop: watch::Receiver<bool>,
+    /// The lease of the execution, with which each grace period ends.
+    pub(super) lease: Option<Arc<HeldLease>>,
 }
 
 impl Grace {
-    pub(super) fn new(spec: &LaunchSpec, must_stop: watch::Receiver<bool>) -> Self {
-        Self { own: of_job(spec), must_stop }
+    pub(super) fn new(
+        spec: &LaunchSpec,
+        must_stop: watch::Receiver<bool>,
+        lease: Option<Arc<HeldLease>>,
+    ) -> Self {
+        Self { own: of_job(spec), must_stop, lease }
     }
 
     /// Returns the grace period of an execution whose job sets none.
@@ -41,7 +50,7 @@ impl Grace {
     }
 
     /// Waits for the end of a grace period that begins now. Returns whether the stop of the node
-    /// has cut it short.
+    /// or the end of the lease has cut it short.
     pub(super) async fn pass(&self) -> bool {
         let mut must_stop = self.must_stop.clone();
         let cut_short = async {
@@ -50,9 +59,17 @@ impl Grace {
             }
             sleep(KILL_GRACE).await;
         };
+        let lease_ended = async {
+            match &self.lease {
+                Some(lease) => lease.ended().await,
+                None => pending().await,
+            }
+        };
         tokio::select! {
             biased;
-            () = sleep(self.duration()) => false,
+            () = lease_ended => true,
+            // The lease ends at the same moment if it was the cause.
+            () = sleep(self.duration()) => self.lease.is_some(),
             () = cut_short => true,
         }
     }

@@ -9,6 +9,7 @@ use cronclave_jobs::jobs::execution::RunResult;
 use cronclave_net::outbound::{Client, Clients, Redirects, Route, chunk, tell, with_body};
 use cronclave_net::tls::ClientFiles;
 use cronclave_scheduler::dispatch::launch::LaunchSpec;
+use cronclave_scheduler::dispatch::lease::TOKEN_VARIABLE;
 use reqwest::{Method, Request, Response, StatusCode};
 use tokio::sync::oneshot;
 
@@ -130,6 +131,7 @@ fn add_own_headers(settings: &mut HttpSettings, spec: &LaunchSpec) {
         (TRACE, (!spec.trace.is_none()).then(|| spec.trace.parent(spec.execution))),
         ("x-cronclave-execution", Some(spec.execution.to_string())),
         ("x-cronclave-attempt", Some(spec.attempt.to_string())),
+        ("x-cronclave-fencing-token", spec.run.variables.get(TOKEN_VARIABLE).cloned()),
         ("x-cronclave-run", spec.run.variables.get(RUN_VARIABLE).cloned()),
         ("x-cronclave-id", spec.run.variables.get(id).cloned()),
         ("x-cronclave-scheduled-time", Some(spec.time.clone()).filter(|time| !time.is_empty())),

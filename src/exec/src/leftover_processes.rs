@@ -234,7 +234,7 @@ fn table(agent: &str) -> Vec<Found> {
 }
 
 /// Returns the boot ID of the system.
-fn system() -> String {
+pub(super) fn system() -> String {
     let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     id.trim().to_owned()
 }

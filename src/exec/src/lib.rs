@@ -6,7 +6,7 @@
 //! the plugins of Dkron. `run_values` inserts the values of a run into their settings, and
 //! `results` reads what they give to later steps. `confinement` keeps the rights of the node from
 //! executions of teams and of restricted roles. `supervisor` runs all of this in a process that
-//! outlives the agent.
+//! outlives the agent, and `leases` ends there what no leader allows to run any more.
 //!
 //! **Invariants**
 //! - Every launch is answered by one [`ExecEvent::Finished`], after an [`ExecEvent::Started`] if it
@@ -32,6 +32,7 @@ mod execution_task;
 mod grace;
 mod http;
 mod http_hosts;
+mod leases;
 mod leftover_processes;
 mod mask;
 mod message;
@@ -80,7 +81,9 @@ use cronclave_providers::secret_stores::SecretStores;
 use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::dispatch::agent::{LEFT_ALONE, NODE_STOPPED, lost};
 use cronclave_scheduler::dispatch::launch::LaunchSpec;
+use cronclave_scheduler::dispatch::lease::LeaseRequest;
 use cronclave_scheduler::dispatch::output::{Answer, Question};
+use cronclave_scheduler::dispatch::start_record::StartRecord;
 use cronclave_scheduler::dispatch::trace::TraceId;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -97,6 +100,7 @@ use self::execution_notes::{Notes, Workload};
 use self::execution_task::{needs_cpu_to_start, run};
 use self::grace::Grace;
 pub use self::grace::KILL_GRACE;
+use self::leases::HeldLease;
 use self::leftover_processes::Leftovers;
 #[doc(hidden)]
 pub use self::output_files::OutputFiles as Kept;
@@ -204,6 +208,15 @@ struct Running {
     kill: Option<oneshot::Sender<String>>,
     /// Its setting `kill_grace`.
     grace: Option<Duration>,
+    lease: Option<Arc<HeldLease>>,
+}
+
+impl Running {
+    /// Returns an execution of an earlier agent, and the channel that ends it.
+    fn inherited(grace: Option<Duration>) -> (Self, oneshot::Receiver<String>) {
+        let (kill, killed) = oneshot::channel();
+        (Self { kill: Some(kill), grace, lease: None }, killed)
+    }
 }
 
 /// Starts, supervises and ends executions.
@@ -242,6 +255,7 @@ struct Shared {
     confiner: Arc<Confiner>,
     refuses_jobs: bool,
     supervisors: OnceLock<Supervisors>,
+    timer: leases::Timer,
 }
 
 impl Executor {
@@ -330,6 +344,7 @@ impl Executor {
             confiner: Arc::new(terms.confiner),
             refuses_jobs: terms.refuses_jobs,
             supervisors: OnceLock::new(),
+            timer: leases::Timer::default(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -363,9 +378,11 @@ impl Executor {
     /// Like [`launch`](Self::launch), with the `secrets` if they are looked up already.
     fn launch_with(&self, spec: LaunchSpec, secrets: Option<Known>) {
         let (kill, killed) = oneshot::channel();
+        let lease = spec.run.lease.map(HeldLease::new);
+        let has_lease = lease.is_some();
         match self.shared.running().entry(spec.execution) {
             Entry::Vacant(entry) => {
-                entry.insert(Running { kill: Some(kill), grace: grace::of_job(&spec) })
+                entry.insert(Running { kill: Some(kill), grace: grace::of_job(&spec), lease })
             }
             Entry::Occupied(_) => {
                 tracing::warn!(
@@ -377,12 +394,33 @@ impl Executor {
         };
         let starting = Arc::clone(&self.shared.starting);
         let shared = &self.shared;
-        match shared.supervisors.get().filter(|it| it.is_on()) {
-            Some(supervisors) => supervisor::launch(shared, supervisors, spec, starting, killed),
-            None => {
-                drop(shared.runtime.spawn(run(Arc::clone(shared), spec, secrets, starting, killed)))
-            }
+        // An agent that hangs could not enforce a lease, so that needs a supervisor in any case.
+        if let Some(supervisors) = shared.supervisors.get().filter(|it| it.is_on() || has_lease) {
+            return supervisor::launch(shared, supervisors, spec, starting, killed);
         }
+        if let Some(Err(error)) = has_lease.then(|| shared.watch_leases()) {
+            shared.kill(spec.execution, format!("cannot enforce its lease: {error}"));
+        }
+        shared.runtime.spawn(run(Arc::clone(shared), spec, secrets, starting, killed));
+    }
+
+    /// Counts the lease of an execution from a request that a leader has granted.
+    #[doc(hidden)]
+    pub fn renew(&self, execution: ExecutionId, request: LeaseRequest) {
+        self.shared.lease_of(execution).inspect(|lease| lease.renew(request));
+        self.shared.supervisors.get().inspect(|it| it.renew(execution, request));
+    }
+
+    /// Returns whether leases are enforced by a process of its own.
+    #[doc(hidden)]
+    pub fn enforces_leases(&self) -> bool {
+        self.shared.supervisors.get().is_some_and(Supervisors::can_start)
+    }
+
+    /// Returns all that earlier agents may have started, if their supervisors have recorded that.
+    #[doc(hidden)]
+    pub fn earlier_starts(&self) -> Option<StartRecord> {
+        self.shared.supervisors.get()?.earlier_starts()
     }
 
     /// Reports the end of an execution that this agent started before its restart. If no supervisor
@@ -395,7 +433,7 @@ impl Executor {
 
     /// Ends and drops the executions from before the restart that were not taken over.
     pub fn drop_unclaimed(&self) {
-        self.shared.supervisors.get().inspect(|it| it.drop_unclaimed(&self.shared.runtime));
+        self.shared.supervisors.get().inspect(|it| it.drop_unclaimed(&self.shared));
     }
 
     /// Lets the supervisor of an execution drop its result, which the node has synced.
@@ -424,8 +462,8 @@ impl Executor {
     /// Ends what is left of an execution that this agent started before its restart, and reports
     /// one [`ExecEvent::Finished`] when none of its processes runs any more.
     pub fn end_leftover(&self, execution: ExecutionId) {
-        let (kill, killed) = oneshot::channel();
-        self.shared.running().insert(execution, Running { kill: Some(kill), grace: None });
+        let (running, killed) = Running::inherited(None);
+        self.shared.running().insert(execution, running);
         let shared = Arc::clone(&self.shared);
         self.shared.runtime.spawn(async move {
             let result = shared.clear_until(execution, killed, LEFT_ALONE).await;
@@ -519,6 +557,10 @@ impl Shared {
         }
     }
 
+    fn lease_of(&self, execution: ExecutionId) -> Option<Arc<HeldLease>> {
+        self.running().get(&execution)?.lease.clone()
+    }
+
     /// See [`Terms::forbid_sweeps`].
     fn forbid_sweeps(&self) {
         self.engine.sweeps.forbid();
@@ -559,7 +601,13 @@ impl Shared {
             Some(known) => known,
             None => Box::pin(self.secrets.of(&spec, stores, confined.as_ref())).await?,
         };
-        let grace = Grace::new(&spec, self.must_stop.subscribe());
+        let lease = spec.run.lease.and_then(|_| self.lease_of(spec.execution));
+        if let Some(lease) = &lease {
+            lease.check()?;
+            // It may have been renewed while the secrets were looked up.
+            spec.run.lease = Some(lease.get());
+        }
+        let grace = Grace::new(&spec, self.must_stop.subscribe(), lease);
         Ok(Task { executor, spec, secrets, grace, confined })
     }
 

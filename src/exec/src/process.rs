@@ -8,7 +8,7 @@
 //! **Invariants**
 //! - An execution ends when its process ends. Processes that it leaves in the background can delay
 //!   that by [`DRAIN_TIMEOUT`] if they keep its output open, and longer only if the job asks for
-//!   it.
+//!   it. With a lease they are ended first, since nothing would renew it for them.
 //! - A group is signalled only while its leader is not reaped, or while it still has members, so
 //!   its ID cannot belong to another group by then.
 
@@ -46,6 +46,7 @@ use super::cgroups::{Cgroups, Limits, RunCgroup, descendants};
 use super::command::{ShellCommand, StartError, Started};
 use super::execution_notes::{Leader, Notes, Workload};
 use super::grace::{Grace, KILL_GRACE};
+use super::leases::{Guard, HeldLease};
 use super::outputs::{Live, Outputs};
 use super::program_protocol::ProgramOutput;
 use super::result_file::{self, ResultFile};
@@ -73,6 +74,10 @@ const GROUP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The same after [`KILL_GRACE`], when each check reads the process table.
 const GROUP_INTERVAL_LATER: Duration = Duration::from_millis(500);
+
+/// How long processes that were killed may delay the end of an execution with a lease. Those of
+/// another account cannot be killed.
+const REST_MAX: Duration = Duration::from_secs(10);
 
 /// Number of outputs that are still read, and dropped, after their executions have ended. Further
 /// ones are closed, and processes that write to them get SIGPIPE.
@@ -135,6 +140,25 @@ impl Machine {
     /// Returns the process group of a command that has started.
     pub(super) fn take_group(&self, execution: ExecutionId) -> Option<i32> {
         self.groups().as_mut()?.remove(&execution)
+    }
+
+    /// Starts a command, and notes its process. Blocks.
+    fn start(
+        &self,
+        execution: ExecutionId,
+        command: &ShellCommand,
+        lease: Option<&Arc<HeldLease>>,
+    ) -> Result<Started, StartError> {
+        let mut guard = lease.map(HeldLease::guard);
+        lease.map_or(Ok(()), |it| it.check()).map_err(StartError::NotAllowed)?;
+        let started = command.start(&self.limits, &self.allowed)?;
+        let group = leader_of(&started.child);
+        // Before the note, which waits for a disk.
+        guard.iter_mut().for_each(|it| it.watch(group));
+        if let Some(leader) = Leader::of(group.as_raw(), command.settings.waits_for_output) {
+            self.notes.note(execution, &Workload::Process(leader));
+        }
+        Ok(Started { guard, ..started })
     }
 
     /// Sets the limits of all control groups again.
@@ -238,15 +262,8 @@ async fn start(
         let turn = machine.turns.acquire().await;
         let (shared, once, execution) =
             (Arc::clone(machine), Arc::clone(&command), task.spec.execution);
-        let mut begun = spawn_blocking(move || {
-            let started = once.start(&shared.limits, &shared.allowed)?;
-            let id = started.child.id().and_then(|id| i32::try_from(id).ok());
-            let leader = id.and_then(|id| Leader::of(id, once.settings.waits_for_output));
-            if let Some(leader) = leader {
-                shared.notes.note(execution, &Workload::Process(leader));
-            }
-            Ok::<_, StartError>(started)
-        });
+        let lease = task.grace.lease.clone();
+        let mut begun = spawn_blocking(move || shared.start(execution, &once, lease.as_ref()));
         let in_time = timeout(TURN_MAX, &mut begun).await;
         drop(turn);
         let begun = match in_time {
@@ -279,6 +296,7 @@ pub(super) struct PluginProcess {
     group: Group,
     grace: Grace,
     _awaited: Awaited,
+    _guard: Option<Guard>,
 }
 
 impl PluginProcess {
@@ -290,11 +308,12 @@ impl PluginProcess {
         killed: &mut oneshot::Receiver<String>,
     ) -> Result<(Self, io::PipeReader), String> {
         let command = ShellCommand::of_plugin(task, settings, &machine.agent);
-        let (Started { child, output, awaited, .. }, _) =
+        let (Started { child, output, awaited, guard, .. }, _) =
             start(machine, task, command, killed).await?;
         let (leader, limits) = (leader_of(&child), Limits { memory: None, processors: None });
         let group = Group { leader, cgroup: machine.cgroups.move_soon(leader.as_raw(), limits) };
-        Ok((Self { child, group, grace: task.grace.standard(), _awaited: awaited }, output))
+        let grace = task.grace.standard();
+        Ok((Self { child, group, grace, _awaited: awaited, _guard: guard }, output))
     }
 
     /// Waits for the end of the process, and describes it.
@@ -347,7 +366,7 @@ async fn supervise(
     written: Written,
     mut killed: oneshot::Receiver<String>,
 ) -> RunResult {
-    let Started { mut child, input, output, awaited, .. } = started;
+    let Started { mut child, input, output, awaited, guard, .. } = started;
     let payload = std::mem::take(&mut settings.payload);
     let outputs = Arc::clone(&machine.outputs);
     let mut reader = tokio::spawn(read_output(output, written.clone(), outputs));
@@ -379,6 +398,9 @@ async fn supervise(
         }
     };
     group.cgroup.close();
+    if let Some(_guard) = guard {
+        end_rest(&mut child, &group, grace).await;
+    }
     drop(awaited);
     if let Some(writer) = writer {
         writer.abort();
@@ -606,6 +628,17 @@ async fn end_gracefully(
     group.kill();
     signal_each(&apart, Signal::SIGKILL);
     child.wait().await
+}
+
+/// Ends the processes that a command has left in the background, and waits until they are gone.
+async fn end_rest(child: &mut Child, group: &Group, grace: &Grace) {
+    if group.lives() {
+        // The status of the command is known.
+        let _ = end_gracefully(child, group, grace, None).await;
+        if timeout(REST_MAX, group.ended(&[])).await.is_err() {
+            tracing::warn!(group = %group.leader, "cannot end all processes of a run with a lease");
+        }
+    }
 }
 
 /// Signals the processes that still run. The check ensures that no ID belongs to another process by

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `protocol` | the messages between agent and supervisor |
 //! | `folder` | sockets, keys and saved results in the data directory |
+//! | `starts` | the file with the executions that may have started |
 //! | `program` | the start of the process, on both sides |
 //! | `host` | the supervisor: its executions and their results |
 //! | `link` | the agent's connection to one supervisor |
@@ -26,6 +27,7 @@ mod host;
 mod link;
 mod program;
 mod protocol;
+mod starts;
 #[cfg(test)]
 mod tests;
 

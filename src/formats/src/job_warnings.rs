@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::{json, yaml};
 
+mod leases;
 mod unused;
 mod values;
 
@@ -62,6 +63,7 @@ pub fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     });
     let all =
         misread.chain(fields).chain(of_settings(spec)).chain(of_processors(spec)).chain(steps);
+    let all = all.chain(leases::of(spec));
     let mut warnings: Vec<String> = all.chain(unused::of(spec)).take(WARNINGS_MAX + 1).collect();
     if let Some(last) = warnings.get_mut(WARNINGS_MAX) {
         *last = "there are further warnings".to_owned();

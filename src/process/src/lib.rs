@@ -2,6 +2,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | [`boot_clock`] | the monotonic clock of a node and its supervisors |
 //! | [`child_environment`] | keeps the agent's settings from the programs that it starts |
 //! | [`inherited_state`] | keeps signal settings, open files and the terminal from programs |
 //! | [`huge_pages`] | turns transparent huge pages off, but not for programs |
@@ -13,6 +14,8 @@
 //! | [`system`] | what the client commands need of Linux, macOS or Windows |
 //! | [`exit`] | errors that end the process, with their exit codes |
 
+#[cfg(target_os = "linux")]
+pub mod boot_clock;
 #[cfg(target_os = "linux")]
 pub mod child_environment;
 pub mod exit;

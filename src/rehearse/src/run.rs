@@ -35,6 +35,8 @@ enum Task {
     /// The next node of a rolling upgrade is stopped.
     UpgradeNext,
     ProcessEnds(ExecutionId),
+    /// The lease of a process ends, unless it has had more than this many renewals by then.
+    LeaseEnds(ExecutionId, u64),
 }
 
 struct Run<'a> {
@@ -125,6 +127,7 @@ impl Run<'_> {
                     Task::Return(host) => self.end_outage(host),
                     Task::UpgradeNext => self.upgrade_next(),
                     Task::ProcessEnds(execution) => self.end_process(execution),
+                    Task::LeaseEnds(execution, renewals) => self.end_lease(execution, renewals),
                 }
             }
         } else {
@@ -152,6 +155,7 @@ impl Run<'_> {
             Output::Launch(spec) => self.launch(host, spec),
             Output::Kill { execution, reason } => self.kill(execution, reason),
             Output::TakeOver(id) => self.take_over(host, id),
+            Output::Renew(id, _) => self.renew(id),
             Output::Release(id) => drop(self.ended.remove(&id)),
             Output::History { upto, changes } => {
                 self.cluster.give_later(host, Input::HistoryKept { upto });
@@ -224,6 +228,7 @@ impl Run<'_> {
         }
         if is_changed {
             self.keep_state();
+            self.watch_leases();
             self.settled_at = self.settled_at.max(now + SETTLE);
         }
         let at = Mono::ZERO + now.saturating_since(self.scenario.from);

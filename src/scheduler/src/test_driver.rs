@@ -11,7 +11,7 @@ use crate::dispatch::agent::{Agent, Effect, LEFT_ALONE, lost};
 use crate::dispatch::leader::{Leader, NodeView, Patience, Step};
 use crate::dispatch::message::{Message, Progress, Report};
 use crate::history::change::Change;
-use crate::id::{ExecutionId, LogIndex, NodeId, NodeName, SessionId, Term};
+use crate::id::{Boot, ExecutionId, LogIndex, NodeId, NodeName, SessionId, Term};
 use crate::jobs::execution::{Outcome, RunResult};
 use crate::state::State;
 use crate::state::command::{Command, Stamped};
@@ -56,7 +56,9 @@ impl Driver {
     /// Adds a connected node. Nodes and their first sessions are numbered from 1.
     pub fn add_node(&mut self, name: NodeName, tags: BTreeMap<String, String>) {
         let node = connected_node(self.nodes.len() as u64 + 1, name, tags);
-        self.agents.insert(node.id, Agent::default());
+        let agent = self.agents.entry(node.id).or_default();
+        agent.allow_leases(Boot(1));
+        agent.set_now(self.now.mono);
         self.nodes.push(node);
     }
 
@@ -74,11 +76,16 @@ impl Driver {
     /// Advances both clocks.
     pub fn pass(&mut self, time: Duration) {
         self.now = Now { mono: self.now.mono + time, wall: self.now.wall + time };
+        self.agents.values_mut().for_each(|agent| agent.set_now(self.now.mono));
     }
 
-    /// Returns what the leader decides now.
+    /// Returns what the leader decides now. A quorum confirms it at once, if it asks for that.
     pub fn step(&mut self) -> Step {
-        self.leader.step(self.now, &self.state, &self.nodes)
+        let is_confirmed = self.leader.begin_confirmation();
+        let renewals = is_confirmed.then(|| self.leader.on_confirmed(self.now.mono, &self.state));
+        let mut step = self.leader.step(self.now, &self.state, &self.nodes);
+        step.messages.extend(renewals.into_iter().flatten());
+        step
     }
 
     /// Passes the messages of a step to the agents. Returns the commands to append, or `None` if
@@ -103,6 +110,7 @@ impl Driver {
                 Message::Withdraw { term, execution, result } => {
                     agent.on_withdrawal(wall, term, execution, result);
                 }
+                Message::Renewal { execution, request } => agent.on_renewal(execution, request),
                 Message::Report(_) | Message::Ack(_) => {}
             }
         }
@@ -132,7 +140,10 @@ impl Driver {
                     Effect::EndLeftover(execution) | Effect::TakeOver(execution) => {
                         agent.on_finished(execution, lost(LEFT_ALONE));
                     }
-                    Effect::Report(_) | Effect::Release(_) | Effect::Refused { .. } => {}
+                    Effect::Report(_)
+                    | Effect::Release(_)
+                    | Effect::Refused { .. }
+                    | Effect::Renew(..) => {}
                 }
             }
         }
@@ -141,8 +152,14 @@ impl Driver {
 
     /// Passes a report to the leader, which confirms an end. Returns the command to append.
     pub fn on_report(&mut self, from: NodeId, report: Report) -> Option<Command> {
+        self.leader.on_lease_request(&self.state, from, &report);
         let Report { execution, mut progress } = report;
         match progress {
+            Progress::NeedsLease(_) => return None,
+            Progress::Leased { started, .. } => {
+                progress = Progress::Started(started?);
+                self.leader.on_running(execution);
+            }
             Progress::Started(_) => self.leader.on_running(execution),
             Progress::Unstarted => {
                 progress = Progress::Finished(self.leader.on_unstarted(&self.state, execution)?);

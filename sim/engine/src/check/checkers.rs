@@ -469,7 +469,7 @@ impl Checkers {
     }
 
     /// Returns whether all committed entries are known, form one log, and are in the model.
-    fn has_log(&self) -> bool {
+    pub(crate) fn has_log(&self) -> bool {
         self.is_one_log && self.commits.is_whole()
     }
 }

@@ -122,6 +122,8 @@ exemptions! {
     PausedByFailures in "guides/fleet":
         "Only `cronclave resume --job NAME` ends the pause; saving or applying the job does \
          not.",
+    Frozen in "guides/leases":
+        "No lease can stop a virtual machine that is frozen together with its clock",
     SnapshotRetried in "guides/recovery":
         "A snapshot for which it had no room is sent again within ten seconds.",
     ParametersForgotten in "guides/rerun":

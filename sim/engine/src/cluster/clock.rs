@@ -9,6 +9,9 @@ use crate::check::setup::BEGIN;
 /// Monotonic clocks do not start at zero, as in production.
 pub(crate) const MONO_BEGIN: Mono = Mono::from_micros(1_000_000);
 
+/// The drift that leases tolerate according to the manual, in parts in a million.
+const LEASE_DRIFT_MAX: i32 = 100_000;
+
 /// Returns the true wall-clock time at a time of the simulation.
 pub(crate) fn true_wall(at: Mono) -> Wall {
     BEGIN + at.saturating_since(MONO_BEGIN)
@@ -27,12 +30,21 @@ pub(crate) struct Clock {
     ahead: i64,
     /// The same without faults.
     skew: i64,
+    /// Until when they have last been too slow, and too fast, for a lease.
+    unfit_until: [Option<Mono>; 2],
 }
 
 impl Clock {
     /// Creates clocks that show the true time, except for `skew` microseconds.
     pub(crate) fn new(skew: i64) -> Self {
-        Self { drift: 0, since: MONO_BEGIN, shown: MONO_BEGIN, ahead: skew, skew }
+        Self {
+            drift: 0,
+            since: MONO_BEGIN,
+            shown: MONO_BEGIN,
+            ahead: skew,
+            skew,
+            unfit_until: [None; 2],
+        }
     }
 
     /// Returns the monotonic clock at a true time.
@@ -74,6 +86,9 @@ impl Clock {
 
     /// Makes both clocks run fast by this many parts in a million.
     pub(crate) fn set_drift(&mut self, at: Mono, ppm: i32) {
+        if self.drift.abs() > LEASE_DRIFT_MAX {
+            self.unfit_until[usize::from(self.drift > 0)] = Some(at);
+        }
         self.shown = self.mono(at);
         self.since = at;
         self.drift = ppm;
@@ -96,6 +111,16 @@ impl Clock {
         let shown = self.now(at).wall;
         let is = true_wall(at);
         shown.saturating_since(is).max(is.saturating_since(shown))
+    }
+
+    /// Returns whether the clocks have stood still, or been too slow for a lease, since then.
+    pub(crate) fn was_too_slow_since(&self, since: Mono) -> bool {
+        self.drift < -LEASE_DRIFT_MAX || self.unfit_until[0] >= Some(since)
+    }
+
+    /// Returns whether the clocks have been too fast for a lease since a true time.
+    pub(crate) fn was_too_fast_since(&self, since: Mono) -> bool {
+        self.drift > LEASE_DRIFT_MAX || self.unfit_until[1] >= Some(since)
     }
 
     /// Returns whether the clocks run fast or slow.

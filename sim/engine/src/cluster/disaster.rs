@@ -79,6 +79,11 @@ impl Sim {
         !self.is_watched && self.disaster.as_ref().is_some_and(|it| it.ending.is_some())
     }
 
+    /// Returns whether a server has continued from its copy.
+    pub(super) fn is_recovered(&self) -> bool {
+        self.disaster.as_ref().is_some_and(|it| it.ending.is_some() && it.copy.is_none())
+    }
+
     /// Ends all servers of a run that has settled.
     pub(super) fn begin_disaster(&mut self) {
         let is_good = self.is_watched && !self.has_violation();

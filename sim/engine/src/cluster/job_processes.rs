@@ -12,6 +12,7 @@ use cronclave_core::node::io::{Input, Reader};
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
+use super::leases::Supervised;
 use super::machine::host_name;
 use super::{Event, Sim};
 use crate::check::fleet::NO_PROGRAM;
@@ -43,9 +44,10 @@ pub(crate) struct Process {
     /// The life of the machine in which it was started.
     pub(super) life: u64,
     /// Distinguishes it from an earlier process of the same execution.
-    serial: u64,
+    pub(super) serial: u64,
     /// Why it was asked to end.
-    killed: Option<String>,
+    pub(super) killed: Option<String>,
+    pub(super) lease: Option<Supervised>,
     /// The later life of the machine in which a node waits for its end.
     awaited: Option<u64>,
     /// Whether the cluster has recorded its cancel, and since when its node could have ended it.
@@ -58,6 +60,7 @@ pub(crate) struct Process {
 impl Sim {
     /// A node starts a process, which then runs on its own.
     pub(super) fn launch(&mut self, host: usize, spec: &LaunchSpec) {
+        self.machines[host].starts.add(spec.execution);
         if self.machines[host].disk_faults.fails_exec {
             let result = RunResult::new(Outcome::Failed, NO_PROGRAM.to_owned());
             return self.give(host, Input::RunFinished { execution: spec.execution, result });
@@ -81,6 +84,7 @@ impl Sim {
         self.offer_to_aim(Trigger::Start, host);
         self.check_start(spec);
         self.check_start_after_recovery(spec);
+        self.check_lease_at_start(host, spec);
         self.note_usage(host, spec);
         self.see(&Observation::Started(&start));
         self.checkers.on_launch(spec, host);
@@ -95,6 +99,7 @@ impl Sim {
             life,
             serial,
             killed: None,
+            lease: self.supervise(host, spec, serial),
             awaited: None,
             is_cancelled: false,
             overdue_since: None,
@@ -107,12 +112,20 @@ impl Sim {
         }
         let at = self.machines[host].clock.now(self.now).wall;
         self.give(host, Input::RunStarted { execution, at });
-        let range = if self.process_uses("long-run") { LONG_RUN } else { self.options.run };
+        let runs = self.duration_of(spec);
+        self.after(runs, Event::ProcessEnds { host, execution, serial });
+    }
+
+    /// Draws how long a process runs if nothing ends it.
+    fn duration_of(&mut self, spec: &LaunchSpec) -> Duration {
+        // A lease matters only for a process that could outlive it.
+        let is_long = self.process_uses("long-run")
+            || (spec.run.lease.is_some() && self.draws.run.chance(300_000));
+        let range = if is_long { LONG_RUN } else { self.options.run };
         let sleep = spec.config.get("command").and_then(|it| crate::requests::sleep_of(it));
         let runs = sleep.unwrap_or_else(|| self.draws.run.span(range));
         // Like all faults, an overload ends with the plan.
-        let runs = if self.now < self.end { runs } else { runs.min(LAST_RUNS) };
-        self.after(runs, Event::ProcessEnds { host, execution, serial });
+        if self.now < self.end { runs } else { runs.min(LAST_RUNS) }
     }
 
     /// A node asks a process to end, which takes a moment.
@@ -165,6 +178,7 @@ impl Sim {
     /// A restarted node takes over the process of an execution, or its result.
     pub(super) fn take_over(&mut self, host: usize, execution: ExecutionId) {
         let machine = &mut self.machines[host];
+        machine.starts.add(execution);
         if let Some(process) = machine.processes.get_mut(&execution) {
             process.life = machine.life;
             return;
@@ -196,7 +210,8 @@ impl Sim {
     /// All processes of a machine end with it, without a report.
     pub(super) fn end_processes(&mut self, host: usize) {
         let result = lost("its machine has failed");
-        self.machines[host].kept.clear();
+        let machine = &mut self.machines[host];
+        (machine.kept, machine.starts, machine.has_all_starts) = Default::default();
         for execution in std::mem::take(&mut self.machines[host].processes).into_keys() {
             self.see(&Observation::Ended { execution, host, result: &result, is_heard: false });
         }

@@ -122,6 +122,8 @@ impl Sim {
     }
 
     pub(super) fn persist(&mut self, index: usize, write: WriteId, records: Vec<Record>) {
+        // A rehearsal starts its processes itself.
+        self.machines[index].has_all_starts = self.options.live_restore && self.diverted.is_none();
         let records = self.layer.records(records);
         self.tell_removals(index, &records);
         self.check_stop(index, &records);

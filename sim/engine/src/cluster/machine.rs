@@ -19,6 +19,7 @@ use cronclave_core::node::policy::Policy;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 use cronclave_disk::fs::{DiskPath, Faults, MemoryFs};
+use cronclave_scheduler::dispatch::start_record::StartRecord;
 
 use super::addresses::Address;
 use super::clock::Clock;
@@ -69,6 +70,9 @@ pub(crate) struct Machine {
     pub(crate) processes: BTreeMap<ExecutionId, Process>,
     /// Results of processes that wait until a node has made them durable: see `live-restore`.
     pub(crate) kept: BTreeMap<ExecutionId, RunResult>,
+    /// What its supervisors may have started, and whether the next node can rely on that.
+    pub(crate) starts: StartRecord,
+    pub(crate) has_all_starts: bool,
     /// When its node has last failed to write a snapshot of another server.
     pub(crate) refused_snapshot_at: Option<Mono>,
     /// The number of its slots.
@@ -177,6 +181,8 @@ impl Machine {
             is_off: false,
             processes: BTreeMap::new(),
             kept: BTreeMap::new(),
+            starts: StartRecord::default(),
+            has_all_starts: false,
             refused_snapshot_at: None,
             max_runs: options.max_runs_of(host),
             write_last: 0,
@@ -220,6 +226,8 @@ impl Machine {
         policy.leave_drain = Duration::from_secs(options.leave_drain.into());
         policy.max_runs = self.max_runs;
         policy.takes_over = options.live_restore;
+        policy.enforces_leases = self.level >= Level::LEASES;
+        policy.starts = self.has_all_starts.then(|| self.starts.clone());
         policy.dials_out = options.dials_out(host);
         let end = options.servers + options.agents;
         if (end.saturating_sub(options.unprivileged)..end).contains(&host) {

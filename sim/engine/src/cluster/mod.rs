@@ -60,6 +60,7 @@ mod history_queries;
 mod history_thread;
 mod interactive;
 mod job_processes;
+mod leases;
 mod log_events;
 mod log_writer;
 mod machine;
@@ -162,6 +163,8 @@ pub(crate) enum Event {
     NewIdentity { host: usize, life: Box<NewIdentity> },
     /// A process ends.
     ProcessEnds { host: usize, execution: ExecutionId, serial: u64 },
+    /// A supervisor looks at the lease of a process.
+    Lease { host: usize, execution: ExecutionId, serial: u64 },
     /// A server learns whether its notification was accepted.
     Told { host: usize, life: u64, result: Box<Input> },
     /// The driver of a node begins its work on keys.
@@ -219,6 +222,7 @@ impl Event {
             | Self::Transmit
             | Self::NewIdentity { .. }
             | Self::ProcessEnds { .. }
+            | Self::Lease { .. }
             | Self::Client(_)
             | Self::Guests
             | Self::Tick
@@ -379,6 +383,7 @@ pub(crate) struct Sim {
     situations: Situations,
     states: abstract_states::AbstractStates,
     health: health::Health,
+    leases: leases::Leases,
     failover: failover::Failover,
     resumption: resumption::Resumption,
     slow_commits: slow_commits::SlowCommits,
@@ -457,6 +462,7 @@ impl Sim {
             situations: Situations::default(),
             states: abstract_states::AbstractStates::default(),
             health: health::Health::default(),
+            leases: leases::Leases::default(),
             failover: failover::Failover::default(),
             resumption: resumption::Resumption::default(),
             slow_commits: slow_commits::SlowCommits::default(),
@@ -603,6 +609,7 @@ impl Sim {
             Event::ProcessEnds { host, execution, serial } => {
                 self.on_process_ends(host, execution, serial);
             }
+            Event::Lease { host, execution, serial } => self.on_lease_due(host, execution, serial),
             Event::Told { host, result, .. } => self.give(host, *result),
             Event::Client(client) => self.on_client(client),
             Event::Keys { host, task, .. } => self.on_key_task(host, *task),

@@ -286,6 +286,7 @@ impl Sim {
             | Output::Kill { .. }
             | Output::TakeOver(_)
             | Output::Release(_)
+            | Output::Renew(..)
             | Output::Keys(_)
             | Output::Repair(_)
             | Output::EndLeftover(_) => {}

@@ -570,6 +570,7 @@ impl Sim {
             Output::ReadLog(read) => self.read_log(index, read),
             Output::Keys(task) => self.queue_key_task(index, task),
             Output::Release(id) => drop(self.machines[index].kept.remove(&id)),
+            Output::Renew(id, request) => self.renew_lease(index, id, request),
             Output::Kill { execution, reason } => self.kill_process(index, execution, reason),
             Output::ReadOutput { reader, question } => self.read_output(index, reader, question),
             Output::Tell(telling) => self.tell_outside((index, life), &telling),

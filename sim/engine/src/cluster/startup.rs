@@ -140,6 +140,8 @@ impl Sim {
         policy.last_peers = started.data.peers().to_vec();
         policy.repairs = Some(self.scrub_interval);
         node.set_policy(policy);
+        // Until this node has asked for the executions of its journal, the record may lack them.
+        self.machines[host].has_all_starts = false;
         Ok(node)
     }
 

@@ -33,7 +33,8 @@ enum Item {
     Entry(u64),
     /// The announcement of the snapshot with this checksum, or its chunk at an offset.
     Snapshot(u32, Option<u64>),
-    Order(ExecutionId),
+    /// The order of an execution, with whether its lease was granted.
+    Order(ExecutionId, bool),
     /// The result of an execution, with its outcome.
     Result(ExecutionId, &'static str),
     Write(CommandId),
@@ -44,7 +45,7 @@ impl Item {
     fn provoked_by(self) -> Option<Rare> {
         match self {
             Self::Entry(_) | Self::Snapshot(..) => None,
-            Self::Order(_) => Some(Rare::RepeatedOrder),
+            Self::Order(..) => Some(Rare::RepeatedOrder),
             Self::Result(..) => Some(Rare::RepeatedReports),
             Self::Write(_) => Some(Rare::RepeatedWrite),
         }
@@ -57,7 +58,7 @@ impl fmt::Display for Item {
             Self::Entry(index) => write!(f, "entry {index}"),
             Self::Snapshot(_, None) => f.write_str("its snapshot"),
             Self::Snapshot(_, Some(offset)) => write!(f, "its snapshot from byte {offset}"),
-            Self::Order(execution) => write!(f, "the order for {execution}"),
+            Self::Order(execution, _) => write!(f, "the order for {execution}"),
             Self::Result(execution, _) => write!(f, "the result of {execution}"),
             Self::Write(_) => f.write_str("a forwarded write"),
         }
@@ -96,7 +97,8 @@ impl Queued {
                 Vec::from_iter(self.snapshot.map(chunk))
             }
             Message::Dispatch(Dispatch::Order(order)) => {
-                vec![(order.term.0, Item::Order(order.spec.execution))]
+                let is_granted = order.spec.run.lease.is_some_and(|it| it.granted().is_some());
+                vec![(order.term.0, Item::Order(order.spec.execution, is_granted))]
             }
             Message::Dispatch(Dispatch::Report(Report {
                 execution,
@@ -116,7 +118,7 @@ impl Queued {
                 Item::Snapshot(crc, None) => Item::Snapshot(crc, Some(u64::MAX)),
                 Item::Snapshot(_, Some(_))
                 | Item::Entry(_)
-                | Item::Order(_)
+                | Item::Order(..)
                 | Item::Result(..)
                 | Item::Write(_) => item,
             };

@@ -14,6 +14,7 @@ pub(super) fn of(config: &AgentConfig, data: &DataDir) -> Supervision {
         config.mode == Mode::Normal && matches!(config.settings().live_restore.get(), Ok(true));
     supervision.folder = data.path().join(SUPERVISORS_DIR);
     supervision.node_id = data.id().to_string();
+    supervision.boot = Some(data.boot());
     supervision.log_level = config.log_level.to_string();
     supervision.log_format = match config.log_format {
         LogFormat::Text => "text",

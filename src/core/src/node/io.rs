@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cronclave_consensus::consensus::{LogEntries, LogRead};
+use cronclave_scheduler::dispatch::lease::LeaseRequest;
 
 use super::repair_io::{RepairEvent, RepairTask};
 use crate::codec::frame::Lane;
@@ -383,6 +384,10 @@ pub enum Output {
     /// The node has ended, and has to start again with its repaired files.
     #[doc(hidden)]
     Restart,
+    /// Renew the lease of an execution that was launched. Only a driver that enforces leases gets
+    /// this.
+    #[doc(hidden)]
+    Renew(ExecutionId, LeaseRequest),
 }
 
 /// Something that matters to an operator or to a checker of the simulator.

@@ -250,7 +250,7 @@ impl Node {
     }
 
     /// Sets the settings that are not in [`NodeConfig`]. To be called right after [`Node::boot`].
-    pub fn set_policy(&mut self, policy: Policy) {
+    pub fn set_policy(&mut self, mut policy: Policy) {
         self.repair.set_interval(policy.repairs);
         self.peers.update_me(|me| {
             me.storage = self.repair.health(false);
@@ -265,6 +265,12 @@ impl Node {
             me.dials_out = policy.dials_out && !me.server;
         });
         self.agent.set_policy(policy.max_runs, policy.takes_over);
+        if let Some(starts) = policy.starts.take() {
+            self.agent.drop_unstarted(&starts);
+        }
+        if policy.enforces_leases {
+            self.agent.allow_leases(self.config.boot);
+        }
         self.lifecycle.set_leave_drain(policy.leave_drain);
         self.lifecycle.set_keeps_runs(policy.keeps_runs);
         // All addresses in `retry-join` may be out of date, and the log may be gone.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_jobs::jobs::restrictions::Restrictions;
+use cronclave_scheduler::dispatch::start_record::StartRecord;
 
 use crate::jobs::notifications::Notify;
 use crate::schedule::ZoneUpdate;
@@ -51,6 +52,13 @@ pub struct Policy {
     /// servers, or zero for none.
     #[doc(hidden)]
     pub repairs: Option<Duration>,
+    /// Whether the driver ends an execution when its lease does, and has a monotonic clock that
+    /// counts a suspension of the machine. If not, executions with a lease fail.
+    #[doc(hidden)]
+    pub enforces_leases: bool,
+    /// All that may have started of the executions in the journal, if the driver knows that.
+    #[doc(hidden)]
+    pub starts: Option<StartRecord>,
 }
 
 /// The origin of the time zone that a cluster gets when a node founds it.
@@ -82,6 +90,8 @@ impl Default for Policy {
             last_peers: Vec::new(),
             restrictions: None,
             repairs: None,
+            enforces_leases: false,
+            starts: None,
         }
     }
 }

@@ -233,6 +233,7 @@ impl Bench {
             | Output::Tell(_)
             | Output::Keys(_)
             | Output::ReadLog(_)
+            | Output::Renew(..)
             | Output::Release(_) => {}
             Output::Repair(task) => panic!("this driver has not asked for repairs: {task:?}"),
             Output::Rehome { .. } | Output::Reincarnate { .. } | Output::Restart => {

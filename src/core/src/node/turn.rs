@@ -28,6 +28,7 @@ impl Node {
     /// Handles the inputs, lets the parts act until none has anything left to do, and collects what
     /// leaves once in a turn.
     pub(super) fn turn(&mut self) {
+        self.agent.set_now(self.now.mono);
         while let Some(input) = self.inputs.pop_front() {
             self.on_input(input);
         }

@@ -7,12 +7,16 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use std::{fs, io};
 
+use cronclave_base::id::Boot;
 use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
+use cronclave_scheduler::dispatch::lease::LeaseRequest;
 use cronclave_scheduler::dispatch::output::{Answer, Question};
+use cronclave_scheduler::dispatch::start_record::StartRecord;
 use futures_util::future::join_all;
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{OnceCell, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -20,6 +24,7 @@ use super::folder::{Access, Folder, LOG, PARTIAL, RESULT, SOCKET};
 use super::link::{self, Link, Peer, Reports};
 use super::program;
 use super::protocol::{Active, Greeting, Hello, Inbox, Order, Outbox, Setup, VERSION, split};
+use super::starts::{self, Mark};
 use crate::cgroups::Cgroups;
 use crate::execution_notes::Leader;
 use crate::{Allowed, ExecEvent, Executor, KeepLimits, OutputFiles, Shared, Terms};
@@ -47,6 +52,9 @@ pub struct Supervision {
     pub folder: PathBuf,
     /// The name with which the node marks its pods and its tasks at AWS.
     pub node_id: String,
+    /// The number of this start of the node. Without it, starts of executions are not recorded.
+    #[doc(hidden)]
+    pub boot: Option<Boot>,
     /// The setting `log-level`.
     pub log_level: String,
     /// The setting `log-format`.
@@ -77,6 +85,12 @@ enum Home {
 /// The supervisors of an agent.
 pub(crate) struct Supervisors {
     supervision: Supervision,
+    /// Whether this program can start a supervisor.
+    can_start: bool,
+    /// What earlier agents may have started, if that is known.
+    earlier_starts: Option<StartRecord>,
+    /// Set when the file of starts has been written for this agent, or that has failed.
+    is_recording: OnceCell<()>,
     /// Held while a supervisor is started. Has the time of the last failure.
     starting: tokio::sync::Mutex<Option<Instant>>,
     /// Cloned for each execution that has not been sent to a supervisor yet.
@@ -94,6 +108,10 @@ struct State {
     /// Their executions for which the node has not asked yet.
     unclaimed: BTreeMap<ExecutionId, Kept>,
     homes: BTreeMap<ExecutionId, Home>,
+    /// The executions of earlier agents for which the node has asked.
+    inherited: Vec<ExecutionId>,
+    /// Whether an earlier supervisor may be left that has not read all its orders.
+    has_stranger: bool,
 }
 
 impl std::fmt::Debug for Supervisors {
@@ -126,10 +144,11 @@ impl Executor {
         mut supervision: Supervision,
     ) -> Self {
         #[cfg(not(test))]
-        let is_possible = program::is_possible();
+        let can_start = program::is_supported();
         #[cfg(test)]
-        let is_possible = program::is_possible() || supervision.in_process.is_some();
-        supervision.is_on &= is_possible && !terms.refuses_jobs;
+        let can_start = program::is_supported() || supervision.in_process.is_some();
+        // The end of process 1 is that of all others in its container.
+        supervision.is_on &= can_start && std::process::id() != 1 && !terms.refuses_jobs;
         let setup = setup(&terms, &supervision, outputs.clone(), limits);
         // The connections belong to the runtime on which they are made.
         let found = runtime.spawn(adopt_all(supervision.folder.clone())).await;
@@ -147,12 +166,26 @@ impl Executor {
             let shared = Arc::downgrade(&executor.shared);
             executor.shared.runtime.spawn(listen(shared, link, inbox, peer));
         }
-        let (starting, handing_over) = Default::default();
-        let state = Mutex::new(state);
-        let supervisors = Supervisors { supervision, starting, handing_over, state };
+        // Their greetings show that the earlier supervisors have recorded all that they will start.
+        let earlier_starts = read_earlier_starts(&supervision).filter(|_| !state.has_stranger);
+        let (is_recording, starting, handing_over) = Default::default();
+        let supervisors = Supervisors {
+            supervision,
+            can_start,
+            earlier_starts,
+            is_recording,
+            starting,
+            handing_over,
+            state: Mutex::new(state),
+        };
         executor.shared.supervisors.get_or_init(|| supervisors);
         executor
     }
+}
+
+fn read_earlier_starts(with: &Supervision) -> Option<StartRecord> {
+    let mark = Mark::of(&with.node_id, Boot(with.boot?.0.checked_sub(1)?))?;
+    starts::read(&Folder::open(&with.folder).ok()?, &mark)
 }
 
 fn setup(terms: &Terms, with: &Supervision, outputs: PathBuf, limits: KeepLimits) -> Setup {
@@ -175,6 +208,7 @@ fn setup(terms: &Terms, with: &Supervision, outputs: PathBuf, limits: KeepLimits
         output_bytes: limits.bytes,
         output_age: limits.age,
         cgroups: Cgroups::place().map(|(dir, unlimited)| (dir.into(), unlimited)),
+        starts: with.boot.filter(|_| with.is_on).and_then(|boot| Mark::of(&with.node_id, boot)),
         ..Setup::default()
     }
 }
@@ -184,6 +218,7 @@ async fn adopt_all(folder: PathBuf) -> (State, Vec<(Arc<Link>, Inbox, Peer)>) {
     let (mut state, mut connections) = (State::default(), Vec::new());
     let Ok(folder) = Folder::open(&folder) else { return (state, connections) };
     let greeted = join_all(folder.names(SOCKET).into_iter().map(|name| adopt(&folder, name))).await;
+    state.has_stranger = greeted.iter().any(|it| matches!(it, Err(Unusable::Alive)));
     for (greeting, inbox, outbox, peer) in greeted.into_iter().flatten() {
         let ended = greeting.ended.into_iter().map(|execution| (execution, Active::default()));
         let all: BTreeMap<_, _> = greeting.running.into_iter().chain(ended).collect();
@@ -207,19 +242,27 @@ async fn adopt_all(folder: PathBuf) -> (State, Vec<(Arc<Link>, Inbox, Peer)>) {
     (state, connections)
 }
 
+/// A supervisor that was not adopted.
+enum Unusable {
+    Gone,
+    /// It listened, and did not greet.
+    Alive,
+}
+
 /// Connects to a supervisor. One that cannot be used is removed, and so its executions are lost.
-async fn adopt(folder: &Folder, name: String) -> Option<(Greeting, Inbox, Outbox, Peer)> {
+async fn adopt(folder: &Folder, name: String) -> Result<(Greeting, Inbox, Outbox, Peer), Unusable> {
     let (key, process) = folder.access(&name).map(|it| (it.key, it.process)).unzip();
     let stream = UnixStream::connect(folder.path(&name, SOCKET)).await;
     // Without a listener, this may be a copy of a data directory whose supervisor is in use.
     let process = process.flatten().filter(|_| stream.is_ok());
+    let unusable = if stream.is_ok() { Unusable::Alive } else { Unusable::Gone };
     let peer = Peer { name, folder: folder.clone(), process, child: None };
     if let (Ok(stream), Some(key)) = (stream, key) {
         let (mut inbox, outbox, _writer) = split(stream);
         outbox.send(&Hello { version: VERSION, key });
         match timeout(GREETING_MAX, inbox.next::<Greeting>()).await {
             Ok(Some(greeting)) if greeting.version <= VERSION => {
-                return Some((greeting, inbox, outbox, peer));
+                return Ok((greeting, inbox, outbox, peer));
             }
             Ok(Some(_)) => tracing::warn!("ending a supervisor of a newer version, and its runs"),
             Err(_) => tracing::warn!("ending a supervisor that does not answer, and its runs"),
@@ -228,7 +271,7 @@ async fn adopt(folder: &Folder, name: String) -> Option<(Greeting, Inbox, Outbox
         }
     }
     peer.remove().await;
-    None
+    Err(unusable)
 }
 
 /// Follows a supervisor to its end. The others then take over the outputs that it has stored.
@@ -250,6 +293,57 @@ impl Supervisors {
         self.supervision.is_on
     }
 
+    /// Whether an execution can get a supervisor if it needs one.
+    pub(crate) fn can_start(&self) -> bool {
+        self.can_start
+    }
+
+    pub(crate) fn earlier_starts(&self) -> Option<StartRecord> {
+        self.earlier_starts.clone()
+    }
+
+    /// Writes the file of starts for this agent, once the node has asked for all its executions. If
+    /// that fails, the file keeps the mark of an earlier start, and proves nothing to the next one.
+    async fn begin_recording(&self) {
+        let begin = async || {
+            let (mark, inherited) = {
+                let state = self.state();
+                (state.setup.starts.clone(), state.inherited.clone())
+            };
+            let (Some(mark), folder) = (mark, self.supervision.folder.clone()) else { return };
+            let mut record = self.earlier_starts().unwrap_or_default();
+            inherited.into_iter().for_each(|execution| record.add(execution));
+            let write = move || starts::write(&Folder::create(&folder)?, &mark, &record);
+            if let Err(error) = spawn_blocking(write).await.map_err(io::Error::other).flatten() {
+                tracing::debug!(%error, "cannot record the starts of executions");
+            }
+        };
+        self.is_recording.get_or_init(begin).await;
+    }
+
+    /// Prepares an execution that the agent has to run itself.
+    ///
+    /// # Errors
+    /// With the reason, if it must not.
+    pub(super) async fn allow_own(&self, spec: &LaunchSpec) -> Result<(), String> {
+        if spec.run.lease.is_some() {
+            return Err("its lease needs a supervisor, which its node cannot start".to_owned());
+        }
+        let (mark, folder) = (self.state().setup.starts.clone(), self.supervision.folder.clone());
+        let give_up = move || match mark.zip(Folder::open(&folder).ok()) {
+            Some((mark, folder)) => starts::give_up(&folder, &mark),
+            None => Ok(()),
+        };
+        spawn_blocking(give_up).await.map_err(|error| error.to_string())?
+    }
+
+    /// Passes the renewal of a lease on to the supervisor of its execution.
+    pub(crate) fn renew(&self, execution: ExecutionId, request: LeaseRequest) {
+        if let Some(Home::Supervisor(link)) = self.state().homes.get(&execution) {
+            link.send(&Order::Renew(execution, request));
+        }
+    }
+
     /// Whether all executions would outlive this process.
     pub(crate) fn can_detach(&self) -> bool {
         self.is_on() && !self.state().homes.values().any(|home| matches!(home, Home::Agent))
@@ -262,6 +356,7 @@ impl Supervisors {
         shared: &Arc<Shared>,
         execution: ExecutionId,
     ) -> Option<Arc<Link>> {
+        self.begin_recording().await;
         let mut failed_at = self.starting.lock().await;
         let mut link = self.state().current.clone().filter(|link| link.is_open());
         if link.is_none() && failed_at.is_none_or(|at| at.elapsed() >= START_PAUSE) {
@@ -334,15 +429,22 @@ impl Supervisors {
     /// Returns an execution of an earlier agent, if something has kept it.
     pub(super) fn claim(&self, execution: ExecutionId) -> Option<Kept> {
         let mut state = self.state();
+        state.inherited.push(execution);
         let kept = state.unclaimed.remove(&execution)?;
         state.homes.insert(execution, kept.home());
         Some(kept)
     }
 
     /// Ends and drops the executions of earlier agents that were not claimed.
-    pub(crate) fn drop_unclaimed(&self, runtime: &Handle) {
-        let unclaimed = std::mem::take(&mut self.state().unclaimed);
+    pub(crate) fn drop_unclaimed(&self, shared: &Arc<Shared>) {
+        let (unclaimed, runtime) = (std::mem::take(&mut self.state().unclaimed), &shared.runtime);
         unclaimed.into_iter().for_each(|(execution, kept)| kept.home().release(execution, runtime));
+        let shared = Arc::clone(shared);
+        runtime.spawn(async move {
+            if let Some(supervisors) = shared.supervisors.get() {
+                supervisors.begin_recording().await;
+            }
+        });
     }
 
     /// Ends all supervisors of earlier agents with their executions.

@@ -6,6 +6,7 @@
 //! | `NAME.key` | its process, and the key that an agent has to show |
 //! | `NAME.log` | its last log lines, if it has ended without an agent |
 //! | `EXECUTION.result` | the result of an execution that has ended without an agent |
+//! | `node.starts` | the executions that [may have started](super::starts) |
 //!
 //! Before version 9, Landlock lets a confined job connect to every socket of its account. But it
 //! keeps the job from reading the key.
@@ -29,8 +30,9 @@ pub(super) const SOCKET: &str = "socket";
 pub(super) const KEY: &str = "key";
 pub(super) const LOG: &str = "log";
 pub(super) const RESULT: &str = "result";
+pub(super) const STARTS: &str = "starts";
 
-/// Extension of a result that is being written.
+/// Extension of a file that is being written.
 pub(super) const PARTIAL: &str = "partial";
 
 /// The content of a file `NAME.key`.

@@ -45,7 +45,10 @@ pub(crate) fn launch(
         let Some(supervisors) = shared.supervisors.get() else { return };
         let Some(link) = supervisors.assign(&shared, execution).await else {
             drop(handing_over);
-            Box::pin(run(Arc::clone(&shared), spec, None, starting, killed)).await;
+            match supervisors.allow_own(&spec).await {
+                Ok(()) => Box::pin(run(Arc::clone(&shared), spec, None, starting, killed)).await,
+                Err(reason) => shared.finish(execution, failed(reason)).await,
+            }
             return supervisors.end_own(execution);
         };
         let active = Active { job: Some(spec.job.clone()), ..Active::default() };
@@ -76,9 +79,9 @@ pub(crate) fn take_over(shared: &Arc<Shared>, execution: ExecutionId) -> bool {
     let Some(kept) = shared.supervisors.get().and_then(|it| it.claim(execution)) else {
         return false;
     };
-    let (kill, killed) = oneshot::channel();
     let grace = if let Kept::Supervised(_, active, _) = &kept { active.grace } else { None };
-    shared.running().insert(execution, Running { kill: Some(kill), grace });
+    let (running, killed) = Running::inherited(grace);
+    shared.running().insert(execution, running);
     tracing::info!(%execution, "took over a run of the previous agent process");
     let owner = Arc::clone(shared);
     shared.runtime.spawn(async move {

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::io;
 use std::path::Path;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use cronclave_jobs::jobs::execution::RunResult;
 use cronclave_process::stderr;
 use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::dispatch::agent::NODE_STOPPED;
+use futures_util::FutureExt as _;
 use nix::unistd::Uid;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::runtime::Handle;
@@ -25,8 +26,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use super::folder::{Folder, LOG};
 use super::protocol::{Active, Greeting, Inbox, Order, Outbox, Report, Setup, VERSION, split};
+use super::starts::Recorder;
 use crate::output_writers::OutputWriter;
-use crate::{ExecEvent, Executor, KeepLimits, OutputFiles, Terms, grace};
+use crate::{ExecEvent, Executor, KeepLimits, OutputFiles, Terms, failed, grace};
 
 /// Time between two checks of the folder and the counters.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -52,6 +54,9 @@ const STRANGERS_MAX: usize = 64;
 /// Log lines wait while the agent has not read this many bytes.
 const QUEUED_LEN_MAX: usize = 1 << 20;
 
+/// Number of orders whose starts are recorded with one write.
+const ORDERS_MAX: usize = 256;
+
 /// Number of events of the executor that can wait.
 const EVENTS_MAX: usize = 1_024;
 
@@ -73,6 +78,7 @@ struct Host {
     name: String,
     folder: Folder,
     executor: Executor,
+    recorder: Option<Arc<Mutex<Recorder>>>,
     agent: Option<Connection>,
     /// Number of agents that it has had.
     agents: u32,
@@ -102,9 +108,12 @@ pub(super) async fn serve(
     Surroundings { listener, mut log, mut terminated, set_log_level }: Surroundings,
 ) -> io::Result<()> {
     let (sender, mut events) = mpsc::channel(EVENTS_MAX);
+    let folder = Folder::open(Path::new(&setup.folder))?;
+    let recorder = setup.starts.clone().map(|mark| Recorder::open(folder.clone(), mark));
     let mut host = Host {
         name: setup.name.clone(),
-        folder: Folder::open(Path::new(&setup.folder))?,
+        folder,
+        recorder: recorder.map(|it| Arc::new(Mutex::new(it))),
         executor: executor(setup, terms, sender),
         agent: None,
         agents: 0,
@@ -130,7 +139,7 @@ pub(super) async fn serve(
         let takes_log = host.agent.as_ref().is_some_and(|it| it.1.queued() < QUEUED_LEN_MAX);
         tokio::select! {
             order = next_order(&mut host.agent) => match order {
-                Some(order) => host.obey(order).await,
+                Some(order) => host.obey_all(order).await,
                 None => host.lose_agent().await,
             },
             Some(event) = events.recv() => host.observe(event).await,
@@ -203,6 +212,20 @@ impl Host {
         }
     }
 
+    /// Carries out an order and those that have arrived with it, after recording their starts.
+    async fn obey_all(&mut self, first: Order) {
+        let more = std::iter::from_fn(|| self.agent.as_mut()?.0.next().now_or_never()?);
+        let orders: Vec<Order> = [first].into_iter().chain(more).take(ORDERS_MAX).collect();
+        let starts = orders.iter().filter_map(Order::accepts).collect();
+        let recorded = record(self.recorder.clone(), starts).await;
+        for order in orders {
+            match (order.accepts(), &recorded) {
+                (Some(execution), Err(reason)) => self.keep(execution, failed(reason.clone())),
+                (None, _) | (_, Ok(())) => self.obey(order).await,
+            }
+        }
+    }
+
     async fn obey(&mut self, order: Order) {
         let shared = &self.executor.shared;
         match order {
@@ -230,6 +253,7 @@ impl Host {
             Order::LogLevel(level) => (self.set_log_level)(&level),
             Order::Stop => self.drop_all(),
             Order::Ping => self.report(&Report::Pong),
+            Order::Renew(execution, request) => self.executor.renew(execution, request),
         }
     }
 
@@ -385,6 +409,13 @@ impl Host {
             }
         }
     }
+}
+
+/// Adds executions to the record of starts, if this supervisor keeps one.
+async fn record(to: Option<Arc<Mutex<Recorder>>>, starts: Vec<ExecutionId>) -> Result<(), String> {
+    let Some(recorder) = to.filter(|_| !starts.is_empty()) else { return Ok(()) };
+    let add = move || recorder.lock().expect("no holder of this lock panics").add(&starts);
+    spawn_blocking(add).await.map_err(|error| error.to_string())?
 }
 
 #[cfg(test)]

@@ -39,10 +39,9 @@ const NAME: &str = "cronclave-supervisor";
 /// Whether this program calls [`supervise_if_asked`].
 static IS_SUPPORTED: AtomicBool = AtomicBool::new(false);
 
-/// Returns whether a supervisor could outlive this process. The end of process 1 is that of all
-/// others in its container.
-pub(super) fn is_possible() -> bool {
-    IS_SUPPORTED.load(Ordering::Relaxed) && std::process::id() != 1
+/// Returns whether this program can be started as a supervisor.
+pub(super) fn is_supported() -> bool {
+    IS_SUPPORTED.load(Ordering::Relaxed)
 }
 
 /// Starts a supervisor. `folder` is only shown in the list of processes. Blocks.

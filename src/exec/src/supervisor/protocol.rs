@@ -16,6 +16,7 @@ use cronclave_jobs::jobs::execution::RunResult;
 use cronclave_process::process_limits::Inherited;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::dispatch::launch::LaunchSpec;
+use cronclave_scheduler::dispatch::lease::LeaseRequest;
 use cronclave_scheduler::dispatch::output::{Answer, Question};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use super::starts::Mark;
 use crate::secrets::Known;
 
 /// Raised by a change that older programs cannot ignore, such as a new variant within a result. An
@@ -70,6 +72,8 @@ pub(super) struct Setup {
     pub(super) output_age: Duration,
     /// The directory for control groups, and the reason if they cannot be limited.
     pub(super) cgroups: Option<(OsString, Option<String>)>,
+    /// The mark of the file in which it records its starts, if it has to.
+    pub(super) starts: Option<Mark>,
 }
 
 /// The first message of an agent that adopts a supervisor.
@@ -125,6 +129,18 @@ pub(super) enum Order {
     Stop,
     /// Answer with [`Report::Pong`].
     Ping,
+    /// Count the lease of an execution from this request.
+    Renew(ExecutionId, LeaseRequest),
+}
+
+impl Order {
+    /// Returns the execution that the supervisor has from this order on.
+    pub(super) fn accepts(&self) -> Option<ExecutionId> {
+        if let Self::Launch(spec, _) = self {
+            return Some(spec.execution);
+        }
+        if let Self::Refuse(execution, _) = self { Some(*execution) } else { None }
+    }
 }
 
 /// A message of a supervisor.

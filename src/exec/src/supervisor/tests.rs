@@ -4,9 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use cronclave_base::codec::encode;
-use cronclave_base::id::LogIndex;
+use cronclave_base::id::{Boot, LogIndex};
+use cronclave_base::time::Mono;
 use cronclave_jobs::jobs::execution::{Outcome, RunResult};
 use cronclave_schedule::id::{ExecutionId, JobName};
+use cronclave_scheduler::dispatch::lease::LeaseRequest;
 use serde::Serialize;
 use tokio::net::UnixListener;
 use tokio::runtime::Handle;
@@ -136,12 +138,14 @@ fn messages_keep_their_bytes() {
         encode(&Greeting { version: 1, running: vec![(RUN, active)], ended: vec![RUN] }),
         encode(&orders),
         encode(&reports),
+        encode(&Order::Renew(RUN, LeaseRequest::new(Boot(2), Mono::from_micros(3)))),
     ];
     let expected = [
         "82000301016b",
         "82001601010207010c01016101020300010a02040001020701",
         "8200020207010172030502070106010207010708016c090a",
         "820000020701010a01020701090301720106016f000003016c040205",
+        "82000b020701020203",
     ];
     assert_eq!(all.map(|bytes| format!("{bytes:x}")), expected);
 }

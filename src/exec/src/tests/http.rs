@@ -62,6 +62,17 @@ async fn a_request_is_sent_as_the_job_says_and_its_answer_is_the_output() {
 }
 
 #[tokio::test]
+async fn a_request_has_the_fencing_token() {
+    let mut spec = launch(&[("url", &format!("{}/ids", serve().await)), ("debug", "true")]);
+    spec.executor = "http".to_owned();
+    spec.run.variables.insert("CRONCLAVE_FENCING_TOKEN".to_owned(), "77".to_owned());
+    let (executor, events) = executor();
+    executor.launch(spec);
+    let output = finished(events).await.0.output;
+    assert!(output.contains("> x-cronclave-fencing-token: 77\n"), "{output}");
+}
+
+#[tokio::test]
 async fn a_request_names_its_execution_and_run_unless_the_job_sets_such_a_header() {
     let url = format!("{}/ids", serve().await);
     let mut spec = launch(&[("url", &url), ("headers", "X-Cronclave-Attempt: mine")]);

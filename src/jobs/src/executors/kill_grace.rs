@@ -10,6 +10,10 @@ use crate::values::ValueError;
 /// The name of the setting.
 pub const KEY: &str = "kill_grace";
 
+/// The grace period of a job that sets none.
+#[doc(hidden)]
+pub const DEFAULT: Duration = Duration::from_secs(2);
+
 /// Longest grace period. A run cannot be ended sooner, except by stopping its node.
 const GRACE_MAX: Duration = Duration::from_secs(24 * 3_600);
 

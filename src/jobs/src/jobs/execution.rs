@@ -182,6 +182,14 @@ pub struct ExecutionDetails {
     #[doc(hidden)]
     #[serde(default, rename = "is_in_doubt@2")]
     pub is_in_doubt: bool,
+    /// The length of its lease, which is fixed when it gets its node.
+    #[doc(hidden)]
+    #[serde(default, rename = "lease@2")]
+    pub lease: Option<Duration>,
+    /// Whether the state remembers it as lost, and no leader may renew its lease any more.
+    #[doc(hidden)]
+    #[serde(default, rename = "has_lease_ended@2")]
+    pub has_lease_ended: bool,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because

@@ -196,6 +196,7 @@ impl JobSpec {
             confined: self.rules().confined,
             slots: self.rules().slots,
             priority: self.rules().priority,
+            lease: self.rules().lease,
             prefer: self.rules().prefer.clone(),
             expect: Expect { max_runtime: step.max_runtime, ..Expect::default() },
             at_once: step.at_once.filter(|_| step.for_each.is_none()),

@@ -30,6 +30,13 @@ pub const MANAGER_LEN_MAX: usize = 256;
 /// The highest priority of a job. The lowest one is its negative.
 pub const PRIORITY_MAX: i32 = 1_000;
 
+/// The shortest lease. A shorter one would not outlast a slow election.
+const LEASE_MIN: Duration = Duration::from_secs(5);
+
+/// The longest lease.
+#[doc(hidden)]
+pub const LEASE_MAX: Duration = Duration::from_secs(24 * 3_600);
+
 /// The pause before the second attempt if the job does not set one. It doubles with each further
 /// attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

@@ -12,7 +12,7 @@ use crate::executors::{Executor, Exposure, Quoted, SettingsError};
 use crate::jobs::job::JobSpec;
 use crate::jobs::options::steps::{STEPS, Step};
 use crate::jobs::trusted_values::TrustedValues;
-use crate::schedule::{Schedule, ScheduleError, Zones};
+use crate::schedule::{Schedule, ScheduleError, Zones, format_go_duration};
 
 /// Checks a job before it is saved. The error is a message for users, without a full stop.
 ///
@@ -187,6 +187,7 @@ pub fn check_run(job: &JobSpec, run: &JobSpec) -> Result<(), String> {
 
 /// As [`check_run`], for a job or a step whose references of these `kinds` name something.
 fn check_config(job: &JobSpec, run: &JobSpec, kinds: Kinds) -> Result<(), String> {
+    check_lease(run)?;
     let executor = Executor::of(&job.executor);
     let mut config = BTreeMap::from(&run.executor_config);
     let (mut unknown, mut ignored) = (None, BTreeMap::new());
@@ -207,6 +208,20 @@ fn check_config(job: &JobSpec, run: &JobSpec, kinds: Kinds) -> Result<(), String
         }
     })?;
     executor.check_references(&ignored, kinds)
+}
+
+/// Checks that the grace period leaves half of the lease for its renewal.
+fn check_lease(task: &JobSpec) -> Result<(), String> {
+    match task.rules().lease.zip(task.kill_grace()) {
+        Some((lease, grace)) if grace > lease / 2 => {
+            let [lease, needed, grace] = [lease, grace * 2, grace].map(format_go_duration);
+            Err(format!(
+                "the lease of {lease} is too short for a kill_grace of {grace}: set lease to at \
+                 least {needed}, or shorten kill_grace"
+            ))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Checks that schedule and time zone are valid. [`check`] includes this.

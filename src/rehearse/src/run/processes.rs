@@ -8,6 +8,7 @@ use cronclave_core::id::ExecutionId;
 use cronclave_core::jobs::execution::{Outcome, RunResult};
 use cronclave_core::node::io::Input;
 use cronclave_core::time::Wall;
+use cronclave_scheduler::dispatch::lease::Lease;
 
 use super::{Run, Task};
 use crate::record::Process;
@@ -18,6 +19,8 @@ pub(super) struct Running {
     /// The [life](cronclave_sim_engine::rehearsed::Cluster::life) of the node that watches it.
     life: u64,
     result: RunResult,
+    /// Its lease, and the number of renewals so far.
+    lease: Option<(Lease, u64)>,
 }
 
 /// Returns the end of a process. It is moved to the middle of its second, or for short processes of
@@ -40,7 +43,8 @@ impl Run<'_> {
         let end = end_of(start, job.duration);
         let outcome = if job.fails { Outcome::Failed } else { Outcome::Succeeded };
         let result = RunResult { outcome, exit_code: Some(job.fails.into()), ..lost("") };
-        self.running.insert(execution, Running { host, life: self.cluster.life(host), result });
+        let (life, lease) = (self.cluster.life(host), spec.run.lease.map(|it| (it, 0)));
+        self.running.insert(execution, Running { host, life, result, lease });
         self.record.processes.insert(execution, Process { job: spec.job, host, start, end });
         self.cluster.give(host, Input::RunStarted { execution, at: start });
         self.at(end, Task::ProcessEnds(execution));
@@ -52,6 +56,27 @@ impl Run<'_> {
             running.result = RunResult { outcome: Outcome::Failed, reason, ..lost("") };
         }
         self.end_process(execution);
+    }
+
+    pub(super) fn renew(&mut self, execution: ExecutionId) {
+        let lease = self.running.get_mut(&execution).and_then(|it| it.lease.as_mut());
+        lease.into_iter().for_each(|(_, renewals)| *renewals += 1);
+    }
+
+    /// Lets the leases end that are not renewed after a change of a machine or of the leader. Their
+    /// own times would not do, since the clocks of nodes stand still while idle time is skipped.
+    pub(super) fn watch_leases(&mut self) {
+        let leased = self.running.iter().filter_map(|(id, it)| Some((*id, it.lease?)));
+        for (execution, (lease, renewals)) in Vec::from_iter(leased) {
+            self.at(self.cluster.now() + lease.lasts(), Task::LeaseEnds(execution, renewals));
+        }
+    }
+
+    pub(super) fn end_lease(&mut self, execution: ExecutionId, renewals: u64) {
+        let lease = self.running.get(&execution).and_then(|it| it.lease);
+        if let Some((lease, _)) = lease.filter(|(_, count)| *count == renewals) {
+            self.kill(execution, lease.reason());
+        }
     }
 
     /// A restarted node takes over the process of an execution, or its result.
@@ -75,11 +100,13 @@ impl Run<'_> {
 
     /// Ends a process. If its node has gone down, the next one learns the result.
     pub(super) fn end_process(&mut self, execution: ExecutionId) {
-        let Some(Running { host, life, result }) = self.running.remove(&execution) else { return };
+        let Some(Running { host, life, result, .. }) = self.running.remove(&execution) else {
+            return;
+        };
         if let Some(process) = self.record.processes.get_mut(&execution) {
             process.end = self.cluster.now();
         }
-        self.ended.insert(execution, Running { host, life, result: result.clone() });
+        self.ended.insert(execution, Running { host, life, result: result.clone(), lease: None });
         if self.cluster.life(host) == life {
             self.cluster.give(host, Input::RunFinished { execution, result });
         } else {

@@ -15,6 +15,7 @@
 //!   result, and keeps it until it is synced here.
 //! - The executions that run take no more slots than `max-runs`. The cluster counts slots too, but
 //!   not those of executions that it has given up as lost while they still run.
+//! - An execution with a lease is accepted and launched only while that lease is valid.
 //! - An order with a lower term than the highest one seen is refused, because its leader was
 //!   replaced.
 //!
@@ -22,14 +23,19 @@
 //! - Moving a claimed execution to another node. An agent that is stopping leaves the order
 //!   unanswered, and gets it again when it is back.
 
+mod leases;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use self::leases::Leases;
 use super::launch::LaunchSpec;
+use super::lease::LeaseRequest;
 use super::message::{Order, Progress, Report};
 use super::outbox::Outbox;
+use super::start_record::StartRecord;
 use crate::id::{ExecutionId, Term};
 use crate::jobs::execution::{Outcome, RunResult};
 use crate::jobs::predecessors::Fork;
@@ -68,6 +74,10 @@ pub enum Fact {
         /// The slots that it takes, if its job sets a number.
         #[serde(default, rename = "slots@2")]
         slots: Option<u32>,
+        /// The length of its lease, if it has one.
+        #[doc(hidden)]
+        #[serde(default, rename = "lease@2")]
+        lease: Option<Duration>,
     },
     /// This execution has ended.
     Ended {
@@ -112,6 +122,9 @@ pub enum Effect {
     TakeOver(ExecutionId),
     /// The result of this execution is durable, so nothing has to keep it for a later start.
     Release(ExecutionId),
+    /// A leader has granted this request for the lease of an execution that was launched.
+    #[doc(hidden)]
+    Renew(ExecutionId, LeaseRequest),
 }
 
 /// The agent's journal and outbox. See the [module](self).
@@ -139,6 +152,7 @@ pub struct Agent {
     syncing: BTreeMap<ExecutionId, u32>,
     /// When everything is reported again.
     report_at: Mono,
+    leases: Leases,
     effects: VecDeque<Effect>,
 }
 
@@ -170,6 +184,9 @@ pub struct Checkpoint {
     /// The slots of the entries that have a number.
     #[serde(default, rename = "slots@2")]
     slots: BTreeMap<ExecutionId, u32>,
+    /// The lengths of the leases of those that have one.
+    #[serde(default, rename = "leases@2")]
+    leases: BTreeMap<ExecutionId, Duration>,
 }
 
 impl Agent {
@@ -188,6 +205,7 @@ impl Agent {
             let stage = result.map_or(Stage::Running, Stage::Ended);
             let slots = checkpoint.slots.get(&execution).copied();
             agent.journal.insert(execution, Entry { at, slots, stage });
+            agent.leases.add(execution, checkpoint.leases.get(&execution).copied());
         }
         for fact in facts {
             agent.replay(fact);
@@ -209,6 +227,23 @@ impl Agent {
         }
     }
 
+    /// Forgets the executions that an earlier start of the node has accepted, but has not passed on
+    /// to a supervisor. The leader orders them again. To be called right after [`Agent::recover`].
+    #[doc(hidden)]
+    pub fn drop_unstarted(&mut self, starts: &StartRecord) {
+        for execution in Vec::from_iter(self.running().filter(|id| starts.lacks(*id))) {
+            self.remove(execution);
+        }
+        self.effects.retain(|effect| {
+            !matches!(effect, Effect::EndLeftover(id) | Effect::TakeOver(id) if starts.lacks(*id))
+        });
+    }
+
+    fn remove(&mut self, execution: ExecutionId) {
+        self.journal.remove(&execution);
+        self.leases.remove(execution);
+    }
+
     /// Returns whether an execution with this many slots can start beside those that run.
     fn has_room(&self, slots: Option<u32>) -> bool {
         let Some(max) = self.max_runs else { return true };
@@ -219,8 +254,9 @@ impl Agent {
 
     fn replay(&mut self, fact: Fact) {
         match fact {
-            Fact::Starting { term, execution, at, slots } => {
+            Fact::Starting { term, execution, at, slots, lease } => {
                 self.term_max = self.term_max.max(term);
+                self.leases.add(execution, lease);
                 self.journal.insert(execution, Entry { at, slots, stage: Stage::Running });
             }
             Fact::Ended { execution, result } => {
@@ -248,6 +284,7 @@ impl Agent {
             entries: self.journal.iter().map(entry).collect(),
             forgotten: self.forgotten.iter().copied().collect(),
             slots: self.journal.iter().filter_map(|(id, it)| Some((*id, it.slots?))).collect(),
+            leases: self.leases.lengths().collect(),
         }
     }
 
@@ -283,11 +320,23 @@ impl Agent {
             return;
         }
         self.term_max = order.term;
+        let lease = order.spec.run.lease;
         if let Some(max) = too_small {
             self.cancelled.insert(execution, failed(Reason::NodeShrunk(max).to_string()));
+        } else if lease.is_some() && !self.leases.are_enforced() {
+            self.cancelled.insert(execution, failed("its node cannot enforce a lease".to_owned()));
+        } else if self.leases.forbid_start(&order.spec) {
+            return self.ask_for_lease(execution);
         }
-        let slots = order.slots;
-        let fact = Fact::Starting { term: order.term, execution, at: now, slots };
+        self.accept(now, order);
+    }
+
+    /// Writes an order to the journal.
+    fn accept(&mut self, now: Wall, order: Order) {
+        let (execution, slots) = (order.spec.execution, order.slots);
+        let lease = order.spec.run.lease.map(|it| it.length());
+        self.leases.add(execution, lease);
+        let fact = Fact::Starting { term: order.term, execution, at: now, slots, lease };
         let stage = match is_planted(Fault::LaunchBeforeJournal) {
             true => {
                 self.effects.push_back(Effect::Launch(order.spec));
@@ -363,12 +412,8 @@ impl Agent {
             None => {
                 let (at, slots) = (now, None);
                 self.journal.insert(execution, Entry { at, slots, stage: Stage::Running });
-                self.effects.push_back(Effect::Persist(Fact::Starting {
-                    term,
-                    execution,
-                    at,
-                    slots,
-                }));
+                let fact = Fact::Starting { term, execution, at, slots, lease: None };
+                self.effects.push_back(Effect::Persist(fact));
                 self.on_finished(execution, result);
             }
         }
@@ -410,8 +455,8 @@ impl Agent {
         let stage = std::mem::replace(&mut entry.stage, Stage::Running);
         match (stage, cancelled) {
             (Stage::Starting(_), Some(result)) => self.on_finished(execution, result),
-            (Stage::Starting(_), None) if is_outdated => {
-                self.journal.remove(&execution);
+            (Stage::Starting(spec), None) if is_outdated || self.leases.forbid_start(&spec) => {
+                self.remove(execution);
                 self.effects
                     .push_back(Effect::Refused { execution, reason: "the disk took too long" });
             }
@@ -449,7 +494,7 @@ impl Agent {
     }
 
     fn forget(&mut self, execution: ExecutionId) {
-        self.journal.remove(&execution);
+        self.remove(execution);
         self.outbox.forget(execution);
         self.forgotten.push_back(execution);
         self.forgotten_max = self.forgotten_max.max(execution);
@@ -465,6 +510,7 @@ impl Agent {
 
     /// Reports the starts again, and the results that seem lost, if it is time to.
     pub fn on_timeout(&mut self, now: Mono) {
+        self.renew_due(now);
         if now >= self.report_at {
             self.start(now);
             self.report_starts();
@@ -480,19 +526,22 @@ impl Agent {
 
     /// Returns when [`Agent::on_timeout`] has to be called, if anything is left to report.
     pub fn poll_timeout(&self) -> Option<Mono> {
-        self.has_unreported().then_some(self.report_at)
+        let report_at = self.has_unreported().then_some(self.report_at);
+        report_at.into_iter().chain(self.leases.poll_timeout()).min()
     }
 
     /// Reports all executions in the journal, because a leader may have missed them. If the
     /// results are long, the later ones follow when the first are acknowledged.
     pub fn report_all(&mut self) {
         self.report_starts();
+        self.renew_all();
         self.outbox.report_again();
         self.report_results();
     }
 
     fn report_starts(&mut self) {
         let running = self.journal.iter().filter(|(_, entry)| entry.stage == Stage::Running);
+        let running = running.filter(|(id, _)| !self.leases.has(**id));
         let reports = running.filter_map(|(&id, entry)| report_of(id, entry));
         self.effects.extend(reports.map(Effect::Report));
     }

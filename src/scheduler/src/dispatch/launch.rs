@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::dispatch::lease::Lease;
 use crate::dispatch::trace::TraceId;
 use crate::executors::Named;
 use crate::id::{ExecutionId, JobName};
@@ -101,4 +102,8 @@ pub struct RunContext {
     #[serde(default, rename = "trusted@2")]
     #[doc(hidden)]
     pub trusted: BTreeSet<String>,
+    /// The lease that the driver has to enforce.
+    #[serde(default, rename = "lease@2")]
+    #[doc(hidden)]
+    pub lease: Option<Lease>,
 }

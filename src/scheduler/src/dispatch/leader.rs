@@ -11,6 +11,7 @@
 //! - A scheduled time without a fitting node waits for one as long as its job allows, and is then
 //!   recorded as missed. None is dropped. See [`due`].
 //! - A node that is overloaded gets no new runs: see [`backlog`].
+//! - An execution with a lease is not given up before that has ended: see [`leases`].
 //! - Only one batch of claims is proposed at a time. The next one is calculated from its result.
 
 mod absences;
@@ -20,6 +21,7 @@ mod confinement;
 mod due;
 mod entry_size;
 mod failed_starts;
+mod leases;
 mod links;
 mod lookups;
 mod old_levels;
@@ -43,6 +45,7 @@ pub use self::backlog::UNSTARTED_MAX;
 use self::backlog::{Backlog, Sweep};
 use self::claim_pace::ClaimPace;
 pub use self::entry_size::in_entries;
+use self::leases::Leases;
 use self::lookups::Lookups;
 use self::orders::OrderScan;
 use self::place::RestOfPass;
@@ -203,6 +206,7 @@ pub struct Leader {
     /// The last entry whose executions an earlier leader may have ordered.
     inherited: Option<LogIndex>,
     absences: Absences,
+    leases: Leases,
     /// Whether placements are proposed but not applied. `is_marking` is the same for marks.
     is_placing: bool,
     is_marking: bool,
@@ -260,6 +264,7 @@ impl Leader {
             heard: BTreeMap::new(),
             inherited: None,
             absences: Absences::default(),
+            leases: Leases::new(since.mono),
             is_placing: false,
             is_marking: false,
             is_ending_pauses: false,
@@ -290,6 +295,7 @@ impl Leader {
             return step;
         }
         self.lookups.sweep(now.mono);
+        self.leases.observe(now, state);
         self.settle_absences(now, state, nodes, &mut step);
         // Late starts get an entry of their own, because they change the room for other runs.
         self.is_placing |= !step.placements.is_empty();
@@ -383,7 +389,7 @@ impl Leader {
         let command = match progress {
             Progress::Started(at) => Command::Started { execution, at },
             Progress::Finished(result) => Command::Finished { execution, result },
-            Progress::Unstarted => return None,
+            Progress::Unstarted | Progress::NeedsLease(_) | Progress::Leased { .. } => return None,
         };
         self.reporting.insert((execution, ended)).then_some(command)
     }

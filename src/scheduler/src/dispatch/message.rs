@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::dispatch::launch::LaunchSpec;
+use crate::dispatch::lease::LeaseRequest;
 use crate::id::{ExecutionId, Term};
 use crate::jobs::execution::RunResult;
 use crate::time::Wall;
@@ -42,6 +43,30 @@ pub enum Message {
         /// The result to report if it has not started.
         result: RunResult,
     },
+    /// Leader to agent: the answer to [`Progress::Leased`].
+    #[doc(hidden)]
+    Renewal {
+        /// The execution.
+        execution: ExecutionId,
+        /// The request that is granted.
+        request: LeaseRequest,
+    },
+}
+
+impl Message {
+    /// Returns whether it asks for a lease or renews one. Such a message is short, and must not
+    /// wait behind orders and results.
+    #[doc(hidden)]
+    pub fn is_about_lease(&self) -> bool {
+        matches!(
+            self,
+            Self::Renewal { .. }
+                | Self::Report(Report {
+                    progress: Progress::NeedsLease(_) | Progress::Leased { .. },
+                    ..
+                })
+        )
+    }
 }
 
 /// A leader's order to run an execution that is claimed in the log.
@@ -74,4 +99,16 @@ pub enum Progress {
     Finished(RunResult),
     /// Not in the journal. This is only sent as the answer to [`Message::Inquire`].
     Unstarted,
+    /// Not in the journal, because its order had no valid lease. The leader repeats it with one.
+    #[doc(hidden)]
+    NeedsLease(LeaseRequest),
+    /// In the journal, with a lease that has to be renewed. This replaces the repeated reports of
+    /// its start.
+    #[doc(hidden)]
+    Leased {
+        /// The time of its start, while it runs.
+        started: Option<Wall>,
+        /// The request for the renewal.
+        request: LeaseRequest,
+    },
 }

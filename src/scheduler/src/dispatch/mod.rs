@@ -6,7 +6,8 @@
 //! show to users what the leader did and will do, and [`plan`] what it would do after a change.
 //! [`run_times`] finds the time that a run is for; [`repeats`] and [`backfills`] prepare commands.
 //! [`report`] accounts for the scheduled times of a period, and [`reruns`] plans those that are
-//! missing. None of them does I/O or uses Raft.
+//! missing. [`lease`] keeps an execution from running beside its successor, and [`start_record`]
+//! shows that one has never started. None of them does I/O or uses Raft.
 
 pub mod agent;
 mod awaited_runs;
@@ -15,6 +16,8 @@ pub mod explain;
 pub mod forecast;
 pub mod launch;
 pub mod leader;
+#[doc(hidden)]
+pub mod lease;
 pub mod message;
 #[doc(hidden)]
 pub mod missing_work;
@@ -27,5 +30,7 @@ pub mod report;
 pub mod reruns;
 mod run_context;
 pub mod run_times;
+#[doc(hidden)]
+pub mod start_record;
 pub mod timing;
 pub mod trace;

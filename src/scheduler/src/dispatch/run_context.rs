@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::launch::RunContext;
+use super::lease::TOKEN_VARIABLE;
 use super::timing::time_zone_of;
 use crate::executors::Executor;
 use crate::executors::references::{self, Format, Reference, RunFact, Subject};
@@ -96,6 +97,7 @@ pub(super) fn of(
         values,
         results,
         is_step: workflow.is_some() || record.caller().is_some(),
+        lease: None,
     })
 }
 
@@ -185,6 +187,8 @@ impl Known<'_> {
         let facts = facts
             .filter_map(|(fact, _, name)| Some(((*name).to_owned(), self.fact(*fact)?.text())));
         let mut variables: BTreeMap<String, String> = facts.collect();
+        variables
+            .extend(state.fencing_token().map(|it| (TOKEN_VARIABLE.to_owned(), it.to_string())));
         let named =
             |prefix: &str, name: &str| format!("CRONCLAVE_{prefix}_{}", name.to_ascii_uppercase());
         variables

@@ -27,6 +27,9 @@ pub(super) struct Incidents {
     pub(super) unknown: Option<(Wall, Wall)>,
     pub(super) lost_servers: LostServers,
     pub(super) jump: Option<Jump>,
+    /// What is added to an index of the log to get a fencing token. Each gap raises it.
+    #[serde(default, rename = "token_offset@2")]
+    pub(super) token_offset: u64,
 }
 
 /// The last jump of the cluster's clock by more than [`JUMP_MIN`].

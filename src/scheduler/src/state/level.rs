@@ -12,7 +12,7 @@
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
 //! | 9 | 0.5.0 | all from `ZoneRules` on; steps, joins by run, teams, slots and drains |
 //! | 10 | 0.6.0 | none; larger patterns, header filters of hooks, exact numbers, one deadline |
-//! | 11 | 0.7.0 | none; booleans in `if`, trusted values, nodes that cannot confine, incidents |
+//! | 11 | 0.7.0 | none; booleans in `if`, trusted values, `cannot confine`, incidents, leases |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -249,6 +249,10 @@ impl Level {
     #[doc(hidden)]
     pub const MISSING_WORK: Self = Self(11);
 
+    /// The first level with [leases](crate::dispatch::lease) and fencing tokens.
+    #[doc(hidden)]
+    pub const LEASES: Self = Self(11);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(11);
 }
@@ -369,6 +373,7 @@ mod tests {
             (r#""hook":{"token":{"secret":"a"},"only":{"/a":1}}"#, Level::STEPS),
             (r#""hook":{"token":{"secret":"a"},"only":{"X-Event":1}}"#, Level::HOOK_EVENTS),
             (r#""params":{"a":{"default":"a","trusted":true}}"#, Level::TRUSTED_VALUES),
+            (r#""lease":"20s""#, Level::LEASES),
             (r#""executor":"own""#, Level::LOST),
             (r#""executor_config":{"command":"a","env":{"A":1}}"#, Level::FIRST),
             (r#""executor_config":{"command":"a","env":{"A":"1,2"}}"#, Level::FILTERS),

@@ -152,6 +152,8 @@ pub(crate) enum Reason<'a> {
     PauseNotice(u32, &'a str),
     /// A leader has given up an execution whose node was silent for this long.
     Silence(Duration),
+    /// The same for an execution with a lease, which has ended in this time.
+    LeaseEnded(Duration),
 }
 
 const SILENCE: &str = "its node did not answer for ";
@@ -172,6 +174,9 @@ impl fmt::Display for Reason<'_> {
                 write!(f, "it could not start within {} s ({option}): {why}", after.as_secs())
             }
             Self::Silence(time) => write!(f, "{SILENCE}{} s", time.as_secs()),
+            Self::LeaseEnded(time) => {
+                write!(f, "{}, so its lease has ended the run", Self::Silence(time))
+            }
             Self::NodeShrunk(max) => {
                 write!(f, "it needs more slots than its node has now: max-runs is {max}")
             }

@@ -86,6 +86,8 @@ impl Checkers {
             });
         }
         self.step_runs.on_entry(judge, (&self.model.actual, &made), entry);
+        let rerun = (&entry.command, self.setup.history);
+        self.step_runs.check_reruns(judge, (&self.model.actual, &made), rerun);
         self.step_runs.check_links(judge, &self.model.actual, self.setup.history);
         self.fleet.on_entry(judge, (&self.model, &made), early_max);
         self.transactions.on_entry(judge, (before, &made), entry);

@@ -266,7 +266,8 @@ situations! {
     DroppedPagesRead = "start read what a failed sync had dropped",
     ;
     // Rare ones, such as the preconditions of past bugs. Only their own plans have to reach them.
-    AgentMetDoubt = "agent met a server whose log is in doubt",
+    EndedByLease = "process ended by its lease",
+    AgentMetDoubt =  "agent met a server whose log is in doubt",
     LeaderKnownByHearsay = "agent knows a leader that it has not met",
 CancelledRunFound = "cancelled and lost execution still runs",
     HistoryFetched = "history fetched",

@@ -440,7 +440,9 @@ impl Ledger {
         self.count.check(judge, excused, || {
             format!("{row:?} is given up as lost, but no fault affected its node")
         });
-        if let Some(node) = row.node.filter(|_| row.reason.contains("did not answer")) {
+        // The checker `leases` judges the time of a loss that is put down to a lease.
+        let blames_silence = row.reason.contains("did not answer") && !row.reason.contains("lease");
+        if let Some(node) = row.node.filter(|_| blames_silence) {
             let was_silent = availability.was_silent(node, opened, judge.at);
             self.count.check(judge, was_silent, || {
                 format!("{id} is lost because {}, but it was never away for so long", row.reason)

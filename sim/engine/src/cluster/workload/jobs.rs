@@ -203,6 +203,7 @@ impl Client<'_> {
             ("steps", _) => self.steps(name, job),
             ("hook", _) => json!({ "token": { "secret": self.secret_name() }, "per_minute": 3 }),
             ("misfire_grace", _) => secs(self.pick(&[6, 10, 12, 20, 45])),
+            ("lease", _) => secs(self.pick(&[5, 5, 8, 12])),
             ("node_wait", _) => secs(self.number(2..=30)),
             ("retry_backoff", _) => secs(self.number(1..=2)),
             (_, OptionKind::Duration) => secs(self.pick(&[1, 2, 3, 5, 9])),

@@ -253,6 +253,7 @@ impl Bench {
             | Output::Kill { .. }
             | Output::Tell(_)
             | Output::Release(_)
+            | Output::Renew(..)
             | Output::ReadLog(_)
             | Output::Repair(_)
             | Output::Keys(_) => {}

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::Lead;
+use super::{Fresh, Lead};
 use crate::time::Mono;
 
 impl Lead {
@@ -21,6 +21,9 @@ impl Lead {
         if let Some(leading) = &mut self.leading {
             leading.dispatch_at = leading.dispatch_at.map(|at| at - by);
             leading.wake = leading.wake.into_iter().chain(leading.dispatch_at).min();
+            if let Fresh::Yes(leader) = &mut leading.stage {
+                leader.skip_renewals(by);
+            }
         }
     }
 }

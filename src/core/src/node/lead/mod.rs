@@ -9,6 +9,7 @@
 //! | [`pending_changes`] | changes that are in the log and not yet applied |
 //! | [`proposals`] | open proposals, and the nodes that wait for their results |
 //! | [`runs`] | due runs, orders and results |
+//! | [`leases`] | the quorum that each grant of a lease needs |
 //! | [`unanswered`] | notifications without a result, also of earlier terms |
 //! | [`voter_changes`] | changes of the Raft configuration |
 //! | [`handover`] | transfer of leadership |
@@ -28,6 +29,7 @@ mod handover;
 mod idle_time;
 mod introduction;
 mod known_nodes;
+mod leases;
 mod levels;
 mod pending_changes;
 mod proposals;
@@ -52,6 +54,7 @@ use rand::rngs::StdRng;
 use self::clock::ClusterClock;
 use self::handover::ClockOff;
 use self::introduction::Introduced;
+use self::leases::Confirmation;
 use self::pending_changes::PendingChanges;
 use self::proposals::Proposals;
 use self::runs::Nodes;
@@ -182,6 +185,7 @@ struct Leading {
     pending: PendingChanges,
     /// Delivery results of notifications that are not yet in the log.
     told: Vec<DeliveryResult>,
+    confirmation: Confirmation,
 }
 
 /// What a leader has to check.
@@ -334,6 +338,7 @@ impl Lead {
                 node_news: known_nodes::Proposed::default(),
                 pending: PendingChanges::default(),
                 told: Vec::new(),
+                confirmation: Confirmation::Idle,
             });
             self.effects.push_back(LeadEffect::ReadIndex(READ_FRESH));
         }
@@ -363,6 +368,7 @@ impl Lead {
             }
             return;
         }
+        self.on_confirmation(number, index.is_some());
         let Some((from, id)) = self.reads.remove(&number) else { return };
         self.send(from, Message::ReadIndexIs { id, index });
     }
@@ -392,6 +398,8 @@ impl Lead {
         }
         leading.wake = Some(leading.look_at);
         self.become_fresh(context);
+        // This writes nothing and needs no wall clock, so it goes on when the rest cannot.
+        self.grant_leases(context);
         let Some(wall) = self.cluster_now(context) else { return false };
         if context.storage.full().is_some() {
             self.hand_over_full_disk(context);

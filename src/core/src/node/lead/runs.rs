@@ -195,6 +195,12 @@ impl Lead {
         from: NodeId,
         report: Report,
     ) {
+        if let Some(report) = self.take_lease_request(context, from, report) {
+            self.record_report(context, from, report);
+        }
+    }
+
+    fn record_report(&mut self, context: &Context<'_>, from: NodeId, report: Report) {
         // An entry that is not applied yet may have moved the execution to this node.
         if context.storage.full().is_some() || !self.is_fresh() {
             return;
@@ -210,6 +216,7 @@ impl Lead {
             Progress::Finished(result) => (true, weight_of(result)),
             Progress::Started(_) => (false, 0),
             Progress::Unstarted => return self.on_unstarted(context, from, execution),
+            Progress::NeedsLease(_) | Progress::Leased { .. } => return,
         };
         // If an execution was claimed and is not open, its end is already recorded. A later claim
         // may be that of a successor of this leader, so only a committed entry acknowledges it.

@@ -211,6 +211,7 @@ impl Message {
                 consensus::Lane::Append => Lane::Append,
                 consensus::Lane::Bulk => Lane::Bulk,
             },
+            Self::Dispatch(message) if message.is_about_lease() => Lane::Control,
             // Both may be long: a write contains a job, and a report 256,000 bytes of output.
             Self::Forward { .. } | Self::Dispatch(dispatch::message::Message::Report(_)) => {
                 Lane::Append

@@ -66,7 +66,8 @@ impl Traffic {
     fn of(message: &Message) -> Option<Self> {
         if let Message::Dispatch(message) = message {
             let is_report = matches!(message, Dispatch::Report(_));
-            return Some(if is_report { Self::Reports } else { Self::Orders });
+            let traffic = if is_report { Self::Reports } else { Self::Orders };
+            return Some(traffic).filter(|_| !message.is_about_lease());
         }
         if matches!(message, Message::Forward { .. } | Message::Forwarded { .. }) {
             return Some(Self::Writes);
@@ -82,7 +83,8 @@ impl Traffic {
 /// Identifies a message that its sender repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Repeated {
-    Order(Term, ExecutionId),
+    /// With whether it has a lease that was granted, which makes it another order.
+    Order(Term, ExecutionId, bool),
     Result(ExecutionId),
     Write(CommandId),
 }
@@ -97,7 +99,8 @@ impl Repeated {
             return Some(Self::Result(*execution));
         }
         let Dispatch::Order(order) = message else { return None };
-        Some(Self::Order(order.term, order.spec.execution))
+        let is_granted = order.spec.run.lease.is_some_and(|it| it.granted().is_some());
+        Some(Self::Order(order.term, order.spec.execution, is_granted))
     }
 
     /// Returns whether a simulation wants the receiver to get a second copy.

@@ -308,6 +308,7 @@ mod tests {
         let execution = ExecutionId { claim: LogIndex(7), slot: 0 };
         storage.keep_run(agent::Fact::Starting {
             term: Term(1),
+            lease: None,
             execution,
             at: Wall::EPOCH,
             slots: None,

@@ -188,6 +188,7 @@ mod tests {
         let execution = ExecutionId { claim: LogIndex(7), slot: 0 };
         let fact = agent::Fact::Starting {
             term: Term(1),
+            lease: None,
             execution,
             at: Wall::from_secs(60),
             slots: None,

@@ -27,7 +27,7 @@ use super::hook::Hook;
 use super::macros::{first, options};
 use super::parameters::Params;
 use super::steps::{StepDefaults, Steps};
-use super::value::{OptionValue, is_unset, limit, pause, prose};
+use super::value::{OptionValue, is_unset, lease_length, limit, pause, prose};
 use super::{CatchUp, Expect, JobOption, Keeps, Retry, RetryOn, RunOn};
 use crate::collections::string_map::StringMap;
 use crate::executors::Named;
@@ -245,4 +245,10 @@ options! {
     /// What the job is for, as plain text of up to 4,096 characters.
     description: String => Option<&'a str>,
         default "none", level 10, section "Name and owner", stored "description@2", read prose;
+
+    /// From `5s` to `24h`. The processes of the job live only while a leader renews this lease,
+    /// and nothing takes their place before it has ended.
+    lease: Option<Duration> => Option<String>,
+        default "none", level 11, section "When it runs", stored "lease@2",
+        see "[jobs that never overlap](../guides/leases.md)", read lease_length;
 }

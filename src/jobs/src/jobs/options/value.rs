@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{CatchUp, JobOption, MANAGER_LEN_MAX, NAMES_MAX, OptionKind, PRIORITY_MAX};
+use super::{
+    CatchUp, JobOption, LEASE_MAX, LEASE_MIN, MANAGER_LEN_MAX, NAMES_MAX, OptionKind, PRIORITY_MAX,
+};
 use crate::collections::string_map::StringMap;
 use crate::id::JobName;
 use crate::jobs::json_fields::{Fields, SpecError, expected};
@@ -139,6 +141,20 @@ pub(super) fn duration(fields: &mut Fields, name: &str) -> Result<Option<Duratio
 /// Reads a time limit; 0 means none.
 pub(super) fn limit(fields: &mut Fields, it: &JobOption) -> Result<Option<Duration>, SpecError> {
     Ok(duration(fields, it.name)?.filter(|limit| !limit.is_zero()))
+}
+
+/// Reads the length of a lease; 0 means none.
+pub(super) fn lease_length(
+    fields: &mut Fields,
+    it: &JobOption,
+) -> Result<Option<Duration>, SpecError> {
+    match limit(fields, it)? {
+        Some(lease) if !(LEASE_MIN..=LEASE_MAX).contains(&lease) => {
+            let [given, min, max] = [lease, LEASE_MIN, LEASE_MAX].map(format_go_duration);
+            Err(SpecError::Invalid(format!("{} must be from {min} to {max}, not {given}", it.name)))
+        }
+        lease => Ok(lease),
+    }
 }
 
 /// Reads a pause between two attempts.

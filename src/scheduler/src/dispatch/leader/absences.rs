@@ -79,8 +79,11 @@ impl Leader {
     /// known to have started all the same.
     #[doc(hidden)]
     pub fn on_unstarted(&mut self, state: &State, id: ExecutionId) -> Option<RunResult> {
-        if state.cancellable(id)?.started_at.is_some() {
-            return Some(lost("its node has no record of it"));
+        let record = state.cancellable(id)?;
+        if record.started_at.is_some() {
+            // A node with an older disk may not know its own processes. It is asked again.
+            return (!self.leases.may_be_held(record))
+                .then(|| lost("its node has no record of it"));
         }
         if !self.absences.unstarted.contains(&id) && self.absences.asked.remove(&id).is_some() {
             self.absences.unstarted.insert(id);

@@ -31,7 +31,7 @@ impl Leader {
         let node = record.node.as_ref().filter(|_| record.outcome == Outcome::Claimed)?;
         let result = match &report.progress {
             Progress::Finished(result) if result.outcome == Outcome::Failed => result,
-            Progress::Unstarted => return None,
+            Progress::Unstarted | Progress::NeedsLease(_) | Progress::Leased { .. } => return None,
             Progress::Finished(_) | Progress::Started(_) => {
                 self.failed_starts.remove(&node.id);
                 return None;

@@ -130,6 +130,7 @@ pub(super) fn able_nodes<'a>(
     let needs_new = || is_step || spec.uses_run_values() || spec.rules().confined;
     let is_new = |node: &NodeView| {
         (node.level >= Level::STEPS || !needs_new())
+            && check_lease(node, spec.rules().lease.is_some()).is_ok()
             && check_settings(node, spec, spec.executor_config.iter()).is_ok()
     };
     if nodes.iter().all(is_new) || node_count(&spec.tags).is_none() {
@@ -145,6 +146,7 @@ pub(super) fn too_old_among(spec: &JobSpec, nodes: &[&NodeView]) -> Option<Strin
             true => check_confinement(node),
             false => check_steps(node, || true),
         };
+        let checked = check_lease(node, spec.rules().lease.is_some()).and(checked);
         checked.and_then(|()| check_settings(node, spec, spec.executor_config.iter())).err()
     })
 }
@@ -183,6 +185,11 @@ pub(super) fn check_settings<'a>(
         node.level < Level::FILTERS && settings.any(is_new),
         "without filters for dates and env as a map",
     )
+}
+
+/// Checks that a node would not ignore the lease of an execution that `has_lease`.
+pub(super) fn check_lease(node: &NodeView, has_lease: bool) -> Result<(), String> {
+    refuse(node, has_lease && node.level < Level::LEASES, "which cannot enforce a lease")
 }
 
 /// Checks that a node can confine a job.

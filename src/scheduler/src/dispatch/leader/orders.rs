@@ -12,9 +12,11 @@ use super::{
 };
 use crate::dispatch::agent::lost;
 use crate::dispatch::launch::LaunchSpec;
+use crate::dispatch::lease::{Lease, safe_after};
 use crate::dispatch::message::{Message, Order};
 use crate::dispatch::run_context;
 use crate::dispatch::trace::TraceId;
+use crate::executors::{Executor, kill_grace};
 use crate::id::{ExecutionId, NodeId, SessionId};
 use crate::jobs::absence::Absence;
 use crate::jobs::execution::{Execution, Outcome, Phase, RunResult, Target};
@@ -37,7 +39,7 @@ pub(super) struct OrderScan {
     newest: ExecutionId,
     /// Executions whose placements are proposed.
     placing: Vec<ExecutionId>,
-    /// Executions whose placements were applied since the last step.
+    /// Executions that have got their placements or their leases since the last step.
     placed: Vec<ExecutionId>,
     /// Executions whose nodes refuse orders because of a full disk.
     refused: BTreeSet<ExecutionId>,
@@ -47,6 +49,11 @@ impl OrderScan {
     /// The proposed placements are applied, or the log did not accept them.
     pub(super) fn on_placed(&mut self) {
         self.placed.append(&mut self.placing);
+    }
+
+    /// Has the next step look at an execution.
+    pub(super) fn look_at(&mut self, execution: ExecutionId) {
+        self.placed.push(execution);
     }
 }
 
@@ -107,6 +114,7 @@ impl Leader {
         self.cancelled.retain(|id, _| state.live_execution(*id).is_some());
         self.order_scan.refused.retain(|id| state.live_execution(*id).is_some());
         self.heard.retain(|_, at| now.mono < *at + self.patience.lost_after);
+        self.leases.tidy(state);
         let (mut looks, mut backlog) = (0, Backlog::default());
         for execution in state.assigned().chain(state.found()) {
             if is_full(step) {
@@ -178,6 +186,7 @@ impl Leader {
             && now.mono < at + ORDER_REPEAT
             && !is_provoked(Rare::RepeatedOrder)
             && !has_room_again
+            && !self.leases.unsent.contains_key(&execution.id)
         {
             wake_at(step, at + ORDER_REPEAT);
             return;
@@ -203,6 +212,9 @@ impl Leader {
             };
             let hold = Hold::TooLarge { needs, largest, node: Some(node.name.clone()) };
             return self.fail(execution.id, hold.to_string(), step);
+        }
+        if let Some(until) = self.leases.hold(state, &job, execution) {
+            return wake_at(step, until);
         }
         match self.launch_spec(state, &job, execution, node) {
             Ok(spec) => {
@@ -232,6 +244,8 @@ impl Leader {
             || execution.course.absence == Some(Absence::Silent);
         match may_be_ordered {
             true if old_levels::can_withdraw(node) => self.withdraw(now, (node, id), result, step),
+            // Its node has been downgraded, and a supervisor may still hold the lease.
+            true if self.leases.may_be_held(execution) => wake_at(step, now.mono + ORDER_REPEAT),
             // An older node cannot say whether it has started it. Its result corrects a loss.
             true => self.end(id, RunResult { outcome: Outcome::Lost, ..result }, step),
             false => self.end(id, result, step),
@@ -259,7 +273,9 @@ impl Leader {
             Some(run) => run.times.clone(),
             None => self.schedules.run_times(state, job, execution),
         };
-        let run = run_context::of(state, (&job.spec, execution), &times, &mut config)?;
+        let mut run = run_context::of(state, (&job.spec, execution), &times, &mut config)?;
+        run.lease = self.lease_of(job, execution, &config);
+        old_levels::check_lease(view, run.lease.is_some())?;
         old_levels::check_settings(
             view,
             &job.spec,
@@ -299,6 +315,18 @@ impl Leader {
         })
     }
 
+    /// Returns the lease for an order, which is valid only if its node has just asked for it.
+    fn lease_of(
+        &mut self,
+        job: &Job,
+        execution: &Execution,
+        config: &BTreeMap<String, String>,
+    ) -> Option<Lease> {
+        let (length, executor) = (execution.course.lease?, Executor::of(&job.spec.executor));
+        let grace = config.get(kill_grace::KEY).and_then(|text| executor.kill_grace(text));
+        Some(Lease::new(length, grace, self.leases.unsent.remove(&execution.id)))
+    }
+
     pub(super) fn consider_lost(
         &mut self,
         now: Now,
@@ -308,18 +336,26 @@ impl Leader {
         step: &mut Step,
     ) {
         let reborn = |node: &NodeView| node.name == target.name && node.id != target.id;
-        if nodes.iter().any(|node| node.session.is_some() && reborn(node)) {
+        // The new node may be on another machine, so it proves nothing for a lease.
+        let lease = execution.course.lease;
+        if lease.is_none() && nodes.iter().any(|node| node.session.is_some() && reborn(node)) {
             let reason = "its node returned with an empty disk";
             return self.give_up(execution.id, reason, step);
         }
         let since = *self.silent_since.entry(target.id).or_insert(now.mono);
         let heard = self.heard.get(&execution.id).map_or(since, |at| since.max(*at));
-        let end = heard + self.patience.lost_after;
+        let (end, reason) = match lease {
+            Some(length) => (
+                self.leases.grants.ended_at(execution.id, length, since),
+                Reason::LeaseEnded(safe_after(length)),
+            ),
+            None => (heard + self.patience.lost_after, Reason::Silence(self.patience.lost_after)),
+        };
         if now.mono < end {
             wake_at(step, end);
             return;
         }
-        self.give_up(execution.id, &Reason::Silence(self.patience.lost_after).to_string(), step);
+        self.give_up(execution.id, &reason.to_string(), step);
     }
 }
 

@@ -1,6 +1,7 @@
 mod absences;
 mod away;
 mod clock;
+mod leases;
 mod orders;
 #[cfg(feature = "planted-faults")]
 mod overload;

@@ -37,6 +37,7 @@ impl State {
         let is_silent = self.level >= Level::ABSENCES && Reason::is_silence(&record.reason);
         let is_final = is_retried || record.course.is_in_doubt;
         let absence = if is_final { Absence::Replaced } else { Absence::Silent };
+        lost.course.has_lease_ended = record.course.lease.is_some();
         lost.course.absence = (is_silent && record.node.is_some()).then_some(absence);
         if let Some(own) = lost.course.step.as_mut().filter(|_| is_silent) {
             let step = self.workflow_run(own.run).and_then(|run| run.step(own.position));
@@ -66,6 +67,7 @@ impl State {
     pub(super) fn lose_again(&mut self, id: ExecutionId, result: &RunResult) {
         self.edit_lost(id, |record| {
             record.outcome = Outcome::Lost;
+            record.course.has_lease_ended = record.course.lease.is_some();
             record.course.absence.take_if(|_| !Reason::is_silence(&result.reason));
         });
         let is_useless =
@@ -165,7 +167,7 @@ impl State {
         } else if record.course.absence == Some(Absence::Silent) {
             self.edit_lost(record.id, |record| {
                 (record.outcome, record.course.awaits_slots) = (Outcome::Claimed, false);
-                record.not_before = turn.stamp;
+                (record.not_before, record.course.has_lease_ended) = (turn.stamp, false);
             });
             self.runs.note_late_start(&record);
         }

@@ -37,7 +37,7 @@ impl State {
         // The entries that the recovery itself has written have no time.
         let ended = self.incidents.recovery.take_if(|_| stamp != Wall::default());
         let Some((from, index)) = ended else { return };
-        self.add_gap(Gap { from, until: turn.stamp, jobs: LogIndex::default()..=index });
+        self.add_gap(turn, Gap { from, until: turn.stamp, jobs: LogIndex::default()..=index });
         self.stop_backfills(turn);
         self.doubt_lost();
         let open: Vec<_> = self.runs.open().keys().copied().collect();
@@ -62,14 +62,15 @@ impl State {
         });
         let restored: Vec<Job> = restored.collect();
         let Some(from) = restored.iter().map(|job| job.cursor).min() else { return };
-        self.add_gap(Gap { from, until: turn.stamp, jobs: turn.index..=turn.index });
+        self.add_gap(turn, Gap { from, until: turn.stamp, jobs: turn.index..=turn.index });
         for mut job in restored {
             job.ask_next();
             self.store_job(turn, Arc::new(job));
         }
     }
 
-    fn add_gap(&mut self, gap: Gap) {
+    fn add_gap(&mut self, turn: &Turn, gap: Gap) {
+        self.raise_tokens(turn);
         let gaps = &mut self.incidents.gaps;
         gaps.push(gap);
         gaps.drain(..gaps.len().saturating_sub(PREDECESSORS_MAX));
@@ -93,7 +94,7 @@ impl State {
                 course.absence = Some(Absence::Replaced);
             }
             if *outcome == Outcome::Claimed {
-                *outcome = Outcome::Lost;
+                (*outcome, course.has_lease_ended) = (Outcome::Lost, course.lease.is_some());
             }
             self.store_lost(Arc::clone(&record));
             self.release_limits(&record);

@@ -37,6 +37,7 @@ mod failing_jobs;
 mod gaps;
 mod job_changes;
 mod late_runs;
+mod leases;
 mod links;
 mod new_runs;
 mod notifications;

@@ -36,7 +36,11 @@ impl State {
             if self.level < Level::JOINS && level >= Level::JOINS {
                 self.begin_joins(turn);
             }
+            let has_tokens = self.fencing_token().is_some();
             (self.level, self.raised_by) = (level, by.to_owned());
+            if !has_tokens {
+                self.raise_tokens(turn);
+            }
         }
         Applied::SettingsChanged
     }

@@ -321,6 +321,7 @@ impl State {
     ) {
         (record.node, record.outcome) = (Some(target.clone()), Outcome::Claimed);
         record.course.slots = spec.rules().slots;
+        record.course.lease = self.lease_for(record, spec);
         record.course.awaits_slots = !starts && self.limits_of_target(target).max_runs.is_some();
     }
 
