@@ -150,7 +150,7 @@ test-both-worlds: ## Replay all stored plans in both simulated worlds
 test-exhaustive: ## Check all workflows of four jobs over three nights
 	$(TEST) --test scheduler -- --ignored soak::
 
-test-model: ## Check the voting rules and the bootstrap within the large bounds
+test-model: ## Check the voting rules, the bootstrap and leases within the large bounds
 	$(CARGO) test --locked -p cronclave-model -- --ignored --nocapture --test-threads 1 soak::
 
 FUTURE = $(TEST) --no-fail-fast --config 'target."cfg(unix)".runner = "$(CURDIR)/tests/future/run.sh"'
@@ -168,6 +168,10 @@ robustness: ## Inject faults into real servers in network namespaces (MINUTES=10
 # tests/skip.sh reports that.
 test-robustness: ## Inject each of these faults once
 	ROBUSTNESS_MAY_SKIP=1 $(MAKE) robustness MINUTES=1 WITH="--seed 1 --rate 5 --falsify"
+
+test-leases: ## Run jobs with leases on real nodes under faults, for ten minutes
+	$(BUILD)
+	tests/robustness/run.sh leases $(WITH)
 
 test-half-broken: ## Test servers that lose files, hang and change their addresses (needs root)
 	$(BUILD)

@@ -20,6 +20,7 @@ mod hooks;
 mod integrations;
 mod keys;
 mod kills;
+mod leases;
 mod leftovers;
 #[path = "../released/library.rs"]
 mod library;

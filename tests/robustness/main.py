@@ -27,7 +27,7 @@ DURATIONS = {0.2: 15, 1: 25, 3: 35, 8: 20, 20: 4, 70: 1}
 
 
 def read_options():
-    """Returns the checked options of the command line."""
+    """Returns the checked options of the command line, and prepares the namespaces."""
     parser = argparse.ArgumentParser(prog="run.sh", description=__doc__)
     add = parser.add_argument
     add("--minutes", type=float, default=10, help="duration; each fault happens at least once (10)")
@@ -53,21 +53,22 @@ def read_options():
         parser.error(f"--rate is {options.rate}, but must be 1 to 200")
     if options.keep and options.keep.exists():
         parser.error(f"{options.keep} exists: --keep needs a new directory")
-    if Path("/proc/1/cmdline").read_bytes().split(b"\0")[3:4] != [b"robustness"]:
-        parser.error("start this with run.sh, which creates the namespaces")
-    for program in ("CRONCLAVE", "CRONCLAVE_SIM"):
-        if not os.access(os.environ[program], os.X_OK):
-            parser.error(f"{os.environ[program]} is missing: use `make robustness`, or set {program}")
+    isolate(parser, ["CRONCLAVE", "CRONCLAVE_SIM"])
     return options
 
 
-def isolate():
+def isolate(parser, programs):
     """Hides what nodes would share with this machine. Copies the programs, which a build may replace."""
+    if Path("/proc/1/cmdline").read_bytes().split(b"\0")[3:4] != [b"robustness"]:
+        parser.error("start this with run.sh, which creates the namespaces")
+    for program in programs:
+        if not os.access(os.environ[program], os.X_OK):
+            parser.error(f"{os.environ[program]} is missing: use `make robustness`, or set {program}")
     for path in ("/run", "/dev/shm", "/sys/fs/cgroup", "/etc/cronclave", "/etc/dkron"):
         if os.path.isdir(path):
             access = "rw" if path in ("/run", "/dev/shm") else "ro"
             run("mount", "-n", "-t", "tmpfs", "-o", access, "tmpfs", path)
-    for program in ("CRONCLAVE", "CRONCLAVE_SIM"):
+    for program in programs:
         os.environ[program] = shutil.copy(os.environ[program], f"/run/{program.lower()}")
 
 
@@ -162,7 +163,6 @@ def report(cluster, recoveries):
 def main():
     """Returns the exit code: 1 if a promise is broken."""
     options = read_options()
-    isolate()
     directory = (options.keep or Path(tempfile.mkdtemp(prefix="robustness-"))).absolute()
     directory.mkdir(parents=True, exist_ok=True)
     print(f"robustness: seed {options.seed}, recording in {directory}")

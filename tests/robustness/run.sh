@@ -1,6 +1,7 @@
 #!/bin/sh
 # Real servers under faults, judged by the checkers of the simulator: docs/internals/reliability.md.
 # `run.sh --help` lists the options. CRONCLAVE and CRONCLAVE_SIM name the programs.
+# `run.sh leases` tests instead that jobs with a lease never overlap.
 #
 # Everything runs in namespaces of its own for network, mounts and processes. So no packet leaves
 # them, and no process or mount is left, however the run ends.
@@ -42,6 +43,8 @@ if [ -n "$missing" ]; then
   apt-get install -qy --no-install-recommends $missing
 fi
 
+script=main
+[ "${1:-}" != leases ] || { script=$1; shift; }
 # The shell is process 1 in there, and collects the processes that killed nodes leave behind.
 # shellcheck disable=SC2016
-exec $own sh -c 'python3 -Bu "$@"; exit $?' robustness "$here/main.py" "$@"
+exec $own sh -c 'python3 -Bu "$@"; exit $?' robustness "$here/$script.py" "$@"
