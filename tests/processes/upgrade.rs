@@ -138,7 +138,7 @@ fn nodes_are_replaced_one_by_one_and_no_write_or_run_is_missed() {
                 wait("the server to vote again", || is_voter(&cluster, witness, node));
             }
             writer.avoid(NOBODY);
-            runs_more(&file, 1);
+            offer_lease(&cluster, &file);
             if node < SERVERS - 1 {
                 kill_leader(&mut cluster, &writer);
             }
@@ -154,6 +154,24 @@ fn nodes_are_replaced_one_by_one_and_no_write_or_run_is_missed() {
     let leader = cluster.leader();
     let rows = cluster.finish_job(leader, "tick");
     assert_each_ran_once(&rows, &file);
+}
+
+/// Tries to save a job with a lease for the agent, on a server that knows the option. Only a new
+/// agent may run it.
+fn offer_lease(cluster: &Cluster, ticks: &Path) {
+    let file = cluster.path("leased");
+    let mut job = ticking("leased", &file, ("kind", "agent"));
+    job["lease"] = "1m".into();
+    let save = || cluster.post(0, "/v1/jobs", &job.to_string());
+    if cluster.nodes[SERVERS].binary.is_some() {
+        eprintln!("upgrade: a lease beside an old agent: {:?}", save().map(|it| it.text));
+        runs_more(ticks, 3);
+        assert_eq!(lines(&file), [""; 0]);
+    } else {
+        wait("the level of leases", || save().filter(|it| it.status == 201));
+        runs_more(&file, 1);
+        runs_more(ticks, 1);
+    }
 }
 
 fn runs_more(file: &Path, count: usize) {
