@@ -1,18 +1,18 @@
 # The executor `docker` of a real agent. A part of isolated.sh, which sets the variables.
 # shellcheck shell=bash disable=SC2154,SC2016
 api() { curl -s -m 130 "http://127.62.2.1:8080/v1/$1" "${@:2}"; }
-# save SETTINGS: the settings of the executor are written as in jq.
+# save SETTINGS [OPTIONS]: the settings of the executor and the options of the job are written as in jq.
 save() {
-  jq -n "{name: \"a\", schedule: \"@manually\", tags: {has: \"engine\"}, executor: \"docker\",
+  jq -n "{name: \"a\", schedule: \"@manually\", tags: {has: \"engine\"}, executor: \"docker\", ${2:-}
     executor_config: {image: \"$base\", $1}}" | api jobs -f -d @- >/dev/null || fail "cannot save $1"
 }
 # script TEXT: the setting `command` for a shell script without single quotes.
 script() { jq -rn --arg text "sh -c '$1'" '"command: \($text | tojson)"'; }
 # check SETTINGS CONDITION: the condition is about the execution.
 check() { save "$1"; holds "$(api 'jobs/a/run?wait=120s' -X POST)" ".executions[0] | $2"; }
-# start SETTINGS: starts a run, waits until it prints `ready`, and sets `execution`.
+# start SETTINGS [OPTIONS]: starts a run, waits until it prints `ready`, and sets `execution`.
 start() {
-  save "$1"
+  save "$@"
   api jobs/a/run -X POST >/dev/null
   execution=jobs/a/executions/$(api jobs/a/executions | jq -r '.[0].id')
   await ready api "$execution/output"
@@ -140,6 +140,15 @@ await 'took over a run' cat "$dir/agent.log"
 check 'network: "none"' '.success'
 touch "$dir/shared/back"
 ends '.exit_code == 5 and .output == "ready\nlater\n"'
+containers 'length == 0'
+
+# The agent hangs. The supervisor ends a container with a lease before the cluster gives it up.
+start "network: \"none\", kill_grace: \"2s\", $(script 'echo ready; exec sleep 600')" 'lease: "12s",'
+kill -STOP "$agent"
+ends '.outcome == "lost" and (.reason | contains("its lease has ended the run"))'
+containers 'all(.State != "running")'
+kill -CONT "$agent"
+await 'lease of 12s' api "$execution"
 containers 'length == 0'
 
 # The agent is killed with its supervisor. It returns with a rule that forbids containers.

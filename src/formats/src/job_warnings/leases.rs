@@ -24,7 +24,8 @@ pub(super) fn of(job: &JobSpec) -> Vec<String> {
 /// Returns the work of an executor that goes on without its node, if there is any.
 fn remote_work(executor: Executor) -> Option<&'static str> {
     match executor {
-        Executor::Shell | Executor::Exec | Executor::Docker | Executor::Plugin => None,
+        Executor::Shell | Executor::Exec | Executor::Plugin => None,
+        Executor::Docker => Some("a container whose supervisor was killed or whose engine hangs"),
         Executor::Kubernetes => Some("a pod whose node is down or cannot reach Kubernetes"),
         Executor::Ecs => Some("a task whose node is down or cannot reach AWS"),
         Executor::Http => Some("a request that was sent"),
