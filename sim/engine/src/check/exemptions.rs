@@ -124,6 +124,10 @@ exemptions! {
          not.",
     Frozen in "guides/leases":
         "No lease can stop a virtual machine that is frozen together with its clock",
+    LeaseForgotten in "guides/leases":
+        "A run that a node with an older disk has forgotten stays open until its lease has ended.",
+    ShortResultRepeated in "internals/guarantees":
+        "Only a result of less than 1 KiB may be sent twice.",
     SnapshotRetried in "guides/recovery":
         "A snapshot for which it had no room is sent again within ten seconds.",
     ParametersForgotten in "guides/rerun":

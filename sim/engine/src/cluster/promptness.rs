@@ -84,7 +84,11 @@ impl Sim {
         self.own_checks.compared(CHECKER, 1);
         let waits = state.assigned().find(|row| {
             let is_here = state.node_of(row.id) == Some(self.machines[host].config.id());
-            is_here && row.outcome == Outcome::Claimed && row.not_before <= row.claimed_at
+            let has_turn = row.course.in_turn.is_none() && !row.course.awaits_slots;
+            is_here
+                && has_turn
+                && row.outcome == Outcome::Claimed
+                && row.not_before <= row.claimed_at
         });
         if let Some(row) = waits {
             self.violated(CHECKER, &format!("{} waits for a node that has left", row.id));

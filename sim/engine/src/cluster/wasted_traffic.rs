@@ -23,6 +23,7 @@ use super::bandwidth::FlowId;
 use super::machine::host_name;
 use super::sessions::ConnId;
 use crate::check::coverage::Situation;
+use crate::check::exemptions::Exemption;
 
 const CHECKER: &str = "wasted traffic";
 
@@ -35,8 +36,8 @@ enum Item {
     Snapshot(u32, Option<u64>),
     /// The order of an execution, with whether its lease was granted.
     Order(ExecutionId, bool),
-    /// The result of an execution, with its outcome.
-    Result(ExecutionId, &'static str),
+    /// The result of an execution, with its outcome, and whether it is short.
+    Result(ExecutionId, &'static str, bool),
     Write(CommandId),
 }
 
@@ -59,7 +60,7 @@ impl fmt::Display for Item {
             Self::Snapshot(_, None) => f.write_str("its snapshot"),
             Self::Snapshot(_, Some(offset)) => write!(f, "its snapshot from byte {offset}"),
             Self::Order(execution, _) => write!(f, "the order for {execution}"),
-            Self::Result(execution, _) => write!(f, "the result of {execution}"),
+            Self::Result(execution, ..) => write!(f, "the result of {execution}"),
             Self::Write(_) => f.write_str("a forwarded write"),
         }
     }
@@ -103,7 +104,10 @@ impl Queued {
             Message::Dispatch(Dispatch::Report(Report {
                 execution,
                 progress: Progress::Finished(result),
-            })) => vec![(term, Item::Result(*execution, result.outcome.as_str()))],
+            })) => {
+                let is_short = result.output.len() + result.reason.len() < 1_024;
+                vec![(term, Item::Result(*execution, result.outcome.as_str(), is_short))]
+            }
             Message::Forward { id, .. } => vec![(term, Item::Write(*id))],
             _ => Vec::new(),
         }
@@ -189,7 +193,10 @@ impl Sim {
         }
         self.own_checks.compared(CHECKER, 1);
         let provoked = &self.options.stress.rare;
-        let is_waste = |item: &Item| item.provoked_by().is_none_or(|it| !provoked.contains(&it));
+        let is_waste = |item: &Item| {
+            item.provoked_by().is_none_or(|it| !provoked.contains(&it))
+                && !Exemption::ShortResultRepeated.allows(matches!(item, Item::Result(_, _, true)))
+        };
         if let Some(item) = queued.push(*lane, items).into_iter().find(is_waste) {
             let (from, to) = (host_name(host), host_name(peer));
             let text = format!("{from} sends {item} to {to} again, though it is still on its way");

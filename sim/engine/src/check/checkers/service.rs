@@ -8,6 +8,7 @@ use cronclave_core::time::{Mono, Wall};
 use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
 
 use super::Checkers;
+use crate::check::exemptions::Exemption;
 use crate::check::runs::service::{Duty, InService, duties};
 
 impl Checkers {
@@ -36,7 +37,15 @@ impl Checkers {
     /// Returns what users wait for, as far as these machines can do it.
     pub(crate) fn duties_of(&self, hosts: &[usize], wall: Wall) -> Vec<Duty> {
         let (world, runs) = ((&self.model, &self.availability), (&self.ledger, &self.job_rules));
-        duties(world, runs, if self.has_log() { hosts } else { &[] }, wall)
+        let mut duties = duties(world, runs, if self.has_log() { hosts } else { &[] }, wall);
+        let has_lease = |id| {
+            self.model.actual.after.live_execution(id).is_some_and(|it| it.course.lease.is_some())
+        };
+        duties.retain(|duty| {
+            !matches!(duty, Duty::Record(id)
+                if has_lease(*id) && Exemption::LeaseForgotten.allows(self.setup.may_set_back))
+        });
+        duties
     }
 
     /// Checks what users wait for at this moment.
