@@ -164,7 +164,10 @@ fn offer_lease(cluster: &Cluster, ticks: &Path) {
     job["lease"] = "1m".into();
     let save = || cluster.post(0, "/v1/jobs", &job.to_string());
     if cluster.nodes[SERVERS].binary.is_some() {
-        eprintln!("upgrade: a lease beside an old agent: {:?}", save().map(|it| it.text));
+        // An old leader would drop the field, and an old agent would ignore it.
+        let entries = json!({ "jobs": [&job] }).to_string();
+        let answers = [save(), cluster.post(0, "/v1/apply", &entries)];
+        eprintln!("upgrade: a lease beside an old agent: {:?}", answers.map(|it| Some(it?.status)));
         runs_more(ticks, 3);
         assert_eq!(lines(&file), [""; 0]);
     } else {
