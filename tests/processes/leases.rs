@@ -110,7 +110,7 @@ fn save_says_what_a_lease_cannot_do() {
         (json!({ "command": "true", "lease": "25h" }), "24h"),
         (json!({ "command": "true", "executor_config": { "kill_grace": "11s" } }), "at least 22s"),
         (json!({ "command": "true" }), "add concurrency: forbid"),
-        (json!({ "image": "busybox" }), "cannot end a container"),
+        (json!({ "executor": "docker", "image": "busybox" }), "cannot end a container"),
         (json!({ "executor": "http", "executor_config": http }), "only its fencing token"),
     ] {
         let answer = save(more);

@@ -33,10 +33,12 @@ const DECISIONS: [&str; 21] = [
 ];
 
 /// The calls whose results a checker compares with its own.
-const COMPARED: [(&str, &str); 4] = [
+const COMPARED: [(&str, &str); 5] = [
     ("fleet/mod.rs", ".slots_in_use("),
     ("model/actual.rs", ".usage("),
     ("runs/job_rules.rs", "pauses().at("),
+    ("teams.rs", ".usage("),
+    // After the clock was set back, the checker accepts a lower count than its own.
     ("teams.rs", ".usage("),
 ];
 
@@ -49,7 +51,9 @@ fn checkers_do_not_decide_by_the_product() {
         let Some(name) = file.path.strip_prefix(CHECKERS).filter(is_judge) else { continue };
         let code: String = file.production().map(|it| without_comment(it.1).trim()).collect();
         for call in DECISIONS {
-            if code.matches(call).count() != usize::from(COMPARED.contains(&(name, call))) {
+            if code.matches(call).count()
+                != COMPARED.iter().filter(|it| **it == (name, call)).count()
+            {
                 broken.push(format!("{}: {call}", file.path));
             }
         }

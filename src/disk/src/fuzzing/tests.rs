@@ -128,7 +128,7 @@ fn sweep_of_the_repairs_of_a_running_server() {
     sweep(&machine, work, Machine::has_everything);
 }
 
-/// A reused segment is full of old records, which a start reads too.
+/// A start reads the whole segment, since it does not know where the records end.
 #[test]
 fn a_running_server_finds_a_bad_sector_behind_the_last_record() {
     let (mut machine, mut tried) = (filled(false), 0);
@@ -139,13 +139,13 @@ fn a_running_server_finds_a_bad_sector_behind_the_last_record() {
         let mut server = Server::start(&machine.fs).unwrap();
         let last = machine.files().into_iter().rfind(|it| it.name().ends_with(".log")).unwrap();
         let bytes = last.read(u64::MAX).unwrap().unwrap();
-        let at = bytes.iter().rposition(|byte| *byte != 0).unwrap() as u64;
+        let at = bytes.len() as u64 - 1;
         tried += u32::from(at / 512 > server.files.log.reader().span().unwrap().1.1 / 512);
         machine.fs.harm(last.as_path(), at, Harm::BadSector);
         server.wait(12).unwrap();
         assert_eq!(server.files.data.findings.get().found, 1, "{at}");
     }
-    assert!(tried > 0, "no segment was reused");
+    assert!(tried > 0, "each segment was full");
 }
 
 #[test]
