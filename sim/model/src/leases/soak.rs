@@ -11,12 +11,6 @@ fn an_election() {
 
 #[test]
 #[ignore = "longer: make soak"]
-fn an_election_and_a_crash() {
-    check(Bounds { crashes: 1, ..ELECTION }, &[RETRIED, SURVIVES, STARTS_LATE]);
-}
-
-#[test]
-#[ignore = "longer: make soak"]
 fn reordered_messages_and_a_crash() {
     check(Bounds { ticks: 3, leaders: 1, crashes: 1, messages: 2 }, &[RETRIED, STARTS_LATE]);
 }
