@@ -48,7 +48,7 @@ struct Last {
     token: u64,
 }
 
-/// What the checker remembers.
+/// The earlier processes and tokens with which the checker `leases` compares a start.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     last: BTreeMap<JobName, Last>,

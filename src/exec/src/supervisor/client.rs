@@ -245,7 +245,7 @@ async fn adopt_all(folder: PathBuf) -> (State, Vec<(Arc<Link>, Inbox, Peer)>) {
 /// A supervisor that was not adopted.
 enum Unusable {
     Gone,
-    /// It listened, and did not greet.
+    /// The supervisor accepted the connection, but sent no greeting that this agent can use.
     Alive,
 }
 
@@ -324,7 +324,7 @@ impl Supervisors {
     /// Prepares an execution that the agent has to run itself.
     ///
     /// # Errors
-    /// With the reason, if it must not.
+    /// Returns the reason if the agent must not run this execution.
     pub(super) async fn allow_own(&self, spec: &LaunchSpec) -> Result<(), String> {
         if spec.run.lease.is_some() {
             return Err("its lease needs a supervisor, which its node cannot start".to_owned());

@@ -91,7 +91,7 @@ impl Recorder {
     /// Adds executions, or gives the file up.
     ///
     /// # Errors
-    /// With the reason, if they must not start.
+    /// Returns the reason if these executions must not start.
     pub(super) fn add(&mut self, ids: &[ExecutionId]) -> Result<(), String> {
         if let Some((file, record, appended)) = &mut self.open {
             ids.iter().for_each(|id| record.add(*id));

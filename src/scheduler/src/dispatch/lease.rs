@@ -149,7 +149,7 @@ pub struct Pending {
 /// The leases that one leader grants. Nothing of this is stored: the next leader assumes the worst.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Grants {
-    /// When the leader began.
+    /// The time from which this server has been the leader.
     since: Mono,
     /// The requests that have arrived since the last confirmation began.
     waiting: BTreeMap<ExecutionId, Pending>,

@@ -20,7 +20,7 @@ use crate::time::{Mono, Now, Wall};
 /// The reason of an execution that still runs after it was given up, as on a frozen machine.
 const OUTLIVED: &str = "its lease has ended the run: its node has come back too late";
 
-/// What a leader remembers about leases.
+/// A leader's grants, and its wait for the leases of a lost cluster.
 #[derive(Debug)]
 pub(super) struct Leases {
     pub(super) grants: Grants,

@@ -14,7 +14,7 @@ use crate::jobs::json::parse_job;
 /// The nodes `a` and `b`. What they launch runs for ever.
 struct World {
     bench: Bench,
-    /// What was launched, where, and at which second.
+    /// Each launched execution, with its node and the second of its start.
     launched: Vec<(NodeId, i64, LaunchSpec)>,
     /// The reasons of the executions that were lost.
     lost: Vec<String>,
