@@ -1,4 +1,12 @@
 //! The engine: Raft for one server, driven by inputs, with effects as its outputs.
+//!
+//! - The *owner* is the code that calls the engine. A *turn* is one call of [`Engine::run`], with
+//!   the inputs before it.
+//! - The *host* is the deterministic runtime of openraft's tasks. It is *entered* while its guard
+//!   lives, and only then may openraft read the clock or spawn a task.
+//! - A *reading* is a copy of openraft's metrics.
+//! - A server is *in doubt* if a start has cut off the end of its log, which it may have
+//!   acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -57,7 +65,7 @@ pub(crate) type Raft<M> = Arc<openraft::Raft<TypeConfig, StateMachine<M>>>;
 /// Raft for one server. See the documentation of the module [`consensus`](super).
 pub struct Engine<M: Machine> {
     pub(crate) config: EngineConfig,
-    /// Present factor for all times: that of `config`, or more.
+    /// Current factor for Raft's timeouts: that of `config`, or more.
     pub(crate) multiplier: u32,
     pub(crate) host: Host,
     pub(crate) raft_tasks: RaftTasks<M>,
@@ -200,12 +208,16 @@ impl<M: Machine> Engine<M> {
         let tasks = TaskIds::default();
         let machine = StateMachine::new(tasks.clone(), effects.clone(), snapshot, replay_through);
         if let Some((meta, state)) = decoded {
+            // The snapshot can be newer than the vote and the log, because it is written apart from
+            // them. Both have to agree with it before openraft reads them.
             meta.last_log_id.into_iter().for_each(|last| store.reach_term_of(last, config.id));
             meta.last_log_id.into_iter().for_each(|last| store.follow_snapshot(last));
             machine.keep_decoded(meta, state);
         }
         let timeout = SNAPSHOT_TIMEOUT * config.multiplier;
         let net = Net::new(config.id, host.draw(), timeout, tasks.clone(), store.clone());
+        // A follower installs state and history together, so a file that ends after the state must
+        // not be sent to one.
         if let Some(found) = &recovered.snapshot
             && may_omit
             && found.ends_with_state(u64::MAX - state.limit())
@@ -252,6 +264,8 @@ impl<M: Machine> Engine<M> {
     fn start(&mut self, config: Config) -> Result<(), BootError> {
         let started = Arc::new(Mutex::new(None));
         let slot = Arc::clone(&started);
+        // A server in doubt may have lost entries that it has acknowledged, so it must not
+        // campaign, not even before its first turn.
         self.election_timer.is_stopped = self.store.doubt().is_some();
         let enable_elect = !self.election_timer.is_stopped;
         let config = Arc::new(Config { enable_elect, ..config });
@@ -367,8 +381,8 @@ impl<M: Machine> Engine<M> {
         self.host.set_now(self.now);
     }
 
-    /// Changes the factor for all times, also for timers that are running. Returns whether it was
-    /// another one before.
+    /// Changes the factor for Raft's timeouts, also for timers that are running. Returns whether
+    /// the factor has changed.
     pub fn set_multiplier(&mut self, now: Mono, multiplier: u32) -> bool {
         let multiplier = multiplier.clamp(self.config.multiplier, MULTIPLIER_MAX);
         if multiplier == self.multiplier {
@@ -396,14 +410,23 @@ impl<M: Machine> Engine<M> {
         let host = self.host.clone();
         let _entered = host.enter();
         self.set_now(now);
+        // Before `keep_up`, which stops the election timer if the sync of a vote was slow.
         self.election_timer.time_write(self.now, || host.draw());
+        // Before the tasks run, so that the leader asks its quorum in this turn.
         self.start_reads();
+        // openraft handles the inputs first. That can begin the sync of a new vote, for which the
+        // held requests have to go on waiting.
         self.settle();
         self.take_held();
+        // `keep_up` decides by openraft's metrics, which have to show the effect of those requests.
         self.settle();
         self.keep_up();
+        // `keep_up` only spawns tasks. They run now, so that what they write joins this turn.
         self.settle();
+        // After all appends, which may have brought back what the log had lost, and before the
+        // flush, because the end of the doubt is a record too.
         self.weigh_doubt();
+        // Once in a turn, so that all its records share one sync.
         if let Some((write, records)) = self.store.flush() {
             self.election_timer.on_flush(self.now);
             self.effects.push(Effect::Persist { write, records });
@@ -414,6 +437,7 @@ impl<M: Machine> Engine<M> {
         self.store.share_committed();
         let before = Arc::clone(&self.status);
         self.read_status();
+        // Positions in the log change with every entry, and are not worth an effect.
         if !Arc::ptr_eq(&self.status, &before) && !self.status.is_same_shape(&before) {
             self.effects.push(Effect::StatusChanged);
         }
@@ -425,6 +449,7 @@ impl<M: Machine> Engine<M> {
         if let Some(effect) = self.effects.pop() {
             return Some(effect);
         }
+        // Only after the queued effects, because `Effect::Halt` is one of them.
         if matches!(self.raft_tasks, RaftTasks::Halted) {
             return None;
         }
@@ -529,6 +554,7 @@ impl<M: Machine> Engine<M> {
         if self.status.leader == Some(self.config.id) {
             None
         } else if self.status.role == Role::Leader {
+            // No quorum has answered within the lease, so another server may lead by now.
             Some(ProposeError::LeaseExpired)
         } else {
             Some(ProposeError::NotLeader { leader: self.status.leader })
@@ -621,6 +647,7 @@ async fn propose_all<M: Machine>(
                     Ok((index_of(&written.log_id), term_of(&written.log_id)))
                 }
                 Some(Err(error)) => Err(propose_error(error)),
+                // openraft has dropped the proposal without a result. It may still be committed.
                 None => Err(ProposeError::Unknown),
             };
             effects.push(Effect::Proposed { id, result });

@@ -200,6 +200,8 @@ impl<M: Machine> Engine<M> {
         if self.machine.is_building() || (is_asked && self.now < self.upkeep.next_snapshot) {
             return;
         }
+        // The log grows by at least the size of the last snapshot, so that a large state is not
+        // written again for a few entries.
         let bound = self.config.log.snapshot_after_bytes.max(current.map_or(0, |file| file.len));
         // A snapshot larger than that must not let the log grow up to its size limit.
         let bound = bound.min(self.config.log.bytes_max / 2);
@@ -237,6 +239,7 @@ impl<M: Machine> Engine<M> {
     }
 
     fn purge(&mut self, reading: &Reading) {
+        // Only entries that a snapshot covers may leave the log.
         let Some(covered) = reading.snapshot.as_ref().map(index_of) else { return };
         let LogBounds { keep_bytes, keep_entries, bytes_max, .. } = self.config.log;
         // Purging in small steps would add a record to each group.
@@ -263,6 +266,7 @@ impl<M: Machine> Engine<M> {
     /// Completes a change of voters whose leader failed half way.
     fn flatten(&mut self, reading: &Reading) {
         let membership = &reading.membership_config;
+        // Raft may leave a joint membership only after that membership is committed.
         let is_settled = membership == &reading.committed_membership_config;
         let is_joint = membership.get_joint_config().len() > 1;
         let is_due = reading.state == ServerState::Leader && is_joint && is_settled;
@@ -272,6 +276,7 @@ impl<M: Machine> Engine<M> {
         self.upkeep.next_flatten = self.now + RETRY_AFTER;
         let Some(raft) = self.raft() else { return };
         self.host.spawn(async move {
+            // An empty change makes openraft go from the joint membership to its new half.
             let nothing = ChangeMembers::AddVoterIds(std::collections::BTreeSet::new());
             // If this fails, it is tried again later.
             drop(raft.change_membership(nothing, false).await);
@@ -379,6 +384,7 @@ impl<M: Machine> Engine<M> {
         self.heard = None;
         let voters = self.status.voters.iter().copied().filter(|voter| *voter != peer);
         let voters: Vec<NodeId> = voters.collect();
+        // A learner never campaigns.
         if !voters.contains(&me) {
             return;
         }
@@ -399,6 +405,7 @@ impl<M: Machine> Engine<M> {
         let has_leader = reading
             .current_leader
             .is_some_and(|leader| leader == self.config.id || self.hears(leader));
+        // A server in doubt must not campaign, and one with a full disk cannot store its vote.
         let may_vote = self.store.doubt().is_none() && !self.is_disk_full();
         self.campaign = campaign.next(self.now).filter(|_| may_vote && !has_leader);
         let Some(raft) = self.raft().filter(|_| self.campaign.is_some()) else { return };
@@ -421,6 +428,7 @@ impl<M: Machine> Engine<M> {
         if leader != self.config.id {
             return Some(leader).filter(|&leader| self.hears(leader));
         }
+        // A single voter is its own quorum, so it needs no answer.
         let seen = if reading.membership_config.voter_ids().eq([leader]) {
             Some(self.now)
         } else {

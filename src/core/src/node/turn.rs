@@ -3,6 +3,10 @@
 //! This is the only place where one part reaches another. [`Node::turn`] lets each part run, and
 //! the functions after it follow in the same order: `run_...` asks a part to act, and `on_...`
 //! carries out its effects.
+//!
+//! The parts are `peers` (sessions and gossip), `replica` (Raft and the replicated state), `agent`
+//! (this node's executions), `lead` (the work of a leader), `clients` (open requests), `storage`
+//! (the queues to the log and the history), `repair` (damaged files) and `lifecycle` (stopping).
 
 mod repairs;
 
@@ -33,27 +37,33 @@ impl Node {
             self.on_input(input);
         }
         self.adapt_timeouts();
+        // Bounded, so that parts which keep each other busy cannot hold back the outputs.
         for _ in 0..ROUNDS_MAX {
             if self.lifecycle.is_over() || !self.round() {
                 break;
             }
         }
+        // A node that has ended must not write or send what its parts still hold.
         if self.lifecycle.is_over() {
             return;
         }
         self.peers.run_keys(self.now, &self.replica);
         self.settle();
         self.run_repair();
+        // After all rounds, so that the records of Raft and of the agent share one sync.
         self.run_storage();
         let written = self.storage.take_written();
         self.replica.with(|engine| engine.count_others(written));
+        // After the storage, which may have a stalled disk to announce.
         self.outputs.extend(self.peers.flush(self.now));
+        // Last, so that a node which stops has handed out the writes and frames of this turn.
         self.run_lifecycle();
     }
 
     /// Lets each part act once. Returns whether any did, because then others may have more to do.
     fn round(&mut self) -> bool {
         let mut acted = self.run_peers();
+        // Before the leader and the clients, so that they see the entries that are committed now.
         acted |= self.run_replica();
         acted |= self.run_agent();
         acted |= self.watch_history();
@@ -126,6 +136,7 @@ impl Node {
             Input::Detach => self.lifecycle.detach(now, &mut self.agent),
             Input::Shutdown { drain } => self.lifecycle.stop(now, drain, &self.agent),
         }
+        // After each input, so that a message is handled before the end of its session is.
         self.settle();
     }
 
@@ -172,6 +183,7 @@ impl Node {
             PeersEffect::Up(peer) => {
                 self.replica.with(|engine| engine.on_connected(peer));
                 self.on_hello(peer);
+                // Reports that were sent without a session, or in the last one, may be lost.
                 if self.peers.leader_for_reports() == Some(peer) {
                     self.agent.report_all();
                 }
@@ -386,12 +398,15 @@ impl Node {
     fn on_replica(&mut self, effect: ReplicaEffect) {
         match effect {
             Effect::Send { peer, message } => {
+                // Without a session no reply will come, so the engine should not wait for one.
                 if !self.peers.send(peer, Message::Raft(message)) {
                     self.replica.with(|engine| engine.on_disconnected(peer));
                 }
             }
             Effect::Persist { write, records } => self.storage.keep_raft(write, records),
             Effect::Snapshot { id, task } => {
+                // The history has to reach the snapshot's entry first: the log up to there may be
+                // purged afterwards, and could no longer restore it.
                 if let SnapshotTask::Build(source) = &task {
                     self.outputs.extend(self.storage.history_mut().cover(source.index));
                 }
@@ -430,6 +445,8 @@ impl Node {
         if self.replica.is_new(index) {
             self.outputs.extend(outcome.events(index).into_iter().map(Output::Event));
         }
+        // Also for those entries: the history is not synced for each, so a crash may have lost
+        // them.
         self.storage.history_mut().push(index, outcome.changes);
         if let Some((before, state)) = outcome.tick {
             self.begin_comparison(index, before, state);
@@ -478,6 +495,7 @@ impl Node {
                 After::Engine(write) => self.replica.with(|engine| engine.on_persisted(write)),
                 After::Agent(fact) => self.agent.on_persisted(fact),
                 After::Pledge => self.peers.on_pledged(self.now.mono),
+                // Announced only now, so that no crash undoes a membership that peers have seen.
                 After::Cluster(cluster) => {
                     self.peers.update_me(|me| me.cluster = Some(cluster));
                     self.event(Event::ClusterJoined(cluster));
@@ -555,6 +573,8 @@ impl Node {
                     self.outputs.push_back(Output::Renew(id, request))
                 }
                 agent::Effect::Report(report) => {
+                    // Without a leader it is dropped. The agent reports all again when one is
+                    // known.
                     if let Some(leader) = self.peers.leader_for_reports() {
                         self.send_dispatch(leader, Dispatch::Report(report));
                     }

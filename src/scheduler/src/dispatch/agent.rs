@@ -291,6 +291,7 @@ impl Agent {
     /// Handles a leader's order to run an execution.
     pub fn on_order(&mut self, now: Wall, order: Order) {
         let execution = order.spec.execution;
+        // Leaders repeat an order until they hear of its start. It must never start twice.
         if let Some(entry) = self.journal.get(&execution) {
             let report = report_of(execution, entry);
             self.effects.extend(report.map(Effect::Report));
@@ -344,6 +345,8 @@ impl Agent {
             }
             false => Stage::Starting(order.spec),
         };
+        // The process starts only when this fact is durable, in `on_journaled`. Otherwise a crash
+        // could hide the start, and a repeated order would start it again.
         self.journal.insert(execution, Entry { at: now, slots, stage });
         self.effects.push_back(Effect::Persist(fact));
         if is_provoked(Rare::RepeatedReports) {
@@ -479,6 +482,7 @@ impl Agent {
         if entry.stage == Stage::Running {
             let result = self.outbox.fit(result);
             self.outbox.hold(execution, &result);
+            // It is reported once it is durable, so that a crash cannot change a reported result.
             entry.stage = Stage::Ending(result.clone());
             self.effects.push_back(Effect::Persist(Fact::Ended { execution, result }));
         }

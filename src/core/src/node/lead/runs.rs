@@ -113,6 +113,8 @@ impl Lead {
         let end_pauses = leader.end_pauses(now, state, &mut step);
         let pass = leader.continue_pass(now, state, &step);
         if !step.placements.is_empty() {
+            // A pending change of a job precedes this entry in the log, and its nodes were chosen
+            // by the old definition.
             let row_of = |placement: &Placement| state.cancellable(placement.execution);
             step.placements.retain(|placement| {
                 row_of(placement).is_some_and(|record| !pending.is_changing(&record.job))
@@ -144,6 +146,8 @@ impl Lead {
         if let Some(command) = pass {
             self.propose_own(wall, command, Own::Pass);
         }
+        // These are for executions in the applied state. A claim that is proposed above may never
+        // be committed, so its order follows in a later step.
         for (to, order) in step.orders {
             self.send_dispatch(to, Dispatch::Order(order));
         }
@@ -224,6 +228,7 @@ impl Lead {
         if has_ended && is_claimed && !context.state.awaits_end(execution) {
             return self.send_dispatch(from, Dispatch::Ack(execution));
         }
+        // The node keeps an unacknowledged result, so the leader need not hold it in memory.
         if has_ended && !self.has_room(context, bytes) {
             return;
         }
@@ -260,6 +265,7 @@ impl Lead {
             self.propose_news(wall, news);
         }
         if let Some(command) = command {
+            // The node forgets an acknowledged result, so the answer waits for the entry.
             let ack = has_ended.then_some(from);
             self.propose_own(wall, command, Own::Report { execution, ack, bytes });
         }

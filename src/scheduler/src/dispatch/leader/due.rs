@@ -5,6 +5,10 @@
 //! so one after the other, the rest is recorded as ranges. So the work of a step and the number of
 //! log entries depend on the number of jobs, and not on how long the cluster was down.
 //!
+//! A *step* is one pass of the leader over the state, and not a step of a workflow. A *claim* is
+//! its decision about scheduled times of one job, which counts once the log has committed it. A
+//! *span* is a range of such times, and a job's *cursor* is the last time that is decided.
+//!
 //! **Left out on purpose**
 //! - Claiming a run and writing it to the journal before its scheduled time. It would save some
 //!   milliseconds. But if the node died in between, it could not say whether the process had
@@ -88,9 +92,12 @@ impl Leader {
         nodes: &[NodeView],
         step: &mut Step,
     ) {
+        // The state does not show proposed claims yet, so the same times would be claimed again.
         if !self.claiming.is_empty() {
             return;
         }
+        // The history has to keep up with the claims. And just after its start, a leader would
+        // choose among the few nodes that have connected so far.
         let earliest = self.pace.next_at().max(self.booted + self.patience.settle);
         if now.mono < earliest {
             return wake_at(step, earliest);
@@ -116,8 +123,10 @@ impl Leader {
                 batch.count(job, span);
             }
         }
+        // Late times get the room that is left in the batch, so they never displace a present run.
         self.claim_late(now, state, &mut batch, step);
         let claims = batch.claims;
+        // `claim_before_change` needs to know up to which time each job has proposed claims.
         for claim in &claims {
             let begun = (claim.revision, claim.due);
             let (_, last) = self.claiming.entry(claim.job.clone()).or_insert(begun);
@@ -268,10 +277,13 @@ impl Leader {
             return Some(span);
         }
         if is_run {
+            // Several times are due. The earlier ones become late first, because the claims of a
+            // job are applied in the order of their times.
             let (late, newest) = self.schedules.span(state, job, first, span.last - TICK);
             claims.push(claim(job, first, newest, put_off(job, late, String::new())));
             claims.push(claim(job, span.last, next, Plan::Run(targets)));
         } else {
+            // No node fits. The times become late, so that they still run if one appears in time.
             let reason = no_node_for(&state.first_step_of(job).spec, nodes);
             claims.push(claim(job, first, next, put_off(job, span, reason)));
         }
@@ -288,6 +300,7 @@ impl Leader {
         self.unmatched.retain(|name, _| is_late(name));
         let newer: BTreeMap<JobName, Option<Wall>> =
             batch.claims.iter().map(|claim| (claim.job.clone(), claim.next)).collect();
+        // A scan continues where the last one had to stop, so that the last jobs get their turn.
         let from = std::mem::replace(&mut self.late_next, JobName::least());
         let (mut gate, mut in_vain) = (Gate::new(state, batch.nodes), 0);
         for (looks, job) in state.late_from(&from).enumerate() {
@@ -326,6 +339,7 @@ impl Leader {
         }
         let rule = self.rule(state, job);
         let grace = rule.grace;
+        // Before the reasons to wait below, so that a time which is held back is missed on time.
         if now.wall.saturating_since(oldest.first) > grace {
             let (span, next) = self.part(state, job, oldest, now.wall - grace - TICK);
             let (reason, Span { last, count, .. }) = (too_late(now.wall, span, grace)?, span);
@@ -358,11 +372,13 @@ impl Leader {
             return Some(self.miss_excess(state, job, oldest, max));
         }
         let too_late = oldest.first + grace + TICK;
-        // At the last time that a clock can show, the sum is not in the future.
+        // The leader has to wake when the grace ends. At the last time that a clock can show, the
+        // sum is not in the future, and waking at once would be a busy loop.
         if now.wall < too_late {
             wake_at(step, now.mono + too_late.saturating_since(now.wall));
         }
-        // A pause can divide the due times among steps. The newest one still runs first.
+        // Late runs of a job start one at a time, and only after its newest due time is decided.
+        // That can take several steps, if a pause divides the due times.
         let next = newer.get(&job.spec.name).copied().flatten();
         if state.runs_late(job) || next.is_some_and(|next| next <= now.wall) {
             return None;

@@ -39,6 +39,7 @@ impl State {
             let before = record.course.marks;
             self.runs.edit(id, |record| {
                 record.outcome = Outcome::Running;
+                // `at` is by the node's clock, which may differ from the cluster's.
                 record.started_at = Some(at.max(record.not_before).min(turn.stamp));
                 record.course.marks = before.and(record.course.expect.marks(record, turn.stamp));
             });
@@ -127,8 +128,10 @@ impl State {
         if self.level >= Level::RULES && record.course.step.is_none() {
             self.change_tally(&record.job, |tally| tally.count(record.outcome, turn.stamp));
         }
+        // The retry is opened by the same entry, so a change of the leader cannot lose it.
         let again = record.attempt <= job.spec.retries && self.may_try_again(&job, &record);
         let retry = again.then(|| self.open_retry(turn, &job, &record));
+        // With a retry the run goes on, so child jobs and notifications still have to wait.
         let ended = if retry.is_none() { self.leave_group(&record) } else { None };
         if record.course.workflow.is_some() {
             self.await_lost_steps(&record);
