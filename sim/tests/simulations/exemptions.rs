@@ -5,8 +5,6 @@ use cronclave_sim_engine::run::{Look, World, run};
 
 /// Returns a page of the manual as one line, without emphasis and the targets of links.
 fn text_of(page: &str) -> String {
-    // The manual shows this page from the crate that it describes.
-    let page = page.replace("internals/identity", "../src/consensus/identity");
     let path = format!("{}/../docs/{page}.md", env!("CARGO_MANIFEST_DIR"));
     let source = std::fs::read_to_string(path).expect("the page exists").replace("**", "");
     let mut parts = source.split("](");
