@@ -102,6 +102,9 @@ PAGE ?= docs/internals/quorum.md
 lattice: ## Try each set of crashes, partitions and lost disks, and write the page on quorums
 	$(SIM) lattice --jobs $(JOBS) --page $(PAGE)
 
+bugs: ## Write the page of found bugs from the comments in sim/corpus
+	sim/bugs.py
+
 sweep: ## Inject a fault at each disk operation and packet of short runs
 	$(SIM) sweep --jobs $(JOBS)
 
@@ -238,6 +241,9 @@ fmt: ## Check the format of the Rust code
 # The gate has the same lints, in the pass that compiles the tests: .ci/lint-rustc.
 lint: ## Run Clippy
 	$(CARGO) clippy --locked --all-targets --features sim -- -D warnings
+
+lint-bugs: ## Check that the page of found bugs is up to date
+	sim/bugs.py --check
 
 lint-go: ## Check the Go code
 	.ci/lint-go
