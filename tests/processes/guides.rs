@@ -201,9 +201,11 @@ fn missed_night_is_found_and_made_up_with_its_own_date() {
         (DateTime::<Utc>::from(SystemTime::now()).timestamp() < due.timestamp()).then_some(due)
     });
     let day = |before: u64| (due - Days::new(before)).date_naive().to_string();
+    let guide = page("rerun.md");
+    let text = guide.split("\n## ").find(|it| it.starts_with("Run a missed night again")).unwrap();
+    let text = text.replace("\n### ", "\n## ");
     // The guide's dates are replaced in two steps, because a real one can equal the other.
-    let text =
-        page("missed-night.md").replace("2026-12-16", "FIRST").replace("2026-12-18", &day(0));
+    let text = text.replace("2026-12-16", "FIRST").replace("2026-12-18", &day(0));
     let text = text.replace("FIRST", &day(2)).replace("02:30:00", &due.format("%T").to_string());
     let [find, one, several, prevent] = sections(&text);
     let mut terminal = Terminal::open(&cluster);

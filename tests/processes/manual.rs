@@ -97,7 +97,7 @@ fn search_finds_the_section_and_keeps_its_words_text() {
         ("DST", "docs/schedules#when-the-clocks-change"),
         ("retention", "docs/operating#history-retention"),
         ("rolling+upgrade", "docs/upgrade#rolling-upgrade"),
-        ("missed+night", "docs/missed-night#run-a-missed-night-again"),
+        ("missed+night", "docs/rerun#run-a-missed-night-again"),
     ] {
         let html = get(&format!("/docs?q={query}")).text;
         assert_eq!(values(html.split_once("<ol").unwrap().1, "href")[0], section);

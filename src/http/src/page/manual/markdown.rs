@@ -37,6 +37,8 @@ pub(super) fn url_of(file: &str) -> String {
     };
     match name {
         "" | "README" => "docs".to_owned(),
+        // Released versions had this page, which is a section of that one now.
+        "missed-night" => "docs/rerun".to_owned(),
         name => format!("docs/{name}"),
     }
 }
