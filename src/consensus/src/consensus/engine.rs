@@ -111,7 +111,7 @@ pub(crate) enum RaftTasks<M: Machine> {
     Halted,
 }
 
-/// Requests and appends that have arrived since openraft last had nothing left to do.
+/// Reads and appends that have arrived since openraft's tasks were last idle.
 #[derive(Default)]
 pub(crate) struct Turn {
     pub(crate) reads: Vec<u64>,

@@ -493,7 +493,8 @@ impl Rule {
     }
 }
 
-/// Returns the last moment of the gap or the pause in which `due` lies, if there is one.
+/// Returns until when times are skipped, and why, if `due` lies in a pause, or in the period before
+/// a recovery in which the lost cluster may have run it.
 fn skipped_from(state: &State, job: &Job, due: Wall, now: Wall) -> Option<(Wall, Why)> {
     // A client of the lost cluster may have ended the pause.
     if let Some(until) = state.in_doubt_until(job).filter(|until| due <= *until) {
