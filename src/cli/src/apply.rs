@@ -10,14 +10,12 @@
 //! | `export` | `cronclave export` |
 //! | `trial` | `cronclave job test` |
 //! | `validate` | `cronclave validate` |
-//! | `yaml_edit` | changes of a YAML file that keep its comments |
 
 mod export;
 mod files;
 pub(crate) mod plan_text;
 pub(crate) mod trial;
 mod validate;
-mod yaml_edit;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -9,6 +9,7 @@
 //! | [`job_warnings`] | finds the parts of a job that have no effect, or another than it seems |
 //! | [`job_schema`], [`value_schemas`] | JSON Schemas for editors |
 //! | [`yaml_outline`] | the positions of values and comments in YAML |
+//! | [`yaml_edit`] | changes of a YAML text that keep its comments |
 //! | [`yaml`] | reads YAML, and keeps values as they are written |
 //! | [`json`] | finds repeated keys in JSON |
 //! | [`report_csv`] | writes the report of a period for spreadsheets |
@@ -28,5 +29,6 @@ pub mod setting_values;
 pub mod value_schemas;
 pub mod wording;
 pub mod yaml;
+pub mod yaml_edit;
 pub mod yaml_outline;
 pub mod zoneinfo;

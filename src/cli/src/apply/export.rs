@@ -10,13 +10,13 @@ use std::{fs, io};
 use clap::Args;
 use cronclave_formats::cluster_file::{ALL_LISTS, HIDDEN, SINGLE, entry_name};
 use cronclave_formats::wording::counted;
+use cronclave_formats::yaml_edit::edited;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::TIMEOUT;
 use super::files::{EntryKey, File, Files, Place, key_of};
-use super::yaml_edit::edited;
 use crate::cluster_client::{ClusterClient, list, plain};
 use crate::complain;
 use crate::config_file::ending;

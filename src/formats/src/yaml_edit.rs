@@ -3,11 +3,12 @@
 
 use std::ops::Range;
 
-use cronclave_formats::yaml;
-use cronclave_formats::yaml_outline::{Node, Outline};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
+
+use crate::yaml;
+use crate::yaml_outline::{Node, Outline};
 
 /// The keys that identify an entry of a list.
 const NAMES: [&str; 4] = ["name", "label", "job", "cluster"];
@@ -18,7 +19,7 @@ const EARLY: [&str; 3] = ["schedule", "timezone", "parents"];
 /// Returns `text`, which has the documents `old`, with the documents `new`. A new document that is
 /// `null` is removed. If single lines cannot be replaced, for example because of an anchor, the
 /// text is written anew below its comments.
-pub(super) fn edited(text: &str, old: &[Value], new: &[Value]) -> String {
+pub fn edited(text: &str, old: &[Value], new: &[Value]) -> String {
     let outline = Outline::of(text);
     let mut editor = Editor { lines: text.lines().collect(), outline: &outline, splices: vec![] };
     for ((node, old), new) in outline.documents.iter().zip(old).zip(new) {
