@@ -58,6 +58,11 @@ pub struct AuditEntry {
     /// Secrets and tokens are here from level 9 on, without their values.
     #[serde(default, rename = "setting@2")]
     pub setting: Option<Box<Item>>,
+    /// The YAML text of the job after the change, if the client sent one. An entry without one is
+    /// encoded as in earlier versions, which works only while this is the last field.
+    #[doc(hidden)]
+    #[serde(default, rename = "source@2", skip_serializing_if = "Option::is_none")]
+    pub source: Option<Arc<str>>,
 }
 
 impl AuditEntry {

@@ -266,12 +266,17 @@ pub struct Edit {
     /// How far a restored job had come.
     #[serde(default, rename = "progress@2")]
     pub progress: Option<Box<Progress>>,
+    /// The YAML text of the job after the change, for the audit log. An edit without one is encoded
+    /// as in earlier versions, which works only while this is the last field.
+    #[doc(hidden)]
+    #[serde(default, rename = "source@2", skip_serializing_if = "Option::is_none")]
+    pub source: Option<Arc<str>>,
 }
 
 impl Edit {
     /// Returns the edit that replaces `before` by `after`.
     pub fn new(before: Item, after: Item) -> Self {
-        Self { before, after, progress: None }
+        Self { before, after, progress: None, source: None }
     }
 
     /// Returns the old and the new name, if this edit renames a job.

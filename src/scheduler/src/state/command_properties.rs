@@ -264,7 +264,8 @@ fn level_of(edits: &[(Edit, Timing)], least: Level) -> Level {
             || matches!(it, Definition::Secret(_, Some(_)));
         may_be_new.then(|| Command::defining(it, *timing).level())
     });
-    jobs.map(|spec| Level::of_job(spec)).chain(rules).fold(least, Level::max)
+    let sources = edits.iter().any(|(edit, _)| edit.source.is_some()).then_some(Level::SOURCES);
+    jobs.map(|spec| Level::of_job(spec)).chain(rules).chain(sources).fold(least, Level::max)
 }
 
 fn level_of_rule(rule: &Notify) -> Level {

@@ -12,7 +12,7 @@
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
 //! | 9 | 0.5.0 | all from `ZoneRules` on; steps, joins by run, teams, slots and drains |
 //! | 10 | 0.6.0 | none; larger patterns, header filters of hooks, exact numbers, one deadline |
-//! | 11 | 0.7.0 | none; booleans in `if`, trusted values, `cannot confine`, incidents, leases |
+//! | 11 | 0.7.0 | none; booleans, trusted values, `cannot confine`, incidents, leases, YAML |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -252,6 +252,10 @@ impl Level {
     /// The first level with [leases](crate::dispatch::lease) and fencing tokens.
     #[doc(hidden)]
     pub const LEASES: Self = Self(11);
+
+    /// The first level at which the audit log keeps the YAML text of a job's version.
+    #[doc(hidden)]
+    pub const SOURCES: Self = Self(11);
 
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(11);

@@ -83,7 +83,7 @@ impl Model {
         self.jobs.get(job).map_or(Some(role.rank), |job| rank_for(role, &job.spec)) >= Some(rank)
     }
 
-    fn may_edit(&self, edit @ Edit { before, after, progress }: &Edit) -> bool {
+    fn may_edit(&self, edit @ Edit { before, after, progress, .. }: &Edit) -> bool {
         let Some(role) = self.role.as_ref().filter(|it| !it.is_of_teams()) else { return true };
         if let Definition::Job(name, new) = &after.definition {
             let enabled = |spec: &Arc<JobSpec>| JobSpec { disabled: false, ..JobSpec::clone(spec) };

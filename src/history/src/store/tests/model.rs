@@ -183,6 +183,7 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
             note: "x".repeat(len),
             before: None,
             setting: None,
+            source: None,
         };
         Change::Did(Arc::new(entry))
     });

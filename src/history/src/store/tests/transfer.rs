@@ -26,6 +26,7 @@ fn worn(upto: u64) -> Store {
             note,
             before: None,
             setting: None,
+            source: None,
         }))
     };
     let last = [Change::Forget(job("gone")), entry(0), entry(1)].map(|it| (LogIndex(upto), it));
@@ -176,6 +177,7 @@ fn histories_that_differ_in_a_deed_have_different_digests() {
             note,
             before: None,
             setting: None,
+            source: None,
         }))
     };
     let digests = ["a", "b"].map(|note| {

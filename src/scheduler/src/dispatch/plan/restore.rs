@@ -254,5 +254,5 @@ fn edit_of(state: &State, SavedJob { spec, counts, anchor, .. }: &SavedJob) -> O
     let mut progress = Progress::default();
     (progress.counts, progress.anchor) = (*counts, *anchor);
     let progress = Some(progress).filter(|it| *it != Progress::default()).map(Box::new);
-    Some(Edit { before: state.item(&after.definition), after, progress })
+    Some(Edit { progress, ..Edit::new(state.item(&after.definition), after) })
 }

@@ -22,6 +22,9 @@ use crate::state::command_properties::{AuditedAs, ChangedJobs};
 use crate::state::command_result::{Applied, Fate, Rows};
 use crate::state::level::Level;
 
+/// The note of a change that gives a job another YAML text with the same meaning.
+const ONLY_SOURCE: &str = "only comments or layout";
+
 /// The jobs and the setting that a command affects, before it is applied.
 pub(super) struct Before(Vec<Arc<JobSpec>>, Option<Item>);
 
@@ -106,19 +109,21 @@ impl State {
 
 /// Adds the entry that an edit would have as a command of its own. A rename has two.
 fn audit_edit(turn: &mut Turn, by: &Author, edit: &Edit) {
-    let Edit { before, after, .. } = edit;
+    let Edit { before, after, source, .. } = edit;
     let old = before.job().cloned();
     if let Some((from, to)) = edit.renames() {
         turn.audit(by, (Act::Delete, Some(from), format!("renamed to {to}")), old, None);
         turn.audit(by, (Act::Create, Some(to), format!("{RENAMED_FROM}{from}")), None, None);
     } else if let Definition::Job(job, new) = &after.definition {
         let act = match (&old, new) {
-            _ if old == *new => return,
+            _ if old == *new && source.is_none() => return,
             (None, _) => Act::Create,
             (_, None) => Act::Delete,
             (Some(_), Some(_)) => Act::Change,
         };
-        turn.audit(by, (act, Some(job), String::new()), old, None);
+        let note = if old == *new { ONLY_SOURCE.to_owned() } else { String::new() };
+        let entry = turn.audit_entry(by, (act, Some(job), note), old);
+        turn.changes.push(Change::Did(Arc::new(AuditEntry { source: source.clone(), ..entry })));
     } else {
         let command =
             Command::defining(&after.definition, Timing { anchor: turn.stamp, next: None });
@@ -139,19 +144,22 @@ fn without_value(mut item: Item) -> Item {
 }
 
 impl Turn {
-    fn audit(
-        &mut self,
-        by: &Author,
-        (act, job, note): (Act, Option<&JobName>, String),
-        before: Spec,
-        setting: Option<Item>,
-    ) {
-        let (id, at, job) = (self.draw_id(), self.stamp, job.cloned());
-        let (by, setting) = (Author { credential: None, ..by.clone() }, setting.map(Box::new));
-        let entry = AuditEntry { id, at, by, act, job, note, before, setting };
+    fn audit(&mut self, by: &Author, change: Audited<'_>, before: Spec, setting: Option<Item>) {
+        let entry = self.audit_entry(by, change, before);
+        let entry = AuditEntry { setting: setting.map(Box::new), ..entry };
         self.changes.push(Change::Did(Arc::new(entry)));
     }
+
+    fn audit_entry(&mut self, by: &Author, change: Audited<'_>, before: Spec) -> AuditEntry {
+        let (act, job, note) = change;
+        let (id, at, job) = (self.draw_id(), self.stamp, job.cloned());
+        let by = Author { credential: None, ..by.clone() };
+        AuditEntry { id, at, by, act, job, note, before, setting: None, source: None }
+    }
 }
+
+/// The kind of a change, its job and its note.
+type Audited<'a> = (Act, Option<&'a JobName>, String);
 
 /// The definition of a job before a change, if the job existed.
 type Spec = Option<Arc<JobSpec>>;

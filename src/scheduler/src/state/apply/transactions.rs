@@ -123,7 +123,7 @@ impl State {
         if let Some((from, to)) = edit.renames() {
             return self.rename_job(turn, from, to);
         }
-        let Edit { before, after, progress } = edit;
+        let Edit { before, after, progress, .. } = edit;
         if before.definition != after.definition {
             let command = Command::defining(&after.definition, timing);
             if let Applied::Rejected(reject) = self.carry_out(turn, &command) {

@@ -31,6 +31,7 @@ fn add(store: &mut Store, index: u64, count: u32) {
         note: "x".repeat(LEN),
         before: None,
         setting: None,
+        source: None,
     };
     let changes: Vec<_> =
         (0..count).map(|slot| (claim, Change::Did(Arc::new(entry(slot))))).collect();
