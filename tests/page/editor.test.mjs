@@ -1,10 +1,11 @@
 // Writing and starting a job in Chromium: the YAML editor with its graph, owners, and the run dialog.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
 
 import { button, confirm, inspectBoth, launch, picture, readYaml, tidy, user, visit, writeYaml } from "./browser.mjs";
-import { Cluster, until } from "./cluster.mjs";
+import { binary, Cluster, until } from "./cluster.mjs";
 
 const PIPELINE = `# Ask the data team first.
 name: orders
@@ -13,11 +14,11 @@ params: { region: eu }
 steps:
   - name: extract
     results: [rows]
-    executor_config: { command: "echo '# no comment'" }
+    command: "echo '# no comment'"
   - name: load
     parents: [extract]
     if: { result: extract.rows, above: 0 }
-    executor_config: { command: load }
+    command: load
   - name: alarm
     parents: [load]
     run_on: failure
@@ -33,7 +34,7 @@ const openPipeline = async () => {
   const page = await open("new");
   await button(page, "YAML").click();
   await writeYaml(page, PIPELINE);
-  await shows(page, "#would", "succeeded");
+  await shows(page, "#would", "A run would succeed");
   return page;
 };
 
@@ -47,14 +48,19 @@ afterEach(() => tidy(context));
 
 test("the graph follows the text, a click lets a step fail, and an error is marked in its line", async () => {
   const page = await openPipeline();
-  await button(page, "extract, succeeded").click();
+  await button(page, "extract, would run").click();
   await shows(page, ".notes", "load blocked");
-  await button(page, "alarm, succeeded").waitFor();
+  await button(page, "alarm, would run").waitFor();
   await inspectBoth(page, "editor");
-  await button(page, "extract, failed").press("Space");
+  const { y, height } = await page.locator("#yaml").boundingBox();
+  assert.ok(y + height > 780 && y + height < 900, "the editor does not fill the window");
+  await button(page, "extract, would fail").press("Space");
   await page.getByLabel("extract.rows").fill("0");
   await button(page, "load, left out").waitFor();
 
+  await writeYaml(page, PIPELINE.replace("30 2", "30 25").replace("run_on: failure", "run_on: never"));
+  await shows(page, "#remarks", /^Line 3: .*Line 15: /);
+  await inspectBoth(page, "editor-errors");
   await writeYaml(page, PIPELINE.replace("[extract]", "[<img src=x>]"));
   await shows(page, "#remarks", /Line 10: .*unknown step "<img/);
   assert.equal((await page.locator(".cm-lintRange-error").allTextContents()).join(""), "parents: [<img src=x>]");
@@ -91,22 +97,45 @@ test("completion knows the keys and values at the cursor, and the names in the j
   assert.equal(await readYaml(page), `${PIPELINE}  - may_fail: `);
 });
 
-test("neither the form nor a save drops comments without a warning", async () => {
-  const page = await openPipeline();
+test("a commented file goes through apply, the editor and export, and comes back the same", async () => {
+  const cronclave = (...all) => execFileSync(binary, [...all, "--addr", cluster.url("s2")], { stdio: "pipe" });
+  const exported = (folder) => {
+    cronclave("export", cluster.file(folder));
+    return readFileSync(cluster.file(`${folder}/jobs/orders.yaml`), "utf8");
+  };
+  const asOnWindows = (text) => `\ufeff${text.replaceAll("\n", "\r\n")}`;
+  const save = async (shown) => {
+    await button(page, "Review and save").click();
+    await shows(page, "#ask", shown);
+    await confirm(page, "Save");
+    await page.waitForURL("**/jobs/orders");
+  };
+  writeFileSync(cluster.file("orders.yaml"), asOnWindows(PIPELINE));
+  cronclave("apply", cluster.file("orders.yaml"));
+  const page = await open("jobs/orders/edit");
+  assert.equal(await readYaml(page), PIPELINE);
+  await save("Nothing changes");
+  assert.equal(exported("first"), asOnWindows(PIPELINE));
+
+  const commented = PIPELINE.replace("data team", "<img src=x> team");
+  await page.getByRole("link", { name: "Edit" }).click();
+  await writeYaml(page, commented);
+  await save("Only comments or layout change");
+  await page.getByRole("link", { name: "Versions" }).click();
+  await shows(page, ".diff .new", "<img src=x> team");
+  await inspectBoth(page, "job-versions");
+  await page.getByRole("link", { name: "Edit" }).click();
+  await readYaml(page);
   await button(page, "Form").click();
-  await confirm(page, "Cancel");
-  await button(page, "Review and save").click();
-  await shows(page, "#ask", "1 comment will not be saved");
-  await picture(page, "editor-comments");
-  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Download the YAML" }).click()]);
-  assert.equal(readFileSync(await download.path(), "utf8"), PIPELINE);
-  await confirm(page, "Cancel");
-  await button(page, "Form").click();
-  await confirm(page, "Switch to the form");
   await page.getByLabel("Owner").fill("data");
-  await button(page, "Review and save").click();
-  await confirm(page, "Save");
-  await page.waitForURL("**/jobs/orders");
+  await save("owner");
+  assert.equal(exported("second"), asOnWindows(`${commented}owner: data\n`));
+  await page.getByRole("link", { name: "Definition" }).click();
+  await shows(page, "#definition", "<img src=x> team");
+  await inspectBoth(page, "job-definition");
+
+  await cluster.call("s1", "POST", "v1/jobs/orders/toggle");
+  await shows(page, "#definition", /^name: orders\nowner: data\n.*\n {2}command: load\n/s);
 });
 
 test("the header selects the jobs of a search, and an edit warns of their repository", async () => {
@@ -115,6 +144,12 @@ test("the header selects the jobs of a search, and an edit warns of their reposi
   await shows(page, "#managed", "Managed by git/shop");
   await picture(page, "editor-managed");
   await page.goto(cluster.url("s1", "jobs"));
+  await button(page, "Pause other").click();
+  await button(page.locator("#pause"), "Pause").click();
+  await button(page, "Resume other").click();
+  await button(page, "Run other").click();
+  await confirm(page, "Run");
+  await shows(page, "#rows [data-key=other]", "succeeded");
   await page.getByLabel("Search").fill("shop-");
   await shows(page, "#count", "2 of");
   await page.getByLabel("Select all shown").check();
@@ -128,8 +163,8 @@ test("the run dialog shows the present defaults, keeps a rejected input, and run
     tags: { role: "web" }, params: { scope: { default: "all", pattern: "[a-z]+" }, days },
   });
   await save(7);
-  const page = await open("jobs/purge");
-  await button(page, "Run now").click();
+  const page = await open("jobs");
+  await page.getByRole("link", { name: "Run purge" }).click();
   await page.getByLabel("scope").fill("No!");
   await page.getByText("Settings for one run").click();
   await page.getByLabel("env", { exact: true }).fill("NOTE=once");

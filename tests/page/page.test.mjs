@@ -37,7 +37,7 @@ const screens = async () => {
     now: "", jobs: "jobs", job: "jobs/backup", failed: "jobs/import-orders", run: await newest("rebuild-index"),
     hostile: "jobs/hostile", "hostile-run": await newest("hostile"), new: "new", edit: "jobs/backup/edit",
     versions: "jobs/backup/versions", audit: "audit", month: "month", hour: "runs", node: "nodes/worker",
-    history: "history", durations: "history?job=backup&since=5m", timeline: "timeline", chains: "chains", cluster: "cluster", settings: "settings",
+    history: "history", durations: "history?job=backup&since=5m", timeline: "timeline", workflows: "workflows", cluster: "cluster", settings: "settings",
   };
 };
 
@@ -87,7 +87,7 @@ test("jobs are found, sorted, paused and deleted together, and come back", async
   await page.waitForURL("**/jobs?*DESC");
   assert.deepEqual(await page.locator("#rows th a").allInnerTexts(), ["old-3", "old-2", "old-1"]);
   await page.getByLabel("Select all shown").check();
-  await page.getByRole("button", { name: "Pause" }).click();
+  await button(page, "Pause").click();
   await button(page.locator("#pause"), "Pause").click();
   await page.locator("#rows .mark-paused").nth(2).waitFor();
   await page.getByLabel("Select all shown").check();

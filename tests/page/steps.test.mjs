@@ -13,6 +13,10 @@ const step = (name, command, more) => ({ name, executor_config: { shell: "true",
 const save = (job) => cluster.call("s1", "POST", "v1/jobs", { schedule: "30 2 * * *", timezone: "Europe/Vienna", executor: "steps", ...job });
 const open = (path) => visit(context, cluster.url("s1", path));
 const shows = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
+const isWithin = async (page, ...selectors) => {
+  const [a, b] = await Promise.all(selectors.map((it) => page.locator(it).first().boundingBox()));
+  return a.x >= b.x && a.y >= b.y && a.x + a.width <= b.x + b.width && a.y + a.height <= b.y + b.height;
+};
 
 before(async () => {
   cluster = await Cluster.start();
@@ -88,6 +92,63 @@ test("a run with parameters fails, is repeated, and is approved on the overview"
   await shows(page, "#steps", "checked");
 });
 
+test("a failed call names the step that has really failed, and the graphs lead to its run and back", async () => {
+  const insert = `test \${param:region} != us || { echo 'error: table is full'; echo bye; exit 19; }`;
+  await cluster.job("import", "true");
+  await save({ name: "load-region", schedule: "@manually", params: { region: "eu" }, steps: [step("insert", insert)] });
+  await save({
+    name: "warehouse",
+    steps: [
+      { name: "load", executor: "job", executor_config: { job: "load-region", params: { region: "${run:item}" } }, for_each: ["eu", "us"] },
+      { name: "imported", parents: ["load"], executor: "wait", executor_config: { job: "import" } },
+      { name: "sign-off", parents: ["imported"], executor: "approval" },
+      ...Array.from({ length: 18 }, (_, n) => step(`report-${n}`, "true", { parents: [n < 2 ? "sign-off" : `report-${n - 2}`] })),
+    ],
+  });
+  await cluster.call("s1", "POST", "v1/jobs/warehouse/run?wait=20s", { for: "2024-12-24" });
+  await cluster.call("s1", "POST", "v1/jobs/warehouse/run?wait=20s&whole", { for: "2024-12-24" });
+  const page = await open("jobs/warehouse");
+  await shows(page, "#troubles", /step insert of job load-region has failed for us: exit code 19\s*error: table is full/);
+  await inspectBoth(page, "call-job");
+  await page.locator("#graph [data-key=load]").click({ position: { x: 20, y: 15 } });
+  await shows(page, "#cause samp", "error: table is full");
+  await shows(page, "#step [data-key=us] samp", "error: table is full");
+  assert.equal(await page.locator("#shares").textContent(), "1 failed, 20 blocked");
+  assert.ok(await isWithin(page, ".graph svg", ".graph"), "the graph is cut off");
+  assert.ok((await page.locator(".graph text").first().boundingBox()).height >= 13, "the names are too small");
+  const looks = await page.locator(".graph [data-key]").evaluateAll((all) => all.slice(0, 4).map((it) => it.querySelector(".icon")?.getAttribute("d")));
+  assert.equal(new Set(looks).size, 4);
+  assert.equal((await page.locator(".graph .arrows").getAttribute("d")).split("z").length - 1, 20);
+  assert.deepEqual((await page.locator("main time").allTextContents()).filter((it) => !/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d$/.test(it)), []);
+  await inspectBoth(page, "call-run");
+  await page.locator("#opens-load").click();
+  await shows(page, "#facts", /trigger: call.*Called by the step load of warehouse.*region=us/s);
+  await inspectBoth(page, "call-called");
+  await page.locator("#caller").getByRole("link", { name: "warehouse" }).click();
+  await page.getByLabel("Pages of the job").getByRole("link", { name: "Runs" }).click();
+  await page.waitForURL("**/jobs/warehouse/runs");
+  assert.deepEqual([await page.locator("#past tbody tr").count(), await page.locator(".nights thead a").count()], [2, 1]);
+  await inspectBoth(page, "call-runs");
+  await page.locator("#past .way").first().getByRole("link", { name: "insert" }).click();
+  await shows(page, "#output", "table is full");
+
+  await page.goto(cluster.url("s1", "workflows"));
+  assert.deepEqual(await page.locator(".graph [data-key]").count(), 3);
+  assert.equal(await page.locator(".graph .line:is(.on-call, .on-wait)").count(), 2);
+  await inspectBoth(page, "call-workflows");
+});
+
+test("a problem counts runs apart from their attempts, and folds away once the job has recovered", async () => {
+  await cluster.job("flaky", `test -e ${cluster.file("steady")}`, { tags: { role: "web" }, retries: 2, retry_backoff: "0s" });
+  await cluster.run("flaky");
+  const page = await open("jobs/flaky");
+  await shows(page, "#troubles", "failed once, in 3 attempts");
+  writeFileSync(cluster.file("steady"), "");
+  await cluster.run("flaky");
+  await page.getByText("Recovered problems: 1").waitFor();
+  assert.ok(await page.locator(".problem").isHidden());
+});
+
 test("among 200 steps the running and then the failed one is open, and the graph fits, zooms and is searched", async () => {
   const long = "load-the-orders-of-all-regions-into-the-warehouse-and-check-them";
   const rest = Array.from({ length: 198 }, (_, n) => step(`part-${n}`, "true", { parents: [n < 18 ? long : `part-${n - 18}`] }));
@@ -108,17 +169,13 @@ test("among 200 steps the running and then the failed one is open, and the graph
   await page.reload();
   await shows(page, ".linked", "attempt 1");
 
-  const isWithin = async (...selectors) => {
-    const [a, b] = await Promise.all(selectors.map((it) => page.locator(it).first().boundingBox()));
-    return a.x >= b.x && a.y >= b.y && a.x + a.width <= b.x + b.width && a.y + a.height <= b.y + b.height;
-  };
-  assert.ok(await isWithin(`.graph text:text-is("${long}")`, ".graph [aria-current] rect"), "the name is cut");
+  assert.ok(await isWithin(page, `.graph text:text-is("${long}")`, ".graph [aria-current] rect"), "the name is cut");
   await picture(page, "steps-large");
-  assert.ok(!await isWithin(".graph svg", ".graph"));
+  assert.ok(!await isWithin(page, ".graph svg", ".graph"));
   await button(page, "Fit").click();
-  assert.ok(await isWithin(".graph svg", ".graph"));
+  assert.ok(await isWithin(page, ".graph svg", ".graph"));
   await button(page, "Zoom in").click();
-  assert.ok(!await isWithin(".graph svg", ".graph"));
+  assert.ok(!await isWithin(page, ".graph svg", ".graph"));
   const graph = () => page.locator(".graph svg").boundingBox();
   const small = await graph();
   await page.locator(".graph").hover({ position: { x: 120, y: 200 } });
@@ -134,7 +191,7 @@ test("among 200 steps the running and then the failed one is open, and the graph
   await page.getByLabel("Find a step").fill("PART-197");
   await page.keyboard.press("Enter");
   await shows(page, "#step h2", "part-197 blocked");
-  assert.ok(await isWithin(".graph [aria-current]", ".graph"));
+  assert.ok(await isWithin(page, ".graph [aria-current]", ".graph"));
   assert.ok(await page.locator("#log").isHidden());
   await page.locator("#steps").getByRole("link", { name: long }).click();
   await shows(page, "#step h2", long);

@@ -156,6 +156,65 @@ fn an_export_changes_only_the_lines_that_differ() {
 }
 
 #[test]
+fn commented_files_come_back_from_an_export_while_they_mean_their_jobs() {
+    let it = Repository::new();
+    let own =
+        "\u{feff}# Ask first.\r\nschedule: '@yearly' # rare\r\nname: web-a\r\ncommand: ls\r\n";
+    let listed = "# Second\nname: b\nschedule: '@yearly'\ncommand: |\n  ls\n\n  pwd\n";
+    let entry = listed.replace('\n', "\n    ").replace("  name:", "- name:");
+    it.write("c/a.yaml", own);
+    it.write(
+        "c/b.yaml",
+        &format!("jobs:\n  {entry}\n  # Third\n  - {{name: c, parents: b, command: ls}}"),
+    );
+    let exported = |options: &str, job: &str| {
+        it.run(&format!("rm -rf out; cronclave export out {options}"), 0, &[]);
+        it.read(&format!("out/jobs/{job}.yaml"))
+    };
+    it.run("cronclave apply c --owner git", 0, &["3 entries saved"]);
+    assert_eq!([exported("--owner git", "web-a"), exported("--owner git", "b")], [own, listed]);
+    assert_eq!(exported("", "web-a"), format!("{own}managed_by: git\r\n"));
+    assert_eq!(exported("--owner git", "c"), "name: c\nparents:\n- b\ncommand: ls\n");
+
+    let own = own.replace("first", "Ada");
+    it.write("c/a.yaml", &own);
+    it.run("cronclave apply c --dry-run", 0, &["up to date\n"]);
+    it.run("cronclave apply c", 0, &["up to date; stored the comments and layout of 1 job"]);
+    it.run("cronclave apply c", 0, &["up to date\n"]);
+    it.run("cronclave job disable web-a", 0, &[]);
+    assert!(exported("", "web-a").starts_with("name: web-a\nschedule: "));
+    it.run("cronclave job enable web-a", 0, &[]);
+    assert_eq!(exported("--owner git", "web-a"), own);
+    it.run("EDITOR='sed -i s/pwd/date/' cronclave job edit b", 0, &["b is saved"]);
+    assert_eq!(exported("", "b"), listed.replace("pwd", "date") + "managed_by: git\n");
+
+    let long = format!("{own}# {}\n", "x".repeat(256 << 10));
+    it.write("long.yaml", &long);
+    it.run(
+        "cronclave apply long.yaml",
+        0,
+        &["long.yaml:2: job web-a is saved without its comments"],
+    );
+    let plan = it.post("/v1/plan", &json!({ "sources": { "web-a": long } }));
+    assert!(plan["errors"][0]["text"].as_str().unwrap().contains("at most 256 KiB"), "{plan}");
+
+    it.write("role.yaml", "roles: [{name: web, rank: viewer, jobs: ['web-*']}]");
+    it.run("cronclave apply role.yaml", 0, &["1 entry saved"]);
+    it.tokens(&["admin", "operator", "web"]);
+    let by = |role: &str, line: &str| {
+        it.run(
+            &format!("export CRONCLAVE_TOKEN=$(cat {role}); rm -rf out; cronclave {line}"),
+            0,
+            &[],
+        )
+    };
+    it.write("c/a.yaml", &own.replace("Ada", "nobody"));
+    by("operator", "apply c/a.yaml");
+    let seen = by("web", "export out && cat out/jobs/*");
+    assert!(seen.contains("Ask Ada") && !seen.contains("Second"), "{seen}");
+}
+
+#[test]
 fn a_refused_entry_saves_nothing_and_is_named_with_file_and_line() {
     let it = Repository::new();
     it.write("c/a.yaml", &format!("{}---\n{}", job("good", ""), job("b", "calendar: ferien\n")));

@@ -129,7 +129,7 @@ fn nightly_pipeline_survives_its_leader_and_an_agent_and_is_repeated_and_backfil
     fs::create_dir(&folder).unwrap();
     write_programs(&folder);
     let mut job = example("nightly").replace("role: etl", "kind: agent");
-    for program in ["\"warehouse", " extract --", " transform --", " load --"] {
+    for program in [" warehouse st", " extract --", " transform --", " load --"] {
         let (before, name) = program.split_at(1);
         job = job.replace(program, &format!("{before}{}/{name}", folder.display()));
     }

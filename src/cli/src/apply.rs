@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use cronclave_formats::job_definition::bare;
+use cronclave_formats::job_source;
 use cronclave_formats::wording::counted;
 use cronclave_jobs::jobs::definitions::DefinitionKind;
 use cronclave_process::exit::ExitError;
@@ -32,7 +33,7 @@ use serde_json::{Value, json};
 use self::files::Files;
 use self::plan_text::number_of;
 use crate::cluster_client::{
-    ANSWER_TIMEOUT, Answer, ClusterClient, Format, TeamFilter, list, text,
+    ANSWER_TIMEOUT, Answer, ClusterClient, Format, TeamFilter, list, plain, text,
 };
 use crate::job_definitions::{check_owner, is_same, store, stored};
 use crate::terminal::{Goal, Progress};
@@ -43,6 +44,9 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Maximum number of jobs to delete for which the last change is looked up.
 const LOOKED_UP_MAX: usize = 200;
+
+/// Maximum length of the YAML texts that one apply stores, in bytes: a quarter of the audit log.
+const SOURCES_LEN_MAX: usize = 16 << 20;
 
 /// Default number of days for which a plan compares runs.
 const DAYS: u32 = 30;
@@ -309,11 +313,15 @@ impl Applier<'_> {
         let changes = list(&plan["changes"]);
         let deleted = changes.iter().filter(|change| change["action"] == "delete").count();
         let saved = changes.len() - deleted;
+        let sources = if saving.dry_run { None } else { self.sources(&plan) };
         if changes.is_empty() && plan["hidden"].as_u64().unwrap_or(0) == 0 {
+            let stored = sources.map(|sources| self.save_sources(sources)).unwrap_or_default();
             asking.show(&plan, || match body.get("undo") {
                 Some(_) => "there is nothing to undo\n".to_owned(),
-                None if plan["unchanged"] == 1 => format!("{} is up to date\n", number_of(1, noun)),
-                None => format!("{} {noun} are up to date\n", plan["unchanged"]),
+                None if plan["unchanged"] == 1 => {
+                    format!("{} is up to date{stored}\n", number_of(1, noun))
+                }
+                None => format!("{} {noun} are up to date{stored}\n", plan["unchanged"]),
             });
             return Ok(0);
         }
@@ -325,6 +333,9 @@ impl Applier<'_> {
             self.save_singly(changes)?;
         } else {
             body["expect"] = plan["digest"].clone();
+            if let Some(sources) = sources {
+                body["sources"] = sources;
+            }
             let progress = Progress::start("saving", Goal::Unknown);
             let answer = asking.call(&Method::POST, &["v1", "apply"], &[], Some(&body), TIMEOUT)?;
             drop(progress);
@@ -335,6 +346,51 @@ impl Applier<'_> {
         asking
             .show(&plan, || format!("{} saved, {deleted} deleted{undo}\n", number_of(saved, noun)));
         Ok(0)
+    }
+
+    /// Returns the texts of the jobs by their names, if the cluster stores them and there are any.
+    fn sources(&self, plan: &Value) -> Option<Value> {
+        if plan["stores_sources"] != true {
+            return None;
+        }
+        let (mut all, mut len) = (serde_json::Map::new(), 0);
+        for (name, place, text) in self.files.sources() {
+            if let Err(why) = job_source::check_len(&text) {
+                let at = self.files.position(place);
+                let text =
+                    format!("warning: {at}: job {name} is saved without its comments: {why}");
+                complain(&(plain(&text) + "\n"));
+                continue;
+            }
+            len += text.len();
+            if len > SOURCES_LEN_MAX {
+                let most = SOURCES_LEN_MAX >> 20;
+                complain(&format!(
+                    "warning: the jobs from {name} on are saved without their comments, because \
+                     one apply stores at most {most} MiB of YAML\n"
+                ));
+                break;
+            }
+            all.insert(name.to_owned(), text.into());
+        }
+        (!all.is_empty()).then(|| all.into())
+    }
+
+    /// Stores the texts of jobs that are up to date. Returns what to add to the last line.
+    fn save_sources(&self, sources: Value) -> String {
+        let body = Value::from_iter([("sources", sources)]);
+        let answer = self.asking.call(&Method::POST, &["v1", "apply"], &[], Some(&body), TIMEOUT);
+        match answer.and_then(Answer::good).map(|it| it.body["new_sources"].as_u64()) {
+            Ok(Some(count @ 1..)) => {
+                format!("; stored the comments and layout of {}", number_of(count, "jobs"))
+            }
+            Ok(_) => String::new(),
+            Err(error) => {
+                let text = format!("warning: comments and layout were not stored: {error}");
+                complain(&(plain(&text) + "\n"));
+                String::new()
+            }
+        }
     }
 
     /// Returns the plan in an answer, or its errors with their files and lines.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use cronclave_core::node::problems::runbook;
+use cronclave_formats::failure_cause::Cause;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -94,7 +95,9 @@ impl fmt::Display for JobProblems {
             let line = if field("error_line").is_empty() { "last_line" } else { "error_line" };
             for (label, name) in [("reason", "reason"), ("output", line), ("pause", "pause")] {
                 if !field(name).is_empty() {
-                    writeln!(f, "  {label}: {}", field(name))?;
+                    let (text, is_reason) = (field(name), name == "reason");
+                    let text = if is_reason { Cause::of(&text).to_string() } else { text };
+                    writeln!(f, "  {label}: {text}")?;
                 }
             }
             if let (true, Some(times)) = (is_recovered, group["scheduled_times"].as_str()) {

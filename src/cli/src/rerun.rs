@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use cronclave_formats::failure_cause::Cause;
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
 use cronclave_schedule::values;
@@ -224,7 +225,8 @@ fn lines(first: &[Value], total: &Value) -> String {
         let time = it["time"]
             .as_str()
             .map_or_else(|| counted(&it["count"], "time", "times"), str::to_owned);
-        vec![text(it, "job"), time, text(it, "verdict"), text(it, "work"), text(it, "reason")]
+        let reason = Cause::of(&text(it, "reason")).to_string();
+        vec![text(it, "job"), time, text(it, "verdict"), text(it, "work"), reason]
     };
     let count = first.iter().filter_map(|it| it["count"].as_u64()).sum();
     let shown =

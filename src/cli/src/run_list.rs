@@ -2,6 +2,7 @@
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use cronclave_formats::failure_cause::Cause;
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
 use serde_json::Value;
@@ -102,7 +103,7 @@ fn row(entry: &Value) -> Vec<String> {
         ["job", "count", "failures", "outcome", "node", "id"].map(|field| text(entry, field));
     let is_mixed = failures != "0" && failures != count;
     let count = if is_mixed { format!("{failures} of {count}") } else { count };
-    let reason = ["reason", "error_line"].map(|field| text(entry, field));
+    let reason = [Cause::of(&text(entry, "reason")).to_string(), text(entry, "error_line")];
     let reason = Vec::from_iter(reason.into_iter().filter(|part| !part.is_empty())).join(": ");
     let zone = text(entry, "timezone");
     let (ended, time) = (in_zone(entry, "finished_at", &zone), scheduled_for(entry, &zone));

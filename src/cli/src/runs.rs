@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use cronclave_formats::failure_cause::Cause;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -334,6 +335,7 @@ fn note_of(step: &Value) -> String {
     let names_run = step["job"].is_string() && step["status"] == "succeeded" && items.is_empty();
     let mut parts = match decision.filter(|_| approval.is_object() || names_run) {
         Some(decision) => vec![text(decision, "reason")],
+        None if step["job"].is_string() => vec![Cause::of(&text(step, "reason")).to_string()],
         None => vec![text(step, "reason")],
     };
     if !items.is_empty() && step["reason"] == "" {

@@ -75,30 +75,67 @@ fn expand_objects(fields: &mut Map<String, Value>, usual: Executor) -> Executor 
     executor
 }
 
-/// Returns a value as YAML.
+/// Returns a value as YAML, with its keys in the order in which people read them.
 pub fn yaml(value: &Value) -> String {
-    let value = NamedSteps { value, is_in_steps: false };
+    let value = Ordered { value, has_fields: true };
     serde_saphyr::to_string(&value).unwrap_or_else(|error| format!("# {error}\n"))
 }
 
-/// A value in which each step begins with its name. Other keys stay sorted.
-struct NamedSteps<'a> {
+/// The keys that come first: what it is, when it runs, and what it does. Others follow, sorted.
+const FIRST: [&str; 22] = [
+    "name",
+    "label",
+    "job",
+    "cluster",
+    "displayname",
+    "description",
+    "owner",
+    "owner_email",
+    "schedule",
+    "timezone",
+    "parents",
+    "run_on",
+    "if",
+    "for_each",
+    "at_once",
+    "nodes",
+    "executor",
+    "image",
+    "command",
+    "cwd",
+    "env",
+    "executor_config",
+];
+
+/// The keys that come last, because their values are long.
+const LAST: [&str; 4] = ["params", "step_defaults", "steps", "jobs"];
+
+/// The keys of maps whose own keys are chosen by users.
+const FREE: [&str; 6] = ["env", "metadata", "params", "prefer", "results", "tags"];
+
+struct Ordered<'a> {
     value: &'a Value,
-    is_in_steps: bool,
+    /// Whether the keys of the value are fields, and no names that users have chosen.
+    has_fields: bool,
 }
 
-impl Serialize for NamedSteps<'_> {
+impl Serialize for Ordered<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if let Value::Array(items) = self.value {
             return serializer.collect_seq(items.iter().map(|value| Self { value, ..*self }));
         }
         let Value::Object(fields) = self.value else { return self.value.serialize(serializer) };
         let mut fields: Vec<_> = fields.iter().collect();
-        fields.sort_by_key(|(key, _)| self.is_in_steps && *key != "name");
-        let fields = fields.into_iter();
-        serializer.collect_map(
-            fields.map(|(key, value)| (key, Self { value, is_in_steps: key == "steps" })),
-        )
+        if self.has_fields {
+            fields.sort_by_key(|(key, _)| {
+                let first = FIRST.iter().take_while(|it| *it != key).count();
+                (first, LAST.iter().position(|it| it == key))
+            });
+        }
+        let fields = fields
+            .into_iter()
+            .map(|(key, value)| (key, Self { value, has_fields: !FREE.contains(&key.as_str()) }));
+        serializer.collect_map(fields)
     }
 }
 

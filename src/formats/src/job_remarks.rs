@@ -17,10 +17,25 @@ const ADVICE: [&str; 5] = ["; ", ": expected ", ": the job has ", ": use ", ": a
 /// Other words by which remarks name a field.
 const SYNONYMS: [(&str, &str); 2] = [("parents", "after itself"), ("timezone", "time zone")];
 
+/// What a remark is about.
+pub(crate) struct Subject {
+    /// The pointer to the step or parameter, as [`job_parts::pointer`] gives it.
+    pub(crate) part: Option<String>,
+    /// The keys that lead from that part, or from the job, to a field. Empty if none is named.
+    pub(crate) keys: Vec<String>,
+    /// The line, from 0.
+    pub(crate) line: Option<usize>,
+}
+
 /// Returns the line, from 0, of the field that `remark` is about, or else of its step or parameter.
 /// `root` is the outline of `job`.
 pub fn line_of(root: &Node, job: &Value, remark: &str) -> Option<usize> {
-    let part = job_parts::pointer(job, remark).and_then(|pointer| {
+    subject_of(root, job, remark).line
+}
+
+pub(crate) fn subject_of(root: &Node, job: &Value, remark: &str) -> Subject {
+    let pointer = job_parts::pointer(job, remark);
+    let part = pointer.as_ref().and_then(|pointer| {
         let (key, name) = pointer.split_once('/')?;
         let all = &members(root).find(|it| canonical(&it[0].text) == key)?[1];
         match all.is_list {
@@ -32,9 +47,11 @@ pub fn line_of(root: &Node, job: &Value, remark: &str) -> Option<usize> {
     });
     let end = ADVICE.iter().filter_map(|words| remark.find(words)).min().unwrap_or(remark.len());
     let mut found = Vec::new();
-    collect(part.map_or(root, |it| it.1), &canonical(&remark[..end]), &mut found);
-    let best = found.into_iter().max_by_key(|(weight, line)| (*weight, Reverse(*line)));
-    best.map(|(_, line)| line).or(part.map(|it| it.0))
+    collect((part.map_or(root, |it| it.1), &[]), &canonical(&remark[..end]), &mut found);
+    match found.into_iter().max_by_key(|(weight, line, _)| (*weight, Reverse(*line))) {
+        Some((_, line, keys)) => Subject { part: pointer, keys, line: Some(line) },
+        None => Subject { part: pointer, keys: Vec::new(), line: part.map(|it| it.0) },
+    }
 }
 
 /// Returns each key of a map with its value.
@@ -42,9 +59,13 @@ fn members(node: &Node) -> impl Iterator<Item = &[Node]> {
     node.children.chunks_exact(2).filter(|_| !node.is_list)
 }
 
-/// Adds the line of each field below `node` that `remark` mentions, with a weight: a quoted key or
-/// value counts more than a plain word.
-fn collect(node: &Node, remark: &str, found: &mut Vec<(u8, usize)>) {
+/// Adds the line and the keys of each field below `node` that `remark` mentions, with a weight: a
+/// quoted key or value counts more than a plain word. `above` are the keys that lead to `node`.
+fn collect(
+    (node, above): (&Node, &[String]),
+    remark: &str,
+    found: &mut Vec<(u8, usize, Vec<String>)>,
+) {
     let is_quoted = |it: &Node| {
         let text = canonical(&it.text);
         let quoted = remark.split('"').skip(1).step_by(2).filter(|it| !it.is_empty());
@@ -66,12 +87,13 @@ fn collect(node: &Node, remark: &str, found: &mut Vec<(u8, usize)>) {
         let items = value.children.iter().filter(|_| value.is_list);
         let quoted = [key, value].into_iter().chain(items).find(|it| is_quoted(it));
         let weight = u8::from(is_named) + 2 * u8::from(quoted.is_some());
+        let keys = [above, std::slice::from_ref(&key.text)].concat();
         if weight > 0 {
-            found.push((weight, quoted.unwrap_or(key).line));
+            found.push((weight, quoted.unwrap_or(key).line, keys.clone()));
         }
         // A remark about a parameter says so.
         if name != "params" {
-            collect(value, remark, found);
+            collect((value, &keys), remark, found);
         }
     }
 }

@@ -4,6 +4,9 @@
 //! |---|---|
 //! | [`cluster_file`] | the format of files with the jobs and settings of a cluster |
 //! | [`job_definition`] | converts a job of the API to the form in which users write it |
+//! | [`job_source`] | the YAML text of a job: short forms, and the text of its author |
+//! | [`job_errors`] | finds all errors of a job, not only the first |
+//! | [`failure_cause`] | reads the cause out of the reason of a failed workflow |
 //! | [`job_parts`] | finds the steps and parameters of a job |
 //! | [`job_remarks`] | finds the line that an error of a job is about |
 //! | [`job_warnings`] | finds the parts of a job that have no effect, or another than it seems |
@@ -18,10 +21,13 @@
 //! | [`wording`] | singular and plural in messages |
 
 pub mod cluster_file;
+pub mod failure_cause;
 pub mod job_definition;
+pub mod job_errors;
 pub mod job_parts;
 pub mod job_remarks;
 pub mod job_schema;
+pub mod job_source;
 pub mod job_warnings;
 pub mod json;
 pub mod report_csv;

@@ -3,18 +3,14 @@
 
 use std::ops::Range;
 
-use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 
-use crate::yaml;
 use crate::yaml_outline::{Node, Outline};
+use crate::{job_definition, yaml};
 
 /// The keys that identify an entry of a list.
 const NAMES: [&str; 4] = ["name", "label", "job", "cluster"];
-
-/// The keys that are written after those, and before all others, which are sorted.
-const EARLY: [&str; 3] = ["schedule", "timezone", "parents"];
 
 /// Returns `text`, which has the documents `old`, with the documents `new`. A new document that is
 /// `null` is removed. If single lines cannot be replaced, for example because of an anchor, the
@@ -38,26 +34,9 @@ pub fn edited(text: &str, old: &[Value], new: &[Value]) -> String {
 }
 
 /// Returns a value as YAML that is read as the same value.
-fn render(value: &Value) -> String {
-    let text = serde_saphyr::to_string(&Ordered(value)).ok();
-    let text = text.filter(|text| yaml::parse(text).is_ok_and(|read| read == *value));
-    text.unwrap_or_else(|| format!("{value:#}\n"))
-}
-
-/// A value whose keys are written in the order in which people read them.
-struct Ordered<'a>(&'a Value);
-
-impl Serialize for Ordered<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if let Value::Array(items) = self.0 {
-            return serializer.collect_seq(items.iter().map(Ordered));
-        }
-        let Value::Object(fields) = self.0 else { return self.0.serialize(serializer) };
-        let rank = |key: &str| NAMES.iter().chain(&EARLY).take_while(|it| **it != key).count();
-        let mut fields: Vec<_> = fields.iter().map(|(key, value)| (key, Ordered(value))).collect();
-        fields.sort_by_key(|(key, _)| (rank(key), *key));
-        serializer.collect_map(fields)
-    }
+pub(crate) fn render(value: &Value) -> String {
+    let text = job_definition::yaml(value);
+    if yaml::parse(&text).is_ok_and(|read| read == *value) { text } else { format!("{value:#}\n") }
 }
 
 struct Editor<'a> {

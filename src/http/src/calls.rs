@@ -384,7 +384,15 @@ fn of_plans() -> Vec<Call> {
             .takes::<plan::PlanBody>()
             .gives::<plan::Report>(),
         get("/v1/export", plan::export, "Get all jobs and settings as a file")
-            .asks(&[Param::text("owner", "Only those of this owner."), STALE])
+            .asks(&[
+                Param::text("owner", "Only those of this owner."),
+                Param::text("job", "Only this job."),
+                Param::flag(
+                    "sources",
+                    "Add the key sources: the stored YAML of each job, by name.",
+                ),
+                STALE,
+            ])
             .gives::<ClusterFile>(),
         get("/v1/diff", plan::diff, "Compare jobs and settings with an earlier time")
             .asks(&[Param::needed("at", "The earlier time, such as 2 days ago."), STALE])

@@ -50,6 +50,7 @@ mod health;
 mod hooks;
 mod job_in_path;
 mod job_list;
+mod job_sources;
 mod jobs;
 mod join_tokens;
 mod keys;
@@ -276,7 +277,7 @@ fn all_routes(backend: AnyBackend, config: HttpConfig) -> Router {
     }
     router
         .merge(page::routes(provider))
-        .fallback(no_route)
+        .fallback(no_route_or_page)
         .method_not_allowed_fallback(no_method)
         // Each call has its own limit.
         .layer(DefaultBodyLimit::disable())
@@ -675,6 +676,15 @@ fn foreign_origin(headers: &HeaderMap) -> Option<String> {
     // Browsers send `null` if they hide the origin. It has no host, so it equals none.
     let authority = origin?.split_once("://").map(|(_, authority)| authority);
     if authority.is_some() && authority == text("host") { None } else { Some(shown(origin)) }
+}
+
+/// Answers a path that does not exist: with a page for a browser, unless it is one of the API.
+async fn no_route_or_page(method: Method, uri: Uri, headers: HeaderMap) -> Response {
+    let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
+    match accepted.is_some_and(|it| it.contains("text/html")) && !uri.path().starts_with("/v1/") {
+        true => page::not_found(uri.path()),
+        false => no_route(method, uri).await,
+    }
 }
 
 async fn no_route(method: Method, uri: Uri) -> Response {

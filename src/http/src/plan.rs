@@ -27,11 +27,10 @@ use cronclave_base::codec::text_encoding;
 use cronclave_core::node::request::{
     Consistency, Member, MemberStatus, Reply, Request, RequestError, Transaction,
 };
-use cronclave_formats::job_warnings;
-use cronclave_formats::{wording, yaml};
+use cronclave_formats::{job_source, job_warnings, wording, yaml};
 use cronclave_jobs::history::query::Select;
 use cronclave_jobs::jobs::access::{Rank, Role};
-use cronclave_jobs::jobs::definitions::Edit;
+use cronclave_jobs::jobs::definitions::{Edit, Item};
 use cronclave_jobs::jobs::execution::Outcome;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::plan::edits::{Plan, old_names};
@@ -55,6 +54,7 @@ pub(super) use self::request::PlanBody;
 use self::request::{Context, Nodes};
 use super::cluster::fetch_plugins;
 use super::error::ApiError;
+use super::job_sources::Sources;
 use super::query::invalid;
 use super::{ApiCall, failure_pauses, read_body, secrets, teams};
 
@@ -116,7 +116,8 @@ pub(super) async fn plan(asked: ApiCall, body: Body) -> Result<Response, ApiErro
     }
     let (days, layout) = (days(&asked)?, asked.params.layout());
     let (slot, consistency) = (Slot::of(&READING).await?, asked.params.consistency());
-    let (context, plan, report, _) = prepare(&asked, &slot, body, (writer, consistency)).await?;
+    let Prepared { context, plan, report, .. } =
+        prepare(&asked, &slot, body, (writer, consistency)).await?;
     let report =
         with_runs(&asked, &slot, (plan, report), live_nodes(context.members), days).await?;
     slot.run(move || super::json(layout, StatusCode::OK, &report)).await
@@ -175,7 +176,11 @@ pub(super) async fn with_runs(
 pub(super) async fn apply(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let (slot, layout) = (Slot::of(&SAVING).await?, asked.params.layout());
     let how = (Role::clone(&asked.caller.role), Consistency::Linearizable);
-    let (_, mut plan, mut report, past) = prepare(&asked, &slot, body, how).await?;
+    let Prepared { mut plan, mut report, past, sources, .. } =
+        prepare(&asked, &slot, body, how).await?;
+    if report.errors.is_empty() {
+        report.new_sources = asked.add_sources(&mut plan, sources).await?;
+    }
     if report.errors.is_empty() && !plan.edits.is_empty() {
         let complete = move || {
             if let Some(past) = past {
@@ -214,13 +219,23 @@ pub(super) fn live_nodes(members: Vec<Member>) -> Nodes {
     members.into_iter().filter(runs).map(|it| ((it.name, it.tags), it.audience)).unzip()
 }
 
+/// A change that is planned.
+struct Prepared {
+    context: Context,
+    plan: Plan,
+    report: Report,
+    /// What an undo takes back.
+    past: Option<Past>,
+    sources: Sources,
+}
+
 /// Reads the body and the cluster, and plans the changes.
 async fn prepare(
     asked: &ApiCall,
     slot: &Slot,
     body: Body,
     (writer, consistency): (Role, Consistency),
-) -> Result<(Context, Plan, Report, Option<Past>), ApiError> {
+) -> Result<Prepared, ApiError> {
     let (reader, is_yaml) = (Role::clone(&asked.caller.role), asked.is_yaml);
     let len_max = if reader.rank >= Rank::Editor { BODY_LEN_MAX } else { READER_BODY_LEN_MAX };
     let bytes = timeout(PATIENCE, read_body(body, len_max)).await;
@@ -243,9 +258,13 @@ async fn prepare(
         None => None,
     };
     let plan = move || {
+        let texts = body.sources.iter();
+        let sources =
+            texts.filter_map(|(name, it)| Some((JobName::new(name).ok()?, (**it).into())));
+        let sources = sources.collect();
         let (plan, mut report) = request::plan(&context, body, past.as_ref())?;
         report.warnings.extend(warnings.into_iter().map(|it| Remark::general("warning", it)));
-        Ok((context, plan, report, past))
+        Ok(Prepared { context, plan, report, past, sources })
     };
     slot.run(plan).await?
 }
@@ -294,32 +313,54 @@ pub(super) async fn export(asked: ApiCall) -> Result<Response, ApiError> {
     let state = asked.whole_state(asked.params.consistency()).await?;
     let role = Role::clone(&asked.caller.role);
     let owner = asked.params.value("owner").map(str::to_owned);
-    let write = move || {
-        let mut file = json!({});
+    let job = asked.params.value("job").map(str::to_owned);
+    let is_whole = owner.is_none() && job.is_none();
+    let select = move || {
+        let is_named =
+            |it: &Item| it.job().is_some_and(|it| job.as_deref() == Some(it.name.as_str()));
         let items = state.items().filter(|it| belongs_in_files(it) && !failure_pauses::is_one(it));
-        for item in items.filter(|it| state.has_in_files(&role, it)) {
-            let kind = item.key().kind;
-            let item = match &owner {
-                Some(owner) if item.owner() != owner => continue,
-                Some(_) => item.owned_by(""),
-                None => item,
-            };
-            let entry = entry(&item).unwrap_or_default();
-            let place = &mut file[kind.section()];
-            match place.as_array_mut() {
-                Some(list) => list.push(entry),
-                None if kind.has_owners() => *place = json!([entry]),
-                None => *place = entry,
-            }
-        }
+        let items = items.filter(|it| job.is_none() || is_named(it));
+        let items = items.filter(|it| owner.as_ref().is_none_or(|owner| it.owner() == owner));
+        let items: Vec<Item> = items.filter(|it| state.has_in_files(&role, it)).collect();
         let secrets = state.secrets().filter(|(name, _)| secrets::is_shown(&state, &role, name));
         let secrets: Vec<Value> = secrets.map(|(name, _)| json!({ "name": name })).collect();
-        if owner.is_none() && !secrets.is_empty() {
+        (items, secrets, owner.is_some())
+    };
+    let (items, secrets, drops_owners) = slot.run(select).await?;
+    let jobs = || items.iter().filter_map(Item::job).cloned().collect();
+    let sources = match asked.params.flag("sources") {
+        true => Some(asked.stored_sources(jobs()).await?),
+        false => None,
+    };
+    let write = move || {
+        let items = items.into_iter().map(|it| if drops_owners { it.owned_by("") } else { it });
+        let mut file = exported(items, sources.as_ref());
+        if is_whole && !secrets.is_empty() {
             file["secrets"] = secrets.into();
         }
         super::json(layout, StatusCode::OK, &file)
     };
     Ok(asked.as_read(slot.run(write).await?))
+}
+
+/// Returns items as a file has them, and those of the `sources` that mean their jobs.
+fn exported(items: impl Iterator<Item = Item>, sources: Option<&Sources>) -> Value {
+    let mut file = if sources.is_some() { json!({ "sources": {} }) } else { json!({}) };
+    for item in items {
+        let (kind, entry) = (item.key().kind, entry(&item).unwrap_or_default());
+        if let Some((name, text)) = item.job().and_then(|it| sources?.get_key_value(&it.name))
+            && let Some(text) = job_source::completed(text, &entry)
+        {
+            file["sources"][name.as_str()] = text.into();
+        }
+        let place = &mut file[kind.section()];
+        match place.as_array_mut() {
+            Some(list) => list.push(entry),
+            None if kind.has_owners() => *place = json!([entry]),
+            None => *place = entry,
+        }
+    }
+    file
 }
 
 /// The jobs and settings that differ from those at an earlier time.

@@ -94,13 +94,16 @@ const FOR_ALL: &[(&str, &str)] = &[
     ("/editor/convert", "POST"),
     ("/editor/jobs", "POST"),
     ("/editor/matches", "POST"),
+    ("/editor/rewrite", "POST"),
     ("/editor/schema", "GET"),
     ("/editor/test-run", "POST"),
     ("/history", "GET"),
     ("/jobs", "GET"),
     ("/jobs/{job}", "GET"),
     ("/jobs/{job}/backfill", "GET"),
+    ("/jobs/{job}/definition", "GET"),
     ("/jobs/{job}/edit", "GET"),
+    ("/jobs/{job}/runs", "GET"),
     ("/jobs/{job}/runs/{execution}", "GET"),
     ("/jobs/{job}/runs/{execution}/repeat", "GET"),
     ("/jobs/{job}/versions", "GET"),
@@ -112,6 +115,7 @@ const FOR_ALL: &[(&str, &str)] = &[
     ("/runs", "GET"),
     ("/settings", "GET"),
     ("/timeline", "GET"),
+    ("/workflows", "GET"),
 ];
 
 /// Reads of the whole cluster that roles by name or label had before there were teams.

@@ -1,7 +1,8 @@
 //! `cronclave export`: writes the jobs and settings of a cluster to a folder.
 //!
 //! An entry that the folder already has stays in its file, and is changed only if it means
-//! something else than the cluster has. New jobs get a file each, and new settings share one.
+//! something else than the cluster has. New jobs get a file each, with the text of their author if
+//! the cluster has it, and new settings share one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -9,6 +10,7 @@ use std::{fs, io};
 
 use clap::Args;
 use cronclave_formats::cluster_file::{ALL_LISTS, HIDDEN, SINGLE, entry_name};
+use cronclave_formats::job_source;
 use cronclave_formats::wording::counted;
 use cronclave_formats::yaml_edit::edited;
 use cronclave_process::exit::ExitError;
@@ -42,10 +44,17 @@ pub(crate) struct ExportArgs {
 /// Runs `cronclave export`.
 pub(crate) fn run(args: &ExportArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let owner = args.owner.as_deref().map(check_owner).transpose()?;
-    let query = Vec::from_iter(owner.map(|owner| ("owner", owner)));
+    let mut query = Vec::from_iter(owner.map(|owner| ("owner", owner)));
+    let is_printed = args.folder.as_os_str() == "-";
+    query.extend((!is_printed).then_some(("sources", "true")));
     let all = asking.call(&Method::GET, &["v1", "export"], &query, None, TIMEOUT)?.good()?.body;
-    if args.folder.as_os_str() == "-" {
-        asking.show(&all, || edited("", &[], std::slice::from_ref(&all)));
+    if is_printed {
+        asking.show(&all, || {
+            let mut short = all.clone();
+            let jobs = short.get_mut("jobs").and_then(Value::as_array_mut).into_iter().flatten();
+            jobs.for_each(|job| *job = job_source::short(job));
+            edited("", &[], &[short])
+        });
         return Ok(());
     }
     fs::create_dir_all(&args.folder).map_err(|cause| unwritable(&args.folder, &cause))?;
@@ -63,8 +72,10 @@ pub(crate) fn run(args: &ExportArgs, asking: &ClusterClient) -> Result<(), ExitE
     let mut folder = Folder::new(&args.folder, files);
     folder.update(&plan.body, &entries, args.prune);
     for (key, entry) in &entries {
-        if !folder.files.entries.contains_key(key) {
-            folder.add(key, entry);
+        match (folder.files.entries.contains_key(key), key.0) {
+            (true, _) => {}
+            (false, "jobs") => folder.add_job(&key.1, entry, all["sources"][&key.1].as_str()),
+            (false, _) => folder.add_setting(key, entry),
         }
     }
     let changed = folder.write()?;
@@ -85,6 +96,8 @@ struct Folder<'a> {
     taken: BTreeSet<String>,
     /// The document for settings of a kind that no file has yet.
     settings: Option<Place>,
+    /// The texts of the new files that get one from the cluster.
+    sources: BTreeMap<usize, String>,
 }
 
 impl<'a> Folder<'a> {
@@ -93,7 +106,7 @@ impl<'a> Folder<'a> {
         let taken = files.files.iter().map(|it| it.path.to_string_lossy().to_lowercase()).collect();
         let settings = files.entries.iter().rfind(|(key, _)| key.0 != "jobs");
         let settings = settings.map(|(_, place)| Place { pointer: String::new(), ..*place });
-        Self { path, files, new, taken, settings }
+        Self { path, files, new, taken, settings, sources: BTreeMap::new() }
     }
 
     fn at(&mut self, place: &Place) -> &mut Value {
@@ -118,19 +131,24 @@ impl<'a> Folder<'a> {
                 continue;
             }
             let entry = self.at(&place);
-            let mut stored = with_spelling(stored, entry, &found["after"]);
+            let mut stored = match key.0 {
+                "jobs" => stored.clone(),
+                _ => with_spelling(stored, entry, &found["after"]),
+            };
             if let (Some(fields), None) = (stored.as_object_mut(), entry.get("managed_by")) {
                 fields.remove("managed_by");
             }
-            *entry = stored;
+            let is_job = key.0 == "jobs" && !stored.is_null();
+            *entry = if is_job { job_source::respelled(entry, &stored) } else { stored };
         }
     }
 
-    fn add(&mut self, (section, name): &EntryKey, entry: &Value) {
-        if *section == "jobs" {
-            self.create(&self.path.join("jobs"), name, entry.clone());
-            return;
-        }
+    fn add_job(&mut self, name: &str, entry: &Value, source: Option<&str>) {
+        let place = self.create(&self.path.join("jobs"), name, job_source::short(entry));
+        self.sources.extend(source.map(|text| (place.file, text.to_owned())));
+    }
+
+    fn add_setting(&mut self, (section, name): &EntryKey, entry: &Value) {
         let value = match self.files.lists.get(section).cloned() {
             Some(place) => self.at(&place),
             None => {
@@ -168,10 +186,11 @@ impl<'a> Folder<'a> {
     /// Writes the files whose content has changed, and returns their paths.
     fn write(self) -> Result<Vec<String>, ExitError> {
         let mut changed = Vec::new();
-        for (file, mut new) in self.files.files.iter().zip(self.new) {
+        for (at, (file, mut new)) in self.files.files.iter().zip(self.new).enumerate() {
             if file.documents != new {
                 new.iter_mut().for_each(remove_nulls);
-                write(file, &new).map_err(|cause| unwritable(&file.path, &cause))?;
+                write(file, &new, self.sources.get(&at))
+                    .map_err(|cause| unwritable(&file.path, &cause))?;
                 changed.push(file.path.display().to_string());
             }
         }
@@ -200,7 +219,7 @@ fn remove_nulls(value: &mut Value) {
     }
 }
 
-fn write(file: &File, documents: &[Value]) -> io::Result<()> {
+fn write(file: &File, documents: &[Value], source: Option<&String>) -> io::Result<()> {
     let Some(first) = documents.iter().find(|document| !document.is_null()) else {
         return fs::remove_file(&file.path);
     };
@@ -211,7 +230,7 @@ fn write(file: &File, documents: &[Value]) -> io::Result<()> {
             let comments = comments.map(|comment| comment.trim().to_owned() + "\n");
             comments.chain([toml::to_string(first).map_err(io::Error::other)?]).collect()
         }
-        _ => edited(&file.text, &file.documents, documents),
+        _ => source.cloned().unwrap_or_else(|| edited(&file.text, &file.documents, documents)),
     };
     let Ok(path) = file.path.canonicalize() else {
         file.path.parent().map_or(Ok(()), fs::create_dir_all)?;

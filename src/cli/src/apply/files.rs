@@ -8,9 +8,8 @@ use std::path::{Path, PathBuf};
 
 use cronclave_base::codec::text_encoding;
 use cronclave_formats::cluster_file::{ALL_LISTS, SINGLE, entry_name};
-use cronclave_formats::job_parts;
-use cronclave_formats::yaml;
 use cronclave_formats::yaml_outline::Outline;
+use cronclave_formats::{job_parts, yaml};
 use cronclave_process::exit::ExitError;
 use serde_json::{Value, json};
 use toml::de::{DeTable, DeValue};
@@ -31,6 +30,8 @@ pub(super) type EntryKey = (&'static str, String);
 pub(super) struct File {
     pub(super) path: PathBuf,
     pub(super) text: String,
+    /// Whether it begins with the byte order mark of UTF-8, which `text` lacks.
+    has_mark: bool,
     /// The content. Only YAML can have more than one document.
     pub(super) documents: Vec<Value>,
     /// The places where YAML cuts off or joins a value.
@@ -66,7 +67,8 @@ impl File {
         if let Some(fault) = warnings.first().filter(|_| ending(path) == "json") {
             return Err(fail(fault.to_string()));
         }
-        Ok(Self { text, documents, warnings, ..Self::new(path.to_owned()) })
+        let has_mark = bytes.starts_with("\u{feff}".as_bytes());
+        Ok(Self { text, has_mark, documents, warnings, ..Self::new(path.to_owned()) })
     }
 
     fn find_lines(&self) -> BTreeMap<(usize, String), usize> {
@@ -294,6 +296,28 @@ impl Files {
                 })
             })
         })
+    }
+
+    /// Returns the name, the place and the text of each job in a YAML file. A job that has its file
+    /// to itself gets all of it.
+    pub(super) fn sources(&self) -> Vec<(&str, &Place, String)> {
+        let mut outlines = BTreeMap::new();
+        let jobs = self.entries.iter().filter(|((section, _), _)| *section == "jobs");
+        let sources = jobs.filter_map(|((_, name), place)| {
+            let file = &self.files[place.file];
+            let text = if ["json", "toml"].contains(&ending(&file.path).as_str()) {
+                return None;
+            } else if file.documents.len() == 1 && place.pointer.is_empty() {
+                format!("{}{}", if file.has_mark { "\u{feff}" } else { "" }, file.text)
+            } else {
+                let (outline, lines) = outlines.entry(place.file).or_insert_with(|| {
+                    (Outline::of(&file.text), Vec::from_iter(file.text.split_inclusive('\n')))
+                });
+                outline.excerpt(lines, place.document, &place.pointer)?
+            };
+            Some((name.as_str(), place, text))
+        });
+        sources.collect()
     }
 
     /// Returns all entries as the body of a plan.

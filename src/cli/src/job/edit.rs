@@ -5,12 +5,12 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
-use cronclave_formats::job_definition;
-use cronclave_formats::job_definition::yaml;
+use cronclave_formats::job_source;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;
+use serde_json::json;
 
-use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, warn};
+use crate::cluster_client::{ANSWER_TIMEOUT, Answer, ClusterClient, plain, warn};
 use crate::{config_file, say};
 
 /// Maximum length of the edited file, in bytes.
@@ -20,12 +20,17 @@ const FILE_LEN_MAX: u64 = 4 << 20;
 /// rejects it, the editor opens again with the reason above the text. Nothing is saved if the file
 /// is unchanged.
 pub(super) fn run(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
-    let stored = job_definition::bare(asking.get(&["v1", "jobs", job], &[])?);
-    let mut text = yaml(&stored);
+    let stored = asking.get(&["v1", "jobs", job], &[])?;
+    // Servers before version 0.7 have no texts.
+    let exported = asking.get(&["v1", "export"], &[("job", job), ("sources", "true")]);
+    let sources = exported.unwrap_or_default()["sources"].take();
+    let source = sources[job].as_str().map(|text| text.trim_start_matches('\u{feff}').to_owned());
+    let mut text = source.unwrap_or_else(|| job_source::generated(&stored));
+    let mut reason = String::new();
     loop {
-        let edited = edit(&text)?;
-        let bare = without_comments(&edited);
-        if bare == without_comments(&text) {
+        let edited = edit(&format!("{reason}{text}"))?;
+        let edited = edited.replacen(&reason, "", 1);
+        if edited == text {
             say(&format!("{job} is unchanged\n"));
             return Ok(());
         }
@@ -37,8 +42,11 @@ pub(super) fn run(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
                 match answer.status.is_client_error() {
                     true => answer.body["error"].as_str().unwrap_or("rejected").to_owned(),
                     false => {
-                        warn(&serde_json::json!({ "warnings": warnings }));
+                        warn(&json!({ "warnings": warnings }));
                         warn(&answer.good()?.body);
+                        if sources.is_object() {
+                            store_source(asking, job, &edited);
+                        }
                         say(&format!("{job} is saved\n"));
                         return Ok(());
                     }
@@ -46,14 +54,20 @@ pub(super) fn run(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
             }
             Err(error) => error.to_string(),
         };
-        text = format!("# {}\n{bare}", plain(&refused));
+        (reason, text) = (format!("# {}\n", plain(&refused)), edited);
     }
 }
 
-/// Returns the text without its comment lines.
-fn without_comments(text: &str) -> String {
-    let lines = text.lines().filter(|line| !line.starts_with('#'));
-    lines.map(|line| format!("{line}\n")).collect()
+/// Stores the text of a job that was just saved, unless it is the one that would be generated.
+fn store_source(asking: &ClusterClient, job: &str, text: &str) {
+    if read(text).is_ok_and(|(value, _)| job_source::generated(&value) == text) {
+        return;
+    }
+    let body = json!({ "sources": { job: text } });
+    let answer = asking.call(&Method::POST, &["v1", "apply"], &[], Some(&body), ANSWER_TIMEOUT);
+    if let Err(error) = answer.and_then(Answer::good) {
+        warn(&json!({ "warnings": [format!("comments and layout were not stored: {error}")] }));
+    }
 }
 
 /// Returns the job in a text, with warnings about the text.

@@ -3,7 +3,8 @@
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use cronclave_formats::job_definition::{bare, yaml};
+use cronclave_formats::job_definition::bare;
+use cronclave_formats::job_source;
 use cronclave_jobs::jobs::job::Job;
 use cronclave_jobs::jobs::json::normalize;
 use cronclave_schedule::id::JobName;
@@ -11,6 +12,7 @@ use cronclave_scheduler::view::JobView;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::aside;
 use crate::error::ApiError;
 use crate::matching::Selector;
 use crate::tokens::{all_checked, read};
@@ -46,10 +48,25 @@ pub(super) async fn convert(asked: ApiCall, body: Body) -> Result<Response, ApiE
         let text = "expected one job, with lines such as name: backup";
         return Err(ApiError::BadRequest(text.to_owned()));
     }
-    let text = yaml(&job);
+    let text = job_source::generated(&job);
     normalize(&mut job);
     Ok(asked
         .answer(StatusCode::OK, &json!({ "yaml": text, "job": bare(job), "warnings": warnings })))
+}
+
+/// A definition, and the text of an earlier one.
+#[derive(Deserialize)]
+struct Changed {
+    job: Value,
+    #[serde(default)]
+    yaml: String,
+}
+
+/// `POST /editor/rewrite`: returns a definition as YAML, with the comments of an earlier text.
+pub(super) async fn rewrite(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
+    let Changed { job, yaml } = read(&asked, body).await?;
+    let text = aside(move || job_source::rewritten(&yaml, &job)).await;
+    Ok(asked.answer(StatusCode::OK, &json!({ "yaml": text })))
 }
 
 /// The fields of a form that select jobs.

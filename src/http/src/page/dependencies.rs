@@ -1,37 +1,27 @@
-//! The page with jobs that have steps, dependencies between jobs, and the status of each job.
+//! The page with the jobs that have steps, and the graph of the jobs that run after, run or wait
+//! for each other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use axum::response::Response;
 use cronclave_jobs::jobs::job::Job;
 use cronclave_schedule::id::JobName;
 
-use super::formatting::{link, standing};
-use super::{Frame, Look, page};
+use super::formatting::{counted, link};
+use super::graph::{Graph, Label, Node, NodeKind, WHOLE};
+use super::{Frame, Look, aside, page};
 use crate::ApiCall;
 use crate::error::ApiError;
 
 /// Maximum number of jobs in the graph, and in the list of jobs with steps.
 const JOBS_MAX: usize = 400;
 
-/// Distances between the boxes of the jobs, and their size, in pixels.
-const ACROSS: usize = 260;
-const DOWN: usize = 52;
-const WIDTH: usize = 200;
-const HEIGHT: usize = 36;
-
-/// Maximum number of characters of a name that fit into a box.
-const LETTERS_MAX: usize = 24;
-
 #[derive(Template)]
-#[template(path = "chains.html")]
-struct Chains {
+#[template(path = "workflows.html")]
+struct Workflows {
     frame: Frame,
-    boxes: Vec<Shown>,
-    lines: Vec<Line>,
-    width: usize,
-    height: usize,
+    graph: Graph,
     left_out: usize,
     workflows: Vec<Workflow>,
     workflow_count: usize,
@@ -43,100 +33,102 @@ struct Workflow {
     link: String,
     steps: usize,
     standing: &'static str,
+    /// The name and the URL of each job that its steps run, and of each that they wait for.
+    linked: [BTreeMap<String, String>; 2],
 }
 
 impl Workflow {
     fn new(look: &Look, job: &Job) -> Self {
-        let (name, steps) = (&job.spec.name, job.spec.rules().steps.all().len());
-        Self { name: name.to_string(), link: link(name), steps, standing: look.standing(job) }
+        let (name, steps) = (&job.spec.name, &job.spec.rules().steps);
+        let linked = [true, false].map(|is_call| {
+            let links = steps.links().filter(|it| it.is_call == is_call);
+            links.map(|it| (it.job.to_string(), link(&it.job))).collect()
+        });
+        let (steps, standing) = (steps.all().len(), look.standing(job));
+        Self { name: name.to_string(), link: link(name), steps, standing, linked }
     }
 }
 
-struct Shown {
-    x: usize,
-    y: usize,
-    name: String,
-    /// The part of the name that fits into the box.
-    short: String,
-    link: String,
-    standing: &'static str,
+/// For each job, the positions of the jobs before it, with the classes of their lines.
+struct Lines(Vec<Vec<(usize, &'static str)>>);
+
+impl Lines {
+    fn of(jobs: &[&Job]) -> Self {
+        let places: BTreeMap<&JobName, usize> =
+            jobs.iter().enumerate().map(|(at, job)| (&job.spec.name, at)).collect();
+        // Parent jobs are never circular.
+        let parents = jobs.iter().map(|job| {
+            let rules = job.spec.rules();
+            let parents = rules.parents.iter().filter_map(|name| places.get(name));
+            parents.map(|at| (*at, rules.run_on.as_str())).collect()
+        });
+        let mut lines = Self(parents.collect());
+        for (own, job) in jobs.iter().enumerate() {
+            for link in job.spec.rules().steps.links() {
+                match places.get(&link.job) {
+                    Some(other) if link.is_call => lines.add(own, *other, "call"),
+                    Some(other) => lines.add(*other, own, "wait"),
+                    None => {}
+                }
+            }
+        }
+        lines
+    }
+
+    /// Adds a line, unless it is there or would close a cycle, as waits for earlier days can.
+    fn add(&mut self, from: usize, to: usize, class: &'static str) {
+        if self.0[to].contains(&(from, class)) {
+            return;
+        }
+        let (mut open, mut seen) = (vec![from], BTreeSet::from([from]));
+        while let Some(at) = open.pop() {
+            open.extend(self.0[at].iter().map(|it| it.0).filter(|it| seen.insert(*it)));
+        }
+        if !seen.contains(&to) {
+            self.0[to].push((from, class));
+        }
+    }
 }
 
-/// A line from the right side of a parent job to the left side of a child job.
-struct Line {
-    path: String,
-    run_on: &'static str,
+fn node(look: &Look, job: &Job, parents: Vec<(usize, &'static str)>) -> Node {
+    let (name, standing) = (&job.spec.name, look.standing(job));
+    let class = match standing {
+        "succeeded" | "running" | "failed" | "waiting" => standing,
+        "partly failed" | "missed" | "node down" => "failed",
+        "paused" => "waiting",
+        _ => "pending",
+    };
+    let text = match job.spec.rules().steps.all().len() {
+        0 => standing.to_owned(),
+        steps => format!("{standing}, {}", counted(steps as u64, "step")),
+    };
+    let label = Label { link: Some(link(name)), opens: None, is_chosen: false, class, text };
+    let (name, kind) = (name.to_string(), NodeKind::Plain);
+    Node { name, kind, note: String::new(), is_fan_out: false, parents, label }
 }
 
 pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
-    let state = &look.view.state;
-    let is_in_one =
-        |job: &&Job| job.spec.is_child() || state.children_of(&job.spec.name).next().is_some();
-    let mut jobs: Vec<&Job> = state.jobs().map(|job| &**job).filter(is_in_one).collect();
-    let left_out = jobs.len().saturating_sub(JOBS_MAX);
-    jobs.truncate(JOBS_MAX);
-
-    // Places each job to the right of all its parent jobs. This ends, because dependencies are
-    // never circular.
-    let mut columns: BTreeMap<&JobName, usize> =
-        jobs.iter().map(|job| (&job.spec.name, 0)).collect();
-    let mut moved = true;
-    while moved {
-        moved = false;
-        for job in &jobs {
-            let parents = job.spec.rules().parents.iter();
-            let right = parents.filter_map(|name| Some(columns.get(name)? + 1)).max().unwrap_or(0);
-            if right > columns[&job.spec.name] {
-                columns.insert(&job.spec.name, right);
-                moved = true;
-            }
-        }
-    }
-    // Places related jobs next to each other: each job at the height of its first parent or below.
-    let mut rows = vec![0; JOBS_MAX + 1];
-    let mut places: BTreeMap<&JobName, (usize, usize)> = BTreeMap::new();
-    jobs.sort_by_key(|job| columns[&job.spec.name]);
-    for job in &jobs {
-        let column = columns[&job.spec.name];
-        let parent = job.spec.rules().parents.iter().find_map(|name| places.get(name));
-        let row = rows[column].max(parent.map_or(0, |(_, row)| *row));
-        rows[column] = row + 1;
-        places.insert(&job.spec.name, (column, row));
-    }
-    let boxes = jobs.iter().map(|job| {
-        let (column, row) = places[&job.spec.name];
-        Shown {
-            x: column * ACROSS,
-            y: row * DOWN,
-            name: job.spec.name.to_string(),
-            short: job.spec.name.as_str().chars().take(LETTERS_MAX).collect(),
-            link: link(&job.spec.name),
-            standing: standing(state, job),
-        }
-    });
-    let mut lines = Vec::new();
-    for job in &jobs {
-        let (column, row) = places[&job.spec.name];
-        let (x, y) = (column * ACROSS, row * DOWN + HEIGHT / 2);
-        for (parent, above) in
-            job.spec.rules().parents.iter().filter_map(|name| places.get(name)).copied()
-        {
-            let (from, start) = (parent * ACROSS + WIDTH, above * DOWN + HEIGHT / 2);
-            let middle = from + (x - from) / 2;
-            let path = format!("M{from} {start}C{middle} {start} {middle} {y} {x} {y}");
-            lines.push(Line { path, run_on: job.spec.rules().run_on.as_str() });
-        }
-    }
-    let workflows = || state.jobs().filter(|job| job.spec.is_workflow());
-    page(&Chains {
-        workflows: workflows().take(JOBS_MAX).map(|job| Workflow::new(&look, job)).collect(),
-        workflow_count: workflows().count(),
-        frame: look.frame("chains", "Workflows", "chains".to_owned()),
-        width: columns.values().max().map_or(0, |column| column * ACROSS + WIDTH) + 2,
-        height: rows.iter().max().map_or(0, |row| row * DOWN) + 2,
-        boxes: boxes.collect(),
-        lines,
-        left_out,
+    aside(move || {
+        let state = &look.view.state;
+        let is_linked = |job: &&Job| {
+            job.spec.is_child()
+                || state.children_of(&job.spec.name).next().is_some()
+                || job.spec.rules().steps.links().next().is_some()
+                || state.jobs_linking(&job.spec.name).next().is_some()
+        };
+        let mut jobs: Vec<&Job> = state.jobs().map(|job| &**job).filter(is_linked).collect();
+        let left_out = jobs.len().saturating_sub(JOBS_MAX);
+        jobs.truncate(JOBS_MAX);
+        let nodes = jobs.iter().zip(Lines::of(&jobs).0).map(|(job, it)| node(&look, job, it));
+        let workflows = || state.jobs().filter(|job| job.spec.is_workflow());
+        page(&Workflows {
+            workflows: workflows().take(JOBS_MAX).map(|job| Workflow::new(&look, job)).collect(),
+            workflow_count: workflows().count(),
+            frame: look.frame("workflows", "Workflows", "workflows".to_owned()),
+            graph: Graph::new("job", nodes.collect(), WHOLE),
+            left_out,
+        })
     })
+    .await
 }

@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_formats::yaml::{self, Fault};
 use cronclave_formats::yaml_outline::Outline;
-use cronclave_formats::{job_remarks, job_schema};
+use cronclave_formats::{job_errors, job_remarks, job_schema, job_source};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -59,17 +59,26 @@ impl Draft {
             }
         };
         let root = Outline::of(text).documents.pop().unwrap_or_default();
-        let placed = |severity, text: String| {
-            let line = job_remarks::line_of(&root, &job, &text).map(|line| line as u64 + 1);
-            Remark { severity, line, text }
+        let placed = |severity, (line, text): (Option<usize>, String)| Remark {
+            severity,
+            line: line.map(|line| line as u64 + 1),
+            text,
         };
-        let (mut remarks, preview) = match jobs::parse(job.to_string().as_bytes(), None) {
-            Ok((spec, warnings)) => (
-                warnings.into_iter().map(|text| placed("warning", text)).collect(),
-                spec.is_workflow().then(|| Preview::new(&spec, &self.scenario)),
-            ),
-            Err(error) => (vec![placed("error", error.to_string())], None),
+        let parse = |job: &Value| jobs::parse(job.to_string().as_bytes(), None);
+        let (mut remarks, preview): (Vec<Remark>, _) = match parse(&job) {
+            Ok((spec, warnings)) => {
+                let lines =
+                    warnings.into_iter().map(|it| (job_remarks::line_of(&root, &job, &it), it));
+                let preview = spec.is_workflow().then(|| Preview::new(&spec, &self.scenario));
+                (lines.map(|it| placed("warning", it)).collect(), preview)
+            }
+            Err(_) => {
+                let errors = job_errors::all(&root, &job, |it| Some(parse(it).err()?.to_string()));
+                (errors.into_iter().map(|it| placed("error", it)).collect(), None)
+            }
         };
+        remarks
+            .extend(job_source::check_len(&self.yaml).err().map(|it| placed("error", (None, it))));
         remarks.extend(yaml::warnings(text).into_iter().map(|it| Remark::of("warning", it)));
         Checked { remarks, preview }
     }

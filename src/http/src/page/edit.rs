@@ -26,7 +26,7 @@ struct Edit {
     frame: Frame,
     /// The URL of the job to change, or of the list of jobs.
     back: String,
-    /// The definition and the revision of the job as JSON; empty for a new job.
+    /// The definition, the revision and the text of the job as JSON; empty for a new job.
     saved: String,
     executors: Vec<Part>,
     jobs: Vec<String>,
@@ -99,7 +99,16 @@ impl Input {
     }
 }
 
-fn editor(look: &Look, plugins: &Plugins, job: Option<&Job>) -> Result<Response, ApiError> {
+fn editor(
+    look: &Look,
+    plugins: &Plugins,
+    job: Option<&Job>,
+    source: Option<&str>,
+) -> Result<Response, ApiError> {
+    let saved = job.map(definitions::of).map(|mut saved| {
+        saved["source"] = source.into();
+        saved.to_string()
+    });
     let (title, here, back) = match job.map(|job| &job.spec.name) {
         Some(name) => (format!("Edit {name}"), format!("{}/edit", link(name)), link(name)),
         None => ("New job".to_owned(), "new".to_owned(), "jobs".to_owned()),
@@ -108,7 +117,7 @@ fn editor(look: &Look, plugins: &Plugins, job: Option<&Job>) -> Result<Response,
     page(&Edit {
         frame: look.frame("jobs", &title, here),
         back,
-        saved: job.map(|job| definitions::of(job).to_string()).unwrap_or_default(),
+        saved: saved.unwrap_or_default(),
         executors: Part::all(plugins, job),
         jobs: jobs.map(|job| job.spec.name.to_string()).collect(),
     })
@@ -116,7 +125,7 @@ fn editor(look: &Look, plugins: &Plugins, job: Option<&Job>) -> Result<Response,
 
 pub(super) async fn new(asked: ApiCall) -> Result<Response, ApiError> {
     let (look, plugins) = (Look::at(&asked).await?, fetch_plugins(&asked).await?);
-    editor(&look, &plugins, None)
+    editor(&look, &plugins, None, None)
 }
 
 pub(super) async fn change(
@@ -126,7 +135,7 @@ pub(super) async fn change(
     let name = named(path)?;
     let (look, plugins) = (Look::at(&asked).await?, fetch_plugins(&asked).await?);
     let job: &Job = find(&look.view.state, &name)?;
-    editor(&look, &plugins, Some(job))
+    editor(&look, &plugins, Some(job), asked.source_of(&job.spec).await.as_deref())
 }
 
 #[cfg(test)]

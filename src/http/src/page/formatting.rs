@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration as Span;
 
 use cronclave_base::time::Wall;
+use cronclave_formats::failure_cause::Cause;
 use cronclave_jobs::jobs::execution::{Execution, Outcome};
 use cronclave_jobs::jobs::job::Job;
 use cronclave_jobs::jobs::run_status::JobStatus;
@@ -172,6 +173,7 @@ pub(super) struct Run {
     pub(super) outcome: &'static str,
     pub(super) lasted: Option<Duration>,
     pub(super) exit_code: Option<i32>,
+    /// The cause of its outcome, in one sentence.
     pub(super) reason: String,
     pub(super) attempt: u32,
     pub(super) trigger: &'static str,
@@ -208,10 +210,11 @@ impl Run {
             outcome: row.outcome.as_str(),
             lasted: lasted(row, now),
             exit_code: row.exit_code,
-            reason: row.reason.clone(),
+            reason: Cause::of(&row.reason).to_string(),
             attempt: row.attempt,
             trigger: match (&row.course.step, row.backfill()) {
                 (Some(_), _) if row.attempt == 1 => "step",
+                (None, _) if row.attempt == 1 && row.caller().is_some() => "call",
                 (None, Some(_)) if row.attempt == 1 => {
                     let rerun = row.course.request.as_ref().and_then(|it| it.rerun);
                     if rerun.is_some() { "rerun" } else { "backfill" }

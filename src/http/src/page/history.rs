@@ -41,6 +41,11 @@ pub(super) async fn newest(asked: &ApiCall, job: &JobName, limit: u64) -> Vec<Ar
     read(asked, job.clone(), Select::WithoutSteps { skip: 0, limit }).await.rows
 }
 
+/// Returns an execution with its output.
+pub(super) async fn one(asked: &ApiCall, job: &JobName, id: ExecutionId) -> Option<Arc<Execution>> {
+    read(asked, job.clone(), Select::One(id)).await.rows.pop()
+}
+
 /// Returns the executions of the steps of a run, oldest first, without their output. Of a large run
 /// it returns the first page and the last ones.
 pub(super) async fn steps(asked: &ApiCall, job: &JobName, run: ExecutionId) -> Page {

@@ -1,34 +1,34 @@
-//! The page of a job: past and future runs, the reason why it did not run, and its definition.
+//! The pages of a job: its overview, its runs and its definition.
 
-use std::collections::BTreeMap;
-use std::iter::successors;
 use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
-use axum::response::Response;
-use cronclave_base::collections::string_map::StringMap;
+use axum::http::HeaderMap;
+use axum::response::{IntoResponse, Redirect, Response};
 use cronclave_base::time::Wall;
 use cronclave_core::node::job_problems;
-use cronclave_formats::job_definition::{bare, yaml};
-use cronclave_formats::job_warnings;
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_schedule::id::JobName;
-use cronclave_scheduler::dispatch::explain::{explain, next_after};
-use cronclave_scheduler::dispatch::timing;
-use cronclave_scheduler::view::JobView;
+use cronclave_formats::{job_source, job_warnings};
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::jobs::options::steps::Step;
+use cronclave_scheduler::dispatch::explain::explain;
 
 use super::approvals::Approvals;
 use super::backfill_progress::Progress;
-use super::formatting::{Moment, Run, address, lasted, link};
-use super::frame::Paused;
-use super::history::{Usual, newest};
+use super::formatting::{Moment, Run, VALUE_LEN, address, assignments, lasted, link, run_link};
+use super::graph::{Graph, Label, WHOLE};
+use super::history::{self, Usual, newest};
+use super::job_head::Head;
 use super::job_problem::Trouble;
-use super::run_form::RunForm;
+use super::local_time::Zone;
+use super::reason::Reason;
+use super::step_graph::{self, Mark};
 use super::step_grid::Grid;
 use super::{Frame, Look, page, trend};
 use crate::ApiCall;
+use crate::audit::written;
 use crate::error::ApiError;
 use crate::job_in_path::{find, named};
 use crate::problem_groups::Member;
@@ -41,65 +41,101 @@ const STRIP_LEN: usize = 60;
 const BAR: usize = 14;
 const HEIGHT: u64 = 60;
 
-/// Number of executions in the list, at first and after "more".
-const ROWS: usize = 10;
+/// Number of executions in the overview, and in the tab of the runs.
+const ROWS: usize = 5;
 const ROWS_MAX: usize = 200;
 
 /// Maximum number of executions that are searched for a scheduled time.
 const LOOK_MAX: u64 = 1_000;
 
-/// Number of future scheduled times that are shown.
-const NEXT_MAX: usize = 10;
-
 #[derive(Template)]
 #[template(path = "job.html")]
-struct Job {
+struct Overview {
     frame: Frame,
-    name: String,
-    link: String,
-    displayname: String,
+    head: Head,
     description: String,
-    owner: String,
-    managed_by: String,
-    standing: &'static str,
-    is_disabled: bool,
-    is_workflow: bool,
-    /// The pause of the job, if no banner shows it.
-    pause: Option<Paused>,
+    /// The problems that need somebody, and those from which the job has recovered.
     troubles: Vec<Trouble>,
-    usual: Option<Usual>,
-    /// How the durations have changed, and the URL of their chart.
-    trend: Option<String>,
-    durations: String,
+    recovered: Vec<Trouble>,
     /// Warnings about parts of the job that have no effect, or another than it seems.
     warnings: Vec<String>,
     /// Its slots, its priority and its choice of nodes, in words.
     placement: String,
-    schedule: String,
-    words: String,
     zone: String,
     waiting: String,
-    parents: Vec<(String, String)>,
-    children: Vec<(String, String)>,
-    successes: u64,
-    errors: u64,
-    missed: u64,
-    bars: Vec<Bar>,
-    strip_width: usize,
-    rows: Vec<Run>,
-    has_more: bool,
-    next: Vec<Moment>,
+    last: Option<Run>,
+    /// The graph of its steps, and the run whose states it shows.
+    graph: Option<(Graph, Option<Run>)>,
+    past: Past,
     /// The time to explain, which is that of the newest run by default.
     at: Moment,
     answer: Option<String>,
-    grid: Option<Grid>,
     approvals: Approvals,
-    form: RunForm,
-    can_backfill: bool,
     backfill: Option<Progress>,
+}
+
+#[derive(Template)]
+#[template(path = "job_runs.html")]
+struct Runs {
+    frame: Frame,
+    head: Head,
+    grid: Option<Grid>,
+    past: Past,
+}
+
+#[derive(Template)]
+#[template(path = "job_definition.html")]
+struct Definition {
+    frame: Frame,
+    head: Head,
     yaml: String,
-    /// The settings of the executor that can be overridden for one run.
-    settings: Vec<(String, String)>,
+    /// Whether that is the text of its author.
+    is_source: bool,
+}
+
+/// The past runs of a job: numbers, a bar chart and a list.
+struct Past {
+    successes: u64,
+    errors: u64,
+    missed: u64,
+    usual: Option<Usual>,
+    /// How the durations have changed, and the URL of their chart.
+    trend: Option<String>,
+    durations: String,
+    bars: Vec<Bar>,
+    strip_width: usize,
+    /// Each execution with its reason, and with its parameters if a step has called it.
+    rows: Vec<(Run, Reason, Vec<String>)>,
+    /// The URL of more runs, if there are any.
+    more: Option<String>,
+}
+
+impl Past {
+    /// Lists the first `count` of the `rows`. `more` is the URL of the others.
+    fn new(look: &Look, job: &Job, rows: &[Arc<Execution>], count: usize, more: String) -> Self {
+        let row = |row: &Arc<Execution>| {
+            let request = row.course.request.as_ref().filter(|it| it.caller.is_some());
+            let params = request.map(|it| assignments(&it.params, VALUE_LEN));
+            (look.run(row), Reason::of(row), params.unwrap_or_default())
+        };
+        let bars = strip(rows, look.now);
+        Self {
+            successes: job.success_count,
+            errors: job.error_count,
+            missed: job.totals.missed,
+            usual: Usual::of(rows),
+            trend: trend::in_words(rows.iter().take(STRIP_LEN).map(|row| &**row)),
+            durations: history_link(job),
+            strip_width: bars.len().max(1) * BAR,
+            bars,
+            rows: rows.iter().take(count).map(row).collect(),
+            more: (rows.len() > count).then_some(more),
+        }
+    }
+}
+
+fn history_link(job: &Job) -> String {
+    address("history", &[("job", job.spec.name.as_str()), ("since", "720h")])
 }
 
 /// An execution in the bar chart.
@@ -144,11 +180,29 @@ fn strip(rows: &[Arc<Execution>], now: Wall) -> Vec<Bar> {
         .collect()
 }
 
-/// Returns the settings of the job, and always `env`, which is overridden most often.
-fn settings(config: &StringMap) -> Vec<(String, String)> {
-    let mut settings: BTreeMap<String, String> = config.into();
-    settings.entry("env".to_owned()).or_default();
-    settings.into_iter().collect()
+/// Returns the graph of the present steps of a job, with their states in the run `record`.
+fn graph(look: &Look, job: &Job, record: Option<&Execution>) -> Graph {
+    let (name, steps) = (&job.spec.name, job.spec.rules().steps.all());
+    let open = look.view.state.open_of(job).map(|row| &**row);
+    let open = Vec::from_iter(open.filter(|row| record.is_some_and(|it| it.id == row.run())));
+    let label = |step: &Step| {
+        let mut own = open.clone();
+        own.retain(|row| row.course.step.as_ref().is_some_and(|it| it.name == step.name));
+        let found = record.and_then(|record| {
+            let run = record.course.workflow.as_ref()?;
+            Some((record.id, run.step(run.definition.find(&step.name).ok()?)?))
+        });
+        let (to, Mark { class, word }) = match found {
+            Some((run, (step, progress))) => (
+                format!("{}?step={}", run_link(name, run), step.name),
+                Mark::of(step, progress.status).or_lost(progress.is_lost()).with(&own),
+            ),
+            None => (link(name) + "/definition", Mark { class: "pending", word: "no run yet" }),
+        };
+        let opens = step_graph::linked(step, found.map(|(_, (_, progress))| progress));
+        Label { link: Some(to), opens, is_chosen: false, class, text: word.to_owned() }
+    };
+    step_graph::draw(steps, steps.iter().map(label), WHOLE)
 }
 
 pub(super) async fn show(
@@ -156,71 +210,79 @@ pub(super) async fn show(
     asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
+    // The address of the runs up to version 0.6.
+    if asked.params.flag("runs") {
+        return Ok(Redirect::temporary(&format!("../{}/runs", link(&name))).into_response());
+    }
     let look = Look::at(&asked).await?;
     let (state, now) = (&look.view.state, look.now);
     let job = find(state, &name)?;
-    let spec = &job.spec;
-    let (wanted, is_long) = (time(&asked, "at")?, asked.params.flag("runs"));
+    let (spec, wanted) = (&job.spec, time(&asked, "at")?);
     // The record of a run with steps can be large.
-    let is_short = spec.is_workflow() && wanted.is_none() && !is_long;
+    let is_short = spec.is_workflow() && wanted.is_none();
     let rows = newest(&asked, &name, if is_short { STRIP_LEN as u64 } else { LOOK_MAX }).await;
-    let answer = wanted.map(|at| explain(state, job, &rows, at, now).answer);
-    let next = successors(next_after(state, job, now), |last| next_after(state, job, *last));
-    let next: Vec<Moment> = next.take(NEXT_MAX).map(Moment).collect();
-    let schedule = timing::parse_in(state, spec);
-    let shown = serde_json::to_value(JobView::within(job, state)).unwrap_or_default();
-    let linked = |name: &JobName| (name.to_string(), link(name));
-    let bars = strip(&rows, now);
-    let listed = rows.iter().take(if is_long { ROWS_MAX } else { ROWS });
-    let frame = look.frame("jobs", spec.name.as_str(), link(&name));
-    let pause = state.pauses().of_job(spec).map(Paused::new);
-    let pause = pause.filter(|own| frame.pauses.iter().all(|it| it.resume != own.resume));
-    let problems = job_problems::of_job(state, job, &look.members, now);
-    let zone = timing::time_zone_of(state, spec);
-    let has_times = schedule.as_ref().is_ok_and(|it| !it.is_manual() && !it.has_interval());
-    page(&Job {
-        grid: Grid::new(spec.rules().steps.all(), &rows, &zone),
-        approvals: Approvals::among(&look, state.open_of(job)),
-        form: RunForm::new(spec, &zone, &next),
-        can_backfill: has_times && !spec.is_child(),
-        backfill: state.backfill_of(&name).map(|it| Progress::new(it)),
+    let (mut troubles, mut recovered) = (Vec::new(), Vec::new());
+    for problem in job_problems::of_job(state, job, &look.members, now) {
+        let mut trouble = Trouble::new(state, &Member::new(state, &problem, now));
+        trouble.count_runs(&asked).await;
+        let is_over = trouble.recovered.is_some() && trouble.arrears.count == 0;
+        if is_over { &mut recovered } else { &mut troubles }.push(trouble);
+    }
+    let has_run = |row: &&Execution| !matches!(row.outcome, Outcome::Skipped | Outcome::Missed);
+    let with_steps = rows.iter().find(|row| row.course.workflow.is_some()).map(|row| &**row);
+    let (frame, head) = Head::new(&look, job, "Overview");
+    page(&Overview {
         frame,
-        name: name.to_string(),
-        link: link(&name),
-        displayname: spec.displayname.to_string(),
+        head,
         description: spec.rules().description.clone(),
-        owner: spec.owner.to_string(),
-        managed_by: spec.rules().managed_by.clone(),
-        standing: look.standing(job),
-        is_disabled: spec.disabled,
-        is_workflow: spec.is_workflow(),
+        troubles,
+        recovered,
         warnings: [job_warnings::of(spec, &[]), state.placement_warnings(spec)].concat(),
         placement: super::placement::sentences(job),
-        pause,
-        troubles: problems
-            .iter()
-            .map(|it| Trouble::new(state, &Member::new(state, it, now)))
-            .collect(),
-        usual: Usual::of(&rows),
-        trend: trend::in_words(rows.iter().take(STRIP_LEN).map(|row| &**row)),
-        durations: address("history", &[("job", name.as_str()), ("since", "720h")]),
-        missed: job.totals.missed,
-        schedule: spec.schedule.trim().replace('\n', "; "),
-        words: schedule.map(|schedule| schedule.describe()).unwrap_or_default(),
         zone: super::formatting::zone_of(state, job),
         waiting: job.late.reason.clone(),
-        parents: spec.rules().parents.iter().map(linked).collect(),
-        children: state.children_of(&name).map(linked).collect(),
-        successes: job.success_count,
-        errors: job.error_count,
-        strip_width: bars.len().max(1) * BAR,
-        bars,
-        rows: listed.map(|row| look.run(row)).collect(),
-        has_more: rows.len() > ROWS && !is_long,
-        next,
+        last: history::runs(&rows).into_iter().rfind(has_run).map(|row| look.run(row)),
+        graph: spec
+            .is_workflow()
+            .then(|| (graph(&look, job, with_steps), with_steps.map(|it| look.run(it)))),
+        past: Past::new(&look, job, &rows, ROWS, link(&name) + "/runs"),
         at: Moment(wanted.or_else(|| rows.first().map(|row| row.due)).unwrap_or(now)),
-        answer,
-        yaml: yaml(&bare(shown)),
-        settings: settings(&spec.executor_config),
+        answer: wanted.map(|at| explain(state, job, &rows, at, now).answer),
+        approvals: Approvals::among(&look, state.open_of(job)),
+        backfill: state.backfill_of(&name).map(|it| Progress::new(it)),
     })
+}
+
+pub(super) async fn runs(
+    path: Result<Path<String>, PathRejection>,
+    headers: HeaderMap,
+    asked: ApiCall,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let look = Look::at(&asked).await?;
+    let (state, job) = (&look.view.state, find(&look.view.state, &name)?);
+    let rows = newest(&asked, &name, ROWS_MAX as u64 + 1).await;
+    let (frame, head) = Head::new(&look, job, "Runs");
+    page(&Runs {
+        frame,
+        head,
+        grid: Grid::new(job.spec.rules().steps.all(), &rows, &Zone::of(&headers, state).0),
+        past: Past::new(&look, job, &rows, ROWS_MAX, history_link(job)),
+    })
+}
+
+pub(super) async fn definition(
+    path: Result<Path<String>, PathRejection>,
+    asked: ApiCall,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let look = Look::at(&asked).await?;
+    let job = find(&look.view.state, &name)?;
+    let source = asked.source_of(&job.spec).await;
+    let (frame, head) = Head::new(&look, job, "Definition");
+    let yaml = match &source {
+        Some(text) => text.trim_start_matches('\u{feff}').to_owned(),
+        None => job_source::generated(&written(&job.spec)),
+    };
+    page(&Definition { frame, head, yaml, is_source: source.is_some() })
 }

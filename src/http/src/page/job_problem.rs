@@ -1,13 +1,18 @@
 //! A problem of a job, as the overview and the page of the job show it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cronclave_core::node::job_problems::Kind;
 use cronclave_jobs::jobs::recent::Acknowledgement;
+use cronclave_schedule::id::JobName;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::verdict::Arrears;
 
-use super::formatting::{Moment, address, link};
+use super::formatting::{Moment, address, link, number};
+use super::history;
+use super::reason::Reason;
+use crate::ApiCall;
 use crate::problem_groups::{Group, Member, line};
 
 /// Maximum number of jobs that the row of a group names.
@@ -15,6 +20,9 @@ const NAMES_MAX: usize = 8;
 
 /// How long before the start of a problem its first scheduled time is looked for.
 const LONG_RUN: Duration = Duration::from_secs(3_600);
+
+/// Maximum number of executions of a job among which the runs of a problem are counted.
+const COUNTED_MAX: u64 = 100;
 
 pub(super) struct Trouble {
     pub(super) job: String,
@@ -29,14 +37,17 @@ pub(super) struct Trouble {
     pub(super) again: Option<String>,
     /// Whether the run has steps, so that a repeat can keep those that have succeeded.
     pub(super) is_repeated: bool,
+    /// The number of executions or scheduled times with the problem.
     pub(super) count: u64,
+    /// The number of runs to which these executions belong, if it is known.
+    runs: Option<u64>,
     pub(super) since: Moment,
     pub(super) last: Moment,
     pub(super) recovered: Option<Moment>,
     /// Whether the scheduled times with the problem are made up.
     pub(super) arrears: Arrears,
     pub(super) node: Option<String>,
-    pub(super) reason: String,
+    pub(super) reason: Reason,
     /// The line of the output that names the error, or else the last one.
     pub(super) line: String,
     /// The number of jobs that have this problem, and the first ones if there are several.
@@ -54,6 +65,38 @@ pub(super) fn acknowledged(it: &Acknowledgement) -> String {
 }
 
 impl Trouble {
+    fn counts_attempts(&self) -> bool {
+        self.count > 1 && matches!(self.problem, "failed" | "lost")
+    }
+
+    /// Finds out from the history to how many runs the failed or lost executions belong.
+    pub(super) async fn count_runs(&mut self, asked: &ApiCall) {
+        let is_countable = self.counts_attempts() && self.count <= COUNTED_MAX;
+        let (Ok(job), true) = (JobName::new(&self.job), is_countable) else { return };
+        let (mut attempts, mut runs) = (0, BTreeSet::new());
+        for row in history::newest(asked, &job, COUNTED_MAX).await {
+            let rounds = row.earlier_rounds().iter().map(|it| it.outcome).chain([row.outcome]);
+            let own = rounds.filter(|it| it.as_str() == self.problem && !row.is_spare()).count();
+            if own > 0 && attempts < self.count {
+                attempts += own as u64;
+                runs.insert(row.group);
+            }
+        }
+        self.runs = (attempts >= self.count).then_some(runs.len() as u64);
+    }
+
+    /// Says how often the problem has occurred; empty for once.
+    pub(super) fn times(&self) -> String {
+        let count = number(self.count);
+        match self.runs {
+            _ if self.count <= 1 => String::new(),
+            runs if !self.counts_attempts() || runs == Some(self.count) => format!("{count} times"),
+            Some(1) => format!("once, in {count} attempts"),
+            Some(runs) => format!("{runs} times, in {count} attempts"),
+            None => format!("in {count} attempts"),
+        }
+    }
+
     /// Returns the first scheduled time that may not be made up.
     pub(super) fn undone_since(&self) -> Option<Moment> {
         self.arrears.since.map(Moment)
@@ -111,12 +154,13 @@ impl Trouble {
             is_repeated: problem.kind == Kind::Failed
                 && state.job(&problem.job).is_some_and(|job| job.spec.is_workflow()),
             count: problem.count,
+            runs: None,
             since: Moment(problem.since),
             last: Moment(problem.last_at),
             recovered: problem.recovered_at.map(Moment),
             arrears: problem.arrears,
             node: problem.node.as_ref().map(ToString::to_string),
-            reason: problem.reason.clone(),
+            reason: Reason::new(&problem.reason, &problem.job, id.unwrap_or_default()),
             line: line(problem).to_owned(),
             job_count: 1,
             alike: Vec::new(),

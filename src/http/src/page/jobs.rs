@@ -14,6 +14,7 @@ use cronclave_scheduler::state::State;
 use futures_util::future::join_all;
 
 use super::formatting::{Moment, address, lasted, link, number, run_link, zone_of};
+use super::frame::{Needs, Paused};
 use super::{Frame, Look, aside, history, page};
 use crate::ApiCall;
 use crate::error::ApiError;
@@ -138,6 +139,11 @@ struct Row {
     details: String,
     /// The number of these runs by outcome.
     summary: String,
+    /// The attributes that disable its buttons, if the role does not allow them.
+    needs: String,
+    has_params: bool,
+    /// The call that ends its own pause, if it has one.
+    resume: Option<String>,
 }
 
 impl Row {
@@ -164,7 +170,11 @@ impl Row {
             runs.iter().rfind(|run| !matches!(run.outcome, Outcome::Skipped | Outcome::Missed));
         let took = last.and_then(|run| lasted(run, look.now));
         let parents: Vec<&str> = spec.rules().parents.iter().map(|name| name.as_str()).collect();
+        let rank = look.role.rank_for_name(spec.name.as_str()).unwrap_or(look.role.rank);
         Self {
+            needs: Needs::of(&look.whole_role, rank).operator,
+            has_params: spec.rules().params.iter().next().is_some(),
+            resume: look.view.state.pauses().of_job(spec).map(|it| Paused::new(it).resume),
             name: spec.name.to_string(),
             link: link(&spec.name),
             displayname: spec.displayname.to_string(),

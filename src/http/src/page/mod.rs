@@ -23,8 +23,10 @@ mod edit;
 mod explorer;
 mod formatting;
 mod frame;
+mod graph;
 mod history;
 mod job;
+mod job_head;
 mod job_problem;
 mod jobs;
 mod load;
@@ -39,6 +41,7 @@ mod oidc_login;
 mod overview;
 mod period;
 mod placement;
+mod reason;
 mod repeat;
 mod rerun;
 mod run;
@@ -102,7 +105,8 @@ const BANNER_PAUSES_MAX: usize = 10;
 
 /// Returns the roles for the routes of the editor. Most only read, although their method is POST.
 pub(super) fn needs() -> impl Iterator<Item = ((&'static str, Method), Option<Rank>)> {
-    let reads = ["/editor/check", "/editor/convert", "/editor/jobs", "/editor/matches"];
+    let reads =
+        ["/editor/check", "/editor/convert", "/editor/jobs", "/editor/matches", "/editor/rewrite"];
     let reads = reads.map(|it| (it, Rank::Viewer));
     let all = reads.into_iter().chain([("/editor/test-run", Rank::Editor)]);
     all.map(|(path, rank)| ((path, Method::POST), Some(rank)))
@@ -114,6 +118,8 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .route("/", get(overview::show))
         .route("/jobs", get(jobs::show))
         .route("/jobs/{job}", get(job::show))
+        .route("/jobs/{job}/runs", get(job::runs))
+        .route("/jobs/{job}/definition", get(job::definition))
         .route("/jobs/{job}/edit", get(edit::change))
         .route("/jobs/{job}/versions", get(versions::show))
         .route("/jobs/{job}/runs/{execution}", get(run::show))
@@ -127,6 +133,7 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .route("/month", get(month::show))
         .route("/runs", get(period::show))
         .route("/nodes/{node}", get(node::show))
+        .route("/workflows", get(dependencies::show))
         .route("/chains", get(dependencies::show))
         .route("/cluster", get(cluster::show))
         .route("/settings", get(settings::show))
@@ -146,6 +153,7 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .route("/editor/schema", get(draft::schema))
         .route("/editor/jobs", post(definitions::list))
         .route("/editor/convert", post(definitions::convert))
+        .route("/editor/rewrite", post(definitions::rewrite))
         .route("/editor/matches", post(definitions::matches))
         .route("/editor/test-run", post(test_run::create))
 }
@@ -189,6 +197,18 @@ async fn around(State(provider): State<Option<String>>, call: Call, next: Next) 
             Login { base: base_of(&path), text, to, provider }.answer()
         };
     }
+    with_headers(response)
+}
+
+/// Returns the page for a path that has none.
+pub(super) fn not_found(path: &str) -> Response {
+    let (status, text) = (StatusCode::NOT_FOUND, format!("There is no page {path}."));
+    let shown = Refused { base: base_of(path), text, status: status.as_u16() }.render();
+    with_headers((status, Html(shown.unwrap_or_default())).into_response())
+}
+
+/// Adds the security headers of all pages.
+fn with_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

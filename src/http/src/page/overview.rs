@@ -21,7 +21,7 @@ use super::job_problem::{Trouble, acknowledged};
 use super::{Frame, Look, page};
 use crate::ApiCall;
 use crate::error::ApiError;
-use crate::problem_groups;
+use crate::problem_groups::{self, Group};
 
 /// Maximum number of running and of waiting executions that are shown, longest first.
 const RUNNING_MAX: usize = 30;
@@ -100,6 +100,15 @@ fn active_steps(row: &Execution) -> String {
     names.join(", ")
 }
 
+/// Returns a row for each group of problems. The first ones say how many runs have failed.
+async fn troubles(asked: &ApiCall, look: &Look, groups: &[Group<'_>]) -> Vec<Trouble> {
+    let mut all = Vec::from_iter(groups.iter().map(|it| Trouble::of_group(&look.view.state, it)));
+    for trouble in all.iter_mut().take(PROBLEMS) {
+        trouble.count_runs(asked).await;
+    }
+    all
+}
+
 /// Returns the next scheduled times.
 fn due_soon(look: &Look) -> Vec<Due> {
     let state = &look.view.state;
@@ -141,11 +150,11 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     nodes.sort_by_key(|node| (node.status == MemberStatus::Alive, node.raft == RaftRole::None));
     let groups = problem_groups::of_jobs(state, &look.problems.jobs, look.now);
     let shown = if is_long { PROBLEMS_MAX } else { PROBLEMS };
-    let all = groups.iter().take(shown).map(|it| Trouble::of_group(state, it));
+    let all = troubles(&asked, &look, &groups[..groups.len().min(shown)]).await;
     let mut problems = look.problems.cluster.clone();
     let has_note = |it: &Problem| state.acknowledgement(None, it.name, look.now).is_some();
     let headline = problem_groups::of_cluster(&mut problems, has_note);
-    let (recovered, troubles): (_, Vec<_>) = all.partition(|it| it.recovered.is_some());
+    let (recovered, troubles): (_, Vec<_>) = all.into_iter().partition(|it| it.recovered.is_some());
     let (undone, recovered) = recovered.into_iter().partition(|it| it.arrears.count > 0);
     let (known, troubles) = troubles.into_iter().partition(|it| it.note.is_some());
     let note = |it: &Problem| state.acknowledgement(None, it.name, look.now);

@@ -13,7 +13,8 @@ use cronclave_scheduler::verdict::MissingPiece;
 use serde_json::{Map, Value};
 
 use super::formatting::{Run, address, counted, number};
-use super::step_graph::{self, Graph, Label, Mark};
+use super::graph::{Graph, Label, WHOLE};
+use super::step_graph::{self, Mark};
 use super::{Frame, page, run};
 use crate::ApiCall;
 use crate::error::ApiError;
@@ -77,7 +78,7 @@ fn label((step, progress): (&Step, &StepProgress), is_planned: bool, link: Strin
         (true, false) => ("pending", format!("kept: {word}")),
         (true, true) => ("again", format!("runs {}", elements(progress).unwrap_or("again".into()))),
     };
-    Label { link: Some(link), class, text, is_chosen: false }
+    Label { link: Some(link), opens: None, class, text, is_chosen: false }
 }
 
 pub(super) async fn show(
@@ -133,7 +134,7 @@ pub(super) async fn show(
         frame: look.frame("jobs", &format!("Rerun {}, run {}", run.job, run.id), here.clone()),
         starts: starts.into_iter().flatten().collect(),
         versions: versions.map(|it| choice(it.1, link(step, all, it.0), it.0 == word)).collect(),
-        graph: Graph::new(shown.definition.all(), labels),
+        graph: step_graph::draw(shown.definition.all(), labels, WHOLE),
         count: counted(again.len() as u64, "step"),
         again,
         body: plan

@@ -16,6 +16,7 @@ use cronclave_schedule::id::{ExecutionId, JobName};
 
 use super::formatting::{Duration, Moment, Run, assignments, run_link};
 use super::history::{self, Usual};
+use super::reason::Caller;
 use super::{Frame, Look, page, workflow_run};
 use crate::error::ApiError;
 use crate::{ApiCall, mismatch};
@@ -44,6 +45,7 @@ struct Shown {
     gauge: Option<Gauge>,
     /// The executor settings that only this run had.
     settings: Vec<(String, String)>,
+    caller: Option<Caller>,
     params: Vec<String>,
     results: Vec<String>,
     step: Option<OfStep>,
@@ -137,7 +139,9 @@ pub(super) async fn show(
     let usual = Usual::of(all.iter().filter(|other| other.id != id && row.course.step.is_none()));
     let whole = |values| assignments(values, usize::MAX);
     let settings = row.course.with.iter().flat_map(|with| with.iter());
+    let caller = Caller::of(&asked, &look.view.state, &row).await;
     page(&Shown {
+        caller,
         frame: look.frame("jobs", &format!("{name}, run {id}"), run_link(&name, id)),
         gauge: usual.zip(run.lasted).map(Gauge::new),
         run,

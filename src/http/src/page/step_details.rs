@@ -10,6 +10,7 @@ use cronclave_jobs::jobs::workflow_run::{Part, StepProgress, StepStatus};
 use cronclave_schedule::id::ExecutionId;
 
 use super::formatting::{Duration, Pager, VALUE_LEN, assignments, clipped, lasted, run_link};
+use super::reason::Reason;
 use super::step_graph::Mark;
 use crate::error::ApiError;
 use crate::query::Params;
@@ -72,7 +73,9 @@ pub(super) struct Row {
     /// The URL of the run of another job that it has called.
     pub(super) called: Option<String>,
     pub(super) lasted: Option<Duration>,
-    pub(super) reason: String,
+    pub(super) reason: Reason,
+    /// The line with the error of the called run; may be empty.
+    pub(super) line: String,
     pub(super) results: Vec<String>,
     /// The title and the output of each earlier execution of an element.
     pub(super) earlier: Vec<(String, Log)>,
@@ -93,14 +96,20 @@ impl Row {
             mark: Mark { class: row.outcome.as_str(), word: row.outcome.as_str() },
             node: row.node.as_ref().map(|node| node.name.to_string()).unwrap_or_default(),
             lasted: lasted(row, now),
-            reason: row.reason.clone(),
+            reason: Reason::of(row),
+            line: if row.link().is_some() { row.output.to_string() } else { String::new() },
             results: results.take(RESULTS_MAX).collect(),
             earlier: Vec::new(),
         }
     }
 
     /// Returns the row of an element with these executions, which may not be all.
-    fn of_element(step: &Step, part: &Part, own: &[&Execution], now: Wall) -> Self {
+    fn of_element(
+        record: &Execution,
+        (step, part): (&Step, &Part),
+        own: &[&Execution],
+        now: Wall,
+    ) -> Self {
         let (last, earlier) = match own.split_last() {
             Some((last, earlier)) if part.execution == Some(last.group) => (Some(*last), earlier),
             Some(_) | None => (None, own),
@@ -118,7 +127,9 @@ impl Row {
             mark: Mark::of(step, part.status).or_lost(part.is_lost()).with(own),
             node: last.as_ref().map(|it| it.node.clone()).unwrap_or_default(),
             lasted: last.as_ref().and_then(|it| it.lasted),
-            reason: last.map_or_else(|| part.reason.clone(), |it| it.reason),
+            line: last.as_ref().map(|it| it.line.clone()).unwrap_or_default(),
+            reason: last
+                .map_or_else(|| Reason::new(&part.reason, &record.job, record.id), |it| it.reason),
             results: results.take(RESULTS_MAX).collect(),
             earlier: earlier
                 .filter_map(|it| Some((format!("{}: {}", it.title, it.mark.word), it.log?)))
@@ -154,7 +165,7 @@ impl Details {
             parts.sort_by_key(|(_, part)| first.map(|status| part.status != status));
             let row = |(place, part): &(usize, &Part)| {
                 let own = by_part.get(&Some((*place, part.item.as_ref().map(Datum::json))));
-                Row::of_element(step, part, own.map_or(&[], Vec::as_slice), now)
+                Row::of_element(record, (step, part), own.map_or(&[], Vec::as_slice), now)
             };
             parts[pager.range.clone()].iter().map(row).collect()
         } else {
@@ -183,7 +194,7 @@ impl Details {
 
     /// Returns whether a row already gives this reason.
     pub(super) fn has_reason(&self, reason: &str) -> bool {
-        self.rows.iter().any(|row| row.reason == reason)
+        self.rows.iter().any(|row| row.reason.text == reason)
     }
 
     /// Returns whether the output that is shown belongs to `row`.

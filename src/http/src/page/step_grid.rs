@@ -40,10 +40,28 @@ pub(super) struct Row {
 
 impl Grid {
     /// Returns the grid for the present `steps` of a job and its runs, newest first; `None` if
-    /// either is missing. The columns are sorted by the times that the runs are for.
+    /// either is missing. The columns are sorted by the times that the runs are for. Of several
+    /// runs for one time and with the same parameters, the newest one with steps is shown.
     pub(super) fn new(steps: &[Step], runs: &[Arc<Execution>], zone: &Zone) -> Option<Self> {
         let most = CELLS_MAX.checked_div(steps.len())?.min(RUNS_MAX);
-        let mut runs: Vec<&Arc<Execution>> = runs.iter().take(most).collect();
+        let mut shown: Vec<&Arc<Execution>> = Vec::new();
+        for run in runs {
+            let is_same = |it: &&Arc<Execution>| {
+                let (own, other) = (run.course.workflow.as_ref(), it.course.workflow.as_ref());
+                it.time() == run.time()
+                    && own.zip(other).is_none_or(|it| it.0.params == it.1.params)
+            };
+            match shown.iter().position(is_same) {
+                Some(at)
+                    if shown[at].course.workflow.is_none() && run.course.workflow.is_some() =>
+                {
+                    shown[at] = run
+                }
+                None if shown.len() < most => shown.push(run),
+                Some(_) | None => {}
+            }
+        }
+        let mut runs = shown;
         runs.sort_by_key(|run| (run.time(), run.id));
         let day = |run: &Execution| zone.local(run.time()).date_naive();
         // Runs of one day differ only in their time of day.
@@ -54,7 +72,7 @@ impl Grid {
             Column {
                 link: run_link(&run.job, run.id),
                 outcome: run.outcome.as_str(),
-                time: text("%a %Y-%m-%d %H:%M"),
+                time: text("%Y-%m-%d %H:%M:%S"),
                 above: text(above),
                 below: text(below),
             }

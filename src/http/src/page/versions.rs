@@ -6,15 +6,16 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
-use cronclave_formats::job_definition::yaml;
+use cronclave_formats::job_source;
 use cronclave_jobs::history::audit_entry::Act;
 use cronclave_jobs::jobs::job::JobSpec;
 use similar::{ChangeTag, TextDiff};
 
 use super::formatting::{Moment, link};
-use super::{Frame, Look, page};
+use super::job_head::Head;
+use super::{Frame, Look, aside, page};
 use crate::ApiCall;
-use crate::audit::written;
+use crate::audit::{self, written};
 use crate::error::ApiError;
 use crate::job_in_path::named;
 
@@ -24,7 +25,8 @@ struct Versions {
     frame: Frame,
     name: String,
     link: String,
-    is_there: bool,
+    /// `None` if the job does not exist any more.
+    head: Option<Head>,
     versions: Vec<Version>,
 }
 
@@ -45,9 +47,22 @@ struct Line {
     text: String,
 }
 
-fn lines(before: Option<&JobSpec>, after: Option<&JobSpec>) -> Vec<Line> {
-    let text = |spec: Option<&_>| spec.map(|spec| yaml(&written(spec))).unwrap_or_default();
-    let (before, after) = (text(before), text(after));
+/// Returns the text that was saved with a version, if it means that version.
+fn source_of((entry, after): &audit::Version) -> Option<&str> {
+    let (text, spec) = entry.source.as_deref().zip(after.as_deref())?;
+    job_source::means(text, &written(spec)).then(|| text.trim_start_matches('\u{feff}'))
+}
+
+/// Compares two definitions, each with its text. A text is compared with a generated one only if
+/// nothing else has changed, because all their lines may differ.
+fn lines([before, after]: [(Option<&JobSpec>, Option<&str>); 2]) -> Vec<Line> {
+    let has_sources = [before, after].iter().all(|(spec, text)| spec.is_none() || text.is_some());
+    let uses_sources = has_sources || before.0 == after.0;
+    let [before, after] = [before, after].map(|(spec, text)| match (spec, text) {
+        (None, _) => String::new(),
+        (Some(_), Some(text)) if uses_sources => text.replace("\r\n", "\n"),
+        (Some(spec), _) => job_source::generated(&written(spec)),
+    });
     let diff = TextDiff::from_lines(&before, &after);
     let line = |change: similar::Change<&str>| {
         let (kind, sign) = match change.tag() {
@@ -71,29 +86,34 @@ pub(super) async fn show(
     if job.is_none() && versions.is_empty() {
         return Err(ApiError::NoJob(name.to_string()));
     }
-    let versions = versions.iter().map(|(deed, after)| {
-        let is_now = |spec: &&_| job.is_some_and(|job| job.spec == **spec);
-        let other = after.as_ref().filter(|spec| !is_now(spec));
+    let present = job.map(|job| Arc::clone(&job.spec));
+    let versions = aside(move || compared(&versions, present.as_ref())).await;
+    let (frame, head) = job.map(|job| Head::new(&look, job, "Versions")).unzip();
+    let frame = frame.unwrap_or_else(|| {
+        look.frame("jobs", &format!("Versions of {name}"), format!("{}/versions", link(&name)))
+    });
+    page(&Versions { frame, head, versions, link: link(&name), name: name.to_string() })
+}
+
+/// Returns each version with its differences from the one before.
+fn compared(versions: &[audit::Version], present: Option<&Arc<JobSpec>>) -> Vec<Version> {
+    let sources: Vec<Option<&str>> = versions.iter().map(source_of).collect();
+    let version = |(at, (deed, after)): (usize, &audit::Version)| {
+        let mut older = versions.iter().zip(&sources).skip(at + 1);
+        let older = older.find_map(|((_, spec), text)| text.filter(|_| *spec == deed.before));
         Version {
             id: deed.id.to_string(),
             at: Moment(deed.at),
             act: act_of(deed.act),
             by: [&*deed.by.name, &*deed.by.from].map(str::to_owned).join(" ").trim().to_owned(),
-            lines: lines(deed.before.as_deref(), after.as_deref()),
-            body: other.map(|spec| written(spec).to_string()),
+            lines: lines([(deed.before.as_deref(), older), (after.as_deref(), sources[at])]),
+            body: after
+                .as_ref()
+                .filter(|it| Some(*it) != present)
+                .map(|it| written(it).to_string()),
         }
-    });
-    page(&Versions {
-        versions: versions.collect(),
-        is_there: job.is_some(),
-        link: link(&name),
-        frame: look.frame(
-            "jobs",
-            &format!("Versions of {name}"),
-            format!("{}/versions", link(&name)),
-        ),
-        name: name.to_string(),
-    })
+    };
+    versions.iter().enumerate().map(version).collect()
 }
 
 fn act_of(act: Act) -> &'static str {

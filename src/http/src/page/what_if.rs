@@ -14,7 +14,8 @@ use cronclave_scheduler::view::JobView;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::step_graph::{self, Graph, Label, Mark};
+use super::graph::{Graph, HALF, Label};
+use super::step_graph::{self, Mark};
 
 /// Maximum number of steps that fail. Each takes another walk.
 const FAILURES_MAX: usize = 10;
@@ -46,6 +47,19 @@ struct Shown<'a> {
     notes: Vec<(&'a str, Mark, &'a str)>,
 }
 
+/// The mark of a step in a run that cannot be tried.
+const NOT_KNOWN: Mark = Mark { class: "pending", word: "not known" };
+
+/// Returns a mark in words and colours that nobody takes for the result of a run.
+fn assumed_mark(mark: Mark) -> Mark {
+    match mark.class {
+        "succeeded" => Mark { class: "pending", word: "would run" },
+        "failed" if mark.word == "failed" => Mark { word: "would fail", ..mark },
+        "failed" => Mark { word: "may fail", ..mark },
+        _ => mark,
+    }
+}
+
 impl Preview {
     pub(super) fn new(spec: &JobSpec, scenario: &Scenario) -> Self {
         let (steps, assumed) = (spec.rules().steps.all(), assumed(spec));
@@ -55,21 +69,21 @@ impl Preview {
             Some((step, progress, Mark::of(step, progress.status)))
         };
         let labels = steps.iter().enumerate().map(|(at, step)| {
-            let mark = state(at).map_or(Mark::of(step, StepStatus::Pending), |it| it.2);
+            let Mark { class, word } = state(at).map_or(NOT_KNOWN, |it| assumed_mark(it.2));
             let is_chosen = scenario.failing.contains(&step.name);
-            Label { link: None, class: mark.class, text: mark.word.to_owned(), is_chosen }
+            Label { link: None, opens: None, class, text: word.to_owned(), is_chosen }
         });
         let states = step_graph::order(steps).into_iter().filter_map(state);
         let notes = states.filter(|(_, progress, _)| progress.status != StepStatus::Succeeded);
         let outcome = |run: &WorkflowRun| run.failure().map_or("succeeded", |it| it.0.as_str());
         let shown = Shown {
-            graph: Graph::new(steps, labels),
+            graph: step_graph::draw(steps, labels, HALF),
             outcome: run.as_ref().map(outcome).map_err(String::clone),
             notes: notes
                 .map(|(step, it, mark)| {
                     let short =
                         it.reason.strip_prefix(mark.word).and_then(|it| it.strip_prefix(": "));
-                    (&*step.name, mark, short.unwrap_or(&it.reason))
+                    (&*step.name, assumed_mark(mark), short.unwrap_or(&it.reason))
                 })
                 .collect(),
         };

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use askama::Template;
 use axum::response::Response;
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::jobs::execution::{Execution, Outcome};
 use cronclave_jobs::jobs::options::steps::Step;
 use cronclave_jobs::jobs::workflow_run::{StepProgress, StepStatus, WorkflowRun};
 
 use super::approvals::Approvals;
 use super::formatting::{Duration, Moment, Run, VALUE_LEN, assignments, number, run_link};
+use super::graph::{Graph, Label, WHOLE};
+use super::reason::{Caller, Reason};
 use super::step_details::{Details, RESULTS_MAX};
-use super::step_graph::{self, Graph, Label, Mark};
+use super::step_graph::{self, Mark};
 use super::{Frame, Look, aside, history, page, timeline};
 use crate::ApiCall;
 use crate::error::ApiError;
@@ -27,11 +29,18 @@ const LOOK_MAX: u64 = 60;
 /// Maximum number of characters of a parameter.
 const PARAM_LEN: usize = 1_000;
 
+/// Maximum number of failed calls whose error line is read.
+const CALLS_MAX: usize = 20;
+
 #[derive(Template)]
 #[template(path = "workflow_run.html")]
 struct Shown {
     frame: Frame,
     run: Run,
+    reason: Reason,
+    /// The line with the error of the step that has failed; may be empty.
+    line: String,
+    caller: Option<Caller>,
     ended: Option<Moment>,
     before: Option<Run>,
     after: Option<Run>,
@@ -40,15 +49,38 @@ struct Shown {
     /// The number of the round; 0 if no step has begun.
     round: u32,
     /// The outcome and the reason of each round before it.
-    earlier_rounds: Vec<(&'static str, String)>,
+    earlier_rounds: Vec<(&'static str, Reason)>,
     is_cancelled: bool,
     graph: Graph,
     steps: Vec<StepRow>,
-    ended_steps: usize,
+    shares: Vec<Share>,
     /// The step that is open beside the graph.
     chosen: Option<(StepRow, Details)>,
     /// The number of executions that were not read.
     unread: u64,
+}
+
+/// The steps of a run that have one mark, as a part of a bar.
+struct Share {
+    mark: Mark,
+    /// The number of steps in the parts before it.
+    start: usize,
+    count: usize,
+}
+
+/// Counts the steps by their marks, from the ended ones to those that have not begun.
+fn shares(steps: &[StepRow]) -> Vec<Share> {
+    const ORDER: [&str; 6] = ["succeeded", "skipped", "failed", "blocked", "running", "waiting"];
+    let mut counts = BTreeMap::new();
+    for Mark { class, word } in steps.iter().map(|step| step.mark) {
+        let rank = ORDER.iter().take_while(|it| **it != class).count();
+        *counts.entry((rank, class, word)).or_insert(0) += 1;
+    }
+    let shares = counts.into_iter().scan(0, |end, ((_, class, word), count)| {
+        *end += count;
+        Some(Share { mark: Mark { class, word }, start: *end - count, count })
+    });
+    shares.collect()
 }
 
 /// A step in the Gantt chart.
@@ -57,6 +89,8 @@ struct StepRow {
     at: usize,
     name: String,
     link: String,
+    /// The URL of what it runs or waits for.
+    opens: Option<String>,
     /// The names of the results that it declares, if it can be marked as done.
     markable: Option<String>,
     mark: Mark,
@@ -68,7 +102,7 @@ struct StepRow {
     executions: usize,
     node: String,
     lasted: Option<Duration>,
-    reason: String,
+    reason: Reason,
     results: Vec<String>,
     /// An SVG path for each outcome.
     paths: BTreeMap<&'static str, String>,
@@ -144,6 +178,7 @@ impl<'a> Round<'a> {
             at,
             name: step.name.clone(),
             link,
+            opens: step_graph::linked(step, Some(progress)),
             markable: (has_failed && !self.record.outcome.is_open())
                 .then(|| Vec::from_iter(step.results.keys().cloned()).join(",")),
             mark: Mark::of(step, progress.status).or_lost(progress.is_lost()).with(all),
@@ -155,7 +190,7 @@ impl<'a> Round<'a> {
                 .unwrap_or_default(),
             lasted: span
                 .map(|it| Duration(progress.ended_at.unwrap_or(self.now).saturating_since(it))),
-            reason: note.unwrap_or(&progress.reason).to_owned(),
+            reason: Reason::new(note.unwrap_or(&progress.reason), job, self.record.id),
             results,
             paths: self.paths(step, progress),
         })
@@ -201,7 +236,7 @@ impl StepRow {
             ("failed, allowed", "failed") => format!("{elements}, allowed"),
             _ => format!("{word}, {elements}"),
         };
-        Label { link: Some(self.link.clone()), class, text, is_chosen }
+        Label { link: Some(self.link.clone()), opens: self.opens.clone(), class, text, is_chosen }
     }
 }
 
@@ -213,6 +248,16 @@ pub(super) async fn show(
 ) -> Result<Response, ApiError> {
     let mut found = history::steps(&asked, &record.job, record.id).await;
     let runs = history::newest(&asked, &record.job, LOOK_MAX).await;
+    let caller = Caller::of(&asked, &look.view.state, &record).await;
+    // The output of a failed call is the error line of its run.
+    let is_failed_call = |row: &Execution| row.link().is_some() && row.outcome == Outcome::Failed;
+    let calls = found.rows.iter().enumerate().rev().filter(|(_, row)| is_failed_call(row));
+    let calls: Vec<_> = calls.map(|(at, row)| (at, row.id)).take(CALLS_MAX).collect();
+    for (at, id) in calls {
+        if let Some(whole) = history::one(&asked, &record.job, id).await {
+            found.rows[at] = whole;
+        }
+    }
     aside(move || {
         let (state, job, id) = (&look.view.state, &record.job, record.id);
         crate::waits::add_reasons(state, &mut found.rows, look.now);
@@ -227,10 +272,16 @@ pub(super) async fn show(
         let open = state.job(job).into_iter().flat_map(|job| state.open_of(job));
         let given = record.course.request.as_ref().map(|request| &request.params);
         let params = run.as_ref().map(|run| &run.params).or(given);
-        let progress = run.iter().flat_map(|run| &run.steps);
         page(&Shown {
             frame: look.frame("jobs", &format!("{job}, run {id}"), run_link(job, id)),
             run: look.run(&record),
+            reason: Reason { text: look.run(&record).reason, ..Reason::of(&record) },
+            line: if record.outcome == Outcome::Failed {
+                record.error_line()
+            } else {
+                String::new()
+            },
+            caller,
             ended: record.finished_at.map(Moment),
             before: runs.iter().find(|it| it.id < id).map(|it| look.run(it)),
             after: runs.iter().rfind(|it| it.id > id).map(|it| look.run(it)).filter(|_| {
@@ -243,12 +294,12 @@ pub(super) async fn show(
             earlier_rounds: record
                 .earlier_rounds()
                 .iter()
-                .map(|it| (it.outcome.as_str(), it.reason.clone()))
+                .map(|it| (it.outcome.as_str(), Reason::new(&it.reason, job, id)))
                 .collect(),
             is_cancelled: run.as_ref().is_some_and(|run| run.cancels > 0),
-            graph: Graph::new(definition, labels.into_values()),
+            graph: step_graph::draw(definition, labels.into_values(), WHOLE),
+            shares: shares(&steps),
             steps,
-            ended_steps: progress.filter(|it| it.status.has_ended()).count(),
             chosen,
             unread: found.total.saturating_sub(found.rows.len() as u64),
         })

@@ -47,6 +47,10 @@ pub(crate) struct Report {
     pub(super) change: Option<String>,
     /// Number of entries that the cluster already has.
     pub(super) unchanged: usize,
+    /// Whether an apply of the caller would store the texts in `sources`.
+    pub(super) stores_sources: bool,
+    /// Number of unchanged jobs for which an apply has stored another text.
+    pub(super) new_sources: usize,
     /// Number of jobs and settings that are not pruned because they have another owner, by kind.
     pub(super) kept: BTreeMap<&'static str, usize>,
     /// Number of settings that would be deleted with the role in `as`, and that the caller cannot

@@ -8,6 +8,7 @@ use cronclave_base::id::NodeName;
 use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Member, MemberStatus, Transaction};
 use cronclave_formats::cluster_file::{ClusterFile, RENAMED_FROM, SecretEntry, entry_name};
+use cronclave_formats::job_source;
 use cronclave_formats::job_warnings::steps_of;
 use cronclave_formats::wording::counted;
 use cronclave_jobs::executors::plugins::Plugins;
@@ -36,6 +37,7 @@ use super::entries::{Reader, checked_owner, deletion, wrong};
 use super::history::Undo;
 use super::report::{ChangeView, Remark, Report};
 use crate::error::ApiError;
+use crate::job_sources::are_stored;
 use crate::jobs::{never_due, sets_confined};
 use crate::matching::Selector;
 use crate::placements::PlacementsView;
@@ -82,6 +84,9 @@ pub(crate) struct PlanBody {
     prune: Vec<String>,
     /// Earlier changes to undo.
     pub(super) undo: Option<Undo>,
+    /// The YAML text of each of these jobs, up to 256 KiB, for the editor and for exports.
+    #[serde(default)]
+    pub(super) sources: BTreeMap<String, String>,
 }
 
 /// Nodes with their tags, and the audience of each.
@@ -130,6 +135,7 @@ pub(super) fn plan(
         }
     }
     draft.check_revisions(&body.revisions)?;
+    draft.check_sources(&body.sources);
     draft.check_secrets(body.file.secrets.as_deref().unwrap_or_default());
     if draft.wanted.iter().filter(|item| searches_jobs(item)).count() > SEARCHES_MAX {
         return Err(wrong(format!("more than {SEARCHES_MAX} calendars and pauses of labels")));
@@ -437,6 +443,19 @@ impl Draft<'_> {
             );
         }
         Ok(())
+    }
+
+    fn check_sources(&mut self, sources: &BTreeMap<String, String>) {
+        self.report.stores_sources = are_stored(&self.context.state, &self.context.reader);
+        for (name, text) in sources {
+            if let Err(text) = job_source::check_len(text) {
+                self.remark(
+                    &Key { kind: DefinitionKind::Job, name: name.clone() },
+                    "invalid",
+                    text,
+                );
+            }
+        }
     }
 
     /// Keeps the jobs confined that lose their team, unless the request says otherwise.

@@ -37,7 +37,10 @@ async fn every_screen_is_there_and_keeps_the_text_of_users_text() {
         ("/runs?from=2099-01-01T01:00:00Z", "0 runs of 0 jobs"),
         ("/jobs?q=ONERROR&is=failed", "1 of 2 jobs"),
         ("/nodes/alpha", "2 jobs can run only here"),
-        ("/chains", "after failure"),
+        ("/chains", "after success"),
+        ("/workflows", "<title>b, new<"),
+        ("/jobs/a/runs", "Past runs"),
+        ("/jobs/a/definition", "name: a\ndisplayname: "),
         ("/cluster", "alpha"),
         ("/settings", "Nothing is paused"),
     ] {

@@ -2,7 +2,7 @@
 // @ts-nocheck
 import { call, jobPath } from "./api.js";
 import { merge } from "./conflict.js";
-import { asked, counted, make, said, worded } from "./dom.js";
+import { asked, make, said, worded } from "./dom.js";
 import { fill, form, read, settings } from "./job-form.js";
 import { once } from "./page.js";
 import { differences, isConflict, managedWarning, review } from "./plan.js";
@@ -40,25 +40,29 @@ let isEdited = false;
 
 /** Warnings about the YAML text that was read last. */
 let notes = [];
-/** That text and the number of its comments, if it has any. Neither the form nor the cluster keeps them. */
-let commented;
+/** The YAML that was saved or shown last. A change in the form keeps its comments. */
+let source = saved.source ?? "";
 
-/** Says that comments are lost, and offers the text that has them. */
-const commentWarning = (name) => commented && make("p.notice", {},
-  `The cluster stores the job, not its text, so your ${counted(commented.count, "comment")} will not be saved. `,
-  make("a", { href: URL.createObjectURL(new Blob([commented.text])), download: `${name}.yaml` }, "Download the YAML with comments"));
+/** Returns an edited text with the byte order mark and the line ends of the saved one, which the field drops. */
+const asSaved = (text) => {
+  const mark = source.startsWith("\ufeff") ? "\ufeff" : "";
+  return mark + (source.includes("\r\n") ? text.replaceAll("\n", "\r\n") : text);
+};
+const yamlOf = async (job) => (await call("POST", "editor/rewrite", { job, yaml: source })).yaml;
 
 /** The definition in the view that is shown. */
 const current = async () => {
   const { job, warnings = [] } = file.hidden ? { job: read() } : await call("POST", "editor/convert", editor.text, "application/yaml");
   notes = warnings;
-  commented = file.hidden || !editor.comments ? undefined : { text: editor.text, count: editor.comments };
+  if (!file.hidden) source = asSaved(editor.text);
   return job;
 };
 
-const show = async (job, isYaml = !file.hidden) => {
+/** Shows a definition. `text` is its YAML, if that is known. */
+const show = async (job, isYaml = !file.hidden, text = undefined) => {
   if (isYaml) ({ editor } = await import("./draft.js"));
-  if (isYaml) editor.text = (await call("POST", "editor/convert", job)).yaml; else fill(job);
+  if (isYaml) source = text ?? await yamlOf(job);
+  if (isYaml) editor.text = source.replace(/^\ufeff/, ""); else fill(job);
   [fields.hidden, file.hidden] = [isYaml, !isYaml];
   for (const button of views.children) button.ariaPressed = (button.value === "yaml") === isYaml;
 };
@@ -107,9 +111,11 @@ const save = async (job) => {
   if (form.dataset.saved && job.name !== saved.job.name) throw new Error(`A job cannot be renamed: its name has to stay "${saved.job.name}".`);
   const { revision } = saved;
   const change = { jobs: [job], revisions: job.name ? { [job.name]: revision } : {} };
-  const warnings = [commentWarning(job.name), ...notes.map((text) => make("p.notice", {}, text))];
+  if (source && job.name) change.sources = { [job.name]: file.hidden ? await yamlOf(job) : source };
+  const isRewritten = change.sources && change.sources[job.name] !== saved.source;
+  const warnings = notes.map((text) => make("p.notice", {}, text));
   try {
-    if (!(await review(`Save ${job.name}?`, "Save", change, warnings))) return;
+    if (!(await review(`Save ${job.name}?`, "Save", change, warnings, isRewritten))) return;
     await call("POST", "v1/apply", change);
     isEdited = false;
     location.href = new URL(jobPath(job.name), document.baseURI);
@@ -138,7 +144,6 @@ addEventListener("beforeunload", (event) => { if (isEdited) event.preventDefault
 views.addEventListener("click", ({ target }) => {
   if (target.ariaPressed === "false") attempt(views, async () => {
     const job = await current();
-    if (commented && !(await asked("The form drops your comments", "Switch to the form", "Cancel", commentWarning(job.name)))) return;
     await show(job, target.value === "yaml");
     for (const text of notes) said(text);
   });
@@ -147,6 +152,7 @@ document.getElementById("try").addEventListener("click", ({ target }) => attempt
 document.getElementById("examples")?.append(...Object.entries(EXAMPLES).map(([title, job]) => make("button", {
   onclick: ({ target }) => attempt(target, async () => {
     if (isEdited && !(await asked("Replace your input with this example?", "Replace"))) return;
+    source = "";
     await show({ ...EMPTY, ...job }, !file.hidden || "steps" in job);
     isEdited = false;
   }),
@@ -154,5 +160,5 @@ document.getElementById("examples")?.append(...Object.entries(EXAMPLES).map(([ti
 
 if (saved.job.managed_by) form.before(make("p.notice", { id: "managed" }, managedWarning(saved.job.managed_by)));
 show(saved.job);
-// The form has no fields for steps.
-if (saved.job.steps) attempt(views, () => show(saved.job, true));
+// The form has no fields for steps, and shows no comments.
+if (saved.job.steps || source) attempt(views, () => show(saved.job, true, saved.source ?? undefined));

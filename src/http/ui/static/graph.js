@@ -1,11 +1,11 @@
-// Zooms, drags and searches the graph of steps. A page has at most one, which the server draws.
+// Zooms, drags and searches a graph of steps or jobs. A page has at most one, which the server draws.
 import { around, byId } from "./elements.js";
 
 /** The factor of one zoom step, and the largest scale. */
 const STEP = 1.25;
 const SCALE_MAX = 2;
 /** The smallest scale at which names can be read. Only the user goes below it. */
-const READABLE = 0.75;
+const READABLE = 0.7;
 
 const main = byId("main");
 /** The scale that the user has chosen. @type {number | undefined} */
@@ -18,7 +18,8 @@ const shown = () => {
   const svg = frame?.querySelector("svg");
   if (!frame?.clientWidth || !svg) return undefined;
   const { width, height } = svg.viewBox.baseVal;
-  const room = Number.parseFloat(getComputedStyle(frame).maxHeight);
+  // The frame of a graph that runs downwards has no limit.
+  const room = Number.parseFloat(getComputedStyle(frame).maxHeight) || Infinity;
   return { frame, svg, width, fitting: Math.min(1, frame.clientWidth / width, room / height) };
 };
 
@@ -60,7 +61,7 @@ export const revealStep = (step) => {
 export const markMatches = () => {
   const field = document.getElementById("find-step");
   const text = field instanceof HTMLInputElement ? field.value.trim().toLowerCase() : "";
-  const steps = [...document.querySelectorAll(".graph a")].map((box) => ({ box, name: box.getAttribute("data-key") ?? "" }));
+  const steps = [...document.querySelectorAll(".graph [data-key]")].map((box) => ({ box, name: box.getAttribute("data-key") ?? "" }));
   for (const { box, name } of steps) box.classList.toggle("faded", !name.includes(text));
   return text ? (steps.find(({ name }) => name === text) ?? steps.find(({ name }) => name.includes(text)))?.box : undefined;
 };
@@ -99,5 +100,5 @@ addEventListener("resize", sizeGraph);
 document.addEventListener("fresh", () => { sizeGraph(); markMatches(); });
 
 sizeGraph();
-const first = document.querySelector(".graph a.again");
+const first = document.querySelector(".graph a:is(.again, .failed, .running)");
 if (first) revealStep(first);

@@ -169,6 +169,12 @@ document.querySelector("[list=zones]")?.addEventListener("focus", () => {
   document.getElementById("zones").append(...["UTC", ...Intl.supportedValuesOf("timeZone")].map((name) => new Option(name)));
 }, { once: true });
 
+// The list of jobs leads here for a job with parameters.
+if (location.hash === "#run" && document.querySelector("dialog#run")) {
+  history.replaceState(null, "", location.pathname);
+  import("./run-dialog.js").then((it) => it.openRunDialog());
+}
+
 localize(document);
 markCommands(document.body);
 localizeFields();

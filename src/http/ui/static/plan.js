@@ -82,11 +82,17 @@ export const planView = ({ errors, warnings, changes, runs, collisions, placemen
 
 export const planOf = (change) => call("POST", "v1/plan", change);
 
-/** Shows the plan of a change, and asks for it. A change that would be rejected is an error. `notes` are elements with further warnings. */
-export const review = async (question, action, change, notes = []) => {
+/**
+ * Shows the plan of a change, and asks for it. A change that would be rejected is an error. `notes` are elements with further
+ * warnings. `isRewritten` says that the change has another YAML text.
+ */
+export const review = async (question, action, change, notes = [], isRewritten = false) => {
   const plan = await planOf(change);
   if (plan.errors.length) throw Object.assign(new Error(plan.errors[0].text), { value: plan });
-  return asked(question, action, "Cancel", make("div.plan", {}, ...notes, ...planView(plan)));
+  const isLost = isRewritten && !plan.stores_sources;
+  const lost = isLost && make("p.notice", {}, "Comments and layout are stored only for the role editor, and once all servers run version 0.7.");
+  const view = isRewritten && !isLost && !plan.changes.length ? [make("p.quiet", {}, "Only comments or layout change.")] : planView(plan);
+  return asked(question, action, "Cancel", make("div.plan", {}, lost, ...notes, ...view));
 };
 
 /** Shows the plan of a change, and saves that very plan if the user agrees. @returns {Promise<object | undefined>} the answer. */

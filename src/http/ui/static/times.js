@@ -1,23 +1,15 @@
 // Times as they are in this browser.
 // @ts-nocheck
 
-const format = (options) => new Intl.DateTimeFormat(undefined, options);
-const day = format({ weekday: "short", day: "numeric", month: "short" });
-const year = format({ dateStyle: "medium" });
-const seconds = format({ timeStyle: "medium" });
-const minutes = format({ timeStyle: "short" });
-const full = format({ dateStyle: "full", timeStyle: "long" });
+const full = new Intl.DateTimeFormat(undefined, { dateStyle: "full", timeStyle: "long" });
 
 /** The time zone of this browser. */
-export const zone = day.resolvedOptions().timeZone;
+export const zone = full.resolvedOptions().timeZone;
 
-/** A time in words, with the day only if it is another one. In a `brief` one, the day replaces the seconds. */
-export const told = (at, isBrief = false) => {
-  const now = new Date();
-  const isToday = at.toDateString() === now.toDateString();
-  const clock = (at.getSeconds() && (isToday || !isBrief) ? seconds : minutes).format(at);
-  if (isToday) return clock;
-  return `${(Math.abs(at - now) < 180 * 86_400_000 ? day : year).format(at)}, ${clock}`;
+/** A time in the one format that all pages use: 2026-12-24 02:30:00. */
+export const told = (at) => {
+  const two = (...numbers) => numbers.map((it) => String(it).padStart(2, "0"));
+  return `${two(at.getFullYear(), at.getMonth() + 1, at.getDate()).join("-")} ${two(at.getHours(), at.getMinutes(), at.getSeconds()).join(":")}`;
 };
 
 /** Converts the times in UTC within a text of the server. */
@@ -37,11 +29,14 @@ export const countDown = (root) => {
 export const localize = (root) => {
   for (const time of root.querySelectorAll("time:not([title])")) {
     const at = new Date(time.dateTime);
-    if (!Number.isNaN(at.getTime())) [time.title, time.textContent] = [full.format(at), told(at, root.matches?.("#rows, tbody:not([id])") || !!time.closest("#list"))];
+    if (!Number.isNaN(at.getTime())) [time.title, time.textContent] = [full.format(at), told(at)];
   }
   for (const label of root.querySelectorAll("[data-zone-label]")) label.textContent = zone;
   for (const tip of root.querySelectorAll("[data-at]")) tip.textContent = `${told(new Date(tip.dataset.at))}, ${tip.dataset.text}`;
-  for (const text of root.querySelectorAll("strong.title, .cause span")) text.textContent = localizeText(text.textContent);
+  // Only sentences of the server: parameters and output are in elements of their own.
+  for (const { childNodes } of root.querySelectorAll("strong.title, .cause > span, td.text, .answer, .tiles .sub")) {
+    for (const node of childNodes) if (node.nodeType === Node.TEXT_NODE) node.data = localizeText(node.data);
+  }
   countDown(root);
 };
 

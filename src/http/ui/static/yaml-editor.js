@@ -57,13 +57,6 @@ export class YamlEditor {
     this.#view.dispatch({ changes: { from: 0, to, insert }, userEvent: "load", annotations: cm.Transaction.addToHistory.of(to > 0) });
   }
 
-  /** The number of comments. A `#` within a command is none. */
-  get comments() {
-    let count = 0;
-    cm.yamlLanguage.parser.parse(this.text).iterate({ enter: ({ name }) => { count += Number(name === "Comment"); } });
-    return count;
-  }
-
   /** Marks the lines of these remarks, and no others. @param {Remark[]} remarks */
   mark(remarks) {
     const marks = remarks.flatMap(({ severity, line, text }) => (line ? [{ ...this.#range(line), severity, message: text }] : []));

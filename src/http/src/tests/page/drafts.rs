@@ -60,21 +60,46 @@ async fn mistake_is_reported_in_its_line() {
     ] {
         let line = draft.lines().position(|line| line.contains(right)).unwrap() + 1;
         let text = format!("\u{feff}{}", draft.replacen(right, wrong, 1).replace('\n', "\r\n"));
-        let remark = check(&bench, &text, json!({})).await["remarks"][0].take();
-        misplaced.extend((remark["line"] != line).then(|| format!("{wrong} in {line}: {remark}")));
+        let all = check(&bench, &text, json!({})).await["remarks"].take();
+        let is_right = all[0]["line"] == line && all[1]["severity"] != "error";
+        misplaced.extend((!is_right).then(|| format!("{wrong} in {line}: {all}")));
     }
     assert!(misplaced.is_empty(), "{misplaced:#?}");
+}
+
+#[tokio::test]
+async fn all_errors_are_reported_at_once() {
+    let bench = Bench::start().await;
+    let (mut text, mut lines) = (DRAFT.to_owned(), Vec::new());
+    for (right, wrong) in [
+        ("flow", "My Flow"),
+        ("'@manually'", "0 99 * * *"),
+        ("type: date", "type: datum"),
+        ("5m", "soon"),
+        ("retries: 2", "retries: often"),
+        ("- count", "- cuont"),
+        ("run_on: failure", "run_on: never"),
+    ] {
+        lines.push(json!(text.lines().position(|line| line.contains(right)).unwrap() + 1));
+        text = text.replacen(right, wrong, 1);
+    }
+    let all = check(&bench, &text, json!({})).await["remarks"].take();
+    let found: Vec<Value> = all.as_array().unwrap().iter().map(|it| it["line"].clone()).collect();
+    assert_eq!(found, lines, "{all:#}");
 }
 
 #[tokio::test]
 async fn preview_shows_what_follows_from_failures_and_values() {
     let bench = Bench::start().await;
     for (scenario, shown) in [
-        (json!({}), ["load, succeeded", "alarm, left out"]),
-        (json!({ "failing": ["load", "alarm", "gone"] }), ["load, failed", "alarm, failed"]),
-        (json!({ "failing": ["load", "extract"] }), ["load, blocked", "alarm, succeeded"]),
-        (json!({ "values": { "count.rows": "7" } }), ["load, left out", "count, succeeded"]),
-        (json!({ "values": { "day": HOSTILE } }), ["load, pending", "the parameter day"]),
+        (json!({}), ["load, would run", "alarm, left out"]),
+        (
+            json!({ "failing": ["load", "alarm", "gone"] }),
+            ["load, would fail", "alarm, would fail"],
+        ),
+        (json!({ "failing": ["load", "extract"] }), ["load, blocked", "alarm, would run"]),
+        (json!({ "values": { "count.rows": "7" } }), ["load, left out", "count, would run"]),
+        (json!({ "values": { "day": HOSTILE } }), ["load, not known", "the parameter day"]),
     ] {
         let answer = check(&bench, DRAFT, scenario).await;
         let html = answer["preview"]["html"].as_str().unwrap();

@@ -133,7 +133,7 @@ async fn executions_of_steps_are_not_shown_as_runs_of_their_job() {
     assert!(!overview.contains("href=\"nodes/\""), "{overview}");
     assert_eq!(bench.page("/jobs/flow").await.matches("<rect class=\"bar ").count(), 2);
     assert_has(&bench.page("/nodes/alpha").await, &["Step extract", "Step transform (eu)"]);
-    assert_has(&bench.page("/chains").await, &["Jobs with steps"]);
+    assert_has(&bench.page("/workflows").await, &["Jobs with steps"]);
     let page = bench.page(&format!("/jobs/flow/runs/{step}")).await;
     assert!(page.contains("All steps") && !page.contains("Run again"), "{page}");
 }
@@ -242,7 +242,8 @@ async fn job_has_a_grid_of_runs_by_steps_and_a_form_for_its_parameters() {
     let bench = Bench::with_flow(pipeline()).await;
     let (failed, _) = bench.fake.fail_flow();
     let running = bench.fake.run_flow();
-    let page = bench.page("/jobs/flow").await;
+    assert_has(&bench.page("/jobs/flow").await, &["<title>extract, waiting<", "kind-approval"]);
+    let page = bench.page("/jobs/flow/runs").await;
     for (run, step, word) in [
         (failed, "transform", "failed"),
         (failed, "confirm", "blocked"),
