@@ -10,7 +10,8 @@ MINUTES ?= 30
 N_JOBS ?= 100000
 JOBS ?= 2
 # Only what the demo needs, in a directory of its own: whatever else was built stays as it is.
-DEMO = $(CARGO) run --locked --profile quick -p cronclave --no-default-features --features server -- demo
+DEMO_BUILD = --locked --profile quick -p cronclave --no-default-features --features server
+DEMO = $(CARGO) run $(DEMO_BUILD) -- demo
 KV = $(CARGO) run --locked --profile quick -p cronclave-consensus --features sim --example kv --
 SIM = $(CARGO) run --locked --release -q -p cronclave-sim --features sim --
 AUTO = $(CARGO) run --locked -q -p cronclave-sim --features auto --bin mutants-auto --
@@ -289,6 +290,13 @@ shipped: ## Check that the program contains no simulator and no planted faults
 	@if $(ENGINE_FEATURES) -e normal | grep -w sim; then \
 	  echo "shipped: the binary is built with the simulator of the engine, which only tests may have"; exit 1; \
 	else echo "shipped: no simulator of the engine in the binary"; fi
+
+# The libraries of tests turn on features of other libraries, so a program can compile with them and not without.
+compiles: ## Check that the program of `make demo` compiles without the libraries of tests
+	$(CARGO) check $(DEMO_BUILD)
+
+compiles-all: ## The same with all executors, as `cargo install` builds it
+	$(CARGO) check --locked --profile quick -p cronclave
 
 test-systems: ## Check that the client commands compile for macOS and Windows
 	tests/systems.sh
