@@ -62,7 +62,6 @@ mod metrics;
 mod missing_work;
 mod nodes;
 mod notifications;
-mod older_leaders;
 mod older_nodes;
 mod open_calls;
 mod openapi;
@@ -491,7 +490,6 @@ impl ApiCall {
     /// Sends a write to the node and returns its result.
     async fn write(&self, until: Instant, write: Write) -> Result<Applied, ApiError> {
         let _slot = self.api.writes.try_acquire().map_err(|_| ApiError::TooMany(WRITES_MAX))?;
-        self.check_level(std::iter::once(&write)).await?;
         let (begun, timer) = (Instant::now(), timer_of(&write));
         let reply = self.ask(until, Request::Write(write)).await?;
         let Reply::Written(applied) = reply else { return Err(mismatch(&reply)) };

@@ -42,7 +42,6 @@ impl ApiCall {
 
     /// Saves a transaction. The node finishes it even if the caller leaves.
     pub(super) async fn commit(&self, transaction: Transaction) -> Result<Saved, ApiError> {
-        self.check_level(transaction.writes()).await?;
         let until = Self::deadline() + transaction.timeout();
         let reply =
             self.ask(until, Request::Transaction(author(&self.caller), transaction)).await?;

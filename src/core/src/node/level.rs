@@ -1,6 +1,7 @@
-//! Servers that do not support the [`Level`] of their cluster: why they halt.
+//! Messages about a [`Level`] that a server does not support, or that a cluster has not reached.
 
 use super::peers::message::Hello;
+use crate::node::request::RequestError;
 use crate::state::level::Level;
 
 /// Start of the reason of a halt because a newer version wrote something that this version cannot
@@ -24,4 +25,12 @@ pub(super) fn too_old_for(me: &Hello, level: Level, by: &str) -> Option<String> 
 pub(super) fn too_old_to_read(me: &Hello, error: &str) -> String {
     let mine = &me.version;
     format!("{TOO_OLD}: a log entry was written by a later version than {mine}: {error}")
+}
+
+/// Returns the error for a write that needs a later level than the cluster has.
+pub(super) fn too_low(cluster: Level, needed: Level) -> RequestError {
+    RequestError::Invalid(format!(
+        "the cluster has level {cluster}, but this needs level {needed}, which it gets when all \
+         servers support it and none has upgrade-hold set"
+    ))
 }

@@ -338,6 +338,13 @@ impl Clients {
         let number = first_number(self.boot).wrapping_add(seq);
         let message = match what {
             What::Write { write, by } => {
+                if let Some(Err(error)) = peers
+                    .get(leader)
+                    .map(|it| old_levels::check_jobs(&write, it.hello.level, peers.level()))
+                {
+                    self.on_refused(now, id, Refusal::Failed(error));
+                    return true;
+                }
                 let id = CommandId { node: self.me, boot: self.boot, seq };
                 Message::Forward { id, write, by }
             }

@@ -186,3 +186,27 @@ fn a_write_is_sent_again_in_a_new_term_and_not_after_mere_silence() {
     assert!(after_silence(1).is_empty());
     assert_eq!(id_of(&after_silence(2)), id);
 }
+
+#[test]
+fn a_leader_of_an_older_version_gets_no_job_that_it_would_cut_short() {
+    let mut peers = alone(NodeRole::Agent);
+    peers.update_me(|me| me.level = Level::TRANSACTIONS);
+    let leader = meet(&mut peers, 1, "s1", &[]);
+    while peers.poll_effect().is_some() {}
+    lead(&mut peers, leader, 1);
+    let mut bench = Bench { clients: Clients::new(&config(1)), peers, leader };
+    let save = |more: &str| {
+        let json = format!(
+            r#"{{"name": "a", "schedule": "@manually", "executor": "shell",
+                "executor_config": {{"command": "true"}}{more}}}"#
+        );
+        let spec = crate::jobs::json::parse_job(json.as_bytes(), &|_| Ok(())).unwrap();
+        Request::Write(Write::PutJob(spec.into()))
+    };
+    bench.request(save(r#", "lease": "30s""#));
+    bench.clients.pass_on(NOW, ID, Ready::ForAll, &bench.peers);
+    let error = bench.error().unwrap().to_string();
+    assert!(error.contains(&format!("needs level {}", Level::KNOWN)), "{error}");
+    bench.request(save(""));
+    assert_eq!(bench.pass_on(NOW).len(), 1);
+}

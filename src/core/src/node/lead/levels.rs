@@ -2,6 +2,7 @@
 
 use super::proposals::Own;
 use super::{Context, Lead};
+use crate::node::level::too_low;
 use crate::node::request::RequestError;
 use crate::state::State;
 use crate::state::command::Command;
@@ -53,10 +54,5 @@ pub(super) fn check_level(state: &State, command: &Command) -> Result<(), Reques
     if state.level() >= Level::KNOWN || command.level() <= state.level() {
         return Ok(());
     }
-    Err(RequestError::Invalid(format!(
-        "the cluster has level {}, but this needs level {}, which it gets when all servers \
-         support it and none has upgrade-hold set",
-        state.level(),
-        command.level()
-    )))
+    Err(too_low(state.level(), command.level()))
 }
