@@ -187,9 +187,8 @@ fn result_that_the_agent_has_not_synced_is_reported_by_the_next_one() {
     let run = Run::start(&cluster, "a", "exit 3", &json!({}));
     cluster.signal(0, Signal::SIGSTOP);
     run.open_gate();
-    let notes = cluster.nodes[0].dir.join("data/running");
     wait("its end", || (!run.process.is_alive()).then_some(()));
-    wait("its report", || (fs::read_dir(&notes).ok()?.count() == 0).then_some(()));
+    wait("its report", || (cluster.noted_commands(0) == 0).then_some(()));
     cluster.kill_agent(0);
     start_again(&mut cluster);
     assert_eq!(ended(&cluster, &run.path)["exit_code"], 3);

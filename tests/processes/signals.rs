@@ -88,8 +88,7 @@ fn a_job_of_a_killed_agent_with_a_terminal_is_ended_at_the_next_start() {
     run(&cluster, &json!({ "shell": "true", "command": command }), "");
     let id = wait("the run", || lines(&file).first()?.parse().ok());
     let process = Process::new(id).expect("it runs");
-    let notes = cluster.nodes[0].dir.join("data/running");
-    wait("its note", || fs::read(fs::read_dir(&notes).ok()?.next()?.ok()?.path()).ok()?.pop());
+    wait("its note", || (cluster.noted_commands(0) == 1).then_some(()));
     cluster.kill(0);
     cluster.spawn(0);
     let row = wait("its end", || cluster.rows(0, "a")?.pop().filter(|row| row.has_ended()));

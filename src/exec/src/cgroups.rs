@@ -26,7 +26,7 @@ use nix::unistd::{Uid, geteuid};
 use procfs::ProcResult;
 use procfs::process::Process;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
+use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::sleep;
 
 /// Prefix of group names. The ID of the agent's process and a number follow.
@@ -145,7 +145,8 @@ impl Cgroups {
     pub(super) fn move_soon(&self, process: i32, limits: Limits) -> RunCgroup {
         let run_cgroup = RunCgroup::default();
         if let Some(place) = self.place.clone() {
-            tokio::spawn(run_cgroup.clone().fill(place, process, limits));
+            let mover = tokio::spawn(run_cgroup.clone().fill(place, process, limits));
+            run_cgroup.1.get_or_init(|| mover.abort_handle());
         } else if limits.processors.is_some() {
             tell_unlimited("this node has no cgroups for jobs");
         }
@@ -153,9 +154,9 @@ impl Cgroups {
     }
 }
 
-/// Control group of an execution, as soon as it has one.
+/// Control group of an execution, as soon as it has one, and the task that creates it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RunCgroup(Arc<Mutex<Stage>>);
+pub(super) struct RunCgroup(Arc<Mutex<Stage>>, Arc<OnceLock<AbortHandle>>);
 
 #[derive(Debug, Default)]
 enum Stage {
@@ -216,6 +217,8 @@ impl RunCgroup {
         let mut stage = self.stage();
         if matches!(*stage, Stage::Open) {
             *stage = Stage::Over;
+            // Most commands end before they are moved, and each timer would wake the process.
+            self.1.get().inspect(|mover| mover.abort());
         }
     }
 

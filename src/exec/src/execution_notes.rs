@@ -1,19 +1,27 @@
-//! Notes on disk about running executions: [`Notes`], one file for each.
+//! Notes on disk about running executions: [`Notes`].
 //!
 //! An agent that was killed reads them after its restart, because what it had started may still
 //! run. The files are not synced: a machine that fails takes its processes with it, and what a
 //! killed agent has written stays in the page cache.
+//!
+//! Commands share a [table](process_table). Any other execution has a file of its own, as a command
+//! of version 0.6.0 has.
+
+mod process_table;
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use cronclave_schedule::id::ExecutionId;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
+
+use self::process_table::ProcessTable;
 
 /// The process, container, pod or task of an execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,34 +68,39 @@ pub(super) struct Leader {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Notes {
     dir: Option<Arc<PathBuf>>,
+    /// Created with the first note about a command.
+    table: Arc<OnceLock<ProcessTable>>,
+    /// Whether this process has written a note to a file of its own.
+    has_files: Arc<AtomicBool>,
 }
 
 impl Notes {
     /// Returns notes in `dir`, which is created when it is needed.
     pub(super) fn new(dir: Option<PathBuf>) -> Self {
-        Self { dir: dir.map(Arc::new) }
+        Self { dir: dir.map(Arc::new), ..Self::default() }
     }
 
     /// Writes what an execution starts, and replaces an earlier note. Blocks.
     pub(super) fn note(&self, execution: ExecutionId, thing: &Workload) {
-        let Some(path) = self.path(execution) else { return };
-        let written = serde_json::to_vec(thing).map_err(io::Error::other).and_then(|text| {
-            let mut options = OpenOptions::new();
-            options.write(true).create(true).truncate(true).mode(0o600);
-            let opened = options.open(&path).or_else(|error| {
-                if error.kind() != io::ErrorKind::NotFound {
-                    return Err(error);
-                }
-                let dir = path.parent().unwrap_or(&path);
-                DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-                options.open(&path)
-            });
-            opened?.write_all(&text)
-        });
+        let Some(dir) = &self.dir else { return };
+        let written = if let Workload::Process(leader) = thing {
+            self.table(dir).and_then(|table| table.insert(execution, leader))
+        } else {
+            self.has_files.store(true, Ordering::Relaxed);
+            let text = serde_json::to_vec(thing).map_err(io::Error::other);
+            text.and_then(|text| create(&dir.join(execution.to_string()))?.write_all(&text))
+        };
         if let Err(error) = written {
             // The note is needed only if this agent is killed, and even then most processes are
             // found without it.
             tracing::warn!(%execution, %error, "cannot save the processes of an execution");
+        }
+    }
+
+    fn table(&self, dir: &Path) -> io::Result<&ProcessTable> {
+        match self.table.get() {
+            Some(table) => Ok(table),
+            None => ProcessTable::create(dir).map(|new| self.table.get_or_init(|| new)),
         }
     }
 
@@ -100,7 +113,11 @@ impl Notes {
 
     /// Returns what an execution has started, if there is a note. Blocks.
     pub(super) fn find(&self, execution: ExecutionId) -> Option<Workload> {
-        let text = fs::read(self.path(execution)?).ok()?;
+        let Ok(text) = fs::read(self.path(execution)?) else {
+            let (_, leader) =
+                process_table::read(self.dir.as_ref()?, |it| it == execution).pop()?;
+            return Some(Workload::Process(leader));
+        };
         // An agent that was killed while it wrote leaves an incomplete file.
         serde_json::from_slice(&text).ok()
     }
@@ -109,22 +126,47 @@ impl Notes {
     pub(super) fn all(&self) -> BTreeSet<ExecutionId> {
         let entries = self.dir.as_ref().and_then(|dir| fs::read_dir(&**dir).ok());
         let names = entries.into_iter().flatten().filter_map(|entry| Some(entry.ok()?.file_name()));
-        names.filter_map(|name| name.to_str()?.parse().ok()).collect()
+        let commands = self.dir.iter().flat_map(|dir| process_table::read(dir, |_| true));
+        let others = names.filter_map(|name| name.to_str()?.parse().ok());
+        others.chain(commands.map(|(execution, _)| execution)).collect()
     }
 
     /// Removes the note of an execution that has ended completely. Blocks.
     pub(super) fn forget(&self, execution: ExecutionId) {
-        if let Some(path) = self.path(execution)
-            && let Err(error) = fs::remove_file(path)
+        if let Err(error) = self.remove(execution)
             && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!(%execution, %error, "cannot delete the saved processes of an execution");
         }
     }
 
+    fn remove(&self, execution: ExecutionId) -> io::Result<()> {
+        let had_slot = self.table.get().map_or(Ok(false), |table| table.remove(execution))?;
+        match self.path(execution) {
+            // A plugin that processes the output of a container has a slot beside that file.
+            Some(path) if !had_slot || self.has_files.load(Ordering::Relaxed) => {
+                fs::remove_file(path)
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     fn path(&self, execution: ExecutionId) -> Option<PathBuf> {
         Some(self.dir.as_ref()?.join(execution.to_string()))
     }
+}
+
+/// Creates or empties a file, and its directory if that is missing.
+fn create(path: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    options.open(path).or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            return Err(error);
+        }
+        DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(path))?;
+        options.open(path)
+    })
 }
 
 #[cfg(test)]

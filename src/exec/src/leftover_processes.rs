@@ -13,7 +13,7 @@
 //! - If a process belongs to another account and cannot be signalled, this part waits for its end.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use cronclave_schedule::id::ExecutionId;
@@ -135,7 +135,7 @@ impl Leader {
     pub(super) fn of(id: i32, waits_for_output: bool) -> Option<Self> {
         let stat = Process::new(id).and_then(|process| process.stat()).ok()?;
         let (session, start) = (stat.session, stat.starttime);
-        Some(Self { id, session, start, system: system(), waits_for_output })
+        Some(Self { id, session, start, system: system().to_owned(), waits_for_output })
     }
 
     /// Kills this process, if it still runs.
@@ -234,9 +234,11 @@ fn table(agent: &str) -> Vec<Found> {
 }
 
 /// Returns the boot ID of the system.
-pub(super) fn system() -> String {
-    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    id.trim().to_owned()
+pub(super) fn system() -> &'static str {
+    static ID: LazyLock<String> = LazyLock::new(|| {
+        std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+    });
+    ID.trim()
 }
 
 #[cfg(test)]

@@ -661,10 +661,11 @@ async fn read_output(output: io::PipeReader, written: Written, outputs: Arc<Outp
     let Ok(mut output) = Receiver::from_owned_fd(output.into()) else {
         return;
     };
-    let (mut buffer, execution) = (vec![0; 16 * 1024], written.execution);
+    let (mut buffer, execution) = (Vec::with_capacity(16 * 1024), written.execution);
     loop {
-        let read = output.read(&mut buffer).await.unwrap_or(0);
-        let heard = written.heard((read > 0).then(|| &buffer[..read]));
+        buffer.clear();
+        let read = output.read_buf(&mut buffer).await.unwrap_or(0);
+        let heard = written.heard((read > 0).then_some(&buffer));
         if !heard.is_empty() {
             written.live.push(execution, &outputs, &heard).await;
         }

@@ -57,6 +57,9 @@ const QUEUED_LEN_MAX: usize = 1 << 20;
 /// Number of orders whose starts are recorded with one write.
 const ORDERS_MAX: usize = 256;
 
+/// Number of executions that wait for their start, from which on reports are sent in groups.
+const BUSY_FROM: usize = 16;
+
 /// Number of events of the executor that can wait.
 const EVENTS_MAX: usize = 1_024;
 
@@ -208,6 +211,7 @@ async fn admit(stream: UnixStream, key: &str) -> Option<Connection> {
 impl Host {
     fn report(&self, report: &Report) {
         if let Some((_, outbox, _)) = &self.agent {
+            outbox.set_busy(self.executor.starting() >= BUSY_FROM);
             outbox.send(report);
         }
     }

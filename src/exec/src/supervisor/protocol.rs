@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -45,6 +45,9 @@ const READ_LEN: usize = 32 << 10;
 
 /// Number of messages that are written at once.
 const BATCH_MAX: usize = 64;
+
+/// Pause after a write while the sender is [busy](Outbox::set_busy), in which messages gather.
+const GATHERS_FOR: Duration = Duration::from_millis(5);
 
 /// The first message to a new supervisor: its settings.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -173,6 +176,7 @@ pub(super) struct Outbox {
     messages: mpsc::UnboundedSender<Bytes>,
     /// Number of bytes that are not written yet.
     queued: Arc<AtomicUsize>,
+    is_busy: Arc<AtomicBool>,
 }
 
 /// Returns both directions of a connection, and the task that writes.
@@ -180,15 +184,16 @@ pub(super) fn split(stream: UnixStream) -> (Inbox, Outbox, JoinHandle<()>) {
     let (stream, writing) = stream.into_split();
     // The journal of the node and the limit for readers bound this queue.
     let (messages, taken) = mpsc::unbounded_channel();
-    let queued = Arc::new(AtomicUsize::new(0));
-    let writer = tokio::spawn(write(writing, taken, Arc::clone(&queued)));
-    (Inbox { stream, buffer: BytesMut::new() }, Outbox { messages, queued }, writer)
+    let (queued, is_busy) = (Arc::default(), Arc::default());
+    let writer = tokio::spawn(write(writing, taken, Arc::clone(&queued), Arc::clone(&is_busy)));
+    (Inbox { stream, buffer: BytesMut::new() }, Outbox { messages, queued, is_busy }, writer)
 }
 
 async fn write(
     mut stream: OwnedWriteHalf,
     mut messages: mpsc::UnboundedReceiver<Bytes>,
     queued: Arc<AtomicUsize>,
+    is_busy: Arc<AtomicBool>,
 ) {
     let mut batch = Vec::new();
     while messages.recv_many(&mut batch, BATCH_MAX).await > 0 {
@@ -202,6 +207,9 @@ async fn write(
             return;
         }
         queued.fetch_sub(len, Ordering::Relaxed);
+        if is_busy.load(Ordering::Relaxed) && messages.is_empty() {
+            tokio::time::sleep(GATHERS_FOR).await;
+        }
     }
 }
 
@@ -211,6 +219,12 @@ impl Outbox {
         let message = encode(message);
         self.queued.fetch_add(message.len(), Ordering::Relaxed);
         let _ = self.messages.send(message);
+    }
+
+    /// Lets messages wait a moment for each other. Each write wakes two threads of the receiver,
+    /// which take the processors from executions that wait for their start.
+    pub(super) fn set_busy(&self, is_busy: bool) {
+        self.is_busy.store(is_busy, Ordering::Relaxed);
     }
 
     /// Returns the number of bytes that are not written yet.
