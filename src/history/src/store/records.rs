@@ -34,6 +34,10 @@ const META_LAYOUT: &str = "layout";
 /// Marks a stored key that begins with a period. No job has so high a number.
 const IN_PERIOD: u64 = 1 << 63;
 
+/// One pass over a period is cheaper than single searches, if it removes a record for so many of
+/// the period's log entries.
+const SWEPT_PART: u64 = 32;
+
 /// Where the records of a store in format 2 are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Layout {
@@ -216,6 +220,64 @@ impl<'t> RecordsMut<'t> {
         Ok(row)
     }
 
+    /// Removes records, each with its output if it has one.
+    pub(super) fn remove_all(
+        &mut self,
+        keys: impl Iterator<Item = (RowKey, bool)>,
+    ) -> Result<(), HistoryError> {
+        let mut all: Vec<_> = keys.map(|(key, output)| (self.place(key), key, output)).collect();
+        all.sort_unstable();
+        let layout = self.periods.as_ref().map(|it| it.0);
+        for part in all.chunk_by(|a, b| a.0.0 == b.0.0) {
+            match layout {
+                Some(layout)
+                    if part[0].0.0 >= IN_PERIOD
+                        && part.len() as u64 >= layout.period_len / SWEPT_PART =>
+                {
+                    self.sweep(layout, part)?;
+                }
+                Some(_) | None => {
+                    for &(_, key, has_output) in part {
+                        self.remove(key)?;
+                        if has_output {
+                            self.remove_output(key)?;
+                        }
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes records of one period in one pass over it. Each comes with its stored key first, by
+    /// which they are sorted.
+    fn sweep(
+        &mut self,
+        layout: Layout,
+        all: &[(RowKey, RowKey, bool)],
+    ) -> Result<(), HistoryError> {
+        let (Some(first), Some(last)) = (all.first(), all.last()) else { return Ok(()) };
+        let period = first.1.1 / layout.period_len;
+        let range =
+            *layout.places(first.1.0, period).start()..=*layout.places(last.1.0, period).end();
+        let stays = |place: RowKey| all.binary_search_by_key(&place, |it| it.0).is_err();
+        let mut jobs_left = Vec::new();
+        self.rows.retain_in(range.clone(), |place, _| {
+            let stays = stays(place);
+            jobs_left.extend(stays.then(|| layout.key(place).0));
+            stays
+        })?;
+        if all.iter().any(|it| it.2) {
+            self.outputs.retain_in(range, |place, _| stays(place))?;
+        }
+        for of_job in all.chunk_by(|a, b| a.1.0 == b.1.0) {
+            if jobs_left.binary_search(&of_job[0].1.0).is_err() {
+                self.mark_period(of_job[0].1, false)?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn insert_output(&mut self, key: RowKey, output: &[u8]) -> Result<(), HistoryError> {
         Ok(self.outputs.insert(self.place(key), output).map(drop)?)
     }
@@ -265,11 +327,19 @@ impl<'t> RecordsMut<'t> {
         let Some((layout, periods)) = periods else { return Ok(()) };
         let period = key.1 / layout.period_len;
         let (group, bit) = ((key.0, period / 64), 1 << (period % 64));
-        let old = periods.get(group)?.map_or(0, |bits| bits.value());
-        match if is_used { old | bit } else { old & !bit } {
-            new if new == old => {}
-            0 => drop(periods.remove(group)?),
-            new => drop(periods.insert(group, new)?),
+        let changed = |old: u64| if is_used { old | bit } else { old & !bit };
+        let bits = match periods.get_mut(group)? {
+            Some(mut stored) => {
+                let bits = changed(stored.value());
+                stored.insert(bits)?;
+                Some(bits)
+            }
+            None => None,
+        };
+        match bits {
+            None if is_used => drop(periods.insert(group, bit)?),
+            Some(0) => drop(periods.remove(group)?),
+            Some(_) | None => {}
         }
         Ok(())
     }

@@ -1,12 +1,13 @@
 //! Applies changes to the tables of the history store, and deletes records over the limits:
 //! [`Writer`].
 
-use std::cmp::Reverse;
+mod oldest;
 
 use std::time::Duration;
 
 use redb::{ReadableTable, Table, WriteTransaction};
 
+use self::oldest::Oldest;
 use super::audit_log::AuditTables;
 use super::error::HistoryError;
 use super::records::{Layout, RecordsMut};
@@ -39,8 +40,7 @@ pub(super) struct Writer<'t> {
     steps: StepIndex<'t>,
     reruns: RerunIndex<'t>,
     deeds: AuditTables<'t>,
-    /// The records with the earliest end, the next one to delete last; empty until it is needed.
-    oldest: Vec<EndKey>,
+    oldest: Oldest,
     /// No record has ended before this time, in microseconds.
     none_before: i64,
 }
@@ -63,7 +63,7 @@ impl<'t> Writer<'t> {
             steps: StepIndex::open(txn)?,
             reruns: RerunIndex::open(txn)?,
             deeds: AuditTables::open(txn)?,
-            oldest: Vec::new(),
+            oldest: Oldest::default(),
             none_before: i64::MIN,
         })
     }
@@ -81,7 +81,8 @@ impl<'t> Writer<'t> {
     }
 
     /// Writes the counters, and returns them.
-    pub(super) fn finish(self) -> Result<Meta, HistoryError> {
+    pub(super) fn finish(mut self) -> Result<Meta, HistoryError> {
+        self.sweep()?;
         write_meta(self.txn, &self.meta)?;
         Ok(self.meta)
     }
@@ -97,6 +98,7 @@ impl<'t> Writer<'t> {
 
     /// Adds a record, unless it is there or over the limits.
     pub(super) fn restore(&mut self, row: &Execution) -> Result<(), HistoryError> {
+        self.sweep()?;
         if let Some(job) = self.job(&row.job)?
             && self.rows.get(key_of(job, row.id))?.is_some()
         {
@@ -111,21 +113,17 @@ impl<'t> Writer<'t> {
         self.put_for(row).map(drop)
     }
 
-    /// As [`put`](Self::put). Returns the entry of the record's job.
+    /// As [`put`](Self::put). Returns the entry of the record's job, which counts doomed records.
     fn put_for(&mut self, row: &Execution) -> Result<JobRecord, HistoryError> {
-        let mut job = match self.job(&row.job)? {
-            Some(job) => job,
-            None => {
-                self.meta.job_next += 1;
-                JobRecord { number: self.meta.job_next, rows: 0, bytes: 0 }
-            }
-        };
+        let weight = weight(row, row.output.len());
+        // First, so that a sweep cannot remove the entry of the job.
+        let mut job = self.count(&row.job, weight)?;
         let key = key_of(job, row.id);
+        self.expect(end_key(row, key))?;
         let old = self.rows.insert(key, &encode_row(row))?;
         if let Some(old) = old.map(|value| BareRow::decode(key, value.value())).transpose()? {
             self.unlist(key, &old)?;
-            job.rows = job.rows.saturating_sub(1);
-            job.bytes = job.bytes.saturating_sub(old.weight());
+            job = self.discount(&row.job, 1, old.weight())?;
         }
         if !row.output.is_empty() {
             self.rows.insert_output(key, row.output.as_bytes())?;
@@ -136,16 +134,42 @@ impl<'t> Writer<'t> {
             self.steps.set(step.run, key, true)?;
         }
         self.reruns.set(row, key, true)?;
-        if self.oldest.last().is_some_and(|oldest| end_of(row).as_micros() <= oldest.0) {
-            self.oldest.clear();
-        }
-        let weight = weight(row, row.output.len());
-        job.rows += 1;
-        job.bytes += weight;
         self.meta.rows += 1;
         self.meta.bytes += weight;
         self.meta.newest = self.meta.newest.max(end_of(row));
-        self.jobs.insert(row.job.as_str(), <(u64, u64, u64)>::from(job))?;
+        Ok(job)
+    }
+
+    /// Adds a record of `bytes` to the entry of a job in `jobs`, and returns that.
+    fn count(&mut self, name: &JobName, bytes: u64) -> Result<JobRecord, HistoryError> {
+        if let Some(mut stored) = self.jobs.get_mut(name.as_str())? {
+            let (number, rows, before) = stored.value();
+            stored.insert((number, rows + 1, before + bytes))?;
+            return Ok(stored.value().into());
+        }
+        self.meta.job_next += 1;
+        let job = (self.meta.job_next, 1, bytes);
+        self.jobs.insert(name.as_str(), job)?;
+        Ok(job.into())
+    }
+
+    /// Takes records from the entry of a job in `jobs`, and returns that. It ends with the last.
+    fn discount(
+        &mut self,
+        name: &JobName,
+        rows: u64,
+        bytes: u64,
+    ) -> Result<JobRecord, HistoryError> {
+        let job = {
+            let mut stored = self.jobs.get_mut(name.as_str())?.ok_or_else(|| lost("the job"))?;
+            let old = JobRecord::from(stored.value());
+            let job = (old.number, old.rows.saturating_sub(rows), old.bytes.saturating_sub(bytes));
+            stored.insert(job)?;
+            JobRecord::from(job)
+        };
+        if job.rows == 0 {
+            self.jobs.remove(name.as_str())?;
+        }
         Ok(job)
     }
 
@@ -157,21 +181,23 @@ impl<'t> Writer<'t> {
         let making_up = weight(added, added.output.len()).div_ceil(ROW_OVERHEAD);
         let mut drops = DROPS_MAX + making_up;
         if job.rows > self.limits.rows_per_job {
+            self.sweep_job(job.number)?;
+            let job = self.job(&added.job)?.ok_or_else(|| lost("the job"))?;
             drops -= self.drop_of_job(added, job, drops)?;
         }
         let mut oldest_kept = (end_of(added) - self.limits.age).as_micros();
         if self.none_before < oldest_kept {
+            self.sweep()?;
             oldest_kept = (self.proven_time(end_of(added))? - self.limits.age).as_micros();
         }
         while drops > 0 && (self.none_before < oldest_kept || self.meta.bytes > self.limits.bytes) {
-            let Some(first) = self.ends.first()?.map(|(key, _)| key.value()) else { break };
+            let Some((first, row)) = self.first_ended()? else { break };
             self.none_before = first.0;
             let aged = first.0 < oldest_kept;
             if !aged && self.meta.bytes <= self.limits.bytes {
                 break;
             }
-            let first = self.created_first(first)?;
-            self.drop_run((first.1, first.2, first.3))?;
+            self.drop_first(first, row)?;
             drops -= 1;
         }
         Ok(())
@@ -188,10 +214,9 @@ impl<'t> Writer<'t> {
     /// Deletes the records that ended first, until at most `bytes` are left.
     pub(super) fn trim(&mut self, bytes: u64) -> Result<(), HistoryError> {
         while self.meta.bytes > bytes {
-            let first = self.ends.first()?.map(|(key, _)| key.value());
-            let first = first.ok_or_else(|| HistoryError::Damaged("its size is wrong".into()))?;
-            let (_, job, claim, slot) = self.created_first(first)?;
-            self.drop_run((job, claim, slot))?;
+            let wrong = || HistoryError::Damaged("its size is wrong".into());
+            let (first, row) = self.first_ended()?.ok_or_else(wrong)?;
+            self.drop_first(first, row)?;
         }
         Ok(())
     }
@@ -258,24 +283,9 @@ impl<'t> Writer<'t> {
         self.steps.of_run(key.0, run)?.into_iter().try_for_each(|key| self.drop_row(key).map(drop))
     }
 
-    /// Returns the record that was created first of those that ended together with `first`, the
-    /// first key in `ends`. That table sorts them by the numbers of their jobs, which differ
-    /// between servers.
-    fn created_first(&mut self, first: EndKey) -> Result<EndKey, HistoryError> {
-        while let Some(key) = self.oldest.pop() {
-            if self.ends.get(key)?.is_some() {
-                return Ok(key);
-            }
-        }
-        for item in self.ends.range(first..=(first.0, u64::MAX, u64::MAX, u32::MAX))? {
-            self.oldest.push(item?.0.value());
-        }
-        self.oldest.sort_unstable_by_key(|&(_, _, claim, slot)| Reverse((claim, slot)));
-        Ok(self.oldest.pop().unwrap_or(first))
-    }
-
     /// Deletes all records of a job.
     fn forget(&mut self, name: &JobName) -> Result<(), HistoryError> {
+        self.sweep()?;
         let Some(job) = self.job(name)? else { return Ok(()) };
         for item in self.rows.of_job(job.number, None) {
             let (key, value) = item?;
@@ -317,17 +327,8 @@ impl<'t> Writer<'t> {
 
     /// Deletes a record, and the job's entry in `jobs` with the last one.
     fn drop_row(&mut self, key: RowKey) -> Result<Execution, HistoryError> {
-        let lost = |what: &str| HistoryError::Damaged(format!("{what} of a record is missing"));
         let row = self.take(key)?.ok_or_else(|| lost("the content"))?;
-        let name = &row.execution.job;
-        let mut job = self.job(name)?.ok_or_else(|| lost("the job"))?;
-        job.rows = job.rows.saturating_sub(1);
-        job.bytes = job.bytes.saturating_sub(row.weight());
-        if job.rows == 0 {
-            self.jobs.remove(name.as_str())?;
-        } else {
-            self.jobs.insert(name.as_str(), <(u64, u64, u64)>::from(job))?;
-        }
+        self.discount(&row.execution.job, 1, row.weight())?;
         Ok(row.execution)
     }
 
@@ -353,4 +354,8 @@ impl<'t> Writer<'t> {
         self.meta.bytes = self.meta.bytes.saturating_sub(row.weight());
         Ok(())
     }
+}
+
+fn lost(what: &str) -> HistoryError {
+    HistoryError::Damaged(format!("{what} of a record is missing"))
 }

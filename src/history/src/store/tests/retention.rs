@@ -168,3 +168,33 @@ fn of_records_with_the_same_end_every_server_deletes_the_one_that_was_created_fi
         assert_eq!(claims(store), [5, 3, 6]);
     }
 }
+
+#[test]
+fn a_large_group_of_changes_deletes_what_single_changes_delete() {
+    let limits = Limits { bytes: 700 * ROW_OVERHEAD, ..WIDE };
+    let change = |at: u64| {
+        // Some records replace old ones, which may just have been deleted. Ten end together.
+        let claim = if at.is_multiple_of(7) { at.saturating_sub(690).max(1) } else { at };
+        let row = row(&format!("job-{}", claim % 150), claim, ["", "text"][at as usize % 2]);
+        let finished_at = Some(Wall::from_secs(at.cast_signed() / 10));
+        (LogIndex(at), put(Execution { finished_at, ..row }))
+    };
+    let changes: Vec<_> = (1..=2_000).map(change).collect();
+    let contents = [1, 900].map(|group| {
+        let mut store = empty(limits);
+        store.new_period_len = Some(64);
+        for part in changes.chunks(group) {
+            store.apply(part.last().unwrap().0, part).unwrap();
+            while store.needs_maintenance() {
+                store.maintain().unwrap();
+            }
+        }
+        let (rows, view) = (all(&store), store.view().unwrap());
+        let with_output = rows.iter().filter(|row| !row.output.is_empty()).count();
+        let stored = [ROWS, OUTPUTS].map(|it| view.txn.open_table(it).unwrap().len().unwrap());
+        assert_eq!(stored, [store.rows(), with_output as u64], "nothing is left in the tables");
+        assert!((600..700).contains(&rows.len()), "{}", rows.len());
+        rows
+    });
+    assert_eq!(contents[0], contents[1]);
+}
