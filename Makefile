@@ -238,10 +238,12 @@ test-plugins: ## Test a Dkron plugin that is written in Go
 
 fmt: ## Check the format of the Rust code
 	$(CARGO) fmt --all --check
+	rustfmt --check --edition 2024 benches/engine/src/main.rs
 
 # The gate has the same lints, in the pass that compiles the tests: .ci/lint-rustc.
 lint: ## Run Clippy
 	$(CARGO) clippy --locked --all-targets --features sim -- -D warnings
+	$(CARGO) clippy $(ENGINE_BENCH) -- -D warnings
 
 lint-bugs: ## Check that the page of found bugs is up to date
 	sim/bugs.py --check
@@ -366,6 +368,13 @@ bench-peers: ## Cost of a write, compared with etcd (needs Go)
 	  && go build -buildvcs=false -o ../../target/peers/etcd go.etcd.io/etcd/server/v3
 	PATH=$(CURDIR)/target/peers:$$PATH $(CARGO) bench --locked -p cronclave --bench writes -- \
 	  --peers --go $(CURDIR)/target/peers/peers
+
+ENGINE_BENCH = --locked --manifest-path benches/engine/Cargo.toml --target-dir target/engine-bench
+bench-engine: ## Cost of an entry in the bare engine, compared with openraft and raft-rs
+	$(CARGO) run --release $(ENGINE_BENCH) -- $(WITH)
+
+bench-commands: ## Commands started per second and their delay, compared with the machine alone
+	$(CARGO) bench --locked -p cronclave --bench runs -- --only commands $(WITH)
 
 bench-failover: ## Time without writes after the leader is killed
 	$(CARGO) bench --locked -p cronclave --bench failover

@@ -37,7 +37,7 @@ pub(crate) struct Bench {
 
 impl Bench {
     pub(crate) fn start() -> Self {
-        let limit = machine::processes_per_second();
+        let limit = machine::processes_per_second(Duration::from_secs(3));
         println!("this machine alone starts {limit:.0} processes a second\n");
         println!("{:<46} {:<46} the machine alone", "what", "measured");
         Self { cluster: Cluster::start(SERVERS, 0), limit }
@@ -190,7 +190,7 @@ impl Late {
         Self { millis }
     }
 
-    fn quantile(&self, share: f64) -> f64 {
+    pub(crate) fn quantile(&self, share: f64) -> f64 {
         let last = self.millis.len().saturating_sub(1);
         let at = (last as f64 * share).round() as usize;
         self.millis.get(at).copied().unwrap_or(f64::NAN)

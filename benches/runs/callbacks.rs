@@ -46,7 +46,7 @@ impl Setup {
         Self { cluster, receiver }
     }
 
-    fn addr(&self, node: usize) -> SocketAddr {
+    pub(crate) fn addr(&self, node: usize) -> SocketAddr {
         (self.cluster.addr_of(node), 8080).into()
     }
 

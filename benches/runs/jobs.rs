@@ -4,6 +4,9 @@
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Value, json};
 
+/// The program of the jobs that run. With its directory, so that `PATH` is not searched.
+pub(crate) const PROGRAM: &str = "/bin/true";
+
 /// A job that rests while the bench runs: it is due once a year.
 pub(crate) fn resting(number: usize) -> Value {
     let (minute, hour) = (number % 60, number / 60 % 24);
@@ -34,7 +37,7 @@ pub(crate) fn running(name: &str, schedule: &str) -> Value {
         "schedule": schedule,
         "tags": { "dc": "dc1:1" },
         "executor": "shell",
-        "executor_config": { "command": "true" },
+        "executor_config": { "command": PROGRAM },
     })
 }
 

@@ -13,6 +13,8 @@
 //!   after they have filled a history of `--history-mib 256`.
 //!   `--beside PROGRAM` measures another build in turns, and `--program PROGRAM` only that.
 //!   Both also apply to workflows.
+//! - `-- --only commands` measures how many commands start in a second, and how late 1,000 that are
+//!   due at once, in `--rounds 3` of `--seconds 10`. It also takes `--beside` and `--program`.
 //! - `-- --only overload` has the last of `--rates` be due for two minutes, and then the first.
 //! - `-- --only lasting` runs the first of `--rates` beside commands with much output, for
 //!   `--seconds 1800`, through restarts and the catch-up of a new server.
@@ -26,6 +28,7 @@ mod calls;
 #[path = "../../tests/processes/cluster.rs"]
 #[allow(dead_code, reason = "the tests use what this bench does not")]
 mod cluster;
+mod commands;
 mod jobs;
 mod lasting;
 #[path = "../writes/load.rs"]
@@ -84,6 +87,10 @@ fn main() {
         Some("teams") => teams::measure(),
         Some("jobs") => many::measure(count),
         Some("callbacks") => callbacks::measure(&rates, seconds(120), history, &programs),
+        Some("commands") => {
+            let rounds = value("--rounds").map(|it| it.parse().expect("--rounds takes a number"));
+            commands::measure(rounds.unwrap_or(3), seconds(10), &programs)
+        }
         Some("overload") => {
             callbacks::overload(rates[rates.len() - 1], rates[0], history, programs[0])
         }
