@@ -104,7 +104,8 @@
 //!   rules of Raft. The node hands out one group of records at a time and collects the next one
 //!   meanwhile. Snapshots are files. The work on them ([`Snapshot`](node::io::Output::Snapshot))
 //!   runs beside the groups. A node that boots with a reader of its log keeps only the latest
-//!   entries in memory, and asks for older ones with [`ReadLog`](node::io::Output::ReadLog).
+//!   entries in memory. It has older ones read, and large changes applied, as
+//!   [`Work`](node::io::Output::Work) on another thread.
 //! - **Peers.** A session is an ordered stream of frames to another node. The driver opens it when
 //!   the node asks for it with [`Dial`](node::io::Output::Dial), or when another node connects. It
 //!   sends the frames of the higher lane first, and ends the session when a frame is lost.

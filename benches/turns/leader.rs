@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use cronclave::codec::record::Recovered;
-use cronclave::consensus::LogBounds;
+use cronclave::consensus::{BootOptions, LogBounds};
 use cronclave::dispatch::leader::Patience;
 use cronclave::driver::{World, turn};
 use cronclave::id::{Boot, Incarnation, NodeName, RequestId};
@@ -16,6 +16,8 @@ use cronclave::node::request::{Consistency, Reply, Request, Write};
 use cronclave::state::State;
 use cronclave::state::command_result::Applied;
 use cronclave::time::{Mono, Now, Wall};
+use cronclave_consensus::codec::memory_disk::MemoryDisk;
+use cronclave_consensus::codec::memory_reader::MemoryReader;
 use rustix::time::{ClockId, clock_gettime};
 
 /// 2026-01-01T00:00:00Z.
@@ -79,7 +81,11 @@ impl Leader {
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let now = Now { mono: Mono::ZERO, wall: START };
-        let node = Node::boot(config, 1, &Recovered::default(), now).expect("it has no data");
+        // With a reader of its log a node gives out work. No entry is old enough to be read back.
+        let log = MemoryReader::open(&MemoryDisk::new(config.id())).reader();
+        let options = BootOptions::default().with_log(Some(log));
+        let node = Node::boot_with(config, 1, &Recovered::default(), options, now);
+        let node = node.expect("it has no data");
         let world = Surroundings { now, inputs: VecDeque::new(), outputs: Vec::new() };
         let mut leader = Self { node, world, requests: 0, longest: Duration::ZERO };
         (0..600).for_each(|_| drop(leader.turn(Duration::from_millis(50))));
@@ -101,7 +107,8 @@ impl Leader {
                 Output::Persist { write, .. } => world.inputs.push_back(Input::Persisted { write }),
                 Output::History { upto, .. } => world.inputs.push_back(Input::HistoryKept { upto }),
                 Output::Reply { reply, .. } => answer = Some(reply),
-                // The history has a thread of its own.
+                // These have threads of their own.
+                Output::Work(work) => world.inputs.push_back(Input::WorkDone(work.perform())),
                 Output::ReadHistory { .. } => answer = Some(Reply::Executions(Box::default())),
                 Output::Halt { reason } => panic!("the node halts: {reason}"),
                 _ => {}

@@ -50,6 +50,7 @@ fn main() {
         ("items", items),
         ("backfill", backfill),
         ("many", many),
+        ("large", large),
         ("children", children),
         ("access", access),
     ];
@@ -212,6 +213,15 @@ fn many(leader: &mut Leader) {
     for (what, rules) in [("first time zone rules", built_in), ("new rules for all zones", other)] {
         let update = ZoneUpdate::new(rules, String::new(), Replaces::Any);
         leader.write(what, Write::ZoneRules(Arc::new(update)));
+    }
+}
+
+fn large(leader: &mut Leader) {
+    let all = names("j", 10 * BATCH_EDITS_MAX);
+    for (what, hour) in [("save", 3), ("reschedule", 4)] {
+        let more = json!({ "schedule": format!("0 {hour} * * *") });
+        let request = change(leader, all.iter().map(|name| job(name, &more)));
+        leader.measure(&format!("{what} 100,000 jobs in one change"), request);
     }
 }
 

@@ -92,7 +92,7 @@ fn hash_output(output: &Output) -> (&'static str, Hash) {
         Output::Resolve { name } => ("resolve", Hash::of(name)),
         Output::Persist { write, records } => ("records", Hash::of(records).word(write.0)),
         Output::Snapshot { id, task } => ("snapshot", hash_task(task).word(id.0)),
-        Output::ReadLog(read) => ("read-log", Hash::of(&(read.entries.start, read.entries.end))),
+        Output::Work(work) => ("work", Hash::of(&format!("{:?}", work.kind))),
         Output::History { upto, changes } => ("history", Hash::of(&(upto, changes))),
         Output::ReadHistory { id, query } => ("query", Hash::of(&(id.0, &query.job, &query.open))),
         Output::Launch(spec) => ("launch", Hash::of(spec)),

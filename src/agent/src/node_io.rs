@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use cronclave_consensus::consensus::LogEntries;
+use cronclave_consensus::consensus::WorkDone;
 use cronclave_core::consensus::Settled;
 use cronclave_core::driver::World;
 use cronclave_core::id::{ClusterId, LogIndex, RequestId};
@@ -105,8 +105,8 @@ pub struct TokioWorld {
     net: Net,
     disk: Option<Disk>,
     storage: Option<ServerStorage>,
-    /// Reads of old log entries, each on a thread that may block.
-    log_reads: JoinSet<LogEntries>,
+    /// Work of the Raft engine, each on a thread that may block.
+    work: JoinSet<WorkDone>,
     exec: Executor,
     replies: BTreeMap<RequestId, oneshot::Sender<Reply>>,
     request_last: u64,
@@ -142,7 +142,7 @@ impl TokioWorld {
             net,
             disk: Some(disk),
             storage,
-            log_reads: JoinSet::new(),
+            work: JoinSet::new(),
             exec,
             replies: BTreeMap::new(),
             request_last: 0,
@@ -243,7 +243,7 @@ impl TokioWorld {
             biased;
             done = inputs.disk.recv() => Some(done.map_or_else(disk_ended, from_disk)),
             Some(event) = inputs.snapshots.recv() => Some(from_snapshots(event)),
-            Some(read) = self.log_reads.join_next() => Some(from_log_read(read)),
+            Some(done) = self.work.join_next() => Some(from_work(done)),
             Some(event) = inputs.archive.recv() => Some(event.into()),
             Some(event) = inputs.net.recv() => Some(from_net(event)),
             Some(event) = inputs.exec.recv() => {
@@ -343,8 +343,8 @@ impl TokioWorld {
         if let Ok(event) = self.inputs.snapshots.try_recv() {
             return Some(from_snapshots(event));
         }
-        if let Some(read) = self.log_reads.try_join_next() {
-            return Some(from_log_read(read));
+        if let Some(done) = self.work.try_join_next() {
+            return Some(from_work(done));
         }
         if let Ok(event) = self.inputs.archive.try_recv() {
             return Some(event.into());
@@ -411,7 +411,7 @@ impl World for TokioWorld {
                     self.ready.push_back(Input::DiskFailed { reason: error.to_string() });
                 }
             }
-            Output::ReadLog(read) => drop(self.log_reads.spawn_blocking(|| read.perform())),
+            Output::Work(work) => drop(self.work.spawn_blocking(|| work.perform())),
             Output::History { upto, changes } => self.ask(|archive| archive.apply(upto, changes)),
             Output::ReadHistory { id, query } => self.ask(|archive| archive.read(id, query)),
             Output::Launch(spec) => self.exec.launch(spec),
@@ -476,9 +476,9 @@ fn from_snapshots(event: SnapshotEvent) -> Input {
     }
 }
 
-fn from_log_read(read: Result<LogEntries, JoinError>) -> Input {
-    let failed = |error| Input::DiskFailed { reason: format!("a read of the log: {error}") };
-    read.map_or_else(failed, Input::LogRead)
+fn from_work(done: Result<WorkDone, JoinError>) -> Input {
+    let failed = |error| Input::DiskFailed { reason: format!("work on the log: {error}") };
+    done.map_or_else(failed, Input::WorkDone)
 }
 
 fn from_net(event: NetEvent) -> Input {

@@ -1,11 +1,10 @@
 //! Plays the thread that writes the log: it performs the steps of the real [`LogFiles`], and lets
-//! time pass at each sync. Reads of old entries take time too.
+//! time pass at each sync.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::time::Duration;
 
-use cronclave_consensus::consensus::LogRead;
 use cronclave_core::codec::log::Step;
 use cronclave_core::codec::record::Record;
 use cronclave_core::codec::superblock::SYNC_EVERY;
@@ -17,12 +16,6 @@ use cronclave_disk::{LogFiles, WriteError};
 use super::{Event, Sim};
 use crate::check::observations::Observation;
 use crate::plan::Part;
-
-/// Bytes that a disk reads in a microsecond, unless it is slow.
-const READ_RATE: u64 = 200;
-
-/// Interval at which a read looks whether its disk still hangs.
-const HANG_POLL: Duration = Duration::from_millis(100);
 
 /// An idle log is sealed after this time, as in production.
 const SEAL_AFTER: Duration = Duration::from_millis(100);
@@ -104,23 +97,6 @@ impl Writer {
 }
 
 impl Sim {
-    /// Begins a read of old entries. It takes as long as a sync, and longer with each byte.
-    pub(super) fn read_log(&mut self, index: usize, read: LogRead) {
-        let machine = &self.machines[index];
-        let (life, slow) = (machine.life, machine.disk_faults.slow.max(1));
-        let takes =
-            self.draws.disk.span(self.options.sync) + Duration::from_micros(read.bytes / READ_RATE);
-        self.after(takes * slow, Event::LogRead { host: index, life, read: Box::new(read) });
-    }
-
-    pub(super) fn on_log_read(&mut self, index: usize, read: Box<LogRead>) {
-        let (life, hangs) = (self.machines[index].life, self.machines[index].disk_faults.hangs);
-        match hangs {
-            true => self.after(HANG_POLL, Event::LogRead { host: index, life, read }),
-            false => self.give(index, Input::LogRead(read.perform())),
-        }
-    }
-
     pub(super) fn persist(&mut self, index: usize, write: WriteId, records: Vec<Record>) {
         // A rehearsal starts its processes itself.
         self.machines[index].has_all_starts = self.options.live_restore && self.diverted.is_none();

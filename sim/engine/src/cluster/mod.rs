@@ -11,6 +11,7 @@
 //! | `machine`, `clock` | what outlives a node: disk, clocks, processes |
 //! | `running_node` | one boot of a node, a [`World`](cronclave_core::driver::World) |
 //! | `log_writer`, `snapshots`, `history_thread` | how long disks take, and their faults |
+//! | `engine_work` | how long reads of old entries and large changes take |
 //! | `sessions`, `network` | sessions between nodes, and the fate of packets |
 //! | `bandwidth`, `send_queue` | the time that frames take on narrow links |
 //! | `startup`, `damage`, `addresses` | the start of a node; damaged files; changes of addresses |
@@ -51,6 +52,7 @@ mod credentials;
 mod damage;
 mod disaster;
 mod ending;
+mod engine_work;
 mod expectations;
 mod failover;
 mod faults;
@@ -93,7 +95,7 @@ pub(crate) mod workload;
 
 use std::time::Duration;
 
-use cronclave_consensus::consensus::LogRead;
+use cronclave_consensus::consensus::Work;
 use cronclave_core::consensus::{SnapshotSource, SnapshotTask, TaskId};
 use cronclave_core::history::store::View;
 use cronclave_core::id::{ClusterId, ExecutionId, NodeId};
@@ -135,8 +137,8 @@ pub(crate) enum Event {
     Transmit,
     /// A sync of the disk is done.
     Synced { host: usize, life: u64 },
-    /// Old entries have been read from the disk, unless it hangs.
-    LogRead { host: usize, life: u64, read: Box<LogRead> },
+    /// Work of the Raft engine is done, unless it needs a disk that hangs.
+    Work { host: usize, life: u64, work: Box<Work> },
     /// The log may have been idle for long enough to be sealed.
     Seal { host: usize, life: u64 },
     /// The history store has finished its tasks.
@@ -203,7 +205,7 @@ impl Event {
             Self::Turn { host, life }
             | Self::Wake { host, life, .. }
             | Self::Synced { host, life }
-            | Self::LogRead { host, life, .. }
+            | Self::Work { host, life, .. }
             | Self::Seal { host, life }
             | Self::Archive { host, life }
             | Self::Commit { host, life }
@@ -595,7 +597,7 @@ impl Sim {
             Event::Packet { from, to, packet } => self.on_packet(from, to, packet),
             Event::Transmit => self.transmit(),
             Event::Synced { host, .. } => self.on_synced(host),
-            Event::LogRead { host, read, .. } => self.on_log_read(host, read),
+            Event::Work { host, work, .. } => self.end_work(host, work),
             Event::Seal { host, .. } => self.on_seal(host),
             Event::Archive { host, .. } => self.on_archive(host),
             Event::Commit { host, .. } => self.on_commit(host),

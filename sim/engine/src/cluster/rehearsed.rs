@@ -301,7 +301,7 @@ impl Sim {
             | Output::Resolve { .. }
             | Output::Persist { .. }
             | Output::Snapshot { .. }
-            | Output::ReadLog(_)
+            | Output::Work(_)
             | Output::Reply { .. }
             | Output::Stopped
             | Output::Restart

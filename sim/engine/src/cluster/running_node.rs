@@ -567,7 +567,7 @@ impl Sim {
             }
             Output::EndLeftover(id) => self.end_leftover(index, id),
             Output::TakeOver(id) => self.take_over(index, id),
-            Output::ReadLog(read) => self.read_log(index, read),
+            Output::Work(work) => self.begin_work(index, work),
             Output::Keys(task) => self.queue_key_task(index, task),
             Output::Release(id) => drop(self.machines[index].kept.remove(&id)),
             Output::Renew(id, request) => self.renew_lease(index, id, request),

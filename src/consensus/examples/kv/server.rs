@@ -199,7 +199,7 @@ impl Server {
                     self.engine.on_snapshot_done(id, done);
                 }
             }
-            Effect::ReadLog(read) => self.engine.on_log_read(read.perform()),
+            Effect::Work(work) => self.engine.on_work_done(work.perform()),
             Effect::Applied { reply: Reply::Done { id, previous }, .. } => {
                 for (ticket, _) in self.writes.extract_if(.., |_, waiting| *waiting == id) {
                     self.outputs.push(Output::Answer(ticket, Answer::Done(previous.clone())));

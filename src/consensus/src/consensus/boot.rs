@@ -16,17 +16,17 @@ pub struct BootOptions<'a> {
     /// The source of the state in the recovered snapshot, so that its bytes need not be in memory.
     pub snapshot_state: Option<&'a mut dyn Read>,
     /// The source of the entries, instead of the recovered records. Old entries then do not stay in
-    /// memory, and the driver has to carry out each [`LogRead`](super::LogRead).
+    /// memory, and the driver has to carry out each [`Work`](super::Work).
     pub log: Option<LogReader>,
     /// Whether a node starts without Raft if it lacks the snapshot that its log needs.
     #[doc(hidden)]
     pub fetches_snapshot: bool,
-    /// Whether the engine itself reads old entries, and waits for the disk.
-    pub(super) reads_in_turn: bool,
+    /// Whether the engine does all [`Work`](super::Work) itself, and waits for the disk.
+    pub(super) works_in_turn: bool,
 }
 
 impl<'a> BootOptions<'a> {
-    /// Returns the options for a driver of version 0.6.0, which carries out no reads.
+    /// Returns the options for a driver of version 0.6.0, which carries out no such work.
     #[doc(hidden)]
     pub fn of_old_driver(
         replay_through: Option<LogIndex>,
@@ -38,7 +38,7 @@ impl<'a> BootOptions<'a> {
             snapshot_state: Some(state),
             log,
             fetches_snapshot: false,
-            reads_in_turn: true,
+            works_in_turn: true,
         }
     }
 

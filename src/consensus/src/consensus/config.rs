@@ -12,6 +12,9 @@ pub const MULTIPLIER_MAX: u32 = 10;
 /// Largest snapshot that a server accepts: twice the greatest history.
 const SNAPSHOT_LEN_MAX: u64 = 2 << 40;
 
+/// Number of commits that can wait for the state machine: one for each proposal that can be open.
+const COMMITS_WAITING_MAX: u64 = 16_384;
+
 /// Settings of an engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineConfig {
@@ -107,6 +110,8 @@ impl EngineConfig {
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
             max_payload_entries: 4_096,
+            // Commits queue up here behind a slow entry. A full queue would stop Raft's core.
+            state_machine_channel_size: Some(COMMITS_WAITING_MAX),
             ..Config::default()
         };
         config.validate().map_err(|error| BootError::Config(error.to_string()))

@@ -4,12 +4,12 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use super::channels::lock;
-use super::log_reads::LogRead;
 use super::machine::Machine;
 use super::message::Message;
 use super::peer_log_state::Settled;
 use super::peers::Inadmissible;
 use super::snapshots::{SnapshotTask, TaskId};
+use super::work::Work;
 use crate::codec::record::{Doubt, Record};
 use crate::id::{CommandId, LogIndex, NodeId, Term, WriteId};
 
@@ -90,10 +90,10 @@ pub enum Effect<M: Machine> {
         /// Reason why the engine cannot continue.
         reason: String,
     },
-    /// Read old entries on another thread, then call [`super::Engine::on_log_read`] with the
+    /// Do this work on another thread, then call [`super::Engine::on_work_done`] with the
     /// result. Only an engine that was booted with a [reader](super::BootOptions::log) asks for
     /// this.
-    ReadLog(LogRead),
+    Work(Work),
 }
 
 /// Reason why a proposal is not, or may not be, in the log.

@@ -29,7 +29,6 @@ use super::effect::{Effect, Effects, NotLeader, ProposeError};
 use super::election_timer::ElectionTimer;
 use super::fast_election::Campaign;
 use super::incoming::Incoming;
-use super::log_reads::LogEntries;
 use super::machine::Machine;
 use super::message::{Message, RpcId};
 use super::network::Net;
@@ -43,6 +42,7 @@ use super::store::{LogStore, StoreLimits, Sync};
 use super::types::{
     Callback, LogId, Payload, Snapshot, SnapshotMeta, TypeConfig, Vote, index_of, term_of,
 };
+use super::work::WorkDone;
 use crate::codec::record::Recovered;
 use crate::codec::{DecodeError, decode};
 use crate::id::{CommandId, LogIndex, NodeId, Term, WriteId};
@@ -187,16 +187,13 @@ impl<M: Machine> Engine<M> {
         options: BootOptions<'_>,
         now: Mono,
     ) -> Result<Self, BootError> {
-        let BootOptions { replay_through, snapshot_state, log, reads_in_turn, .. } = options;
+        let BootOptions { replay_through, snapshot_state, log, works_in_turn, .. } = options;
+        let has_worker = log.is_some() && !works_in_turn;
         let raft_config = config.raft()?;
         let host = Host::with_seed(seed);
         host.set_now(now);
         let entered = host.enter();
-        let limits = StoreLimits {
-            batch_bytes: config.batch_bytes,
-            cached_bytes: (config.log.snapshot_after_bytes / CACHED_PART).min(CACHED_LEN_MAX),
-        };
-        let store = LogStore::recover(recovered, log, limits, Sync::OnCompletion)
+        let store = LogStore::recover(recovered, log, store_limits(&config), Sync::OnCompletion)
             .map_err(|error| BootError::Log(error.to_string()))?;
         let mut in_memory = recovered.snapshot.as_ref().map_or(&[][..], |it| &it.data);
         let mut state =
@@ -206,7 +203,13 @@ impl<M: Machine> Engine<M> {
         let effects = Effects::default();
         let (snapshot, decoded) = found.unzip();
         let tasks = TaskIds::default();
-        let machine = StateMachine::new(tasks.clone(), effects.clone(), snapshot, replay_through);
+        let machine = StateMachine::new(
+            tasks.clone(),
+            effects.clone(),
+            store.work.clone(),
+            snapshot,
+            replay_through,
+        );
         if let Some((meta, state)) = decoded {
             // The snapshot can be newer than the vote and the log, because it is written apart from
             // them. Both have to agree with it before openraft reads them.
@@ -252,8 +255,8 @@ impl<M: Machine> Engine<M> {
         engine.store.settle_if_fresh();
         engine.start(raft_config)?;
         engine.machine.set_phase(Phase::Live);
-        if !reads_in_turn {
-            engine.store.reads.end_boot();
+        if has_worker {
+            engine.store.work.leave_to_driver();
         }
         engine.read_status();
         drop(entered);
@@ -330,11 +333,11 @@ impl<M: Machine> Engine<M> {
         }
     }
 
-    /// Passes on the result of an [`Effect::ReadLog`].
-    pub fn on_log_read(&mut self, entries: LogEntries) {
+    /// Passes on the result of an [`Effect::Work`].
+    pub fn on_work_done(&mut self, done: WorkDone) {
         self.quiet_at = None;
         let _entered = self.host.enter();
-        self.store.reads.on_done(entries);
+        self.store.work.on_done(done);
     }
 
     /// Proposes a command. [`Effect::Proposed`] reports the result.
@@ -456,8 +459,8 @@ impl<M: Machine> Engine<M> {
         if let Some((id, task)) = self.net.poll_task() {
             return Some(Effect::Snapshot { id, task });
         }
-        if let Some(read) = self.store.reads.poll() {
-            return Some(Effect::ReadLog(read));
+        if let Some(work) = self.store.work.poll() {
+            return Some(Effect::Work(work));
         }
         let (peer, message) = self.net.poll_send()?;
         Some(Effect::Send { peer, message })
@@ -601,6 +604,11 @@ impl<M: Machine> Drop for Engine<M> {
         self.raft_tasks = RaftTasks::Halted;
         self.host.clear();
     }
+}
+
+fn store_limits(config: &EngineConfig) -> StoreLimits {
+    let cached_bytes = (config.log.snapshot_after_bytes / CACHED_PART).min(CACHED_LEN_MAX);
+    StoreLimits { batch_bytes: config.batch_bytes, cached_bytes }
 }
 
 type Decoded<M> = (Snapshot, (SnapshotMeta, M));

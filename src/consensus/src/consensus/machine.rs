@@ -15,6 +15,13 @@ pub trait Machine: Clone + Default + Send + Sync + 'static {
     /// Applies one committed entry. It accepts every payload, and does the same on every server.
     fn apply(&mut self, index: LogIndex, term: Term, payload: &[u8]) -> Self::Reply;
 
+    /// Like [`Machine::apply`], but may decline an entry that would make a turn too long, and then
+    /// changes nothing. The engine applies such an entry to a clone, as [`Work`](super::Work) for
+    /// another thread. Until that is done, readers see the state before it, and later entries wait.
+    fn try_apply(&mut self, index: LogIndex, term: Term, payload: &[u8]) -> Option<Self::Reply> {
+        Some(self.apply(index, term, payload))
+    }
+
     /// Applies an entry whose reply was already delivered before a restart. Returns a reply only if
     /// it has to be delivered again.
     fn replay(&mut self, index: LogIndex, term: Term, payload: &[u8]) -> Option<Self::Reply> {

@@ -70,6 +70,7 @@ pub mod stored_log;
 pub mod types;
 mod uncertain_tail;
 mod upkeep;
+mod work;
 
 pub use boot::BootOptions;
 pub use config::{BootError, EngineConfig, LogBounds, MULTIPLIER_MAX};
@@ -77,7 +78,6 @@ pub use content::Content;
 pub use durable_position::{DurablePosition, Promise};
 pub use effect::{Change, ChangeError, Effect, NotLeader, ProposeError, TransferError};
 pub use engine::Engine;
-pub use log_reads::{LogEntries, LogRead};
 pub use machine::Machine;
 pub use message::{Appended, Ballot, Lane, Message, RpcId, TransferRefused};
 pub use peer_log_state::{PeerLogState, Reach, Settled, Trust, Voters, Waiting};
@@ -86,6 +86,7 @@ pub use rescue::{Described, Position, RescueError, Survey, describe, rescue, sur
 pub use snapshots::{Restore, SnapshotDone, SnapshotSource, SnapshotTask, TaskId};
 pub use status::{Follower, Role, Status};
 pub use types::{Entry, LogId, Payload, Peer, SnapshotMeta, Vote};
+pub use work::{Work, WorkDone, WorkKind};
 
 /// The voting rules that this crate adds to Raft, for the model checker.
 #[doc(hidden)]

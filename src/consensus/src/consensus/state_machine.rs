@@ -16,17 +16,20 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend, rt};
+use openraft::{OptionalSend, rt};
 
 use super::channels::{lock, oneshot};
 use super::effect::{Effect, Effects};
 use super::machine::Machine;
 use super::snapshots::{SnapshotDone, SnapshotSource, SnapshotTask, TaskId, TaskIds};
 use super::types::{
-    LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, index_of, term_of,
+    EntryPayload, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, index_of,
+    term_of,
 };
+use super::work::{WorkKind, WorkQueue};
 use crate::codec::encode;
 use crate::codec::snapshot::SnapshotFile;
 use crate::id::LogIndex;
@@ -48,6 +51,7 @@ pub(crate) struct StateMachine<M: Machine> {
     inner: Arc<Mutex<Inner<M>>>,
     tasks: TaskIds,
     effects: Effects<M>,
+    work: WorkQueue,
 }
 
 struct Inner<M> {
@@ -80,6 +84,7 @@ impl<M: Machine> Clone for StateMachine<M> {
             inner: Arc::clone(&self.inner),
             tasks: self.tasks.clone(),
             effects: self.effects.clone(),
+            work: self.work.clone(),
         }
     }
 }
@@ -89,6 +94,7 @@ impl<M: Machine> StateMachine<M> {
     pub(crate) fn new(
         tasks: TaskIds,
         effects: Effects<M>,
+        work: WorkQueue,
         snapshot: Option<Snapshot>,
         told: Option<LogIndex>,
     ) -> Self {
@@ -104,7 +110,7 @@ impl<M: Machine> StateMachine<M> {
             needs_history: true,
             told,
         };
-        Self { inner: Arc::new(Mutex::new(inner)), tasks, effects }
+        Self { inner: Arc::new(Mutex::new(inner)), tasks, effects, work }
     }
 
     /// Returns the state as of the last entry applied.
@@ -177,6 +183,43 @@ impl<M: Machine> StateMachine<M> {
         }
     }
 
+    /// Applies an entry, or returns its command if the machine declines it.
+    fn apply_in_turn(&self, id: LogId, payload: EntryPayload) -> Option<Bytes> {
+        let (mut inner, index, term) = (lock(&self.inner), index_of(&id), term_of(&id));
+        let reply = match payload {
+            EntryPayload::Blank => None,
+            EntryPayload::Normal(Payload(bytes)) if Some(index) <= inner.told => {
+                inner.machine.replay(index, term, &bytes)
+            }
+            EntryPayload::Normal(Payload(bytes)) => {
+                let Some(reply) = inner.machine.try_apply(index, term, &bytes) else {
+                    return Some(bytes);
+                };
+                Some(reply)
+            }
+            EntryPayload::Membership(membership) => {
+                inner.membership = StoredMembership::new(Some(id), membership);
+                None
+            }
+        };
+        inner.applied = Some(id);
+        reply.into_iter().for_each(|reply| self.effects.push(Effect::Applied { index, reply }));
+        None
+    }
+
+    /// Has an entry applied to a copy of the state, which then replaces it. No change is lost by
+    /// that: openraft applies, installs and builds one thing at a time.
+    async fn apply_outside(&self, id: LogId, command: Bytes) -> io::Result<()> {
+        let (mut copy, index, before) = (self.machine(), index_of(&id), self.applied());
+        let apply = move || (copy.apply(index, term_of(&id), &command), copy);
+        let (reply, machine) = self.work.run(WorkKind::Apply(index), apply).await?;
+        let mut inner = lock(&self.inner);
+        assert_eq!(inner.applied, before, "the state has changed while an entry was applied");
+        (inner.machine, inner.applied) = (machine, Some(id));
+        self.effects.push(Effect::Applied { index, reply });
+        Ok(())
+    }
+
     /// Replaces the state by that of `snapshot`.
     fn restore(&self, snapshot: Snapshot, state: M) {
         {
@@ -213,26 +256,8 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for StateMachine<M> {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let id = entry.log_id;
-            let applied = {
-                let mut inner = lock(&self.inner);
-                inner.applied = Some(id);
-                match entry.payload {
-                    EntryPayload::Blank => None,
-                    EntryPayload::Normal(Payload(bytes)) => {
-                        let (index, term) = (index_of(&id), term_of(&id));
-                        match Some(index) <= inner.told {
-                            true => inner.machine.replay(index, term, &bytes),
-                            false => Some(inner.machine.apply(index, term, &bytes)),
-                        }
-                    }
-                    EntryPayload::Membership(membership) => {
-                        inner.membership = StoredMembership::new(Some(id), membership);
-                        None
-                    }
-                }
-            };
-            if let Some(reply) = applied {
-                self.effects.push(Effect::Applied { index: index_of(&id), reply });
+            if let Some(declined) = self.apply_in_turn(id, entry.payload) {
+                self.apply_outside(id, declined).await?;
             }
             if let Some(responder) = responder {
                 responder.send(());

@@ -30,9 +30,10 @@ use self::reader::EntryReader;
 use super::channels::{lock, oneshot};
 use super::doubt_rules::is_doubted_after_cut;
 use super::durable_position::DurablePosition;
-use super::log_reads::{LogReads, Missing, READ_BYTES};
+use super::log_reads::{Missing, READ_BYTES};
 use super::runtime::Instant;
 use super::types::{Entry, EntryPayload, LogId, TypeConfig, Vote, index_of, term_of};
+use super::work::WorkQueue;
 use crate::codec::log::LogReader;
 use crate::codec::record::{Doubt, Record, Recovered};
 use crate::codec::{DecodeError, decode, encode};
@@ -44,7 +45,7 @@ use crate::planted::{Fault, is_planted};
 #[derive(Clone)]
 pub(crate) struct LogStore {
     inner: Arc<Mutex<Inner>>,
-    pub(super) reads: LogReads,
+    pub(super) work: WorkQueue,
 }
 
 struct Inner {
@@ -189,7 +190,7 @@ impl LogStore {
             }
         }
         inner.footing = inner.stands();
-        Ok(Self { inner: Arc::new(Mutex::new(inner)), reads: LogReads::default() })
+        Ok(Self { inner: Arc::new(Mutex::new(inner)), work: WorkQueue::default() })
     }
 
     /// Drops the whole log if it does not contain `last`, the last entry of the snapshot.

@@ -397,8 +397,8 @@ impl<W: Workload> Cluster<W> {
         } else if syncs && let Some(pledge) = process.pledging.take() {
             disk.pledge = pledge;
             process.formation.as_mut().expect("it has pledged").on_persisted(self.now);
-        } else if let Some(read) = disk.reads.pop_front_if(|_| kinds & TRANSFERS != 0) {
-            process.engine.on_log_read(read.perform());
+        } else if let Some(work) = disk.work.pop_front_if(|_| kinds & TRANSFERS != 0) {
+            process.engine.on_work_done(work.perform());
         } else if let Some((task_id, task)) = disk.next_task(kinds, self.now) {
             if let SnapshotTask::Receive { data, .. } = &task {
                 self.counts.chunk_bytes_written += data.len() as u64;
@@ -521,7 +521,7 @@ impl<W: Workload> Cluster<W> {
                 let due = self.delays.as_ref().map(|it| self.now + it.task(&mut self.chance));
                 self.servers[slot].disk.tasks.push_back((due.unwrap_or(Mono::ZERO), id, task));
             }
-            Effect::ReadLog(read) => self.servers[slot].disk.reads.push_back(read),
+            Effect::Work(work) => self.servers[slot].disk.work.push_back(work),
             Effect::MembershipDone { .. } => {
                 self.process(slot).leadership.iter_mut().for_each(|it| it.changes.on_change_done());
             }

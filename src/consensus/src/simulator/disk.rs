@@ -17,7 +17,7 @@ use crate::codec::snapshot::{History, SnapshotFile};
 use crate::codec::startup::{Contents, StoredNode};
 use crate::codec::superblock::SuperblockWriter;
 use crate::codec::{decode, encode};
-use crate::consensus::{LogId, LogRead, SnapshotDone, SnapshotTask, TaskId};
+use crate::consensus::{LogId, SnapshotDone, SnapshotTask, TaskId, Work};
 use crate::id::{Boot, LogIndex, NodeId, WriteId};
 use crate::membership::Pledge;
 use crate::time::{Mono, TICK};
@@ -41,8 +41,8 @@ pub(crate) struct Disk {
     pub(super) pledge: Option<Pledge>,
     /// Tasks with snapshot files, each with the earliest time at which it completes.
     pub(crate) tasks: VecDeque<(Mono, TaskId, SnapshotTask)>,
-    /// Reads of old entries. They are held together with transfers.
-    pub(super) reads: VecDeque<LogRead>,
+    /// Reads of old entries, and slow entries to apply. They are held together with transfers.
+    pub(super) work: VecDeque<Work>,
     pub(super) open: BTreeSet<SnapshotFile>,
     /// The kinds of work that complete only when a step says so.
     pub(crate) held: u8,
@@ -93,7 +93,7 @@ impl Disk {
             sync_at: Mono::ZERO,
             pledge: None,
             tasks: VecDeque::new(),
-            reads: VecDeque::new(),
+            work: VecDeque::new(),
             open: BTreeSet::new(),
             held: 0,
             is_full: false,
@@ -135,7 +135,7 @@ impl Disk {
 
     /// Returns the next time after `now` at which some work can complete.
     pub(super) fn next_completion(&self, now: Mono) -> Option<Mono> {
-        let read = (!self.reads.is_empty() && self.held & TRANSFERS == 0).then_some(now + TICK);
+        let read = (!self.work.is_empty() && self.held & TRANSFERS == 0).then_some(now + TICK);
         let others = self.tasks.iter().map(|it| it.0).chain([self.sync_at]);
         others.filter(|at| *at > now).chain(read).min()
     }
@@ -262,7 +262,7 @@ impl Disk {
         self.log.set_snapshot(self.snapshots.newest());
         let found = self.log.recover().expect("the log was examined");
         self.readable = Some(MemoryReader::open(&self.log));
-        self.reads.clear();
+        self.work.clear();
         let mut is_whole = is_same(&found, &self.synced);
         let mut has_vote = self.synced.vote == found.vote;
         for record in self.writing.take().into_iter().flat_map(|(_, records)| records) {

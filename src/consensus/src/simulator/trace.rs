@@ -89,7 +89,7 @@ impl Note {
             | Effect::Snapshot { .. }
             | Effect::Applied { .. }
             | Effect::StatusChanged
-            | Effect::ReadLog(_) => return None,
+            | Effect::Work(_) => return None,
         })
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave_consensus::consensus::{LogEntries, LogRead};
+use cronclave_consensus::consensus::{Work, WorkDone};
 use cronclave_scheduler::dispatch::lease::LeaseRequest;
 
 use super::repair_io::{RepairEvent, RepairTask};
@@ -226,8 +226,8 @@ pub enum Input {
     /// The driver has stored these keys and this certificate, and works with them.
     #[doc(hidden)]
     Credentials(Credentials),
-    /// The result of an [`Output::ReadLog`].
-    LogRead(LogEntries),
+    /// The result of an [`Output::Work`].
+    WorkDone(WorkDone),
     /// A report of a storage that repairs itself.
     #[doc(hidden)]
     Repair(RepairEvent),
@@ -375,9 +375,9 @@ pub enum Output {
     /// Renew the certificate, or change the keys. Only after [`Input::Credentials`].
     #[doc(hidden)]
     Keys(KeyTask),
-    /// Read old log entries on another thread, and answer with [`Input::LogRead`]. Only a node that
+    /// Perform this work on another thread, and answer with [`Input::WorkDone`]. Only a node that
     /// was booted with a reader of its log asks for this.
-    ReadLog(LogRead),
+    Work(Work),
     /// Work for a storage that repairs itself. Only a driver that has asked for it gets this.
     #[doc(hidden)]
     Repair(RepairTask),

@@ -232,7 +232,7 @@ impl Bench {
             | Output::Resolve { .. }
             | Output::Tell(_)
             | Output::Keys(_)
-            | Output::ReadLog(_)
+            | Output::Work(_)
             | Output::Renew(..)
             | Output::Release(_) => {}
             Output::Repair(task) => panic!("this driver has not asked for repairs: {task:?}"),

@@ -103,7 +103,7 @@ impl Node {
             Input::SnapshotDone { id, done } => {
                 self.replica.with(|engine| engine.on_snapshot_done(id, done));
             }
-            Input::LogRead(entries) => self.replica.with(|engine| engine.on_log_read(entries)),
+            Input::WorkDone(done) => self.replica.with(|engine| engine.on_work_done(done)),
             Input::HistoryKept { upto } => self.storage.history_mut().on_kept(upto),
             Input::HistoryRead { id, page } if self.lead.is_reading(id) => {
                 self.lead.on_history_read(id, page);
@@ -412,7 +412,7 @@ impl Node {
                 }
                 self.outputs.push_back(Output::Snapshot { id, task });
             }
-            Effect::ReadLog(read) => self.outputs.push_back(Output::ReadLog(read)),
+            Effect::Work(work) => self.outputs.push_back(Output::Work(work)),
             Effect::Applied { index, reply } => self.on_applied(index, reply),
             Effect::Proposed { id, result } => {
                 let result = result.map(drop);

@@ -157,7 +157,7 @@ impl Server {
                     self.files.log.write(&records).map_err(std::io::Error::from)?;
                     self.node.push(self.now, Input::Persisted { write });
                 }
-                Output::ReadLog(read) => self.node.push(self.now, Input::LogRead(read.perform())),
+                Output::Work(work) => self.node.push(self.now, Input::WorkDone(work.perform())),
                 Output::Snapshot { id, task } => self.build(id, task)?,
                 Output::History { upto, changes } => self.history.handle().apply(upto, changes)?,
                 Output::Repair(task) => self.history.handle().repair(task)?,

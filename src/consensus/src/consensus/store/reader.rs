@@ -14,7 +14,6 @@ use openraft::rt::AsyncRuntime as _;
 use openraft::storage::RaftLogReader;
 
 use super::{LogError, LogStore, decode_entry};
-use crate::consensus::log_reads::Missing;
 use crate::consensus::runtime::Host;
 use crate::consensus::types::{Entry, TypeConfig, Vote};
 
@@ -44,18 +43,16 @@ impl EntryReader {
             let next = wanted.start + entries.len() as u64;
             let missing =
                 self.store.collect(next..wanted.end, until, &mut self.ahead, &mut entries);
-            let Some(Missing { reader, entries: range, bytes }) = missing else {
-                return Ok(entries);
-            };
-            let (index, asked) = (range.start, self.store.only_on_disk(range.start));
+            let Some(missing) = missing else { return Ok(entries) };
+            let index = missing.entries.start;
+            let asked = self.store.only_on_disk(index);
             self.reading = index;
-            let found = self.store.reads.read(reader, range, bytes).await;
+            let found = missing.fetch(&self.store.work).await;
             if self.store.only_on_disk(index) != asked {
                 // The entry was truncated or purged meanwhile, so a failure means nothing.
                 continue;
             }
-            let found = found.map_err(io::Error::other)?;
-            let decoded = found.iter().map(decode_entry).collect::<Result<_, _>>();
+            let decoded = found?.iter().map(decode_entry).collect::<Result<_, _>>();
             self.ahead = decoded.map_err(io::Error::other)?;
             if self.ahead.front().map(|first| first.log_id) != asked {
                 return Err(io::Error::other(LogError::Mislabelled(index)));

@@ -30,7 +30,13 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine<Tally>> for Builder {
     async fn build(&self) -> Result<((), LogStore, StateMachine<Tally>), StorageError<TypeConfig>> {
         let store =
             LogStore::recover(&Recovered::default(), None, LIMITS, Sync::Immediate).unwrap();
-        let machine = StateMachine::new(TaskIds::default(), Effects::default(), None, None);
+        let machine = StateMachine::new(
+            TaskIds::default(),
+            Effects::default(),
+            Default::default(),
+            None,
+            None,
+        );
         machine.set_phase(Phase::Suite);
         Ok(((), store, machine))
     }
@@ -125,7 +131,7 @@ fn old_entry_comes_from_the_disk_and_damage_to_it_is_an_error() {
 /// Returns a store after its boot, of whose nine entries none is in memory.
 async fn booted_store(disk: &mut MemoryDisk) -> (LogStore, MemoryReader) {
     let (mut store, readable) = store_on(disk);
-    store.reads.end_boot();
+    store.work.leave_to_driver();
     store.append((0..9).map(|at| entry(1, at)), IOFlushed::noop()).await.unwrap();
     sync(&store, disk, &readable);
     (store, readable)
@@ -146,7 +152,7 @@ fn old_entries_wait_for_the_driver_and_one_read_serves_several_messages() {
         let mut reader = store.get_log_reader().await;
         let mut first = Box::pin(reader.limited_get_log_entries(2, 4));
         assert!((&mut first).now_or_never().is_none(), "it has read on this thread");
-        store.reads.on_done(store.reads.poll().unwrap().perform());
+        store.work.on_done(store.work.poll().unwrap().perform());
         assert_eq!(first.await.unwrap(), [entry(1, 2), entry(1, 3)]);
         let second = reader.limited_get_log_entries(4, 5).now_or_never();
         assert_eq!(second.unwrap().unwrap(), [entry(1, 4)]);
@@ -162,7 +168,7 @@ fn an_entry_that_is_replaced_or_purged_during_its_read_is_not_returned() {
             let mut reader = store.get_log_reader().await;
             let mut read = Box::pin(reader.limited_get_log_entries(5, 6));
             assert!((&mut read).now_or_never().is_none());
-            let asked = store.reads.poll().unwrap();
+            let asked = store.work.poll().unwrap();
             if is_purged {
                 store.purge(entry(1, 8).log_id).await.unwrap();
                 sync(&store, &mut disk, &readable);
@@ -170,7 +176,7 @@ fn an_entry_that_is_replaced_or_purged_during_its_read_is_not_returned() {
                 store.truncate_after(Some(entry(1, 4).log_id)).await.unwrap();
                 store.append([entry(2, 5)], IOFlushed::noop()).await.unwrap();
             }
-            store.reads.on_done(asked.perform());
+            store.work.on_done(asked.perform());
             let expected = if is_purged { vec![] } else { vec![entry(2, 5)] };
             assert_eq!(read.await.unwrap(), expected);
         });

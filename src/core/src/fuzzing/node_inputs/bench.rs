@@ -254,7 +254,7 @@ impl Bench {
             | Output::Tell(_)
             | Output::Release(_)
             | Output::Renew(..)
-            | Output::ReadLog(_)
+            | Output::Work(_)
             | Output::Repair(_)
             | Output::Keys(_) => {}
             Output::History { upto, changes } => self.on_history(upto, &changes),

@@ -45,6 +45,13 @@ pub(in crate::node) struct Outcome {
 }
 
 impl Outcome {
+    /// Returns the outcome of an entry that cannot be decoded.
+    fn unread(error: DecodeError, payload: &[u8]) -> Self {
+        let is_newer = value::read::<Stamped>(payload).is_err_and(|why| why.is_newer());
+        let (id, changes, started, saved, tick) = Default::default();
+        Self { id, applied: Err(Unread { error, is_newer }), changes, started, saved, tick }
+    }
+
     /// Returns the changes of executions and jobs by the log entry `index`, for operators.
     pub(in crate::node) fn events(&self, index: LogIndex) -> Vec<Event> {
         let mut events: Vec<Event> = self.started.iter().cloned().map(Event::RunStarted).collect();
@@ -86,6 +93,19 @@ pub(in crate::node) struct Unread {
 }
 
 impl Replicated {
+    fn apply_entry(&mut self, index: LogIndex, entry: &Stamped) -> Outcome {
+        let (starts, saves) = (self.starts(&entry.command), self.saves(&entry.command));
+        let before = self.0.last_stamp();
+        let (applied, changes) = Arc::make_mut(&mut self.0).apply(index, entry);
+        let started = starts.and_then(|id| self.0.open_execution(id)).cloned();
+        let saved = saves.iter().filter(|_| applied == Applied::Saved(index));
+        let saved = saved.filter_map(|job| self.0.job(job)).cloned().collect();
+        let ticks = |at: Wall| at.saturating_since(Wall::EPOCH).as_secs() / TICK.as_secs();
+        let tick =
+            (ticks(before) < ticks(self.0.last_stamp())).then(|| (before, Arc::clone(&self.0)));
+        Outcome { id: entry.id, applied: Ok(applied), changes, started, saved, tick }
+    }
+
     /// Returns the jobs that a command saves, if it commits a transaction.
     fn saves(&self, command: &Command) -> Vec<JobName> {
         let jobs = self.0.edits_of(command).filter_map(|(edit, _)| edit.after.job());
@@ -106,30 +126,16 @@ impl Machine for Replicated {
 
     fn apply(&mut self, index: LogIndex, _term: Term, payload: &[u8]) -> Outcome {
         match decode::<Stamped>("log entry", payload) {
-            Ok(entry) => {
-                let (starts, saves) = (self.starts(&entry.command), self.saves(&entry.command));
-                let before = self.0.last_stamp();
-                let (applied, changes) = Arc::make_mut(&mut self.0).apply(index, &entry);
-                let started = starts.and_then(|id| self.0.open_execution(id)).cloned();
-                let saved = saves.iter().filter(|_| applied == Applied::Saved(index));
-                let saved = saved.filter_map(|job| self.0.job(job)).cloned().collect();
-                let ticks = |at: Wall| at.saturating_since(Wall::EPOCH).as_secs() / TICK.as_secs();
-                let tick = (ticks(before) < ticks(self.0.last_stamp()))
-                    .then(|| (before, Arc::clone(&self.0)));
-                Outcome { id: entry.id, applied: Ok(applied), changes, started, saved, tick }
-            }
-            Err(error) => {
-                let is_newer = value::read::<Stamped>(payload).is_err_and(|why| why.is_newer());
-                let applied = Err(Unread { error, is_newer });
-                Outcome {
-                    id: None,
-                    applied,
-                    changes: Vec::new(),
-                    started: None,
-                    saved: Vec::new(),
-                    tick: None,
-                }
-            }
+            Ok(entry) => self.apply_entry(index, &entry),
+            Err(error) => Outcome::unread(error, payload),
+        }
+    }
+
+    fn try_apply(&mut self, index: LogIndex, _term: Term, payload: &[u8]) -> Option<Outcome> {
+        match decode::<Stamped>("log entry", payload) {
+            Ok(entry) if self.0.is_slow(&entry.command) => None,
+            Ok(entry) => Some(self.apply_entry(index, &entry)),
+            Err(error) => Some(Outcome::unread(error, payload)),
         }
     }
 

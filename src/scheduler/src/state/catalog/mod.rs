@@ -4,7 +4,7 @@ mod check;
 pub(super) mod job_times;
 mod old_levels;
 pub(super) mod pass_tasks;
-mod passes;
+pub(super) mod passes;
 pub(super) mod shared_values;
 pub(super) mod timetable;
 mod zones;

@@ -27,7 +27,7 @@ use crate::state::level::Level;
 use crate::time::Wall;
 
 /// The most jobs that one step looks at. A cluster with no more jobs needs no steps.
-const PASS_JOBS_MAX: usize = 4_096;
+pub(crate) const PASS_JOBS_MAX: usize = 4_096;
 
 /// A job that is paused or resumed counts as this many looks.
 const RELIST_COST: usize = 4;

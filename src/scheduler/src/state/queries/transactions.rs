@@ -1,7 +1,9 @@
 //! The edits of transactions, which take effect together or not at all, and their staged parts.
 
 use crate::jobs::definitions::Edit;
+use crate::planted::stress::{Limit, limit};
 use crate::state::State;
+use crate::state::catalog::passes::PASS_JOBS_MAX;
 use crate::state::command::{Command, Timing};
 use crate::state::parts::Part;
 pub use crate::state::writes::staged_parts::PARTS_MAX;
@@ -30,6 +32,17 @@ impl State {
             (None, &[][..])
         };
         staged.into_iter().flatten().chain(own)
+    }
+
+    /// Returns whether `command` changes so many jobs in one step that a node should apply it
+    /// outside of its turn. The answer has no effect on the result.
+    #[doc(hidden)]
+    pub fn is_slow(&self, command: &Command) -> bool {
+        let most = limit(Limit::PassJobs, PASS_JOBS_MAX);
+        if let Command::SetClock { .. } = command {
+            return self.job_count() > most;
+        }
+        self.edits_of(command).nth(most).is_some()
     }
 
     /// Returns the number of staged parts of all transactions.
