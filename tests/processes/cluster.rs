@@ -237,8 +237,8 @@ impl Cluster {
 
     /// Returns the number of commands that a node has noted in its data directory as running.
     pub(crate) fn noted_commands(&self, node: usize) -> usize {
-        let files = std::fs::read_dir(self.nodes[node].dir.join("data/running"));
-        let tables = files.into_iter().flatten().flatten().flat_map(|it| std::fs::read(it.path()));
+        let files = fs::read_dir(self.nodes[node].dir.join("data/running"));
+        let tables = files.into_iter().flatten().flatten().flat_map(|it| fs::read(it.path()));
         // A table has a head of two slots, and an empty slot has only zeros.
         tables.map(|it| it.chunks(32).skip(2).filter(|slot| *slot != [0; 32]).count()).sum()
     }
