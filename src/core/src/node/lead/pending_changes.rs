@@ -5,9 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use cronclave_scheduler::state::command_properties::ChangedTimes;
 
 use crate::id::{CommandId, JobName};
+use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::command::{ClusterRule, Command};
 use crate::time::Wall;
+
+/// The most jobs of a change that get an entry each in an index. More would make the turn too long.
+const INDEXED_MAX: usize = 4_096;
+
+/// A changed job, and the first of its new scheduled times.
+type Changed = (JobName, Option<Wall>);
 
 /// Changes that this leader has proposed and that are not applied yet: those of jobs, with the
 /// first of the new scheduled times, those of the time zone or the calendars of the cluster, and
@@ -15,41 +22,61 @@ use crate::time::Wall;
 #[derive(Debug, Default)]
 pub(super) struct PendingChanges {
     zones: BTreeSet<CommandId>,
-    jobs: BTreeMap<CommandId, Vec<JobName>>,
+    /// The jobs of each change, sorted by name.
+    jobs: BTreeMap<CommandId, Vec<Changed>>,
+    /// The same by job, except for the `large` changes.
     firsts: BTreeMap<(JobName, CommandId), Option<Wall>>,
+    large: BTreeSet<CommandId>,
     deleted_rules: BTreeMap<CommandId, BTreeSet<String>>,
 }
 
 impl PendingChanges {
     pub(super) fn on_proposed(&mut self, id: CommandId, state: &State, command: &Command) {
+        let mut jobs = Vec::new();
         for (edit, timing) in state.edits_of(command) {
             match edit.renames() {
                 // The job may be due, and nobody can claim that under its new name yet.
                 Some((from, to)) => {
-                    self.on_job(id, from, None);
-                    self.on_job(id, to, Some(Wall::EPOCH));
+                    jobs.extend([(from.clone(), None), (to.clone(), Some(Wall::EPOCH))]);
                 }
-                None => self.on_command(id, &Command::defining(&edit.after.definition, *timing)),
+                None => {
+                    let command = Command::defining(&edit.after.definition, *timing);
+                    jobs.extend(self.on_command(id, &command));
+                }
             }
         }
-        self.on_command(id, command);
+        jobs.extend(self.on_command(id, command));
+        // The same write can be proposed again.
+        let earlier = self.jobs.get(&id).into_iter().flat_map(|jobs| jobs.iter().cloned());
+        jobs.extend(earlier);
+        if !jobs.is_empty() {
+            self.on_jobs(id, jobs);
+        }
     }
 
-    fn on_job(&mut self, id: CommandId, job: &JobName, first: Option<Wall>) {
-        self.jobs.entry(id).or_default().push(job.clone());
-        // A change can have several edits of one job.
-        let earliest = self.firsts.entry((job.clone(), id)).or_default();
-        *earliest = earliest.iter().copied().chain(first).min();
+    fn on_jobs(&mut self, id: CommandId, mut jobs: Vec<Changed>) {
+        // A change can have several edits of one job. The earliest time comes first, and stays.
+        jobs.sort_unstable_by(|a, b| (&a.0, a.1.is_none(), a.1).cmp(&(&b.0, b.1.is_none(), b.1)));
+        jobs.dedup_by(|later, first| later.0 == first.0);
+        if jobs.len() > limit(Limit::PassJobs, INDEXED_MAX) {
+            self.large.insert(id);
+        } else {
+            self.firsts.extend(jobs.iter().map(|(job, first)| ((job.clone(), id), *first)));
+        }
+        self.jobs.insert(id, jobs);
     }
 
-    fn on_command(&mut self, id: CommandId, command: &Command) {
+    /// Notes what a command changes in the cluster, and returns the job that it changes.
+    fn on_command(&mut self, id: CommandId, command: &Command) -> Option<Changed> {
         if let Command::Rule(ClusterRule::Notify { name, rule: None }) = command {
             self.deleted_rules.entry(id).or_default().insert(name.clone());
         }
-        match command.changed_times() {
-            Some(ChangedTimes::OfJob { job, first }) => self.on_job(id, job, first),
-            Some(ChangedTimes::OfCluster) => drop(self.zones.insert(id)),
-            None => {}
+        match command.changed_times()? {
+            ChangedTimes::OfJob { job, first } => Some((job.clone(), first)),
+            ChangedTimes::OfCluster => {
+                self.zones.insert(id);
+                None
+            }
         }
     }
 
@@ -57,8 +84,12 @@ impl PendingChanges {
     pub(super) fn on_settled(&mut self, id: CommandId) {
         self.zones.remove(&id);
         self.deleted_rules.remove(&id);
-        for name in self.jobs.remove(&id).unwrap_or_default() {
-            self.firsts.remove(&(name, id));
+        let jobs = self.jobs.remove(&id).unwrap_or_default();
+        // A write that was proposed twice may have been small the first time.
+        if !(self.large.remove(&id) && self.firsts.is_empty()) {
+            for (name, _) in jobs {
+                self.firsts.remove(&(name, id));
+            }
         }
     }
 
@@ -85,6 +116,10 @@ impl PendingChanges {
 
     fn of_job(&self, job: &JobName) -> impl Iterator<Item = Option<Wall>> {
         let from = self.firsts.range((job.clone(), CommandId::default())..);
-        from.take_while(move |((name, _), _)| name == job).map(|(_, first)| *first)
+        let small = from.take_while(move |((name, _), _)| name == job).map(|(_, first)| *first);
+        small.chain(self.large.iter().filter_map(move |id| {
+            let jobs = self.jobs.get(id)?;
+            jobs.binary_search_by(|(name, _)| name.cmp(job)).ok().map(|at| jobs[at].1)
+        }))
     }
 }

@@ -189,7 +189,13 @@ impl Lead {
         write: &Write,
     ) -> Result<(), Refusal> {
         let state = context.state;
-        let mut changed: BTreeMap<_, _> = changed_jobs(state, write).into_iter().collect();
+        // Of the jobs in a large change, few are due.
+        let may_be_due = |(name, _): &(&JobName, Option<&JobSpec>)| {
+            state.job(name).is_some_and(|job| job.next.is_some_and(|due| due <= stamp))
+                || self.leading.as_ref().is_none_or(|it| it.pending.is_due(name, stamp))
+        };
+        let mut changed: BTreeMap<_, _> =
+            changed_jobs(state, write).into_iter().filter(may_be_due).collect();
         changed.extend(due_in_old_zone(state, write, stamp).map(|name| (name, None)));
         if changed.is_empty() || state.has_carried_out(id) {
             return Ok(());
