@@ -137,6 +137,7 @@ impl TokioWorld {
         counters: Arc<Counters>,
     ) -> Self {
         Self {
+            run_events: RunEventBatches::new(Instant::now().into(), exec.can_detach()),
             inputs,
             ready: VecDeque::new(),
             net,
@@ -146,7 +147,6 @@ impl TokioWorld {
             exec,
             replies: BTreeMap::new(),
             request_last: 0,
-            run_events: RunEventBatches::new(Instant::now().into()),
             calls: CallBatches::new(Arc::default()),
             counters,
             feed: Feed::default(),

@@ -15,6 +15,9 @@ const STARTING_MIN: usize = 16;
 /// Longest time that an end waits. If the node is killed meanwhile, the result is lost.
 const END_WAIT_MAX: Duration = Duration::from_millis(25);
 
+/// The same if a supervisor keeps the result for the next start of the node.
+const KEPT_END_WAIT_MAX: Duration = Duration::from_millis(100);
+
 /// Longest time that a start waits.
 const WAIT_MAX: Duration = Duration::from_millis(250);
 
@@ -35,6 +38,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(super) struct RunEventBatches<T> {
     waiting: VecDeque<T>,
+    end_wait_max: Duration,
     /// Deadline of the waiting entries.
     until: Instant,
     /// When the last entries were taken, oldest first.
@@ -44,8 +48,16 @@ pub(super) struct RunEventBatches<T> {
 }
 
 impl<T> RunEventBatches<T> {
-    pub(super) fn new(now: Instant) -> Self {
-        Self { waiting: VecDeque::new(), until: now, taken: [None; _], gathers_until: None }
+    /// Returns an empty queue. `are_results_kept` says whether results outlive the node.
+    pub(super) fn new(now: Instant, are_results_kept: bool) -> Self {
+        let end_wait_max = if are_results_kept { KEPT_END_WAIT_MAX } else { END_WAIT_MAX };
+        Self {
+            waiting: VecDeque::new(),
+            end_wait_max,
+            until: now,
+            taken: [None; _],
+            gathers_until: None,
+        }
     }
 
     /// Queues a start.
@@ -59,7 +71,7 @@ impl<T> RunEventBatches<T> {
     /// Queues an end.
     pub(super) fn push_end(&mut self, now: Instant, event: T) {
         self.push(now, event);
-        self.until = self.until.min(now + END_WAIT_MAX);
+        self.until = self.until.min(now + self.end_wait_max);
     }
 
     pub(super) fn len(&self) -> usize {
@@ -109,7 +121,7 @@ mod tests {
     fn bookings_wait_for_starts_but_not_for_long_and_stay_in_order() {
         let begin = Instant::now();
         let at = |millis| begin + Duration::from_millis(millis);
-        let mut run_events = RunEventBatches::new(begin);
+        let mut run_events = RunEventBatches::new(begin, false);
         assert_eq!(run_events.opens_at(begin, 0), None);
         for _ in 0..UNGATHERED_MAX {
             run_events.push(at(500), 0);
@@ -130,17 +142,22 @@ mod tests {
     #[test]
     fn an_end_hardly_waits_for_starts() {
         let now = Instant::now();
-        let mut run_events = RunEventBatches::new(now);
+        let mut run_events = RunEventBatches::new(now, false);
         run_events.push(now, "start");
         run_events.push_end(now, "end");
         let taken = [(); 2].map(|()| run_events.pop(now + END_WAIT_MAX, STARTING_MIN));
         assert_eq!(taken, [Some("start"), Some("end")]);
+
+        let mut kept = RunEventBatches::new(now, true);
+        kept.push_end(now, "end");
+        let taken = [END_WAIT_MAX, KEPT_END_WAIT_MAX].map(|it| kept.pop(now + it, STARTING_MIN));
+        assert_eq!(taken, [None, Some("end")]);
     }
 
     #[test]
     fn only_so_many_bookings_wait() {
         let now = Instant::now();
-        let mut run_events = RunEventBatches::new(now);
+        let mut run_events = RunEventBatches::new(now, false);
         for slot in 0..WAITING_MAX {
             assert_eq!(run_events.pop(now, STARTING_MIN), None);
             run_events.push(now, slot);
