@@ -34,8 +34,8 @@ pub(crate) fn measure(rounds: usize, seconds: i64, programs: &[Option<&Path>]) {
             let late = together(&setup);
             let (rate, costs) = overloaded(&setup, (0.8 * limit) as usize, seconds);
             println!(
-                "  {}: {rate:.0} started/s ({:.2} of the loops), p99 {late:.0} ms ({:.2} times)\n    \
-                 {costs}",
+                "  {}: {rate:.0} started/s ({:.2} of the loops), p99 {late:.0} ms \
+                 ({:.2} times)\n    {costs}",
                 program.map_or("this build".into(), Path::to_string_lossy),
                 rate / limit,
                 late / alone,

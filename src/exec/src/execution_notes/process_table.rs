@@ -1,12 +1,12 @@
 //! The notes about commands, as slots in one file for each agent or supervisor: [`ProcessTable`].
 //!
-//! A file for each command would cost more than a tenth of its start. The table begins with the
+//! Writing a slot costs far less than creating and deleting a file. The table begins with the
 //! boot ID of the system. Each slot has the fields of a [`Leader`] as numbers, or only zeros.
 //!
 //! **Invariants**
 //! - No slot crosses a page, so a process that is killed has written all of it or nothing.
-//! - Only its owner writes a table, and holds a lock on it. A table without an owner is deleted once
-//!   none of its process groups is left.
+//! - Only its owner writes a table, and holds a lock on it. A table without an owner is deleted
+//!   once none of its process groups is left.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
