@@ -15,7 +15,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use cronclave_schedule::id::ExecutionId;
 use serde::{Deserialize, Serialize};
@@ -154,6 +154,13 @@ impl Notes {
     fn path(&self, execution: ExecutionId) -> Option<PathBuf> {
         Some(self.dir.as_ref()?.join(execution.to_string()))
     }
+}
+
+/// Returns the boot ID of the system.
+pub(super) fn system() -> &'static str {
+    static ID: LazyLock<String> =
+        LazyLock::new(|| fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default());
+    ID.trim()
 }
 
 /// Creates or empties a file, and its directory if that is missing.

@@ -13,7 +13,7 @@
 //! - If a process belongs to another account and cannot be signalled, this part waits for its end.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_schedule::id::ExecutionId;
@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cgroups;
 use super::environment::{AGENT, EXECUTION};
-use super::execution_notes::Leader;
+use super::execution_notes::{Leader, system};
 use super::grace::KILL_GRACE;
 
 /// Time between the first scans of the process table. It grows to [`LOOK_EVERY_MAX`].
@@ -231,14 +231,6 @@ fn table(agent: &str) -> Vec<Found> {
     // A process may end while the list is read.
     let others = processes.filter_map(Result::ok).filter(|process| Some(process.pid) != me);
     others.filter_map(|process| Found::read(&process, agent, &own)).collect()
-}
-
-/// Returns the boot ID of the system.
-pub(super) fn system() -> &'static str {
-    static ID: LazyLock<String> = LazyLock::new(|| {
-        std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
-    });
-    ID.trim()
 }
 
 #[cfg(test)]

@@ -22,8 +22,7 @@ use nix::errno::Errno;
 use nix::sys::signal::killpg;
 use nix::unistd::Pid;
 
-use super::{Leader, create};
-use crate::leftover_processes::system;
+use super::{Leader, create, system};
 
 /// Extension of the files.
 const EXTENSION: &str = "processes";

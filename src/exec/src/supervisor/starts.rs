@@ -18,7 +18,7 @@ use cronclave_scheduler::dispatch::start_record::StartRecord;
 use serde::{Deserialize, Serialize};
 
 use super::folder::{Folder, PARTIAL, STARTS};
-use crate::leftover_processes::system;
+use crate::execution_notes::system;
 
 const NAME: &str = "node";
 
