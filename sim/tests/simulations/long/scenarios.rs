@@ -36,6 +36,7 @@ scenarios! {
     waits_under_one_limit,
     changes_in_steps,
     changes_of_many_jobs,
+    large_change_outside_the_turn,
     clock_of_a_leader_of_five_ahead,
     clock_of_a_leader_of_three_ahead,
     clock_of_a_leader_of_three_back,
