@@ -17,7 +17,7 @@ const ADVICE: [&str; 5] = ["; ", ": expected ", ": the job has ", ": use ", ": a
 /// Other words by which remarks name a field.
 const SYNONYMS: [(&str, &str); 2] = [("parents", "after itself"), ("timezone", "time zone")];
 
-/// What a remark is about.
+/// The part of a job that a remark refers to.
 pub(crate) struct Subject {
     /// The pointer to the step or parameter, as [`job_parts::pointer`] gives it.
     pub(crate) part: Option<String>,

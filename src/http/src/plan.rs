@@ -224,7 +224,7 @@ struct Prepared {
     context: Context,
     plan: Plan,
     report: Report,
-    /// What an undo takes back.
+    /// The earlier changes that an undo reverts.
     past: Option<Past>,
     sources: Sources,
 }

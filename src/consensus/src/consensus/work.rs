@@ -20,7 +20,7 @@ use crate::id::LogIndex;
 #[non_exhaustive]
 pub struct Work {
     id: u64,
-    /// What the work is.
+    /// The kind of work.
     pub kind: WorkKind,
     action: Box<dyn FnOnce() + Send + Sync>,
 }

@@ -45,7 +45,7 @@ const BORDER: usize = 20;
 /// Maximum number of lines. Steps can have 32,000, which nobody could tell apart.
 const LINES_MAX: usize = 1_500;
 
-/// What a page says in a box.
+/// The contents of a box in a graph.
 pub(super) struct Label {
     /// The URL of the box. Without one it is a button.
     pub(super) link: Option<String>,
@@ -56,7 +56,7 @@ pub(super) struct Label {
     pub(super) text: String,
 }
 
-/// What a box does, which decides its shape and its icon.
+/// The kind of a box in a graph, which decides its shape and its icon.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum NodeKind {
     Plain,
@@ -120,7 +120,7 @@ impl Node {
 }
 
 pub(super) struct Graph {
-    /// What a box is, such as `step`.
+    /// The word for the boxes of this graph, such as `step`.
     pub(super) noun: &'static str,
     pub(super) boxes: Vec<(Rect, Node)>,
     /// An SVG path of the lines and one of their arrowheads, for each class.
