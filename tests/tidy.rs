@@ -39,9 +39,9 @@ const PURE: [(&str, &[&str]); 7] = [
 
 /// Modules, and the modules of their own crates that they do not use.
 const APART: [(&str, &[&str]); 10] = [
-    ("codec", &["consensus", "leader", "membership"]),
-    ("consensus", &["leader", "membership"]),
-    ("membership", &["consensus", "leader"]),
+    ("codec", &["raft", "leader", "membership"]),
+    ("raft", &["leader", "membership"]),
+    ("membership", &["raft", "leader"]),
     ("schedule", &["values"]),
     ("executors", &["jobs", "history"]),
     ("jobs", &["history"]),
@@ -56,7 +56,7 @@ const WITHOUT_LOOPS: [&str; 23] = [
     "src/agent/src",
     "src/cli/src",
     "src/base/src/collections",
-    "src/consensus/src/consensus",
+    "src/consensus/src/raft",
     "src/scheduler/src/dispatch",
     "src/jobs/src/executors",
     "src/jobs/src/history",
@@ -296,7 +296,7 @@ fn the_pure_half_has_no_locks_and_no_tasks() {
         "src/consensus/src/codec/memory_reader.rs",
     ];
     let hosted =
-        |file: &File| file.module() == Some("consensus") || shared.contains(&file.path.as_str());
+        |file: &File| file.module() == Some("raft") || shared.contains(&file.path.as_str());
     let pure = |file: &File| file.is_pure() && !hosted(file);
     for file in files().iter().filter(|file| pure(file)) {
         for (at, line) in file.production() {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cronclave_consensus::codec::record::Recovered;
 use cronclave_consensus::codec::{DecodeError, decode, encode};
-use cronclave_consensus::consensus::{Effect, Engine, EngineConfig, Machine, Peer};
 use cronclave_consensus::id::{CommandId, LogIndex, NodeId, Term};
+use cronclave_consensus::raft::{Effect, Engine, EngineConfig, Machine, Peer};
 use cronclave_consensus::time::Mono;
 
 use crate::{ELECTION, HEARTBEAT, PAYLOAD, SERVERS, WRITES, processor_time};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use cronclave_consensus::consensus::WorkDone;
+use cronclave_consensus::raft::WorkDone;
 use cronclave_core::consensus::Settled;
 use cronclave_core::driver::World;
 use cronclave_core::id::{ClusterId, LogIndex, RequestId};

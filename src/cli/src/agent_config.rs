@@ -15,7 +15,7 @@ use cronclave_config::{
     AgentConfig, GOSSIP_PORT, HTTP_PORT, Integrations, Mode, Reload, Services, TAGS_LEN_MAX,
 };
 use cronclave_consensus::codec::log::LogLimits;
-use cronclave_consensus::consensus::LogBounds;
+use cronclave_consensus::raft::LogBounds;
 use cronclave_core::node::policy::ZoneOrigin;
 use cronclave_exec::{Allowed, Confiner, KeepLimits, PluginDirs};
 use cronclave_jobs::executors::Executor;

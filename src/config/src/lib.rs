@@ -23,10 +23,10 @@ use std::time::Duration;
 use chrono_tz::Tz;
 use cronclave_base::id::NodeName;
 use cronclave_consensus::codec::log::LogLimits;
-use cronclave_consensus::consensus::LogBounds;
 use cronclave_consensus::membership::Profile;
 #[doc(hidden)]
 pub use cronclave_consensus::membership::Profile as GossipProfile;
+use cronclave_consensus::raft::LogBounds;
 use cronclave_core::node::policy::ZoneOrigin;
 use cronclave_exec::{Allowed, KeepLimits};
 #[doc(hidden)]

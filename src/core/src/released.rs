@@ -60,7 +60,7 @@ pub mod collections {
 
 /// Raft: openraft, hosted without an async runtime.
 pub mod consensus {
-    items! { cronclave_consensus::consensus as in_consensus:
+    items! { cronclave_consensus::raft as in_consensus:
         Appended Ballot BootError BootOptions Change ChangeError Content Described DurablePosition
         Effect Engine EngineConfig Entry Follower Inadmissible Lane LogBounds LogId MULTIPLIER_MAX
         Machine Message

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use cronclave_consensus::consensus::stored_log::{index_in, purge_for, shares_a_server};
+use cronclave_consensus::raft::stored_log::{index_in, purge_for, shares_a_server};
 use cronclave_core::codec::log::{
     DamageReason, LogDamage, LogLimits, Owner, Recovery, SegmentNumber, Step,
 };

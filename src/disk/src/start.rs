@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_consensus::codec::log::LogReader;
-use cronclave_consensus::consensus::BootOptions;
+use cronclave_consensus::raft::BootOptions;
 use cronclave_core::codec::log::LogLimits;
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::codec::startup::Contents;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cronclave_consensus::consensus::{Work, WorkKind};
+use cronclave_consensus::raft::{Work, WorkKind};
 use cronclave_core::node::io::Input;
 
 use super::{Event, Sim};

@@ -95,7 +95,7 @@ pub(crate) mod workload;
 
 use std::time::Duration;
 
-use cronclave_consensus::consensus::Work;
+use cronclave_consensus::raft::Work;
 use cronclave_core::consensus::{SnapshotSource, SnapshotTask, TaskId};
 use cronclave_core::history::store::View;
 use cronclave_core::id::{ClusterId, ExecutionId, NodeId};

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use cronclave_consensus::consensus::Reach;
 use cronclave_consensus::id::{LogIndex, Term};
+use cronclave_consensus::raft::Reach;
 
 /// Greatest number of servers, so that a set of them fits into four bits.
 pub(super) const SERVERS_MAX: usize = 4;

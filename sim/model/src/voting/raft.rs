@@ -1,6 +1,6 @@
 //! The effect of each step: Raft as openraft runs it, with the real rules where they decide.
 
-use cronclave_consensus::consensus::Settled;
+use cronclave_consensus::raft::Settled;
 
 use super::Voting;
 use super::log::{Entry, Id, Membership, SERVERS_MAX, Set};

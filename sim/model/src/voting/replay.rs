@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cronclave_consensus::codec::decode;
-use cronclave_consensus::consensus::{
+use cronclave_consensus::id::NodeId;
+use cronclave_consensus::raft::{
     self, Appended, Ballot, Content, EngineConfig, Message, PeerLogState, Reach, RpcId, Vote,
 };
-use cronclave_consensus::id::NodeId;
 use cronclave_consensus::simulator::compiled::CompiledCluster;
 use cronclave_consensus::simulator::manual::{DiskCopy, Frame};
 
@@ -53,7 +53,7 @@ pub(super) struct Replay<'a> {
     /// The last request for a vote from each server to each other one.
     requests: BTreeMap<(NodeId, NodeId), Message>,
     /// The log of the server whose messages are late, and its requests for votes.
-    late: (Vec<consensus::Entry>, BTreeMap<(NodeId, NodeId), Message>),
+    late: (Vec<raft::Entry>, BTreeMap<(NodeId, NodeId), Message>),
     copy: Option<DiskCopy>,
     /// The servers that were asked for a change of the voters.
     asked_to_change: Set,
@@ -371,7 +371,7 @@ impl<'a> Replay<'a> {
         Message::Append { rpc, vote, prev: last_of(common), entries, commit: None }
     }
 
-    fn entries(&self, id: Id) -> Vec<consensus::Entry> {
+    fn entries(&self, id: Id) -> Vec<raft::Entry> {
         let stored = &self.cluster.disk(node_id(id)).entries;
         stored.iter().map(|(.., body)| decode("entry", body).unwrap()).collect()
     }
@@ -398,7 +398,7 @@ impl<'a> Replay<'a> {
             let (server, status) = (next.server(id), self.cluster.status(node_id(id)));
             let vote = self.cluster.vote(node_id(id)).map(|it| it.leader_id);
             let vote = vote.map(|it| (it.term, it.voted_for));
-            let leads = status.role == consensus::Role::Leader;
+            let leads = status.role == raft::Role::Leader;
             let real = (vote, self.log(id), status.doubt.is_some(), leads);
             let vote = (server.term > 0).then(|| (server.term.into(), node_id(server.voted_for)));
             if real != (vote, server.log, server.is_in_doubt, server.is_leader()) {
@@ -436,7 +436,7 @@ impl<'a> Replay<'a> {
             }
             let is_removed = matches!(server.role, Role::Leader { commit, .. } if commit > 0
                 && !server.log.prefix(commit).membership().voters().has(id));
-            if is_removed && status.role != consensus::Role::Leader {
+            if is_removed && status.role != raft::Role::Leader {
                 return Err(Stop::OutsideModel("a removed leader has stepped down"));
             }
         }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cronclave_consensus::consensus::{
+use cronclave_consensus::id::{LogIndex, NodeId, Term};
+use cronclave_consensus::raft::{
     DurablePosition, PeerLogState, Promise, Reach, Settled, Trust, Voters, Waiting, rules,
 };
-use cronclave_consensus::id::{LogIndex, NodeId, Term};
 
 use super::log::{End, Entry, Id, SERVERS_MAX, Set, reach};
 use super::state::{Heartbeat, Server, State};

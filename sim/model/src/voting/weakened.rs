@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use cronclave_consensus::consensus::{PeerLogState, Promise, Reach, Trust, Waiting, rules};
 use cronclave_consensus::id::NodeId;
 use cronclave_consensus::quorum;
+use cronclave_consensus::raft::{PeerLogState, Promise, Reach, Trust, Waiting, rules};
 
 use super::rules::{Outlook, Peers, REAL, RuleTable};
 

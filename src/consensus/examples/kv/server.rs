@@ -10,10 +10,10 @@ use cronclave_consensus::codec::memory_disk::MemoryDisk;
 use cronclave_consensus::codec::memory_reader::MemoryReader;
 use cronclave_consensus::codec::memory_snapshots::MemorySnapshots;
 use cronclave_consensus::codec::snapshot::History;
-use cronclave_consensus::consensus::{
+use cronclave_consensus::id::{CommandId, LogIndex, NodeId};
+use cronclave_consensus::raft::{
     BootOptions, Change, Effect, Engine, EngineConfig, Message, Peer, PeerLogState, Status,
 };
-use cronclave_consensus::id::{CommandId, LogIndex, NodeId};
 use cronclave_consensus::time::Mono;
 
 use crate::Result;

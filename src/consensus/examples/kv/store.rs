@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use cronclave_consensus::codec::{DecodeError, decode, encode};
-use cronclave_consensus::consensus::Machine;
 use cronclave_consensus::id::{LogIndex, Term};
+use cronclave_consensus::raft::Machine;
 use serde::{Deserialize, Serialize};
 
 /// A client numbers its requests, and sends each until it has a reply before it sends the next one.

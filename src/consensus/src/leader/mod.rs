@@ -7,7 +7,7 @@
 //! | [`transfer`] | which server takes over leadership |
 //!
 //! They read a [`LeaderView`] and return decisions. The caller sends the messages and calls the
-//! [engine](crate::consensus::Engine).
+//! [engine](crate::raft::Engine).
 
 pub mod ailment;
 #[cfg(test)]
@@ -17,8 +17,8 @@ pub mod voter_changes;
 mod voter_health;
 
 use self::ailment::Ailment;
-use crate::consensus::Status;
 use crate::id::{Boot, NodeId, NodeName};
+use crate::raft::Status;
 use crate::time::Mono;
 
 /// What a leader knows from Raft, gossip and its sessions at one moment.

@@ -7,9 +7,9 @@ use std::time::Duration;
 use super::transfer::{named_voter, successor, successor_for_full_disk};
 use super::voter_changes::{RemovalError, Review, VoterChanges};
 use super::*;
-use crate::consensus::{Follower, Peer};
 use crate::id::LogIndex;
 use crate::membership::Step;
+use crate::raft::{Follower, Peer};
 
 const SECOND: Duration = Duration::from_secs(1);
 const REQUEST: (NodeId, u64) = (NodeId(9), 1);

@@ -17,12 +17,12 @@ use super::setup::Setup;
 use super::trace::{Counts, Note, START, Trace};
 use super::workload::Workload;
 use crate::codec::record::Record;
-use crate::consensus::{
+use crate::id::{Boot, CommandId, NodeId};
+use crate::membership::{Formation, Pledge};
+use crate::raft::{
     Ballot, BootOptions, Effect, Engine, Inadmissible, Machine, Message, PeerLogState, Role,
     SnapshotDone, SnapshotTask, Status,
 };
-use crate::id::{Boot, CommandId, NodeId};
-use crate::membership::{Formation, Pledge};
 use crate::time::{Mono, TICK};
 
 /// Duration of a round, in which each server has a turn. Without [`Delays`], a message or a sync

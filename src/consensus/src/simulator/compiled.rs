@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::manual::{DiskCopy, Envelope, ManualCluster};
 use crate::codec::record::Recovered;
-use crate::consensus::{EngineConfig, Message, Peer, PeerLogState, Status, Vote};
 use crate::id::NodeId;
+use crate::raft::{EngineConfig, Message, Peer, PeerLogState, Status, Vote};
 use crate::time::Mono;
 
 /// The methods of a [`ManualCluster`] and of its engines that the model checker needs.

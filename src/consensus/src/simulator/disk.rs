@@ -17,9 +17,9 @@ use crate::codec::snapshot::{History, SnapshotFile};
 use crate::codec::startup::{Contents, StoredNode};
 use crate::codec::superblock::SuperblockWriter;
 use crate::codec::{decode, encode};
-use crate::consensus::{LogId, SnapshotDone, SnapshotTask, TaskId, Work};
 use crate::id::{Boot, LogIndex, NodeId, WriteId};
 use crate::membership::Pledge;
+use crate::raft::{LogId, SnapshotDone, SnapshotTask, TaskId, Work};
 use crate::time::{Mono, TICK};
 
 /// Bits of [`Disk::held`].

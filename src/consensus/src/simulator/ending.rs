@@ -8,8 +8,8 @@ use super::cluster::{Cluster, slot_of};
 use super::safety::is_majority;
 use super::workload::Workload;
 use crate::codec::memory_disk::MemoryDisk;
-use crate::consensus::{Content, Effect, Engine, Machine, rescue, survey};
 use crate::id::NodeId;
+use crate::raft::{Content, Effect, Engine, Machine, rescue, survey};
 
 /// Time for a cluster to recover. A transfer of a snapshot may first have to time out, twice.
 const RECOVERED_WITHIN: Duration = Duration::from_secs(40);

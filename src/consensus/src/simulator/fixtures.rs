@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::workload::Workload;
 use crate::codec::record::{Record, Recovered};
 use crate::codec::{DecodeError, decode, encode};
-use crate::consensus::Machine;
 use crate::id::{LogIndex, Term};
+use crate::raft::Machine;
 
 /// Replicated state: a list of all payloads in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

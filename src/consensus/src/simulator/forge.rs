@@ -1,8 +1,8 @@
 //! Changes messages into ones that no correct peer would send.
 
 use super::fixtures::Chance;
-use crate::consensus::{Appended, Entry, LogId, Message, TransferRefused, Vote};
 use crate::id::NodeId;
+use crate::raft::{Appended, Entry, LogId, Message, TransferRefused, Vote};
 
 fn forge_number(chance: &mut Chance, number: &mut u64) {
     let near = chance.below(4);

@@ -16,8 +16,8 @@ pub use super::trace::{Counts, Note};
 use super::workload::Workload;
 use crate::codec::decode;
 use crate::codec::record::{Doubt, Recovered};
-use crate::consensus::{Content, Engine, EngineConfig, Inadmissible, Status, Vote};
 use crate::id::{CommandId, LogIndex, NodeId, Term};
+use crate::raft::{Content, Engine, EngineConfig, Inadmissible, Status, Vote};
 
 /// Most rounds in which servers come to rest while no time passes and no message arrives.
 const SETTLED_WITHIN: usize = 1_000;

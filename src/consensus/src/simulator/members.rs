@@ -9,7 +9,6 @@ use super::network::Frame;
 use super::safety::{Voters, is_majority};
 use super::setup::Choices;
 use super::workload::Workload;
-use crate::consensus::{Peer, Status};
 use crate::id::{ClusterId, NodeId, NodeName, Term};
 use crate::leader::ailment::Ailment;
 use crate::leader::transfer::{named_voter, successor, successor_for_full_disk};
@@ -17,6 +16,7 @@ use crate::leader::voter_changes::VoterChanges;
 use crate::leader::{LeaderView, PeerStatus};
 use crate::membership::formation::Start;
 use crate::membership::{Candidate, Formation, FormationEffect, Proposal, Step};
+use crate::raft::{Peer, Status};
 use crate::time::Mono;
 
 const REVIEW_EVERY: Duration = Duration::from_millis(50);

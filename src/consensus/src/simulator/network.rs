@@ -6,9 +6,9 @@ use super::cluster::{Cluster, slot_of};
 use super::fixtures::Chance;
 use super::workload::Workload;
 use crate::codec::{decode, encode};
-use crate::consensus::{Lane, Message, PeerLogState};
 use crate::id::NodeId;
 use crate::membership::{Candidate, formation};
+use crate::raft::{Lane, Message, PeerLogState};
 use crate::time::Mono;
 
 /// The unit in which servers send.

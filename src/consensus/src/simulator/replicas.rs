@@ -5,8 +5,8 @@
 
 use super::cluster::Cluster;
 use super::workload::Workload;
-use crate::consensus::{Effect, Machine};
 use crate::id::LogIndex;
+use crate::raft::{Effect, Machine};
 
 pub(super) struct Reference<M: Machine> {
     /// The empty state, and the state after each committed command.
@@ -72,8 +72,8 @@ mod tests {
     use std::time::Duration;
 
     use crate::codec::snapshot::History;
-    use crate::consensus::Machine;
     use crate::id::NodeId;
+    use crate::raft::Machine;
     use crate::simulator::manual::{ManualCluster, Tally};
 
     const SERVER: NodeId = NodeId(1);

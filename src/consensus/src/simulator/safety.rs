@@ -9,10 +9,8 @@ use bytes::Bytes;
 
 use crate::codec::record::{Record, Recovered};
 use crate::codec::{decode, encode};
-use crate::consensus::{
-    Content, Effect, Engine, LogId, Machine, Message, ProposeError, Role, Vote,
-};
 use crate::id::{CommandId, LogIndex, NodeId, Term};
+use crate::raft::{Content, Effect, Engine, LogId, Machine, Message, ProposeError, Role, Vote};
 use crate::time::Mono;
 
 type Position = (LogIndex, Term);

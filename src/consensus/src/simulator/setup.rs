@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::fixtures::Chance;
-use crate::consensus::{EngineConfig, LogBounds};
 use crate::id::NodeId;
 use crate::membership::Profile;
+use crate::raft::{EngineConfig, LogBounds};
 
 /// Number of bytes at the start of an input that choose the settings.
 pub const SETUP_LEN: usize = 8;

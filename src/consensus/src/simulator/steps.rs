@@ -10,7 +10,7 @@ use super::network::Frame;
 use super::safety::is_majority;
 use super::setup::Choices;
 use super::workload::Workload;
-use crate::consensus::{Effect, Inadmissible};
+use crate::raft::{Effect, Inadmissible};
 use crate::time::Mono;
 
 /// Number of bytes of a step.

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
-use crate::consensus::{
+use crate::id::{CommandId, LogIndex, NodeId, Term};
+use crate::raft::{
     Change, ChangeError, Effect, Inadmissible, Machine, Message, NotLeader, ProposeError, Role,
     Settled, Status,
 };
-use crate::id::{CommandId, LogIndex, NodeId, Term};
 use crate::time::Mono;
 
 /// The time at which each simulation begins.

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 
-use crate::consensus::Machine;
+use crate::raft::Machine;
 
 /// A state machine under test, with the commands of its clients and its invariant.
 ///

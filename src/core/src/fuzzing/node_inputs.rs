@@ -41,7 +41,7 @@ use crate::node::io::{DialId, Input};
 use crate::node::message::{Message, Refusal};
 use crate::node::request::{REQUEST_TIMEOUT, RequestError};
 use crate::state::command_result::Applied;
-use cronclave_consensus::consensus::types::Membership;
+use cronclave_consensus::raft::types::Membership;
 
 /// The most orders that are carried out.
 const ORDERS_MAX: usize = 256;

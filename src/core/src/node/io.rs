@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave_consensus::consensus::{Work, WorkDone};
+use cronclave_consensus::raft::{Work, WorkDone};
 use cronclave_scheduler::dispatch::lease::LeaseRequest;
 
 use super::repair_io::{RepairEvent, RepairTask};

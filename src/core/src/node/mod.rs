@@ -56,7 +56,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_consensus::codec::log::LogReader;
-use cronclave_consensus::consensus::BootOptions;
+use cronclave_consensus::raft::BootOptions;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 

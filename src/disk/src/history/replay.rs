@@ -3,7 +3,7 @@
 use std::io;
 
 use cronclave_consensus::codec::log::LogReader;
-use cronclave_consensus::consensus::stored_log::command_in;
+use cronclave_consensus::raft::stored_log::command_in;
 use cronclave_core::codec::decode;
 use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_core::id::{LogIndex, Term};

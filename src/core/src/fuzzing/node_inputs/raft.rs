@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use cronclave_consensus::consensus::types::{Membership, StoredMembership};
+use cronclave_consensus::raft::types::{Membership, StoredMembership};
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::vote::RaftLeaderId;

@@ -7,8 +7,8 @@ mod machine;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_consensus::consensus::BootOptions;
-use cronclave_consensus::consensus::{DurablePosition, PeerLogState, Reach, stored_log};
+use cronclave_consensus::raft::BootOptions;
+use cronclave_consensus::raft::{DurablePosition, PeerLogState, Reach, stored_log};
 use rand::RngExt;
 use rand::rngs::StdRng;
 

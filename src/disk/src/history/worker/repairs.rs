@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave_consensus::consensus::stored_log::index_in;
+use cronclave_consensus::raft::stored_log::index_in;
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::history::change::Change;
 use cronclave_core::id::{LogIndex, NodeId};

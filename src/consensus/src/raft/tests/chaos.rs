@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::support::{Note, World, id};
-use crate::consensus::*;
+use crate::raft::*;
 
 fn small(config: &mut EngineConfig) {
     config.log.snapshot_after_bytes = 3_000;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::support::{Note, World, id};
-use crate::consensus::*;
 use crate::id::{CommandId, LogIndex, NodeId};
+use crate::raft::*;
 use crate::time::Mono;
 
 fn await_applied(world: &mut World, node: NodeId, index: LogIndex) {

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::consensus::doubt_rules::outlook;
-use crate::consensus::peer_log_state::{PeerLogState, Reach, Trust, Voters};
 use crate::id::{LogIndex, NodeId, Term};
+use crate::raft::doubt_rules::outlook;
+use crate::raft::peer_log_state::{PeerLogState, Reach, Trust, Voters};
 
 type Halves = Vec<BTreeSet<NodeId>>;
 type Servers = BTreeMap<NodeId, PeerLogState>;

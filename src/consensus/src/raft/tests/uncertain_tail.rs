@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::support::{Note, World, id};
 use crate::codec::record::Doubt;
-use crate::consensus::*;
 use crate::id::{LogIndex, NodeId};
+use crate::raft::*;
 
 /// Removes entries like [`World::cut_log`], but without a doubt. Raft does not survive that.
 fn lose(world: &mut World, node: NodeId, count: usize) {

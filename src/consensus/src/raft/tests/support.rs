@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::consensus::*;
 use crate::id::{CommandId, LogIndex, NodeId, Term};
+use crate::raft::*;
 use crate::simulator::delays::Delays;
 use crate::simulator::manual::ManualCluster;
 pub(super) use crate::simulator::manual::{Note, Tally};

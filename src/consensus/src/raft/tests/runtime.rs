@@ -8,8 +8,8 @@ use futures_util::FutureExt;
 use openraft::rt::testing::Suite;
 use openraft::rt::{AsyncRuntime, MpscReceiver, MpscSender, Mutex as _};
 
-use crate::consensus::channels::{mpsc, mutex};
-use crate::consensus::runtime::Host;
+use crate::raft::channels::{mpsc, mutex};
+use crate::raft::runtime::Host;
 
 #[test]
 fn the_host_passes_openrafts_own_runtime_suite() {

@@ -40,5 +40,5 @@ fn the_same_seed_gives_the_same_run_and_another_another() {
 #[test]
 fn an_engine_can_move_to_another_thread() {
     fn check<T: Send>() {}
-    check::<crate::consensus::Engine<super::support::Tally>>();
+    check::<crate::raft::Engine<super::support::Tally>>();
 }

@@ -9,8 +9,8 @@ use openraft::EntryPayload;
 use super::support::{Note, World, id};
 use crate::codec::encode;
 use crate::codec::record::Recovered;
-use crate::consensus::*;
 use crate::id::{LogIndex, NodeId, Term};
+use crate::raft::*;
 use crate::simulator::fixtures::keep;
 
 /// Returns the data on a server's disk after its log was replaced by the rescued one.

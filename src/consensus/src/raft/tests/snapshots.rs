@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::support::{Note, World};
-use crate::consensus::*;
 use crate::id::{LogIndex, NodeId};
+use crate::raft::*;
 use crate::simulator::disk::{BUILDS, TRANSFERS};
 use crate::simulator::fixtures::Chance;
 

@@ -12,11 +12,11 @@ use crate::codec::memory_snapshots::MemorySnapshots;
 use crate::codec::record::Recovered;
 use crate::codec::snapshot::History;
 use crate::codec::{decode, encode};
-use crate::consensus::peers::View;
-use crate::consensus::store::{LogStore, Sync};
-use crate::consensus::types::{Membership, StoredMembership};
-use crate::consensus::*;
 use crate::id::{LogIndex, NodeId, Term};
+use crate::raft::peers::View;
+use crate::raft::store::{LogStore, Sync};
+use crate::raft::types::{Membership, StoredMembership};
+use crate::raft::*;
 use crate::time::Mono;
 
 const ME: NodeId = NodeId(1);

@@ -14,8 +14,8 @@ use openraft::rt::AsyncRuntime as _;
 use openraft::storage::RaftLogReader;
 
 use super::{LogError, LogStore, decode_entry};
-use crate::consensus::runtime::Host;
-use crate::consensus::types::{Entry, TypeConfig, Vote};
+use crate::raft::runtime::Host;
+use crate::raft::types::{Entry, TypeConfig, Vote};
 
 /// Pause before an unreadable entry is tried again.
 const UNREADABLE_PAUSE: Duration = Duration::from_millis(500);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::support::{Note, World};
-use crate::consensus::*;
 use crate::id::NodeId;
+use crate::raft::*;
 
 /// Returns a cluster that has settled, its leader and its followers.
 fn cluster(seed: u64, tweak: fn(&mut EngineConfig)) -> (World, NodeId, [NodeId; 2]) {

@@ -13,13 +13,13 @@ use crate::codec::log::SegmentNumber;
 use crate::codec::memory_disk::MemoryDisk;
 use crate::codec::memory_reader::MemoryReader;
 use crate::codec::record::{Record, Recovered};
-use crate::consensus::effect::Effects;
-use crate::consensus::runtime::Host;
-use crate::consensus::snapshots::TaskIds;
-use crate::consensus::state_machine::{Phase, StateMachine};
-use crate::consensus::store::{LogStore, StoreLimits, Sync};
-use crate::consensus::types::{Entry, LogId, Payload, TypeConfig};
 use crate::id::{LogIndex, NodeId};
+use crate::raft::effect::Effects;
+use crate::raft::runtime::Host;
+use crate::raft::snapshots::TaskIds;
+use crate::raft::state_machine::{Phase, StateMachine};
+use crate::raft::store::{LogStore, StoreLimits, Sync};
+use crate::raft::types::{Entry, LogId, Payload, TypeConfig};
 
 /// Limits with which every entry leaves memory as soon as it can.
 pub(super) const LIMITS: StoreLimits = StoreLimits { batch_bytes: 1 << 20, cached_bytes: 0 };

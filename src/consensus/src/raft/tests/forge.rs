@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::support::{Note, World, id};
-use crate::consensus::*;
+use crate::raft::*;
 use crate::simulator::fixtures::Chance;
 use crate::simulator::forge::forge;
 
