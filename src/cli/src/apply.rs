@@ -25,7 +25,7 @@ use clap::{Args, Subcommand};
 use cronclave_formats::job_definition::bare;
 use cronclave_formats::job_source;
 use cronclave_formats::wording::counted;
-use cronclave_jobs::jobs::definitions::DefinitionKind;
+use cronclave_jobs::model::definitions::DefinitionKind;
 use cronclave_process::exit::ExitError;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};

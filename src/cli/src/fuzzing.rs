@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use cronclave_base::codec::text_encoding;
 use cronclave_formats::job_definition::{bare, yaml};
 use cronclave_formats::yaml::parse as parse_yaml;
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::json::{SpecError, parse_job};
-use cronclave_jobs::jobs::valid::check_schedule;
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::json::{SpecError, parse_job};
+use cronclave_jobs::model::valid::check_schedule;
 use cronclave_scheduler::view::JobView;
 use serde_json::{Value, json};
 

@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use cronclave_formats::wording::counted;
 use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::executors::redact::without_password;
-use cronclave_jobs::jobs::options::MANAGER_LEN_MAX;
+use cronclave_jobs::model::options::MANAGER_LEN_MAX;
 use cronclave_process::exit::ExitError;
 use cronclave_process::system::host_name;
 use reqwest::Method;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use cronclave_jobs::jobs::teams::Team;
+use cronclave_jobs::model::teams::Team;
 use cronclave_net::trust;
 use cronclave_net::trust::{Authority, JoinToken, Role};
 use cronclave_process::exit::ExitError;

@@ -83,7 +83,7 @@ fn setting(key: &Key) -> Value {
 #[cfg(test)]
 mod tests {
     use cronclave_formats::yaml;
-    use cronclave_jobs::jobs::json::{FIELDS, parse_job};
+    use cronclave_jobs::model::json::{FIELDS, parse_job};
     use cronclave_scheduler::view::JobView;
 
     use super::*;

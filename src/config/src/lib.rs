@@ -35,7 +35,7 @@ use cronclave_formats::setting_values::UnknownValue;
 #[doc(hidden)]
 pub use cronclave_formats::setting_values::UnknownValue as NotAWord;
 use cronclave_jobs::history::retention::Limits;
-use cronclave_jobs::jobs::notifications::Notify;
+use cronclave_jobs::model::notifications::Notify;
 use cronclave_net::trust::{SecondKey, TrustConfig};
 use cronclave_notify::MailConfig;
 use cronclave_process::exit::ExitError;

@@ -152,7 +152,7 @@ pub mod id {
 
 /// What a job is, and everything that belongs to one.
 pub mod jobs {
-    items! { cronclave_jobs::jobs as in_jobs:
+    items! { cronclave_jobs::model as in_jobs:
         ::access { Access AccessChange Credential Denial Membership Rank Role TOKENS_MAX Token }
         ::backfill {
             ALL_TIMES_MAX AT_ONCE_MAX BACKFILLS_MAX Backfill BackfillOptions BackfillStatus

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use cronclave_jobs::executors::{Executor, Quoted, ShellSettings};
-use cronclave_jobs::jobs::restrictions::Restrictions;
-use cronclave_jobs::jobs::wildcard::matches;
+use cronclave_jobs::model::restrictions::Restrictions;
+use cronclave_jobs::model::wildcard::matches;
 use nix::unistd::{Uid, User};
 
 /// Restrictions for jobs on a node. An empty list allows everything.

@@ -23,8 +23,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cronclave_jobs::executors::{Account, Quoted};
-use cronclave_jobs::jobs::execution::{Outcome, RunResult};
-use cronclave_jobs::jobs::restrictions::{check_closed_api, check_confined, uses_rights};
+use cronclave_jobs::model::execution::{Outcome, RunResult};
+use cronclave_jobs::model::restrictions::{check_closed_api, check_confined, uses_rights};
 use cronclave_scheduler::dispatch::launch::{Confinement, LaunchSpec};
 use nix::unistd::{Gid, Uid, User};
 use rustix::thread::{CapabilitySet, capabilities};

@@ -22,7 +22,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use cronclave_jobs::executors::{ContainerSettings, Pull};
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use cronclave_net::outbound::{CONNECT_TIMEOUT, tell};
 use cronclave_scheduler::dispatch::agent::lost;
 use reqwest::{Method, StatusCode};

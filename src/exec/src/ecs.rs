@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_jobs::executors::{Definition, TaskSettings};
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use cronclave_providers::aws::{Aws, AwsConfig};
 use cronclave_scheduler::dispatch::agent::lost;
 use serde_json::{Value, json};
@@ -455,7 +455,7 @@ fn result(task: &Value, container: &str) -> RunResult {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_jobs::jobs::execution::Outcome;
+    use cronclave_jobs::model::execution::Outcome;
 
     use super::*;
 

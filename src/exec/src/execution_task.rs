@@ -6,7 +6,7 @@ use std::time::{Instant, SystemTime};
 
 use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_jobs::executors::{Executor as Kind, Named};
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use futures_util::FutureExt as _;
 use tokio::sync::oneshot;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use cronclave_jobs::executors::HttpSettings;
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use cronclave_net::outbound::{Client, Clients, Redirects, Route, chunk, tell, with_body};
 use cronclave_net::tls::ClientFiles;
 use cronclave_scheduler::dispatch::launch::LaunchSpec;

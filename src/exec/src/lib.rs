@@ -71,7 +71,7 @@ use cronclave_core::node::io::Reader;
 use cronclave_handle::counters::RUNS;
 use cronclave_jobs::executors::Executor as Kind;
 use cronclave_jobs::executors::plugins::PluginKind;
-use cronclave_jobs::jobs::execution::{Outcome, RunResult};
+use cronclave_jobs::model::execution::{Outcome, RunResult};
 use cronclave_net::outbound::Clients;
 use cronclave_process::machine_usage;
 use cronclave_process::machine_usage::Usage;

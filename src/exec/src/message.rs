@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use cronclave_brokers::Brokers;
 use cronclave_jobs::executors::{MessageSettings, Service};
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use cronclave_net::outbound::Clients;
 use tokio::sync::oneshot;
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use cronclave_jobs::jobs::execution::OUTPUT_LEN_MAX;
+use cronclave_jobs::model::execution::OUTPUT_LEN_MAX;
 use cronclave_scheduler::dispatch::output::Stage;
 
 /// The last [`OUTPUT_LEN_MAX`] bytes of a stream.

@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave_jobs::jobs::execution::OUTPUT_LEN_MAX;
-use cronclave_jobs::jobs::options::Keeps;
+use cronclave_jobs::model::execution::OUTPUT_LEN_MAX;
+use cronclave_jobs::model::options::Keeps;
 use cronclave_net::outbound::Clients;
 use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::dispatch::output::{

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use cronclave_handle::counters::RUNS;
 use cronclave_jobs::executors::plugins::PluginKind;
 use cronclave_jobs::executors::{Named, secret_refs};
-use cronclave_jobs::jobs::execution::{OUTPUT_LEN_MAX, Outcome, RunResult};
+use cronclave_jobs::model::execution::{OUTPUT_LEN_MAX, Outcome, RunResult};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 

@@ -17,7 +17,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use cronclave_jobs::executors::PodSettings;
-use cronclave_jobs::jobs::execution::{Outcome, RunResult};
+use cronclave_jobs::model::execution::{Outcome, RunResult};
 use cronclave_net::outbound::tell;
 use cronclave_net::url::escape;
 use cronclave_providers::kube::{Kube, KubeError};

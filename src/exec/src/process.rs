@@ -25,8 +25,8 @@ use std::time::Duration;
 
 use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_jobs::executors::{Executor, ShellSettings};
-use cronclave_jobs::jobs::execution::{Outcome, RunResult};
-use cronclave_jobs::jobs::exit_status;
+use cronclave_jobs::model::execution::{Outcome, RunResult};
+use cronclave_jobs::model::exit_status;
 use cronclave_process::orphans::Awaited;
 use cronclave_process::process_limits::Inherited;
 use cronclave_schedule::id::ExecutionId;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use cronclave_jobs::jobs::exact_numbers::ExactNumbers;
-use cronclave_jobs::jobs::execution::{Outcome, RunResult};
+use cronclave_jobs::model::exact_numbers::ExactNumbers;
+use cronclave_jobs::model::execution::{Outcome, RunResult};
 use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave_jobs::jobs::run_values;
+use cronclave_jobs::model::run_values;
 use serde_json::Value;
 
 /// What to do about a value of several lines.

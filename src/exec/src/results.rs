@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use cronclave_jobs::jobs::exact_numbers::ExactNumbers;
-use cronclave_jobs::jobs::execution::{Outcome, RunResult};
-use cronclave_jobs::jobs::run_values::{self, Datum, Values};
+use cronclave_jobs::model::exact_numbers::ExactNumbers;
+use cronclave_jobs::model::execution::{Outcome, RunResult};
+use cronclave_jobs::model::run_values::{self, Datum, Values};
 use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};

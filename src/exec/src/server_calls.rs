@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cronclave_jobs::executors::{Executor, SettingsError, secret_refs};
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use cronclave_schedule::schedule::format_go_duration;
 use ring::digest::{SHA256, digest};
 use tokio::sync::oneshot;

@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use cronclave_base::id::LogIndex;
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::OUTPUT_LEN_MAX;
-use cronclave_jobs::jobs::options::Keeps;
+use cronclave_jobs::model::execution::OUTPUT_LEN_MAX;
+use cronclave_jobs::model::options::Keeps;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::trace::TraceId;
 use nix::sys::signal::Signal;

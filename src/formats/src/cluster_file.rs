@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cronclave_jobs::jobs::options::table::MisfireView;
+use cronclave_jobs::model::options::table::MisfireView;
 use cronclave_schedule::values::text_of;
 use schemars::JsonSchema;
 use serde::Deserialize;

@@ -1,8 +1,8 @@
 //! Converts a job from the API into the definition that people keep in a file.
 
 use cronclave_jobs::executors::{Executor, object_settings};
-use cronclave_jobs::jobs::json::normalize;
-use cronclave_jobs::jobs::options::JobOption;
+use cronclave_jobs::model::json::normalize;
+use cronclave_jobs::model::options::JobOption;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 

@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use cronclave_jobs::jobs::options::JobOption;
+use cronclave_jobs::model::options::JobOption;
 use serde_json::Value;
 
 use crate::job_parts::{self, canonical};

@@ -1,10 +1,10 @@
 //! The JSON Schema of files with jobs, for editors: [`job_file`].
 
 use cronclave_jobs::executors::{Executor, Field, FieldKind};
-use cronclave_jobs::jobs::job::Concurrency;
-use cronclave_jobs::jobs::job::Concurrency::{Allow, Forbid, Queue, Replace};
-use cronclave_jobs::jobs::options::steps::{APPROVAL, STEPS};
-use cronclave_jobs::jobs::options::{JobOption, OptionKind, PRIORITY_MAX};
+use cronclave_jobs::model::job::Concurrency;
+use cronclave_jobs::model::job::Concurrency::{Allow, Forbid, Queue, Replace};
+use cronclave_jobs::model::options::steps::{APPROVAL, STEPS};
+use cronclave_jobs::model::options::{JobOption, OptionKind, PRIORITY_MAX};
 use cronclave_scheduler::view::JobView;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;

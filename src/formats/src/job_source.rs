@@ -5,9 +5,9 @@
 
 use cronclave_jobs::executors::Executor;
 use cronclave_jobs::executors::plugins::Plugins;
-use cronclave_jobs::jobs::json::parse_job_with_plugins;
-use cronclave_jobs::jobs::options::JobOption;
-use cronclave_jobs::jobs::options::steps::STEPS;
+use cronclave_jobs::model::json::parse_job_with_plugins;
+use cronclave_jobs::model::options::JobOption;
+use cronclave_jobs::model::options::steps::STEPS;
 use cronclave_scheduler::view::JobView;
 use serde_json::{Map, Value, json};
 

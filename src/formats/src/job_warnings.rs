@@ -1,11 +1,11 @@
 //! Warnings about parts of a job that have no effect, or another than it seems: [`of`].
 
 use cronclave_jobs::executors::{Executor, Named, Quoted};
-use cronclave_jobs::jobs::field_advice;
-use cronclave_jobs::jobs::job::{Concurrency, JobSpec};
-use cronclave_jobs::jobs::json::{FIELDS, normalize};
-use cronclave_jobs::jobs::node_tags::node_count;
-use cronclave_jobs::jobs::options::JobOption;
+use cronclave_jobs::model::field_advice;
+use cronclave_jobs::model::job::{Concurrency, JobSpec};
+use cronclave_jobs::model::json::{FIELDS, normalize};
+use cronclave_jobs::model::node_tags::node_count;
+use cronclave_jobs::model::options::JobOption;
 use cronclave_schedule::schedule::Schedule;
 use serde_json::Value;
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use cronclave_base::id::LogIndex;
 use cronclave_base::time::Wall;
 use cronclave_core::node::io::Event;
-use cronclave_jobs::jobs::execution::Outcome;
+use cronclave_jobs::model::execution::Outcome;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use tokio::sync::broadcast;
 

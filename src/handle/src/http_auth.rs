@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::access::{Access, Credential, Rank, Role, Token};
+use cronclave_jobs::model::access::{Access, Credential, Rank, Role, Token};
 use imbl::ordmap::DiffItem;
 use ring::digest::{SHA256, digest};
 use tokio::sync::watch;

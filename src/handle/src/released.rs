@@ -2,7 +2,7 @@
 
 use cronclave_base::time::Wall;
 use cronclave_core::node::io::Event;
-use cronclave_jobs::jobs::access::Rank;
+use cronclave_jobs::model::access::Rank;
 
 use crate::event_feed::{Feed, RunCall};
 use crate::http_auth::{AuthError, Caller, HttpAuth, Origin};

@@ -8,5 +8,5 @@ pub mod memory_backend;
 pub mod store;
 
 use cronclave_base::{codec, planted, time};
-use cronclave_jobs::{history, jobs};
+use cronclave_jobs::{history, model};
 use cronclave_schedule::id;

@@ -9,7 +9,7 @@ use cronclave_base::time::Wall;
 use cronclave_core::node::job_problems::JobProblem;
 use cronclave_core::node::problems::NAMES;
 use cronclave_core::node::request::{RequestError, Write};
-use cronclave_jobs::jobs::recent::Acknowledge;
+use cronclave_jobs::model::recent::Acknowledge;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::Applied;

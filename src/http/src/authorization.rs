@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, Method, header};
 use cronclave_core::node::request::{Reply, Request, Write};
 use cronclave_handle::http_auth::{Caller, Origin};
 use cronclave_jobs::history::audit_entry::Author;
-use cronclave_jobs::jobs::access::{AccessChange, Rank};
+use cronclave_jobs::model::access::{AccessChange, Rank};
 
 use super::error::ApiError;
 use super::local_callers::{Peer, is_forwarded};

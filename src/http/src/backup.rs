@@ -27,12 +27,12 @@ use cronclave_core::node::request::{Consistency, MemberStatus, RaftRole, Reply, 
 use cronclave_formats::wording::counted;
 use cronclave_jobs::backup::{End, FORMAT, Header};
 use cronclave_jobs::history::query::{Page, Select, Subject};
-use cronclave_jobs::jobs::access::{Rank, Role, Token};
-use cronclave_jobs::jobs::definitions::{DefinitionKind, Key};
-use cronclave_jobs::jobs::job::{Job, JobSpec};
-use cronclave_jobs::jobs::notifications::Notify;
-use cronclave_jobs::jobs::options::table::MisfireView;
-use cronclave_jobs::jobs::pause_scope::Scope;
+use cronclave_jobs::model::access::{Rank, Role, Token};
+use cronclave_jobs::model::definitions::{DefinitionKind, Key};
+use cronclave_jobs::model::job::{Job, JobSpec};
+use cronclave_jobs::model::notifications::Notify;
+use cronclave_jobs::model::options::table::MisfireView;
+use cronclave_jobs::model::pause_scope::Scope;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_schedule::schedule::format_go_duration;
 use cronclave_schedule::schedule::{ZoneRules, ZoneRulesJson};

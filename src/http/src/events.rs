@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use cronclave_core::node::io::Event;
 use cronclave_core::node::request::{Consistency, Reply, Request};
 use cronclave_handle::event_feed::{FeedEvent, Listener};
-use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::model::execution::Execution;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::view::ExecutionView;
 use futures_util::stream;

@@ -10,7 +10,7 @@ use axum::response::Response;
 use cronclave_core::node::request::Write;
 use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_jobs::history::query::{Order, Select, Sort};
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::model::execution::{Execution, Outcome};
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::state::State;

@@ -2,8 +2,8 @@
 //!
 //! They are a state of the cluster and no setting, so files neither get nor delete them.
 
-use cronclave_jobs::jobs::definitions::{Definition, Item};
-use cronclave_jobs::jobs::pause_scope::Scope;
+use cronclave_jobs::model::definitions::{Definition, Item};
+use cronclave_jobs::model::pause_scope::Scope;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::admission::ReasonKind;
 use cronclave_scheduler::state::State;

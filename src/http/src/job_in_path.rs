@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
-use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::model::job::Job;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::state::State;
 

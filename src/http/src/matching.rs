@@ -8,11 +8,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cronclave_jobs::jobs::access::Role;
-use cronclave_jobs::jobs::definitions::Definition;
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::pause_scope::Scope;
-use cronclave_jobs::jobs::wildcard::matches;
+use cronclave_jobs::model::access::Role;
+use cronclave_jobs::model::definitions::Definition;
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::pause_scope::Scope;
+use cronclave_jobs::model::wildcard::matches;
 use cronclave_scheduler::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;

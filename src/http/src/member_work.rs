@@ -3,7 +3,7 @@
 use std::ops::Not;
 
 use cronclave_core::node::request::Member;
-use cronclave_jobs::jobs::access::Role;
+use cronclave_jobs::model::access::Role;
 use schemars::JsonSchema;
 use serde::Serialize;
 

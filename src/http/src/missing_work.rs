@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, RunOptions, Write};
-use cronclave_jobs::jobs::backfill::BackfillOptions;
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::job::{Concurrency, Job};
+use cronclave_jobs::model::backfill::BackfillOptions;
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::job::{Concurrency, Job};
 use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::dispatch::missing_work::{Past, Terms, Work};
 use cronclave_scheduler::dispatch::repeats::RepeatError;

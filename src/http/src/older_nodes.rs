@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use cronclave_base::id::NodeName;
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::node_tags::fits;
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::node_tags::fits;
 
 /// The first version with `kill_grace`: its major and minor number.
 const KILL_GRACE: (u32, u32) = (0, 5);
@@ -40,7 +40,7 @@ fn version(tags: &BTreeMap<String, String>) -> Option<(u32, u32)> {
 #[cfg(test)]
 mod tests {
     use cronclave_jobs::executors::plugins::Plugins;
-    use cronclave_jobs::jobs::json::parse_job_with_plugins;
+    use cronclave_jobs::model::json::parse_job_with_plugins;
 
     use super::*;
 

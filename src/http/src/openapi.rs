@@ -6,7 +6,7 @@ use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter};
 use cronclave_formats::cluster_file::ClusterFile;
 use cronclave_formats::job_schema;
-use cronclave_jobs::jobs::access::Rank;
+use cronclave_jobs::model::access::Rank;
 use cronclave_scheduler::view::JobView;
 use schemars::generate::SchemaSettings;
 use schemars::transform::{ReplaceBoolSchemas, Transform};

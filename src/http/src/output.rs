@@ -19,7 +19,7 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use cronclave_jobs::history::query::Select;
-use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::model::execution::Execution;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::dispatch::output::Position;
 use futures_util::stream;

@@ -29,9 +29,9 @@ use cronclave_core::node::request::{
 };
 use cronclave_formats::{job_source, job_warnings, wording, yaml};
 use cronclave_jobs::history::query::Select;
-use cronclave_jobs::jobs::access::{Rank, Role};
-use cronclave_jobs::jobs::definitions::{Edit, Item};
-use cronclave_jobs::jobs::execution::Outcome;
+use cronclave_jobs::model::access::{Rank, Role};
+use cronclave_jobs::model::definitions::{Edit, Item};
+use cronclave_jobs::model::execution::Outcome;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::plan::edits::{Plan, old_names};
 use cronclave_scheduler::dispatch::plan::owners::belongs_in_files;

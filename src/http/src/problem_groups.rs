@@ -18,7 +18,7 @@ use cronclave_base::id::NodeName;
 use cronclave_base::time::Wall;
 use cronclave_core::node::job_problems::{JobProblem, Kind};
 use cronclave_core::node::problems::{Problem, Severity};
-use cronclave_jobs::jobs::recent::Acknowledgement;
+use cronclave_jobs::model::recent::Acknowledgement;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::verdict::Arrears;

@@ -6,7 +6,7 @@ use cronclave_core::node::job_problems;
 use cronclave_core::node::job_problems::{JobProblem, Kind};
 use cronclave_core::node::problems::{Known, Problem, find};
 use cronclave_core::node::request::{Member, NodeStatus};
-use cronclave_jobs::jobs::recent::Acknowledgement;
+use cronclave_jobs::model::recent::Acknowledgement;
 use cronclave_scheduler::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -6,7 +6,7 @@
 //! it writes. `sim/tests/simulations/teams` compares the answers.
 
 use axum::http::Method;
-use cronclave_jobs::jobs::access::Role;
+use cronclave_jobs::model::access::Role;
 
 /// The paths that all restricted roles can use, each with its methods.
 const FOR_ALL: &[(&str, &str)] = &[

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use cronclave_jobs::jobs::access::Role;
+use cronclave_jobs::model::access::Role;
 use cronclave_scheduler::state::{RoleJobs, State};
 use tokio::task::spawn_blocking;
 
@@ -74,8 +74,8 @@ async fn drop_unused(all: Arc<Mutex<Vec<Kept>>>) {
 mod tests {
     use cronclave_base::id::LogIndex;
     use cronclave_base::time::Wall;
-    use cronclave_jobs::jobs::access::Rank;
-    use cronclave_jobs::jobs::json::parse_job;
+    use cronclave_jobs::model::access::Rank;
+    use cronclave_jobs::model::json::parse_job;
     use cronclave_scheduler::state::command::{Command, Stamped, Timing};
 
     use super::*;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::wildcard::matches;
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::wildcard::matches;
 use cronclave_schedule::schedule::Zone;
 use cronclave_schedule::values;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
 use cronclave_jobs::history::query::Select;
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::run_values::Values;
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::run_values::Values;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::state::State;
 use futures_util::{StreamExt, stream};

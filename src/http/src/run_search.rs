@@ -15,9 +15,9 @@ use cronclave_base::time::Wall;
 use cronclave_core::node::job_problems::JobProblem;
 use cronclave_core::node::request::{Consistency, Member, Reply, Request, RequestError};
 use cronclave_jobs::history::query::{Page, Select};
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::job::Job;
-use cronclave_jobs::jobs::wildcard::matches;
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::job::Job;
+use cronclave_jobs::model::wildcard::matches;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::state::State;
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::model::execution::Execution;
 use cronclave_schedule::id::JobName;
 
 use super::run_filter::FAILURES;

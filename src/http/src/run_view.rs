@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use chrono::Timelike;
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::options::steps::{Step, StepRunOn};
-use cronclave_jobs::jobs::run_values::as_json;
-use cronclave_jobs::jobs::workflow_run::{StepProgress, WorkflowRun};
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::options::steps::{Step, StepRunOn};
+use cronclave_jobs::model::run_values::as_json;
+use cronclave_jobs::model::workflow_run::{StepProgress, WorkflowRun};
 use cronclave_schedule::schedule::Zone;
 use cronclave_scheduler::view::ExecutionView;
 use schemars::JsonSchema;

@@ -11,8 +11,8 @@ use cronclave_core::node::io::Event;
 use cronclave_core::node::request::{Consistency, Reply, Request, RunOptions, View, Write};
 use cronclave_handle::event_feed::{Listener, RunCall};
 use cronclave_jobs::history::query::{Order, Select, Sort};
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::run_status::JobStatus;
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::run_status::JobStatus;
 use cronclave_net::url::escape;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::admission::AdmissionView;
@@ -286,7 +286,7 @@ impl Ended {
 mod tests {
     use cronclave_base::id::LogIndex;
     use cronclave_base::time::Wall;
-    use cronclave_jobs::jobs::execution::{ExecutionDetails, Trigger};
+    use cronclave_jobs::model::execution::{ExecutionDetails, Trigger};
     use cronclave_schedule::id::Revision;
 
     use super::*;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::http::Method;
 use axum::http::request::Parts;
 use cronclave_handle::http_auth::Caller;
-use cronclave_jobs::jobs::access::Role;
+use cronclave_jobs::model::access::Role;
 
 use super::Api;
 use super::authorization::cookie;

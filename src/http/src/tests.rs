@@ -15,7 +15,7 @@ use cronclave_history::memory_backend::MemoryBackend;
 use cronclave_history::store::Store;
 use cronclave_jobs::history::query::{Query, Select};
 use cronclave_jobs::history::retention::Limits;
-use cronclave_jobs::jobs::execution::{Outcome, RunResult, Target, Trigger};
+use cronclave_jobs::model::execution::{Outcome, RunResult, Target, Trigger};
 use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::dispatch::output::Answer as Output;
 use cronclave_scheduler::state::State as Jobs;

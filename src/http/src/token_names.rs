@@ -1,6 +1,6 @@
 //! The names of tokens and roles in teams, from what people write: `web/ci`, `web:editor`.
 
-use cronclave_jobs::jobs::access::{Access, Rank, Role};
+use cronclave_jobs::model::access::{Access, Rank, Role};
 
 use super::error::ApiError;
 use super::query::invalid;

@@ -1,7 +1,7 @@
 //! Sends [transactions](Transaction) to the node.
 
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Transaction};
-use cronclave_jobs::jobs::definitions::{Definition, Edit, Item};
+use cronclave_jobs::model::definitions::{Definition, Edit, Item};
 use cronclave_scheduler::dispatch::plan::edits::Plan;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::{Applied, Reject};

@@ -10,9 +10,9 @@ use cronclave_core::node::request::{Consistency, Member, NodeStatus, RaftRole, R
 use cronclave_jobs::history::audit_entry::{Act, AuditEntry, Author};
 use cronclave_jobs::history::query::{Page, Select, Subject};
 use cronclave_jobs::history::retention::DEEDS_PAGE_MAX;
-use cronclave_jobs::jobs::access::{Rank, Role};
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::teams::{Audience, Teams};
+use cronclave_jobs::model::access::{Rank, Role};
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::teams::{Audience, Teams};
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::state::State;
 

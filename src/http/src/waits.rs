@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::model::execution::{Execution, Outcome};
 use cronclave_scheduler::admission::{AdmissionView, ReasonKind};
 use cronclave_scheduler::state::State;
 use schemars::JsonSchema;

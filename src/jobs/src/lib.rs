@@ -7,7 +7,7 @@
 pub mod backup;
 pub mod executors;
 pub mod history;
-pub mod jobs;
+pub mod model;
 
 use cronclave_base::{codec, collections, time};
 use cronclave_schedule::{id, schedule, values};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cronclave_jobs::executors::secret_refs;
-use cronclave_jobs::jobs::notifications::{Notice, Notify, Occasion};
+use cronclave_jobs::model::notifications::{Notice, Notify, Occasion};
 use cronclave_net::url::{below, escape};
 use serde_json::{Value, json};
 

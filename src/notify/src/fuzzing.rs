@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::notifications::{Notice, Occasion};
+use cronclave_jobs::model::notifications::{Notice, Occasion};
 use cronclave_schedule::id::{ExecutionId, JobName};
 
 use super::message::{Message, check};

@@ -1,6 +1,6 @@
 //! Sends notifications about runs: [`Notifier`].
 //!
-//! The node decides [what to send](cronclave_jobs::jobs::notifications) and when. This part makes
+//! The node decides [what to send](cronclave_jobs::model::notifications) and when. This part makes
 //! one attempt and reports the result to the node. It repeats nothing and remembers nothing.
 
 mod channel;
@@ -25,8 +25,8 @@ use cronclave_core::node::request::{Consistency, Reply, Request};
 use cronclave_handle::client::{Backend, Client};
 use cronclave_jobs::executors::secret_refs;
 use cronclave_jobs::history::query::{Order, Select, Sort};
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::notifications::Notice;
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::notifications::Notice;
 use cronclave_net::trust::Vault;
 use cronclave_providers::secret_stores::SecretStores;
 use cronclave_schedule::id::JobName;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use cronclave_base::id::{ClusterId, LogIndex};
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::notifications::{Notice, Occasion};
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::notifications::{Notice, Occasion};
 use cronclave_net::url::{below, escape};
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::admission::ReasonKind;

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::routing::any;
 use cronclave_base::id::LogIndex;
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::notifications::{Notify, Occasion};
+use cronclave_jobs::model::notifications::{Notify, Occasion};
 use cronclave_net::tls::recorder::Recorder;
 use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::state::State;

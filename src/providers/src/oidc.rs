@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cronclave_jobs::jobs::access::Rank;
+use cronclave_jobs::model::access::Rank;
 use cronclave_net::outbound::{Client, body, with_form};
 use cronclave_net::tls;
 use cronclave_net::url::below;

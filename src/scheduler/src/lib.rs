@@ -22,7 +22,7 @@ pub mod verdict;
 pub mod view;
 
 use cronclave_base::{codec, collections, planted, time};
-use cronclave_jobs::{executors, history, jobs};
+use cronclave_jobs::{executors, history, model};
 use cronclave_schedule::{id, schedule, values};
 
 pub use self::state::admission;

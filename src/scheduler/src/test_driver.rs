@@ -12,7 +12,7 @@ use crate::dispatch::leader::{Leader, NodeView, Patience, Step};
 use crate::dispatch::message::{Message, Progress, Report};
 use crate::history::change::Change;
 use crate::id::{Boot, ExecutionId, LogIndex, NodeId, NodeName, SessionId, Term};
-use crate::jobs::execution::{Outcome, RunResult};
+use crate::model::execution::{Outcome, RunResult};
 use crate::state::State;
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::Applied;

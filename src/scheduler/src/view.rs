@@ -11,11 +11,11 @@ use serde_json::Value;
 
 use crate::collections::string_map::StringMap;
 use crate::id::JobName;
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::{Job, JobSpec};
-pub use crate::jobs::options::table::{MisfireView, RulesView};
-use crate::jobs::run_status::JobStatus;
-use crate::jobs::run_values::{Datum, as_json};
+use crate::model::execution::{Execution, Outcome};
+use crate::model::job::{Job, JobSpec};
+pub use crate::model::options::table::{MisfireView, RulesView};
+use crate::model::run_status::JobStatus;
+use crate::model::run_values::{Datum, as_json};
 use crate::state::State;
 use crate::time::Wall;
 

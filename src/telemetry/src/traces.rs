@@ -12,7 +12,7 @@ use cronclave_core::node::io::Event;
 use cronclave_handle::client::Client;
 use cronclave_handle::event_feed::{Feed, RunCall};
 use cronclave_jobs::executors::redact::without_password;
-use cronclave_jobs::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_jobs::model::execution::{Execution, Outcome, Trigger};
 use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::dispatch::trace::TraceId;
 use futures_util::future::BoxFuture;

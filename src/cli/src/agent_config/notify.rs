@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_config::settings::{List, MailTls, Setting, Settings, Text};
-use cronclave_jobs::jobs::notifications::{Notify, Occasion};
+use cronclave_jobs::model::notifications::{Notify, Occasion};
 use cronclave_notify::{MailConfig, check, check_template};
 use cronclave_process::exit::ExitError;
 use reqwest::Url;

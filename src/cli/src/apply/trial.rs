@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cronclave_jobs::executors::plugins::Plugins;
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::run_values::{Datum, Values};
-use cronclave_jobs::jobs::workflow_run::{StepStatus, WorkflowRun};
-use cronclave_jobs::jobs::workflow_walk::{Script, walk};
-use cronclave_jobs::jobs::{json, valid};
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::run_values::{Datum, Values};
+use cronclave_jobs::model::workflow_run::{StepStatus, WorkflowRun};
+use cronclave_jobs::model::workflow_walk::{Script, walk};
+use cronclave_jobs::model::{json, valid};
 use cronclave_process::exit::ExitError;
 use serde_json::{Value, json};
 

@@ -7,8 +7,8 @@ use cronclave_formats::cluster_file::RENAMED_FROM;
 use cronclave_formats::job_warnings;
 use cronclave_formats::wording::counted;
 use cronclave_jobs::executors::plugins::Plugins;
-use cronclave_jobs::jobs::json::{SpecError, parse_job_with_plugins, time_warnings};
-use cronclave_jobs::jobs::valid;
+use cronclave_jobs::model::json::{SpecError, parse_job_with_plugins, time_warnings};
+use cronclave_jobs::model::valid;
 use cronclave_process::exit::ExitError;
 use serde_json::Value;
 

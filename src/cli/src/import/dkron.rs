@@ -124,7 +124,7 @@ fn end_in_dkron(command: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use cronclave_jobs::jobs::json::parse_job;
+    use cronclave_jobs::model::json::parse_job;
 
     use super::*;
 

@@ -421,9 +421,9 @@ mod tests {
         let found =
             jobs(vec![json!({ "kind": "List", "items": [manifest()] })], Way::Processes, &[]);
         let [Found { job, notes, differences, .. }] = found.as_slice() else { panic!("one job") };
-        let spec = cronclave_jobs::jobs::json::parse_job(
+        let spec = cronclave_jobs::model::json::parse_job(
             job.to_string().as_bytes(),
-            &cronclave_jobs::jobs::valid::check_schedule,
+            &cronclave_jobs::model::valid::check_schedule,
         )
         .unwrap();
         assert_eq!((spec.name.as_str(), spec.retries), ("db-backup", 0));
@@ -446,9 +446,9 @@ mod tests {
         let found = jobs(vec![list], Way::Pods, &["cluster=a".to_owned()]);
         let [Found { job, differences, .. }] = found.as_slice() else { panic!("one job") };
         assert_eq!(Vec::from_iter(differences.names()), ["backoffLimit"]);
-        let spec = cronclave_jobs::jobs::json::parse_job(
+        let spec = cronclave_jobs::model::json::parse_job(
             job.to_string().as_bytes(),
-            &cronclave_jobs::jobs::valid::check_schedule,
+            &cronclave_jobs::model::valid::check_schedule,
         )
         .unwrap();
         let config = &job["executor_config"];

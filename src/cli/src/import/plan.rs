@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_formats::job_definition::bare;
 use cronclave_jobs::executors::plugins::Plugins;
-use cronclave_jobs::jobs::json::parse_job_with_plugins;
-use cronclave_jobs::jobs::valid;
+use cronclave_jobs::model::json::parse_job_with_plugins;
+use cronclave_jobs::model::valid;
 use serde_json::{Value, json};
 
 use super::LABEL;

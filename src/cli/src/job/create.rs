@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use cronclave_jobs::jobs::json::normalize;
+use cronclave_jobs::model::json::normalize;
 use cronclave_process::exit::ExitError;
 use serde_json::{Value, json};
 

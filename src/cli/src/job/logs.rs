@@ -7,7 +7,7 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cronclave_jobs::jobs::exit_status;
+use cronclave_jobs::model::exit_status;
 use cronclave_process::exit::ExitError;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use cronclave_jobs::jobs::placement::{Demand, Host};
+use cronclave_jobs::model::placement::{Demand, Host};
 
 use crate::id::{JobName, NodeName};
 use crate::jobs::job::JobSpec;

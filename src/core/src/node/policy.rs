@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_jobs::jobs::restrictions::Restrictions;
+use cronclave_jobs::model::restrictions::Restrictions;
 use cronclave_scheduler::dispatch::start_record::StartRecord;
 
 use crate::jobs::notifications::Notify;

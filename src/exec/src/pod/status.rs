@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, FixedOffset};
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use serde_json::Value;
 use tokio::time::Instant;
 

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cronclave_base::codec::{decode, encode};
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use cronclave_schedule::id::ExecutionId;
 use serde::{Deserialize, Serialize};
 

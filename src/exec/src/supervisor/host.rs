@@ -12,7 +12,7 @@ use bytes::Bytes;
 use cronclave_base::id::NodeId;
 use cronclave_core::node::io::Reader;
 use cronclave_handle::counters::RUNS;
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use cronclave_process::stderr;
 use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::dispatch::agent::NODE_STOPPED;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cronclave_handle::counters::RUNS;
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use cronclave_process::orphans::Awaited;
 use cronclave_process::stderr::Stderr;
 use cronclave_schedule::id::ExecutionId;

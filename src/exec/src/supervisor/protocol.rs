@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use cronclave_base::codec::{decode, encode};
-use cronclave_jobs::jobs::execution::RunResult;
+use cronclave_jobs::model::execution::RunResult;
 use cronclave_process::process_limits::Inherited;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::dispatch::launch::LaunchSpec;

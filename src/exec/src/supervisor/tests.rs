@@ -6,7 +6,7 @@ use std::time::Duration;
 use cronclave_base::codec::encode;
 use cronclave_base::id::{Boot, LogIndex};
 use cronclave_base::time::Mono;
-use cronclave_jobs::jobs::execution::{Outcome, RunResult};
+use cronclave_jobs::model::execution::{Outcome, RunResult};
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::dispatch::lease::LeaseRequest;
 use serde::Serialize;

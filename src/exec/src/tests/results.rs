@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use axum::Router;
-use cronclave_jobs::jobs::run_values::as_json;
+use cronclave_jobs::model::run_values::as_json;
 use serde_json::{Value, json};
 
 use super::run_values::run_on;

@@ -3,9 +3,9 @@
 use axum::Router;
 use axum::http::{HeaderMap, Uri};
 use cronclave_jobs::executors::references::{self, Format, Kinds};
-use cronclave_jobs::jobs::json::parse_job;
-use cronclave_jobs::jobs::options::parameters::PARAMS_LEN_MAX;
-use cronclave_jobs::jobs::valid;
+use cronclave_jobs::model::json::parse_job;
+use cronclave_jobs::model::options::parameters::PARAMS_LEN_MAX;
+use cronclave_jobs::model::valid;
 use serde_json::{Value, json};
 
 use super::*;

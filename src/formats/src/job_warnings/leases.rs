@@ -1,7 +1,7 @@
 //! Warnings about a lease that protects less than it seems to: [`of`].
 
 use cronclave_jobs::executors::Executor;
-use cronclave_jobs::jobs::job::{Concurrency, JobSpec};
+use cronclave_jobs::model::job::{Concurrency, JobSpec};
 
 /// Returns the warnings for a job and its steps.
 pub(super) fn of(job: &JobSpec) -> Vec<String> {

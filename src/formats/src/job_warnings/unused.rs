@@ -1,8 +1,8 @@
 //! Warnings about options that have no effect in their job: [`of`].
 
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::node_tags::node_count;
-use cronclave_jobs::jobs::options::{CatchUp, RetryOn, RunOn};
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::node_tags::node_count;
+use cronclave_jobs::model::options::{CatchUp, RetryOn, RunOn};
 use cronclave_schedule::schedule::Schedule;
 
 /// Returns the warnings for a job and its steps.

@@ -2,10 +2,10 @@
 
 use cronclave_jobs::executors::references::{self, Kinds};
 use cronclave_jobs::executors::{Executor, Exposure, Quoted, secret_refs};
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::options::parameters::{Param, ParamType};
-use cronclave_jobs::jobs::options::steps::{Elements, Step};
-use cronclave_jobs::jobs::trusted_values::TrustedValues;
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::options::parameters::{Param, ParamType};
+use cronclave_jobs::model::options::steps::{Elements, Step};
+use cronclave_jobs::model::trusted_values::TrustedValues;
 
 /// The kinds of references, each with its spelling.
 const KINDS: [(&str, &str); 4] = [

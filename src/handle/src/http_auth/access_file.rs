@@ -11,7 +11,7 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use crc32c::crc32c;
-use cronclave_jobs::jobs::access::Access;
+use cronclave_jobs::model::access::Access;
 
 use super::write;
 
@@ -116,7 +116,7 @@ mod tests {
     use std::time::Instant;
 
     use cronclave_base::time::Wall;
-    use cronclave_jobs::jobs::access::Token;
+    use cronclave_jobs::model::access::Token;
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::sync::{Mutex, RwLock};
 
 use cronclave_base::id::LogIndex;
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::access::{Access, AccessChange, Rank, Role, Token};
+use cronclave_jobs::model::access::{Access, AccessChange, Rank, Role, Token};
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command::{Command, Stamped};
 use tokio::sync::watch;

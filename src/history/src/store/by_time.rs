@@ -10,7 +10,7 @@ use super::records::Records;
 use super::tables::{BareRow, ENDS, JOBS, JobRecord, read_sort_value};
 use crate::history::query::{COUNTED_MAX, Page, Period, Sort};
 use crate::id::{JobName, NodeId};
-use crate::jobs::execution::Outcome;
+use crate::model::execution::Outcome;
 use crate::time::Wall;
 
 /// The most records that a query reads to find out whether they match. Writes wait meanwhile.

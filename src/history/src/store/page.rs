@@ -11,8 +11,8 @@ use super::tables::{BareRow, JOBS, JobRecord, RowKey, id_of, key_of, read_sort_v
 use super::{Store, audit_log, by_time, step_index};
 use crate::history::query::{Order, Page, Query, Select, Sort, Subject};
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::execution::Execution;
-use crate::jobs::text_ends::tail;
+use crate::model::execution::Execution;
+use crate::model::text_ends::tail;
 
 /// The most executions in one page.
 pub const PAGE_ROWS_MAX: u64 = 1_000;

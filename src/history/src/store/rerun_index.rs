@@ -9,7 +9,7 @@ use redb::{ReadTransaction, ReadableTable, Table, TableDefinition, TableError, W
 
 use super::error::HistoryError;
 use super::tables::RowKey;
-use crate::jobs::execution::Execution;
+use crate::model::execution::Execution;
 use crate::time::{TICK, Wall};
 
 /// The number of the job, the scheduled time in microseconds, and the id of the record.

@@ -16,7 +16,7 @@ use super::records::Records;
 use super::tables::{BareRow, ENDS, Meta, RowKey};
 use super::transfer::View;
 use super::writer::Writer;
-use crate::jobs::execution::Execution;
+use crate::model::execution::Execution;
 
 /// After this many failed reads in a row, records are skipped in growing numbers. Each failure
 /// costs as much as opening the database.

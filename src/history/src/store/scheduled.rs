@@ -10,7 +10,7 @@ use super::tables::{BareRow, ENDS, JobRecord, end_of, id_of, read_sort_value};
 use super::{Store, rerun_index, step_index};
 use crate::history::query::{Page, Sort};
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, Outcome, Trigger};
+use crate::model::execution::{Execution, OUTPUT_LEN_MAX, Outcome, Trigger};
 use crate::time::{TICK, Wall};
 
 /// The most records that one query reads, whether they match or not. Writes wait meanwhile.

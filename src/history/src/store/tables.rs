@@ -25,7 +25,7 @@ use super::gap::Gap;
 use crate::codec;
 use crate::history::query::Sort;
 use crate::id::{ExecutionId, LogIndex, NodeId};
-use crate::jobs::execution::Execution;
+use crate::model::execution::Execution;
 use crate::time::Wall;
 
 /// Size of a record besides its texts, in bytes: its fields and its entries in the tables, rounded

@@ -16,8 +16,8 @@ use super::{Digest, HistoryError, Store};
 use crate::history::change::Change;
 use crate::history::retention::Limits;
 use crate::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, Revision};
-use crate::jobs::execution::{Execution, Outcome, Target, Trigger};
 use crate::memory_backend::MemoryBackend;
+use crate::model::execution::{Execution, Outcome, Target, Trigger};
 use crate::time::Wall;
 
 /// Limits that no test reaches.
@@ -57,7 +57,7 @@ fn row(name: &str, claim: u64, output: &str) -> Execution {
         output: Arc::from(output),
         output_truncated: false,
         span: None,
-        course: crate::jobs::execution::ExecutionDetails::default(),
+        course: crate::model::execution::ExecutionDetails::default(),
     }
 }
 

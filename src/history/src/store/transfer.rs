@@ -33,7 +33,7 @@ use super::{Store, audit_log, tables};
 use crate::codec;
 use crate::history::audit_entry::AuditEntry;
 use crate::id::{ExecutionId, JobName, LogIndex};
-use crate::jobs::execution::Execution;
+use crate::model::execution::Execution;
 use crate::planted::stress::{Limit, limit};
 use crate::time::Wall;
 

@@ -21,7 +21,7 @@ use crate::history::audit_entry::AuditEntry;
 use crate::history::change::Change;
 use crate::history::retention::Limits;
 use crate::id::{JobName, LogIndex};
-use crate::jobs::execution::Execution;
+use crate::model::execution::Execution;
 use crate::time::Wall;
 
 /// The most records that one change deletes, besides those that make up for what it adds.

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use cronclave_base::id::NodeId;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
 use cronclave_jobs::history::query::Select;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::exit_status;
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::exit_status;
 use cronclave_scheduler::dispatch::output::{Answer, Part, Patience, Position, Question, Stage};
 use tokio::time::{Instant, sleep};
 

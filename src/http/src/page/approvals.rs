@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::model::execution::Execution;
 
 use super::Look;
 use super::formatting::{Moment, VALUE_LEN, assignments, clipped, link, run_link};

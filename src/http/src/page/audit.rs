@@ -12,8 +12,8 @@ use axum::response::Response;
 use cronclave_base::id::LogIndex;
 use cronclave_jobs::history::audit_entry::{Act, AuditEntry};
 use cronclave_jobs::history::retention::DEEDS_PAGE_MAX;
-use cronclave_jobs::jobs::access::Rank;
-use cronclave_jobs::jobs::definitions::{DefinitionKind, Item, Key};
+use cronclave_jobs::model::access::Rank;
+use cronclave_jobs::model::definitions::{DefinitionKind, Item, Key};
 use cronclave_schedule::id::{ExecutionId, JobName};
 use serde_json::Value;
 

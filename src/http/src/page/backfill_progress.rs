@@ -1,6 +1,6 @@
 //! How far a backfill or a rerun has come, as several pages show it: [`Progress`].
 
-use cronclave_jobs::jobs::backfill::Backfill;
+use cronclave_jobs::model::backfill::Backfill;
 use cronclave_scheduler::state::State;
 
 use super::formatting::link;

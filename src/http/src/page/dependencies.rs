@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use axum::response::Response;
-use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::model::job::Job;
 use cronclave_schedule::id::JobName;
 
 use super::formatting::{counted, link};

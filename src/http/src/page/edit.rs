@@ -7,8 +7,8 @@ use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 use cronclave_jobs::executors::plugins::{PluginKind, Plugins};
 use cronclave_jobs::executors::{Executor, Field, FieldKind};
-use cronclave_jobs::jobs::job::Job;
-use cronclave_jobs::jobs::options::steps::STEPS;
+use cronclave_jobs::model::job::Job;
+use cronclave_jobs::model::options::steps::STEPS;
 
 use super::formatting::link;
 use super::{Frame, Look, definitions, page};

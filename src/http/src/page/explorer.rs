@@ -7,7 +7,7 @@ use askama::Template;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::model::execution::Execution;
 
 use super::formatting::{Moment, Pager, Run, address, counted, number};
 use super::local_time::Zone;

@@ -6,10 +6,10 @@ use std::time::Duration as Span;
 
 use cronclave_base::time::Wall;
 use cronclave_formats::failure_cause::Cause;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::job::Job;
-use cronclave_jobs::jobs::run_status::JobStatus;
-use cronclave_jobs::jobs::run_values::Values;
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::job::Job;
+use cronclave_jobs::model::run_status::JobStatus;
+use cronclave_jobs::model::run_values::Values;
 use cronclave_net::url::escape;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::dispatch::timing;

@@ -2,8 +2,8 @@
 //! of the user.
 
 use askama::filters::{Html, escape};
-use cronclave_jobs::jobs::access::{Rank, Role};
-use cronclave_jobs::jobs::pause_scope::Scope;
+use cronclave_jobs::model::access::{Rank, Role};
+use cronclave_jobs::model::pause_scope::Scope;
 use cronclave_scheduler::state::pauses::Pause;
 
 use super::formatting::{Moment, address};

@@ -10,7 +10,7 @@ use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Consistency, Reply, Request};
 use cronclave_history::store::PAGE_ROWS_MAX;
 use cronclave_jobs::history::query::{Page, Period, Select};
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::model::execution::{Execution, Outcome};
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::state::State;
 

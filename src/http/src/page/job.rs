@@ -10,9 +10,9 @@ use axum::response::{IntoResponse, Redirect, Response};
 use cronclave_base::time::Wall;
 use cronclave_core::node::job_problems;
 use cronclave_formats::{job_source, job_warnings};
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::job::Job;
-use cronclave_jobs::jobs::options::steps::Step;
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::job::Job;
+use cronclave_jobs::model::options::steps::Step;
 use cronclave_scheduler::dispatch::explain::explain;
 
 use super::approvals::Approvals;

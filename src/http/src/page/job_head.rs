@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::iter::successors;
 
 use cronclave_base::collections::string_map::StringMap;
-use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::model::job::Job;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::explain::next_after;
 use cronclave_scheduler::dispatch::timing;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cronclave_core::node::job_problems::Kind;
-use cronclave_jobs::jobs::recent::Acknowledgement;
+use cronclave_jobs::model::recent::Acknowledgement;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::verdict::Arrears;

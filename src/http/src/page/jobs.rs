@@ -7,9 +7,9 @@ use std::sync::Arc;
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::job::Job;
-use cronclave_jobs::jobs::run_status::JobStatus;
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::job::Job;
+use cronclave_jobs::model::run_status::JobStatus;
 use cronclave_scheduler::state::State;
 use futures_util::future::join_all;
 

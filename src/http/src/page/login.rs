@@ -9,7 +9,7 @@ use axum::extract::rejection::FormRejection;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use cronclave_handle::http_auth::Origin;
-use cronclave_jobs::jobs::access::Rank;
+use cronclave_jobs::model::access::Rank;
 use cronclave_net::url::escape;
 use serde::Deserialize;
 

@@ -73,10 +73,10 @@ use cronclave_core::node::request::{
     Consistency, Member, MemberStatus, NodeStatus, Reply, Request, View,
 };
 use cronclave_handle::http_auth::AuthError;
-use cronclave_jobs::jobs::access::{Credential, Rank, Role};
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::job::Job;
-use cronclave_jobs::jobs::pause_scope::Scope;
+use cronclave_jobs::model::access::{Credential, Rank, Role};
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::job::Job;
+use cronclave_jobs::model::pause_scope::Scope;
 use cronclave_scheduler::admission::AdmissionView;
 use cronclave_scheduler::state::pauses::Pause;
 

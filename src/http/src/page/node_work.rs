@@ -1,7 +1,7 @@
 //! The slots of a node, what keeps runs from it, and its buttons, as pages show them: [`Work`].
 
 use cronclave_core::node::request::{Member, MemberStatus, RaftRole};
-use cronclave_jobs::jobs::access::Rank;
+use cronclave_jobs::model::access::Rank;
 
 use super::Look;
 use super::formatting::Moment;

@@ -15,7 +15,7 @@ use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Consistency, Reply, Request, Write};
 use cronclave_handle::http_auth::{Origin, draw_token, hash_of};
 use cronclave_jobs::history::audit_entry::Author;
-use cronclave_jobs::jobs::access::{AccessChange, Rank, Token};
+use cronclave_jobs::model::access::{AccessChange, Rank, Token};
 use cronclave_providers::oidc::{NotSignedIn, Person, Provider, Trip};
 use cronclave_scheduler::state::State as Jobs;
 use cronclave_scheduler::state::command_result::Applied;

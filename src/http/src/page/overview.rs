@@ -8,8 +8,8 @@ use askama::Template;
 use axum::response::Response;
 use cronclave_core::node::problems::{Problem, Voters};
 use cronclave_core::node::request::{Member, MemberStatus, RaftRole};
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::workflow_run::StepStatus;
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::workflow_run::StepStatus;
 use cronclave_scheduler::admission::AdmissionView;
 
 use super::approvals::Approvals;

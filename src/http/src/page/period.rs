@@ -7,9 +7,9 @@ use askama::Template;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::job::Job;
-use cronclave_jobs::jobs::late_times::Span;
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::job::Job;
+use cronclave_jobs::model::late_times::Span;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::state::State;
 

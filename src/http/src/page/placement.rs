@@ -1,6 +1,6 @@
 //! Describes the slots, the priority and the choice of nodes of a job: [`sentences`].
 
-use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::model::job::Job;
 
 use super::formatting::counted;
 

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use cronclave_formats::failure_cause::Cause;
-use cronclave_jobs::jobs::execution::Execution;
+use cronclave_jobs::model::execution::Execution;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::state::State;
 

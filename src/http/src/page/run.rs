@@ -9,9 +9,9 @@ use axum::extract::rejection::PathRejection;
 use axum::response::{IntoResponse, Response};
 use cronclave_core::node::request::{Consistency, Reply, Request};
 use cronclave_jobs::history::query::Select;
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::exit_status;
-use cronclave_jobs::jobs::run_values::Datum;
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::exit_status;
+use cronclave_jobs::model::run_values::Datum;
 use cronclave_schedule::id::{ExecutionId, JobName};
 
 use super::formatting::{Duration, Moment, Run, assignments, run_link};

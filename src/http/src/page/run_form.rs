@@ -1,8 +1,8 @@
 //! The dialog that runs a job, with parameters or for an earlier day: [`RunForm`].
 
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::options::parameters::{Param, ParamType};
-use cronclave_jobs::jobs::run_values::Datum;
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::options::parameters::{Param, ParamType};
+use cronclave_jobs::model::run_values::Datum;
 use cronclave_schedule::schedule::Zone;
 
 use super::formatting::Moment;

@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use cronclave_base::time::{TICK, Wall};
-use cronclave_jobs::jobs::job::Job;
-use cronclave_jobs::jobs::late_times::Span;
+use cronclave_jobs::model::job::Job;
+use cronclave_jobs::model::late_times::Span;
 use cronclave_scheduler::dispatch::timing::Schedules;
 use cronclave_scheduler::state::State;
 

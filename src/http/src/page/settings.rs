@@ -5,9 +5,9 @@ use std::cell::Cell;
 
 use askama::Template;
 use axum::response::Response;
-use cronclave_jobs::jobs::access::Rank;
-use cronclave_jobs::jobs::definitions::Definition;
-use cronclave_jobs::jobs::options::table::MisfireView;
+use cronclave_jobs::model::access::Rank;
+use cronclave_jobs::model::definitions::Definition;
+use cronclave_jobs::model::options::table::MisfireView;
 use cronclave_net::url::escape;
 use cronclave_notify::CHANNELS;
 use cronclave_scheduler::state::outlet::NotificationQueue;

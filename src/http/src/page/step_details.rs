@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::options::steps::Step;
-use cronclave_jobs::jobs::run_values::Datum;
-use cronclave_jobs::jobs::workflow_run::{Part, StepProgress, StepStatus};
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::options::steps::Step;
+use cronclave_jobs::model::run_values::Datum;
+use cronclave_jobs::model::workflow_run::{Part, StepProgress, StepStatus};
 use cronclave_schedule::id::ExecutionId;
 
 use super::formatting::{Duration, Pager, VALUE_LEN, assignments, clipped, lasted, run_link};

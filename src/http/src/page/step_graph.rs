@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::options::steps::{Step, StepRunOn};
-use cronclave_jobs::jobs::workflow_run::{StepProgress, StepStatus};
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::options::steps::{Step, StepRunOn};
+use cronclave_jobs::model::workflow_run::{StepProgress, StepStatus};
 
 use super::formatting::{link, run_link};
 use super::graph::{Graph, Label, Node, NodeKind, columns};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::options::steps::Step;
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::options::steps::Step;
 use cronclave_schedule::schedule::Zone;
 
 use super::formatting::run_link;

@@ -2,8 +2,8 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::options::{Expect, Rules, RunOn};
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::options::{Expect, Rules, RunOn};
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::state::State;
 use serde_json::{Map, Value};

@@ -10,8 +10,8 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use chrono::{Days, NaiveDate};
 use cronclave_base::time::{TICK, Wall};
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::job::Job;
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::job::Job;
 use cronclave_scheduler::dispatch::timing::Schedules;
 use cronclave_scheduler::state::State;
 

@@ -3,7 +3,7 @@
 use std::time::Duration as Span;
 
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
+use cronclave_jobs::model::execution::{Execution, Outcome};
 
 use super::formatting::{Duration, Moment, run_link};
 use crate::run_tally::end_of;

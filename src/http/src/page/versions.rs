@@ -8,7 +8,7 @@ use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 use cronclave_formats::job_source;
 use cronclave_jobs::history::audit_entry::Act;
-use cronclave_jobs::jobs::job::JobSpec;
+use cronclave_jobs::model::job::JobSpec;
 use similar::{ChangeTag, TextDiff};
 
 use super::formatting::{Moment, link};

@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::options::parameters::{Param, ParamType};
-use cronclave_jobs::jobs::run_values::Datum;
-use cronclave_jobs::jobs::workflow_run::{StepStatus, WorkflowRun};
-use cronclave_jobs::jobs::workflow_walk::{Script, walk};
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::options::parameters::{Param, ParamType};
+use cronclave_jobs::model::run_values::Datum;
+use cronclave_jobs::model::workflow_run::{StepStatus, WorkflowRun};
+use cronclave_jobs::model::workflow_walk::{Script, walk};
 use cronclave_scheduler::view::JobView;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

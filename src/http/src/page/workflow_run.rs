@@ -6,9 +6,9 @@ use std::sync::Arc;
 use askama::Template;
 use axum::response::Response;
 use cronclave_base::time::Wall;
-use cronclave_jobs::jobs::execution::{Execution, Outcome};
-use cronclave_jobs::jobs::options::steps::Step;
-use cronclave_jobs::jobs::workflow_run::{StepProgress, StepStatus, WorkflowRun};
+use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::options::steps::Step;
+use cronclave_jobs::model::workflow_run::{StepProgress, StepStatus, WorkflowRun};
 
 use super::approvals::Approvals;
 use super::formatting::{Duration, Moment, Run, VALUE_LEN, assignments, number, run_link};

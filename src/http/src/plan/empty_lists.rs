@@ -1,8 +1,8 @@
 //! Finds lists in the entries of a file that are empty, but do not mean "none": [`check`].
 
-use cronclave_jobs::jobs::access::Role;
-use cronclave_jobs::jobs::definitions::Definition;
-use cronclave_jobs::jobs::notifications::Notify;
+use cronclave_jobs::model::access::Role;
+use cronclave_jobs::model::definitions::Definition;
+use cronclave_jobs::model::notifications::Notify;
 use cronclave_scheduler::state::State;
 use serde_json::Value;
 

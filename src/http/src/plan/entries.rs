@@ -11,14 +11,16 @@ use cronclave_formats::cluster_file::{
 use cronclave_formats::job_warnings;
 use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::executors::secret_refs;
-use cronclave_jobs::jobs::access::Role;
-use cronclave_jobs::jobs::definitions::{Definition, DefinitionKind, Item, PauseOptions};
-use cronclave_jobs::jobs::job::JobSpec;
-use cronclave_jobs::jobs::json::{SpecError, parse_job_with_plugins, parse_misfire, time_warnings};
-use cronclave_jobs::jobs::options::MANAGER_LEN_MAX;
-use cronclave_jobs::jobs::options::table::MisfireView;
-use cronclave_jobs::jobs::pause_scope::Scope;
-use cronclave_jobs::jobs::valid;
+use cronclave_jobs::model::access::Role;
+use cronclave_jobs::model::definitions::{Definition, DefinitionKind, Item, PauseOptions};
+use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::json::{
+    SpecError, parse_job_with_plugins, parse_misfire, time_warnings,
+};
+use cronclave_jobs::model::options::MANAGER_LEN_MAX;
+use cronclave_jobs::model::options::table::MisfireView;
+use cronclave_jobs::model::pause_scope::Scope;
+use cronclave_jobs::model::valid;
 use cronclave_schedule::id::JobName;
 use cronclave_schedule::schedule::{Zone, format_go_duration};
 use cronclave_schedule::values;

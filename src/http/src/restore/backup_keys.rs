@@ -4,7 +4,7 @@
 //! let its holders act as nodes again.
 
 use axum::http::HeaderMap;
-use cronclave_jobs::jobs::definitions::Definition;
+use cronclave_jobs::model::definitions::Definition;
 use cronclave_net::trust::{SecondKey, Vault, parse_key};
 use cronclave_scheduler::state::key_ring::KEYS_MAX;
 

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use cronclave_handle::http_auth::HttpAuth;
-use cronclave_jobs::jobs::access::Rank;
+use cronclave_jobs::model::access::Rank;
 use cronclave_scheduler::state::level::Level;
 
 use super::*;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cronclave_base::id::ClusterId;
-use cronclave_jobs::jobs::access::AccessChange;
+use cronclave_jobs::model::access::AccessChange;
 use cronclave_net::trust::Vault;
 use cronclave_scheduler::state::level::Level;
 

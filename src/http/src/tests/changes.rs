@@ -82,7 +82,7 @@ async fn a_long_list_is_whole_as_well() {
     let spec = Arc::clone(&bench.fake.lock().jobs.jobs().next().unwrap().spec);
     for number in 1..2_500 {
         let name = JobName::new(&format!("job-{number}")).unwrap();
-        let spec = Arc::new(cronclave_jobs::jobs::job::JobSpec { name, ..(*spec).clone() });
+        let spec = Arc::new(cronclave_jobs::model::job::JobSpec { name, ..(*spec).clone() });
         let timing = Timing { anchor: Wall::EPOCH, next: None };
         bench.fake.apply(Command::PutJob { spec, timing });
     }

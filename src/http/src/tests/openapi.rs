@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cronclave_jobs::jobs::json::FIELDS;
+use cronclave_jobs::model::json::FIELDS;
 
 use super::*;
 

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::access::Credential;
-use crate::jobs::definitions::{Definition, Item};
-use crate::jobs::job::JobSpec;
+use crate::model::access::Credential;
+use crate::model::definitions::{Definition, Item};
+use crate::model::job::JobSpec;
 use crate::time::Wall;
 
 /// The client that asked for a write, as seen by the server that received it.

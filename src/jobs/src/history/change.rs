@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::audit_entry::AuditEntry;
 use crate::id::JobName;
-use crate::jobs::execution::Execution;
+use crate::model::execution::Execution;
 
 /// One change of the history. Changes are carried out in the order of the log, each once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::history::audit_entry::AuditEntry;
 use crate::id::{ExecutionId, JobName, NodeId};
-use crate::jobs::execution::Execution;
+use crate::model::execution::Execution;
 use crate::time::Wall;
 
 /// The most executions that [`Select::During`] counts. Writes wait meanwhile.

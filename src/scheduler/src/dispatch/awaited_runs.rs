@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 
 use super::timing::{Schedules, local_text};
 use crate::history::query::Page;
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::Job;
-use crate::jobs::lineage::Purpose;
-use crate::jobs::run_status::JobStatus;
-use crate::jobs::run_values::Values;
+use crate::model::execution::{Execution, Outcome};
+use crate::model::job::Job;
+use crate::model::lineage::Purpose;
+use crate::model::run_status::JobStatus;
+use crate::model::run_values::Values;
 use crate::state::State;
 use crate::time::{TICK, Wall};
 use crate::verdict::{Accounts, Verdict, decisive_execution};

@@ -8,11 +8,11 @@ use super::reruns::LEN_MAX;
 use super::timing::{Schedules, parse_in};
 use crate::codec::encode;
 use crate::history::query::Page;
-use crate::jobs::backfill::{
+use crate::model::backfill::{
     AT_ONCE_MAX, Backfill, BackfillOptions, BackfillTimes, Redo, TIMES_MAX,
 };
-use crate::jobs::job::{Concurrency, Job};
-use crate::jobs::run_values::Values;
+use crate::model::job::{Concurrency, Job};
+use crate::model::run_values::Values;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};

@@ -9,7 +9,7 @@ use crate::dispatch::lease::Lease;
 use crate::dispatch::trace::TraceId;
 use crate::executors::Named;
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::options::Keeps;
+use crate::model::options::Keeps;
 use crate::time::Wall;
 
 /// Everything that an executor needs to run one execution.

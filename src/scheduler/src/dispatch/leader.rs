@@ -56,13 +56,13 @@ use super::message::{Message, Order, Progress, Report};
 use super::timing::Schedules;
 use crate::dispatch::agent::lost;
 use crate::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, Revision, SessionId, Term};
-use crate::jobs::execution::{Marks, Outcome, RunResult, Target, Trigger};
-use crate::jobs::job::{Job, JobSpec};
-pub use crate::jobs::node_tags::fits;
-use crate::jobs::node_tags::split_count;
-use crate::jobs::nodes::NodeLimits;
-use crate::jobs::placement::{Demand, Host};
-use crate::jobs::teams::Audience;
+use crate::model::execution::{Marks, Outcome, RunResult, Target, Trigger};
+use crate::model::job::{Job, JobSpec};
+pub use crate::model::node_tags::fits;
+use crate::model::node_tags::split_count;
+use crate::model::nodes::NodeLimits;
+use crate::model::placement::{Demand, Host};
+use crate::model::teams::Audience;
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::admission::Hold;
@@ -92,7 +92,7 @@ pub struct Patience {
     pub misfire_grace: Duration,
     /// How long a further attempt without a node may hold up other runs. How long a run itself
     /// waits for a node follows from its misfire grace and its `node_wait`. This is different only
-    /// in a cluster whose level does not support [late runs](crate::jobs::late_times): there a run
+    /// in a cluster whose level does not support [late runs](crate::model::late_times): there a run
     /// waits this long, from its scheduled time or from the start of the leader's term, whichever
     /// is later.
     pub target_wait: Duration,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::dispatch::launch::LaunchSpec;
 use crate::dispatch::lease::LeaseRequest;
 use crate::id::{ExecutionId, Term};
-use crate::jobs::execution::RunResult;
+use crate::model::execution::RunResult;
 use crate::time::Wall;
 
 /// A message about one execution.

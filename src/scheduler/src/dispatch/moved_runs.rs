@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::timing::{self, Schedules};
-use crate::jobs::job::Job;
+use crate::model::job::Job;
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
 use crate::state::command::Command;

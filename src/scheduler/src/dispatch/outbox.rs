@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::id::ExecutionId;
-use crate::jobs::execution::RunResult;
+use crate::model::execution::RunResult;
 use crate::planted::stress::{Limit, limit};
 
 /// Maximum number of bytes of results on their way to the leader. More follow when these are
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
     use crate::dispatch::agent::lost;
     use crate::id::LogIndex;
-    use crate::jobs::execution::OUTPUT_LEN_MAX;
+    use crate::model::execution::OUTPUT_LEN_MAX;
 
     fn id(claim: u64) -> ExecutionId {
         ExecutionId { claim: LogIndex(claim), slot: 0 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::jobs::execution::{Execution, Trigger};
-use crate::jobs::run_values::Values;
-use crate::jobs::workflow_run::{RepeatFrom, WorkflowRun};
+use crate::model::execution::{Execution, Trigger};
+use crate::model::run_values::Values;
+use crate::model::workflow_run::{RepeatFrom, WorkflowRun};
 use crate::state::State;
 use crate::state::run_command::Repeat;
 

@@ -7,13 +7,13 @@ use super::lease::TOKEN_VARIABLE;
 use super::timing::time_zone_of;
 use crate::executors::Executor;
 use crate::executors::references::{self, Format, Reference, RunFact, Subject};
-use crate::jobs::execution::Execution;
-use crate::jobs::job::JobSpec;
-use crate::jobs::options::steps::{Source, StepRunOn};
-use crate::jobs::run_details::RunTimes;
-use crate::jobs::run_values::{Datum, Values};
-use crate::jobs::trusted_values::TrustedValues;
-use crate::jobs::workflow_run::WorkflowRun;
+use crate::model::execution::Execution;
+use crate::model::job::JobSpec;
+use crate::model::options::steps::{Source, StepRunOn};
+use crate::model::run_details::RunTimes;
+use crate::model::run_values::{Datum, Values};
+use crate::model::trusted_values::TrustedValues;
+use crate::model::workflow_run::WorkflowRun;
 use crate::state::State;
 
 /// The most bytes of one environment variable. Linux starts no process with one of 128 KiB.

@@ -6,9 +6,9 @@ use chrono::{NaiveDate, NaiveTime};
 
 use super::timing::{Schedules, local_text, time_zone_of};
 use crate::executors::Quoted;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::Job;
-use crate::jobs::run_details::RunTimes;
+use crate::model::execution::Execution;
+use crate::model::job::Job;
+use crate::model::run_details::RunTimes;
 use crate::schedule::Zone;
 use crate::state::State;
 use crate::state::level::Level;

@@ -9,9 +9,9 @@ use chrono::{NaiveDate, NaiveTime};
 use chrono_tz::Tz;
 
 use crate::id::{JobName, Revision};
-use crate::jobs::calendars::{Calendar, CalendarIndex};
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::late_times::Span;
+use crate::model::calendars::{Calendar, CalendarIndex};
+use crate::model::job::{Job, JobSpec};
+use crate::model::late_times::Span;
 use crate::planted::stress::{Limit, limit};
 use crate::schedule::{ClockChange, Schedule, ScheduleError, Series, Zone, Zones, is_default_zone};
 use crate::state::State;

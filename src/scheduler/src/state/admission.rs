@@ -30,12 +30,12 @@ pub(crate) use super::reasons::Reason;
 pub use super::reasons::{Hold, QuotaKind, ReasonKind};
 use crate::collections::string_map::StringMap;
 use crate::id::{ExecutionId, NodeName};
-pub use crate::jobs::execution::Phase;
-use crate::jobs::execution::{Execution, ExecutionKind, Target, Trigger};
-use crate::jobs::job::{Concurrency, Job, JobSpec};
-use crate::jobs::node_tags::node_count;
-use crate::jobs::nodes::KnownNode;
-use crate::jobs::options::{CatchUp, Misfire, ON_TIME};
+pub use crate::model::execution::Phase;
+use crate::model::execution::{Execution, ExecutionKind, Target, Trigger};
+use crate::model::job::{Concurrency, Job, JobSpec};
+use crate::model::node_tags::node_count;
+use crate::model::nodes::KnownNode;
+use crate::model::options::{CatchUp, Misfire, ON_TIME};
 use crate::schedule::Schedule;
 use crate::time::Wall;
 

@@ -1,8 +1,8 @@
 //! The invariants between the parts of the state: [`State::check`].
 
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::execution::Execution;
-use crate::jobs::pause_scope::Scope;
+use crate::model::execution::Execution;
+use crate::model::pause_scope::Scope;
 use crate::state::State;
 use crate::state::invariants::{BrokenInvariant, Checked, each, same};
 use crate::state::level::Level;

@@ -8,9 +8,9 @@ use crate::collections::string_map::StringMap;
 use crate::executors::references::{self, Kinds};
 use crate::executors::{Executor, kill_grace, secret_refs};
 use crate::id::{JobName, Revision};
-use crate::jobs::execution::{Target, Trigger};
-use crate::jobs::late_times::Span;
-use crate::jobs::run_details::RunRequest;
+use crate::model::execution::{Target, Trigger};
+use crate::model::late_times::Span;
+use crate::model::run_details::RunRequest;
 use crate::state::level::Level;
 use crate::state::run_command::Rest;
 use crate::time::Wall;
@@ -44,7 +44,7 @@ pub enum Plan {
     /// The job could not run in time; the history keeps the reason.
     Miss(String),
     /// The job cannot run yet: this scheduled time and those after it up to `last` are late. See
-    /// [`Late`](crate::jobs::late_times::Late).
+    /// [`Late`](crate::model::late_times::Late).
     Wait {
         /// The last of these scheduled times.
         last: Wall,

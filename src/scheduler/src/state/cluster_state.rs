@@ -20,9 +20,9 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Boot, ClusterId, CommandId, ExecutionId, JobName, LogIndex, NodeId, NodeName};
-use crate::jobs::execution::Execution;
-use crate::jobs::execution_totals::Totals;
-use crate::jobs::job::{Job, JobSpec};
+use crate::model::execution::Execution;
+use crate::model::execution_totals::Totals;
+use crate::model::job::{Job, JobSpec};
 use crate::state::alerts::Alerts;
 use crate::state::alerts::run_counts::DailyCounts;
 use crate::state::capacity::Capacity;
@@ -156,7 +156,7 @@ impl State {
         self.catalog.jobs().get(name)
     }
 
-    /// Returns the jobs with [late scheduled times](crate::jobs::late_times), sorted by name: first
+    /// Returns the jobs with [late scheduled times](crate::model::late_times), sorted by name: first
     /// those from `from` on, then those before it.
     pub fn late_from<'a>(&'a self, from: &'a JobName) -> impl Iterator<Item = &'a Arc<Job>> {
         let names = self.catalog.late().range::<_, JobName>(from..);

@@ -17,21 +17,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::audit_entry::Author;
 use crate::id::{Boot, ClusterId, CommandId, ExecutionId, JobName, NodeId, NodeName, Revision};
-use crate::jobs::access::AccessChange;
-use crate::jobs::calendars::Calendar;
-use crate::jobs::definitions::{Definition, Edit, PauseOptions};
-use crate::jobs::execution::{Marks, RunResult, Target};
-use crate::jobs::job::JobSpec;
-use crate::jobs::nodes::{NodeChange, NodeNews};
-use crate::jobs::notifications::Notify;
-use crate::jobs::options::Misfire;
-use crate::jobs::pause_scope::{PauseEnd, Scope};
-use crate::jobs::predecessors::Fork;
-use crate::jobs::recent::Acknowledge;
-use crate::jobs::run_details::RunTimes;
-pub use crate::jobs::run_status::Counts;
-use crate::jobs::run_values::Values;
-use crate::jobs::secrets::Secret;
+use crate::model::access::AccessChange;
+use crate::model::calendars::Calendar;
+use crate::model::definitions::{Definition, Edit, PauseOptions};
+use crate::model::execution::{Marks, RunResult, Target};
+use crate::model::job::JobSpec;
+use crate::model::nodes::{NodeChange, NodeNews};
+use crate::model::notifications::Notify;
+use crate::model::options::Misfire;
+use crate::model::pause_scope::{PauseEnd, Scope};
+use crate::model::predecessors::Fork;
+use crate::model::recent::Acknowledge;
+use crate::model::run_details::RunTimes;
+pub use crate::model::run_status::Counts;
+use crate::model::run_values::Values;
+use crate::model::secrets::Secret;
 use crate::schedule::ZoneUpdate;
 use crate::state::claim::Claim;
 use crate::state::delivery::DeliveryResult;
@@ -285,7 +285,7 @@ pub enum ClusterRule {
         scope: Scope,
     },
     /// Saves or deletes a calendar: days without runs for the jobs that name it. See
-    /// [`calendars`](crate::jobs::calendars).
+    /// [`calendars`](crate::model::calendars).
     Calendar {
         /// The calendar's name.
         name: String,
@@ -295,7 +295,7 @@ pub enum ClusterRule {
     /// Sets the default for late scheduled times, for jobs without a setting of their own.
     Misfire(Misfire),
     /// Saves or deletes a secret: a value that executors get in place of its name. See
-    /// [`secrets`](crate::jobs::secrets).
+    /// [`secrets`](crate::model::secrets).
     Secret {
         /// The secret's name.
         name: String,
@@ -303,7 +303,7 @@ pub enum ClusterRule {
         secret: Option<Arc<Secret>>,
     },
     /// Saves or deletes a notification rule: see
-    /// [`notifications`](crate::jobs::notifications).
+    /// [`notifications`](crate::model::notifications).
     Notify {
         /// The rule's name.
         name: String,

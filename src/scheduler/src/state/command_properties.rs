@@ -13,11 +13,11 @@ use super::moved_runs::MovedRuns;
 use super::run_command::RunCommand;
 use crate::history::audit_entry::Act;
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::access::AccessChange;
-use crate::jobs::backfill::BackfillTimes;
-use crate::jobs::definitions::{Definition, Edit};
-use crate::jobs::notifications::{Notify, Occasion};
-use crate::jobs::pause_scope::Scope;
+use crate::model::access::AccessChange;
+use crate::model::backfill::BackfillTimes;
+use crate::model::definitions::{Definition, Edit};
+use crate::model::notifications::{Notify, Occasion};
+use crate::model::pause_scope::Scope;
 use crate::schedule::ZoneUpdate;
 use crate::time::Wall;
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Boot, ClusterId, ExecutionId, LogIndex, Revision};
-use crate::jobs::access::Denial;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::Job;
+use crate::model::access::Denial;
+use crate::model::execution::Execution;
+use crate::model::job::Job;
 use crate::state::trust::TrustRefusal;
 use crate::time::Wall;
 

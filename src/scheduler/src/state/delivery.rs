@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::id::ExecutionId;
-use crate::jobs::notifications::{Notice, Occasion};
+use crate::model::notifications::{Notice, Occasion};
 
 /// The most deferred recipients of a rule, and the most recipients that one result names. It keeps
 /// the log entry of a result below 1 MiB. Mail for further recipients is dropped and counted.

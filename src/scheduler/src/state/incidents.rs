@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::id::LogIndex;
-use crate::jobs::nodes::LostServers;
+use crate::model::nodes::LostServers;
 use crate::state::capacity::pauses::Pause;
 use crate::time::Wall;
 

@@ -3,11 +3,11 @@
 //! | level | first commit | commands that came with it |
 //! |---|---|---|
 //! | 1 | `8cb54e6` | all commands of the first release |
-//! | 2 | `8b87d26` | `Raise`, `SetClock`; [late runs](crate::jobs::late_times) |
+//! | 2 | `8b87d26` | `Raise`, `SetClock`; [late runs](crate::model::late_times) |
 //! | 3 | `bee82bc` | [job options], cluster settings, dependencies, cancelling |
 //! | 4 | `f6eee29` | [tokens and roles], [audit log] |
 //! | 5 | `04bed19` | more executors, [secrets], [notifications] |
-//! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
+//! | 6 | `523f39f` | none; ended executions are [counted](crate::model::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
 //! | 9 | 0.5.0 | all from `ZoneRules` on; steps, joins by run, teams, slots and drains |
@@ -22,19 +22,19 @@
 //! executor that is added after a release begins a new level: raise [`Level::KNOWN`] and add a line
 //! to the table. Later ones share that level until the next release. Level 11 is not released.
 //!
-//! [job options]: crate::jobs::options
-//! [tokens and roles]: crate::jobs::access
+//! [job options]: crate::model::options
+//! [tokens and roles]: crate::model::access
 //! [audit log]: crate::history::audit_entry
-//! [secrets]: crate::jobs::secrets
-//! [notifications]: crate::jobs::notifications
+//! [secrets]: crate::model::secrets
+//! [notifications]: crate::model::notifications
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::executors::{Executor, Named, Service};
-use crate::jobs::job::{Concurrency, JobSpec};
-use crate::jobs::trusted_values::TrustedValues;
+use crate::model::job::{Concurrency, JobSpec};
+use crate::model::trusted_values::TrustedValues;
 use crate::schedule::Schedule;
 
 /// Version of everything that servers write into the log and into snapshots.
@@ -53,21 +53,21 @@ impl Level {
     /// of the default time zone at once.
     pub const CLOCK: Self = Self(2);
 
-    /// The first level with [job options](crate::jobs::options) beyond those of Dkron, and with
+    /// The first level with [job options](crate::model::options) beyond those of Dkron, and with
     /// settings of the cluster such as limits and calendars.
     pub const RULES: Self = Self(3);
 
-    /// The first level with [tokens and roles](crate::jobs::access) and an [audit
+    /// The first level with [tokens and roles](crate::model::access) and an [audit
     /// log](crate::history::audit_entry). From here on, intervals with calendars follow a change of
     /// the default time zone.
     pub const ACCESS: Self = Self(4);
 
-    /// The first level with executors other than `shell`, with [secrets](crate::jobs::secrets), and
-    /// with [notifications](crate::jobs::notifications).
+    /// The first level with executors other than `shell`, with [secrets](crate::model::secrets), and
+    /// with [notifications](crate::model::notifications).
     pub const EXECUTORS: Self = Self(5);
 
     /// The first level at which ended executions are
-    /// [counted](crate::jobs::execution_totals::Totals) permanently.
+    /// [counted](crate::model::execution_totals::Totals) permanently.
     pub const TOTALS: Self = Self(6);
 
     /// The first level at which a run is retried after its node died, and at which jobs have
@@ -139,11 +139,11 @@ impl Level {
     /// which neither a drain, a limit nor a forced run keeps a run that has begun from finishing.
     pub(crate) const STEP_DETAILS: Self = Self(10);
 
-    /// The first level with [teams](crate::jobs::teams), confined jobs, and secrets that are only
+    /// The first level with [teams](crate::model::teams), confined jobs, and secrets that are only
     /// for jobs or only for notification rules.
     pub const TEAMS: Self = Self(9);
 
-    /// The first level at which the cluster [remembers its nodes](crate::jobs::nodes) with their
+    /// The first level at which the cluster [remembers its nodes](crate::model::nodes) with their
     /// slots and drains, and at which a run goes to the least busy ones.
     pub const FLEET: Self = Self(9);
 
@@ -352,9 +352,9 @@ mod tests {
 
     use super::*;
     use crate::executors::plugins::Plugins;
-    use crate::jobs::definitions::{Definition, Edit};
-    use crate::jobs::json::parse_job_with_plugins;
-    use crate::jobs::options::JobOption;
+    use crate::model::definitions::{Definition, Edit};
+    use crate::model::json::parse_job_with_plugins;
+    use crate::model::options::JobOption;
     use crate::state::claim::Plan;
     use crate::state::command::{Command, Timing};
     use crate::time::Wall;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Execution, Outcome};
+use crate::model::execution::{Execution, Outcome};
 use crate::state::State;
 
 /// For each run that was looked at, the first place that has no turn yet.

@@ -7,9 +7,9 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::id::{ExecutionId, JobName, NodeName};
-use crate::jobs::job::Concurrency;
-use crate::jobs::options::RunOn;
-use crate::jobs::wildcard::matches;
+use crate::model::job::Concurrency;
+use crate::model::options::RunOn;
+use crate::model::wildcard::matches;
 use crate::state::limits::ALL_RESULTS_LEN_MAX;
 use crate::state::pauses::Pause;
 use crate::time::Wall;

@@ -7,12 +7,12 @@ use std::sync::{Arc, LazyLock};
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName, LogIndex, Revision};
-use crate::jobs::backfill::BackfillTimes;
-use crate::jobs::execution::Execution;
-use crate::jobs::rerun::PlannedRuns;
-use crate::jobs::run_details::RunRequest;
-use crate::jobs::run_values::Values;
-use crate::jobs::workflow_run::{DoneMark, WorkflowRun};
+use crate::model::backfill::BackfillTimes;
+use crate::model::execution::Execution;
+use crate::model::rerun::PlannedRuns;
+use crate::model::run_details::RunRequest;
+use crate::model::run_values::Values;
+use crate::model::workflow_run::{DoneMark, WorkflowRun};
 use crate::state::level::Level;
 
 /// An approval, a repeat, a rerun, a mark, or a change of a backfill. The functions in

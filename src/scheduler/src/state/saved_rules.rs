@@ -9,9 +9,9 @@ use serde_json::Value;
 
 use super::command::ClusterRule;
 use crate::id::JobName;
-use crate::jobs::calendars::{Calendar, Days};
-use crate::jobs::json::parse_misfire;
-use crate::jobs::pause_scope::{PauseEnd, Scope};
+use crate::model::calendars::{Calendar, Days};
+use crate::model::json::parse_misfire;
+use crate::model::pause_scope::{PauseEnd, Scope};
 use crate::schedule::{Replaces, ZoneRules, ZoneRulesJson, ZoneUpdate};
 use crate::time::Wall;
 

@@ -32,9 +32,9 @@ use crate::id::{
     Boot, ClusterId, CommandId, ExecutionId, Incarnation, JobName, LogIndex, NodeId, NodeName,
     Revision,
 };
-use crate::jobs::execution::{Execution, Outcome, RunResult, Target, Trigger};
-use crate::jobs::job::{Concurrency, Job, JobSpec};
-use crate::jobs::run_status::JobStatus;
+use crate::model::execution::{Execution, Outcome, RunResult, Target, Trigger};
+use crate::model::job::{Concurrency, Job, JobSpec};
+use crate::model::run_status::JobStatus;
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{Command, Role, Stamped, Timing};

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::Verdict;
 use super::run::{NodeResult, RunResults, decisive};
 use crate::id::{ExecutionId, NodeName};
-use crate::jobs::execution::Execution;
-use crate::jobs::run_values::Values;
+use crate::model::execution::Execution;
+use crate::model::run_values::Values;
 use crate::time::Wall;
 
 /// The regular run of a scheduled time, and all other runs for it.

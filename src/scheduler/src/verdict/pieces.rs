@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::account::{Account, Missing};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::workflow_run::{Part, StepStatus, WorkflowRun};
+use crate::model::execution::{Execution, Outcome};
+use crate::model::workflow_run::{Part, StepStatus, WorkflowRun};
 
 /// The most pieces that an answer lists for one time.
 const LISTED_MAX: usize = 20;

@@ -13,11 +13,11 @@ use super::Verdict;
 use super::account::Account;
 use super::run::RunResults;
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::Job;
-use crate::jobs::late_times::Span;
-use crate::jobs::lineage::Purpose;
-use crate::jobs::run_values::{Values, len_of};
+use crate::model::execution::{Execution, Outcome};
+use crate::model::job::Job;
+use crate::model::late_times::Span;
+use crate::model::lineage::Purpose;
+use crate::model::run_values::{Values, len_of};
 use crate::time::Wall;
 
 /// How long after a scheduled time its account is kept: over a long weekend, and some days more.

@@ -10,8 +10,8 @@ use super::pieces::may_have_effect;
 use super::run::RunResults;
 use crate::history::query::{Page, Scan};
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Absence, Execution, Trigger};
-use crate::jobs::run_values::Values;
+use crate::model::execution::{Absence, Execution, Trigger};
+use crate::model::run_values::Values;
 use crate::time::Wall;
 
 /// A run, or one round of it, with its records.

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Verdict;
 use crate::id::{ExecutionId, NodeName};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::run_values::Values;
+use crate::model::execution::{Execution, Outcome};
+use crate::model::run_values::Values;
 
 /// The verdicts of nodes that decide that of their run, the strongest first.
 const PRECEDENCE: [Verdict; 7] = [

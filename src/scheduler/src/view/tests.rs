@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::codec;
-use crate::jobs::job::JobSpec;
-use crate::jobs::json::{normalize, parse_job_and_rest};
-use crate::jobs::options::{JobOption, OptionKind, Rules};
+use crate::model::job::JobSpec;
+use crate::model::json::{normalize, parse_job_and_rest};
+use crate::model::options::{JobOption, OptionKind, Rules};
 use crate::view::{JobView, RulesView};
 
 /// Returns steps for the options that need some.

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_jobs::jobs::nodes::LostServers;
-use cronclave_jobs::jobs::restrictions::Restrictions;
+use cronclave_jobs::model::nodes::LostServers;
+use cronclave_jobs::model::restrictions::Restrictions;
 
 use super::proposals::Own;
 use super::{Context, Lead};

@@ -1,6 +1,6 @@
 //! What sessions pass on when a cluster takes over the agents of another: [`Invitation`].
 
-use cronclave_jobs::jobs::predecessors::Fork;
+use cronclave_jobs::model::predecessors::Fork;
 use serde::{Deserialize, Serialize};
 
 use crate::dispatch::agent::Agent;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave_jobs::jobs::restrictions::Restrictions;
+use cronclave_jobs::model::restrictions::Restrictions;
 use serde::{Deserialize, Serialize};
 
 use super::invitation::Invitation;

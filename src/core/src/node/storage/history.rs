@@ -16,7 +16,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use cronclave_jobs::jobs::run_values::len_of;
+use cronclave_jobs::model::run_values::len_of;
 
 use crate::history::change::Change;
 use crate::history::query::Query;

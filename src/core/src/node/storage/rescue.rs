@@ -10,7 +10,7 @@
 //!   again.
 
 use bytes::Bytes;
-use cronclave_jobs::jobs::predecessors::Fork;
+use cronclave_jobs::model::predecessors::Fork;
 
 use super::facts::{Fact, Facts};
 use crate::codec::record::{Record, Recovered};

@@ -12,7 +12,7 @@ use crate::history::audit_entry::{Act, AuditEntry, Author};
 use crate::history::change::Change;
 use crate::history::query::{Order, Page, Period, Query, Select, Sort, Subject};
 use crate::id::{ExecutionId, JobName, LogIndex, NodeId};
-use crate::jobs::execution::Outcome;
+use crate::model::execution::Outcome;
 use crate::store::tables::weight;
 use crate::store::{DROPS_MAX, PAGE_ROWS_MAX, ROW_OVERHEAD};
 use crate::time::Wall;

@@ -1,9 +1,9 @@
 //! Tests of the pages of jobs with steps and parameters.
 
-use cronclave_jobs::jobs::backfill::BackfillOptions;
-use cronclave_jobs::jobs::execution::Execution;
-use cronclave_jobs::jobs::run_values::Datum;
-use cronclave_jobs::jobs::workflow_run::RepeatFrom;
+use cronclave_jobs::model::backfill::BackfillOptions;
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::run_values::Datum;
+use cronclave_jobs::model::workflow_run::RepeatFrom;
 use cronclave_scheduler::dispatch::repeats;
 use cronclave_scheduler::state::command::Placement;
 use cronclave_scheduler::state::level::Level;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::dispatch::trace::TraceId;
 use crate::id::{JobName, LogIndex};
-use crate::jobs::options::Keeps;
+use crate::model::options::Keeps;
 use std::collections::BTreeMap;
 
 const ID: ExecutionId = ExecutionId { claim: LogIndex(7), slot: 0 };

@@ -21,9 +21,9 @@ use super::{
 use crate::dispatch::agent::lost;
 use crate::dispatch::message::Message;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName, SessionId};
-use crate::jobs::absence::Absence;
-use crate::jobs::execution::{Execution, Outcome, RunResult};
-use crate::jobs::job::{Concurrency, Job};
+use crate::model::absence::Absence;
+use crate::model::execution::{Execution, Outcome, RunResult};
+use crate::model::job::{Concurrency, Job};
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::admission::AdmissionView;

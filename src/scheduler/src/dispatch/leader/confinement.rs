@@ -9,9 +9,9 @@ use super::{NodeView, old_levels};
 use crate::dispatch::launch::{Confinement, SharedFiles};
 use crate::executors::secret_refs::names;
 use crate::id::JobName;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::JobSpec;
-use crate::jobs::workflow_run::StepStatus;
+use crate::model::execution::Execution;
+use crate::model::job::JobSpec;
+use crate::model::workflow_run::StepStatus;
 use crate::state::State;
 
 /// How long a node keeps the files of steps for later ones, beside the time for approvals.

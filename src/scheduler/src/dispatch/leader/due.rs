@@ -1,7 +1,7 @@
 //! Decides about due runs: which start, which wait, and which are missed or skipped.
 //!
 //! The newest scheduled time of a job is decided at once, so that nothing delays the present runs.
-//! Earlier ones are [late](crate::jobs::late_times). They are decided beside it: those that run do
+//! Earlier ones are [late](crate::model::late_times). They are decided beside it: those that run do
 //! so one after the other, the rest is recorded as ranges. So the work of a step and the number of
 //! log entries depend on the number of jobs, and not on how long the cluster was down.
 //!
@@ -25,10 +25,10 @@ use super::{
     CLAIMS_MAX, Leader, NodeView, Step, matching, no_node_for, pause_after_scan, shown_at, wake_at,
 };
 use crate::id::JobName;
-use crate::jobs::execution::Trigger;
-use crate::jobs::job::{Concurrency, Job};
-use crate::jobs::late_times::{SPANS_MAX, Span};
-use crate::jobs::options::{CatchUp, Misfire};
+use crate::model::execution::Trigger;
+use crate::model::job::{Concurrency, Job};
+use crate::model::late_times::{SPANS_MAX, Span};
+use crate::model::options::{CatchUp, Misfire};
 use crate::planted::stress::{Limit, limit, spend};
 use crate::state::State;
 use crate::state::admission::{Reason, WaitKind, deadline};

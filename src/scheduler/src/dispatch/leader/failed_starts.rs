@@ -10,8 +10,8 @@ use super::{Leader, NodeView};
 use crate::dispatch::agent::NODE_STOPPED;
 use crate::dispatch::message::{Progress, Report};
 use crate::id::JobName;
-use crate::jobs::execution::Outcome;
-use crate::jobs::nodes::NodeNews;
+use crate::model::execution::Outcome;
+use crate::model::nodes::NodeNews;
 use crate::state::State;
 use crate::state::level::Level;
 

@@ -11,9 +11,9 @@ use super::Leader;
 use crate::dispatch::lease::{Grants, LeaseRequest, Pending, safe_after};
 use crate::dispatch::message::{Message, Progress, Report};
 use crate::id::{ExecutionId, NodeId};
-use crate::jobs::execution::Execution;
-use crate::jobs::job::Job;
-use crate::jobs::options::LEASE_MAX;
+use crate::model::execution::Execution;
+use crate::model::job::Job;
+use crate::model::options::LEASE_MAX;
 use crate::state::State;
 use crate::time::{Mono, Now, Wall};
 

@@ -12,7 +12,7 @@ use crate::dispatch::awaited_runs::{Awaited, in_period, last_unskipped};
 use crate::history::query::{Page, Query, Select};
 use crate::id::{ExecutionId, JobName, LogIndex, RequestId};
 
-use crate::jobs::job::Job;
+use crate::model::job::Job;
 use crate::state::State;
 use crate::time::{Mono, Now, TICK, Wall};
 use crate::verdict::recorded::TimeRecords;

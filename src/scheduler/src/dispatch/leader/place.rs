@@ -17,8 +17,8 @@ use super::{
     wake_at,
 };
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
-use crate::jobs::execution::{Execution, Phase, Target};
-use crate::jobs::job::{Concurrency, Job};
+use crate::model::execution::{Execution, Phase, Target};
+use crate::model::job::{Concurrency, Job};
 use crate::planted::stress::{Limit, limit};
 use crate::state::Place;
 use crate::state::State;

@@ -10,10 +10,10 @@ use rand::seq::SliceRandom;
 
 use super::{Leader, NodeView, matching};
 use crate::id::{LogIndex, NodeId};
-use crate::jobs::execution::{Execution, Target};
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::node_tags::fits;
-use crate::jobs::placement::Demand;
+use crate::model::execution::{Execution, Target};
+use crate::model::job::{Job, JobSpec};
+use crate::model::node_tags::fits;
+use crate::model::placement::Demand;
 use crate::state::State;
 use crate::state::admission::placed_as;
 use crate::state::level::Level;

@@ -1,4 +1,4 @@
-//! Sends notifications about runs when they are due: see [`notice`](crate::jobs::notifications).
+//! Sends notifications about runs when they are due: see [`notice`](crate::model::notifications).
 //!
 //! Every attempt begins here, also those after a failure. A rule has at most two at a time: one for
 //! its queue, and one for a recipient that the mail server has deferred.
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Leader, Step, wake_at};
-use crate::jobs::notifications::{Notice, Notify};
+use crate::model::notifications::{Notice, Notify};
 use crate::state::State;
 use crate::state::command::Command;
 use crate::state::delivery::{DeliveryResult, NoticeId, SentMessage};

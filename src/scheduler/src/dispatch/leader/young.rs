@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use super::{Leader, NodeView, matching};
 use crate::id::NodeName;
-use crate::jobs::job::JobSpec;
-use crate::jobs::placement::Demand;
+use crate::model::job::JobSpec;
+use crate::model::placement::Demand;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::{Mono, Now, Wall};

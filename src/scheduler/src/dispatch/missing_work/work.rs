@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use crate::dispatch::repeats::{self, RepeatError, Version};
 use crate::id::{JobName, NodeName};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::Job;
-use crate::jobs::node_tags::node_count;
-use crate::jobs::rerun::PlannedRun;
-use crate::jobs::run_details::RunRequest;
-use crate::jobs::workflow_run::{RepeatFrom, StepStatus};
+use crate::model::execution::{Execution, Outcome};
+use crate::model::job::Job;
+use crate::model::node_tags::node_count;
+use crate::model::rerun::PlannedRun;
+use crate::model::run_details::RunRequest;
+use crate::model::workflow_run::{RepeatFrom, StepStatus};
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::run_command::Rest;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::jobs::definitions::{Definition, DefinitionKind, Item, Key};
+use crate::model::definitions::{Definition, DefinitionKind, Item, Key};
 use crate::state::State;
 
 /// The owner in whose name items are saved and pruned.

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::edits::{Plan, old_names};
 use crate::collections::string_map::StringMap;
 use crate::id::{JobName, NodeName};
-use crate::jobs::access::Role;
-use crate::jobs::job::JobSpec;
-use crate::jobs::placement::Demand;
+use crate::model::access::Role;
+use crate::model::job::JobSpec;
+use crate::model::placement::Demand;
 use crate::state::State;
 
 /// The most nodes that a text names.

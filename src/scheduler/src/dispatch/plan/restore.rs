@@ -10,14 +10,14 @@ use std::sync::Arc;
 use super::edits::{Plan, differences};
 use crate::dispatch::explain::next_after;
 use crate::id::JobName;
-use crate::jobs::access::Role;
-use crate::jobs::definitions::{
+use crate::model::access::Role;
+use crate::model::definitions::{
     Definition, DefinitionKind, Edit, Item, Key, PauseOptions, Progress,
 };
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::run_status::{Counts, JobStatus};
-use crate::jobs::teams::Teams;
+use crate::model::job::{Job, JobSpec};
+use crate::model::pause_scope::Scope;
+use crate::model::run_status::{Counts, JobStatus};
+use crate::model::teams::Teams;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::Wall;

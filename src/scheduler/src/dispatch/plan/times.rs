@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crate::dispatch::timing::Schedules;
 use crate::id::{ExecutionId, JobName, LogIndex};
-use crate::jobs::job::Job;
-use crate::jobs::lineage::Lineage;
-use crate::jobs::options::RunOn;
+use crate::model::job::Job;
+use crate::model::lineage::Lineage;
+use crate::model::options::RunOn;
 use crate::state::State;
 use crate::state::joins::{End, Ending, Join};
 use crate::time::{TICK, Wall};

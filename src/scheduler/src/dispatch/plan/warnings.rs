@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::edits::Plan;
 use crate::id::JobName;
-use crate::jobs::access::Role;
-use crate::jobs::backfill::BackfillStatus;
-use crate::jobs::definitions::{DefinitionKind, Edit, Key};
-use crate::jobs::job::JobSpec;
+use crate::model::access::Role;
+use crate::model::backfill::BackfillStatus;
+use crate::model::definitions::{DefinitionKind, Edit, Key};
+use crate::model::job::JobSpec;
 use crate::state::State;
 
 /// Returns warnings about the jobs that a plan changes, renames or deletes. They name only settings
@@ -113,7 +113,7 @@ fn of_rename(
         patterns(&plan.after).filter(|(kind, ..)| *kind != DefinitionKind::Secret)
     {
         let has = |job: &JobName| {
-            patterns.iter().any(|pattern| crate::jobs::wildcard::matches(pattern, job.as_str()))
+            patterns.iter().any(|pattern| crate::model::wildcard::matches(pattern, job.as_str()))
         };
         if has(&old.name) && !has(&new.name) {
             warnings.insert(match reader.reads(kind) {

@@ -1,7 +1,7 @@
 //! The nodes that runs for all nodes have gone on without.
 
 use crate::id::NodeName;
-use crate::jobs::execution::Outcome;
+use crate::model::execution::Outcome;
 use crate::time::Wall;
 use crate::verdict::Accounts;
 use crate::verdict::recorded::RecordedRun;

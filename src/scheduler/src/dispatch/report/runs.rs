@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::absent_nodes::left_out_by;
 use super::findings::Finding;
 use crate::id::NodeName;
-use crate::jobs::execution::{Execution, Outcome};
+use crate::model::execution::{Execution, Outcome};
 use crate::schedule::format_go_duration;
 use crate::verdict::recorded::{RecordedRun, has_late_result};
 use crate::verdict::{Account, Verdict};

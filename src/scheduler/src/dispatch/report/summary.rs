@@ -8,7 +8,7 @@ use super::result::{Gap, JobReport, Line, LineRun, Verdict};
 use super::runs::{describe, left_out_note};
 use super::timetable::Timetable;
 use super::{Options, ReportError};
-use crate::jobs::late_times::Span;
+use crate::model::late_times::Span;
 use crate::time::{TICK, Wall};
 use crate::verdict::{Accounts, MissingPiece};
 

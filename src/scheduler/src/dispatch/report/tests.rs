@@ -19,12 +19,12 @@ use crate::history::audit_entry::Author;
 use crate::history::query::{Page, Query, Select};
 use crate::history::retention::Limits;
 use crate::id::{ExecutionId, JobName, LogIndex, NodeName, Term};
-use crate::jobs::access::{Rank, Role};
-use crate::jobs::definitions::Edit;
-use crate::jobs::execution::{Execution, Outcome, RunResult};
-use crate::jobs::job::JobSpec;
-use crate::jobs::json::parse_job;
-use crate::jobs::pause_scope::Scope;
+use crate::model::access::{Rank, Role};
+use crate::model::definitions::Edit;
+use crate::model::execution::{Execution, Outcome, RunResult};
+use crate::model::job::JobSpec;
+use crate::model::json::parse_job;
+use crate::model::pause_scope::Scope;
 use crate::schedule::Zone;
 use crate::state::State;
 use crate::state::command::{ClusterRule, Command, Stamped, Timing};
@@ -130,7 +130,7 @@ impl World {
 
     fn set_calendar(&mut self, days: &[&str]) {
         let days = days.iter().map(|day| day.parse().unwrap()).collect();
-        let days = Some(Arc::new(crate::jobs::calendars::Calendar { days }));
+        let days = Some(Arc::new(crate::model::calendars::Calendar { days }));
         self.apply(Command::Rule(ClusterRule::Calendar { name: "off".to_owned(), days }));
     }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::ReportError;
 use super::job_period::JobPeriod;
 use crate::id::JobName;
-use crate::jobs::execution::Execution;
-use crate::jobs::run_values::Values;
+use crate::model::execution::Execution;
+use crate::model::run_values::Values;
 use crate::time::TICK;
 use crate::verdict::Account;
 

@@ -4,8 +4,8 @@ use super::result::{LeftOut, Line};
 use super::times::Times;
 use crate::dispatch::missing_work::{Terms, Work};
 use crate::dispatch::report::ScheduledTime;
-use crate::jobs::job::Job;
-use crate::jobs::rerun::PlannedRun;
+use crate::model::job::Job;
+use crate::model::rerun::PlannedRun;
 use crate::verdict::recorded::TimeRecords;
 
 /// One scheduled time in a plan.

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::dispatch::report::ScheduledTime;
 use crate::dispatch::report::result::Verdict;
 use crate::id::JobName;
-use crate::jobs::job::Job;
+use crate::model::job::Job;
 use crate::schedule::Zone;
 use crate::state::run_command::Rerun;
 use crate::time::Wall;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use super::{AdmissionView, Deadline, Hold, Reason};
 use crate::id::NodeName;
-use crate::jobs::absence::{Absence, NOT_EXPECTED};
-use crate::jobs::execution::{Execution, Outcome, RunResult, Target, Trigger};
-use crate::jobs::job::{Concurrency, Job};
-use crate::jobs::options::{CatchUp, Misfire};
+use crate::model::absence::{Absence, NOT_EXPECTED};
+use crate::model::execution::{Execution, Outcome, RunResult, Target, Trigger};
+use crate::model::job::{Concurrency, Job};
+use crate::model::options::{CatchUp, Misfire};
 use crate::time::Wall;
 
 impl AdmissionView<'_> {

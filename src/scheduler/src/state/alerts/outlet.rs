@@ -17,7 +17,7 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName, LogIndex};
-use crate::jobs::notifications::{Notice, Notify};
+use crate::model::notifications::{Notice, Notify};
 use crate::planted::stress::{Limit, limit};
 use crate::state::delivery::{DeliveryResult, RECIPIENTS_MAX, RecipientError, shortened};
 use crate::state::level::Level;

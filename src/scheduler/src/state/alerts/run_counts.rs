@@ -6,7 +6,7 @@
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::jobs::execution::Outcome;
+use crate::model::execution::Outcome;
 use crate::time::Wall;
 
 /// The number of days that are kept: the most that Dkron shows, and one for today.

@@ -12,10 +12,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName, NodeName};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::Job;
-use crate::jobs::run_status::JobStatus;
-use crate::jobs::text_ends::{error_line, error_line_of_level_9, head, last_line};
+use crate::model::execution::{Execution, Outcome};
+use crate::model::job::Job;
+use crate::model::run_status::JobStatus;
+use crate::model::text_ends::{error_line, error_line_of_level_9, head, last_line};
 use crate::schedule::format_go_duration;
 use crate::time::Wall;
 use crate::verdict::recent::ACCOUNTS_KEPT;

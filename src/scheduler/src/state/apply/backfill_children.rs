@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use super::turn::{Cause, Turn};
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::backfill::Backfill;
-use crate::jobs::execution::{Execution, Trigger};
-use crate::jobs::job::Job;
-use crate::jobs::lineage::Lineage;
-use crate::jobs::run_details::RunRequest;
-use crate::jobs::run_values::Values;
+use crate::model::backfill::Backfill;
+use crate::model::execution::{Execution, Trigger};
+use crate::model::job::Job;
+use crate::model::lineage::Lineage;
+use crate::model::run_details::RunRequest;
+use crate::model::run_values::Values;
 use crate::state::State;
 use crate::state::command_result::{Fate, Rows};
 

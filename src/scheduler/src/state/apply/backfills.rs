@@ -12,14 +12,14 @@ use std::sync::Arc;
 use super::turn::Turn;
 use crate::codec::encode;
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::backfill::{
+use crate::model::backfill::{
     ALL_TIMES_MAX, AT_ONCE_MAX, BACKFILLS_MAX, Backfill, BackfillStatus, BackfillTimes, ChildRuns,
     FAILURES_IN_ROW_MAX,
 };
-use crate::jobs::execution::{Execution, Outcome, Trigger};
-use crate::jobs::job::{Concurrency, Job};
-use crate::jobs::notifications::Occasion;
-use crate::jobs::rerun::{PlannedRun, RerunPart};
+use crate::model::execution::{Execution, Outcome, Trigger};
+use crate::model::job::{Concurrency, Job};
+use crate::model::notifications::Occasion;
+use crate::model::rerun::{PlannedRun, RerunPart};
 use crate::state::State;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::level::Level;

@@ -5,7 +5,7 @@
 //!
 //! When the clock is set back, it reaches scheduled times a second time. Those that ran or were
 //! deliberately skipped, which the job remembers, are passed over, and those that were missed
-//! are due again. [Late](crate::jobs::late_times) ones that now lie in the future are not late any
+//! are due again. [Late](crate::model::late_times) ones that now lie in the future are not late any
 //! more, and fall due when their time comes. An interval (`@every`) has no fixed times of the day,
 //! so it keeps its distance from the last run instead.
 
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::turn::Turn;
 use crate::id::JobName;
-use crate::jobs::job::Job;
+use crate::model::job::Job;
 use crate::planted::stress::spend;
 use crate::schedule::ZoneUpdate;
 use crate::state::State;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::turn::Turn;
-use crate::jobs::job::Job;
-use crate::jobs::pause_scope::Scope;
+use crate::model::job::Job;
+use crate::model::pause_scope::Scope;
 use crate::state::State;
 use crate::state::capacity::pauses::Pause;
 use crate::state::incidents::{JUMP_MIN, Jump};

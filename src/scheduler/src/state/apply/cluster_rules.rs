@@ -1,11 +1,11 @@
 //! Changes of the [cluster-wide settings](ClusterRule), and of tokens, roles and teams.
 
 use super::turn::Turn;
-use crate::jobs::access::AccessChange;
-use crate::jobs::definitions::Definition;
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::teams::Team;
+use crate::model::access::AccessChange;
+use crate::model::definitions::Definition;
+use crate::model::execution::{Execution, Outcome};
+use crate::model::pause_scope::Scope;
+use crate::model::teams::Team;
 use crate::state::State;
 use crate::state::admission::ReasonKind;
 use crate::state::capacity::limits::LIMITS_MAX;

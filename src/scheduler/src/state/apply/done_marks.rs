@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use super::turn::Turn;
-use crate::jobs::execution::{Outcome, Trigger};
-use crate::jobs::job::Job;
-use crate::jobs::run_status::Group;
+use crate::model::execution::{Outcome, Trigger};
+use crate::model::job::Job;
+use crate::model::run_status::Group;
 use crate::state::State;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::run_command::MarkDone;

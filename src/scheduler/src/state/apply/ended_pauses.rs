@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use imbl::OrdMap;
 
-use crate::jobs::job::Job;
-use crate::jobs::pause_scope::Scope;
+use crate::model::job::Job;
+use crate::model::pause_scope::Scope;
 use crate::state::State;
 use crate::state::capacity::pauses::{Pause, Pauses};
 use crate::state::level::Level;

@@ -2,12 +2,12 @@
 //! notification rules with `after_failures`.
 
 use super::turn::Turn;
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::Job;
-use crate::jobs::node_tags::node_count;
-use crate::jobs::notifications::Occasion;
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::run_status::JobStatus;
+use crate::model::execution::{Execution, Outcome};
+use crate::model::job::Job;
+use crate::model::node_tags::node_count;
+use crate::model::notifications::Occasion;
+use crate::model::pause_scope::Scope;
+use crate::model::run_status::JobStatus;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::reasons::Reason;

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use super::turn::Turn;
 use crate::id::ExecutionId;
-use crate::jobs::execution::Outcome;
-use crate::jobs::job::Job;
+use crate::model::execution::Outcome;
+use crate::model::job::Job;
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command_result::Reject;

@@ -9,9 +9,9 @@ use std::iter::successors;
 use std::time::Duration;
 
 use super::turn::Turn;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::JobSpec;
-use crate::jobs::options::steps::CALL_DEPTH_MAX;
+use crate::model::execution::Execution;
+use crate::model::job::JobSpec;
+use crate::model::options::steps::CALL_DEPTH_MAX;
 use crate::state::State;
 use crate::state::level::Level;
 

@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use super::turn::{Cause, Turn};
 use crate::id::{ExecutionId, NodeName};
-use crate::jobs::execution::{Execution, Outcome, RunResult, Trigger};
-use crate::jobs::job::Job;
-use crate::jobs::options::steps::CALL_DEPTH_MAX;
-use crate::jobs::run_details::{Caller, LinkProgress, RunRequest};
-use crate::jobs::run_values::Values;
+use crate::model::execution::{Execution, Outcome, RunResult, Trigger};
+use crate::model::job::Job;
+use crate::model::options::steps::CALL_DEPTH_MAX;
+use crate::model::run_details::{Caller, LinkProgress, RunRequest};
+use crate::model::run_values::Values;
 use crate::state::State;
 use crate::state::command::{LinkDecision, Placement};
 use crate::state::command_result::Fate;

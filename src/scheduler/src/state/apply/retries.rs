@@ -8,7 +8,7 @@
 //! - Once one of them succeeds, the run has succeeded. A later attempt that waits for its node is
 //!   cancelled then. One that already has a node goes on, and is not retried.
 //!
-//! The options of a job for this are in [`Retry`](crate::jobs::options::Retry).
+//! The options of a job for this are in [`Retry`](crate::model::options::Retry).
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ use super::old_levels::retries_before_lost;
 use super::run_ends::RunEnd;
 use super::turn::Turn;
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Execution, Outcome, Recovery, RunResult, Trigger};
-use crate::jobs::job::Job;
-use crate::jobs::options::RetryOn;
-use crate::jobs::run_status::JobStatus;
+use crate::model::execution::{Execution, Outcome, Recovery, RunResult, Trigger};
+use crate::model::job::Job;
+use crate::model::options::RetryOn;
+use crate::model::run_status::JobStatus;
 use crate::state::State;
 use crate::state::admission::AdmissionView;
 use crate::state::level::Level;

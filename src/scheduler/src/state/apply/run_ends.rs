@@ -5,9 +5,9 @@
 
 use super::turn::Turn;
 use crate::history::change::Change;
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::{Concurrency, Job};
-use crate::jobs::run_status::{Group, JobStatus};
+use crate::model::execution::{Execution, Outcome};
+use crate::model::job::{Concurrency, Job};
+use crate::model::run_status::{Group, JobStatus};
 use crate::state::State;
 use crate::state::level::Level;
 use crate::verdict::{Account, Verdict};

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use super::turn::Turn;
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::definitions::Definition;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::Job;
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::run_status::Group;
+use crate::model::definitions::Definition;
+use crate::model::execution::Execution;
+use crate::model::job::Job;
+use crate::model::pause_scope::Scope;
+use crate::model::run_status::Group;
 use crate::state::State;
 use crate::state::capacity::is_queued;
 

@@ -7,9 +7,9 @@
 
 use super::turn::{Cause, Turn};
 use crate::id::LogIndex;
-use crate::jobs::access::Role;
-use crate::jobs::definitions::{Definition, Edit};
-use crate::jobs::execution::Trigger;
+use crate::model::access::Role;
+use crate::model::definitions::{Definition, Edit};
+use crate::model::execution::Trigger;
 use crate::state::command::{Command, Timing};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use crate::history::audit_entry::Author;
 use crate::history::change::Change;
 use crate::id::{ExecutionId, JobName, LogIndex, Revision};
-use crate::jobs::access::Role;
-use crate::jobs::definitions::Edit;
-use crate::jobs::execution::{Execution, ExecutionDetails, Outcome, Trigger};
-use crate::jobs::job::Job;
-use crate::jobs::late_times::Span;
-use crate::jobs::lineage::{Lineage, Origins};
-use crate::jobs::run_details::RunRequest;
-use crate::jobs::run_values::Values;
-use crate::jobs::text_ends::head;
+use crate::model::access::Role;
+use crate::model::definitions::Edit;
+use crate::model::execution::{Execution, ExecutionDetails, Outcome, Trigger};
+use crate::model::job::Job;
+use crate::model::late_times::Span;
+use crate::model::lineage::{Lineage, Origins};
+use crate::model::run_details::RunRequest;
+use crate::model::run_values::Values;
+use crate::model::text_ends::head;
 use crate::state::command_result::{Fate, REASON_LEN_MAX, Reject, Rows};
 use crate::state::flows::joins::End;
 use crate::state::incidents::MAY_HAVE_RUN;
@@ -70,7 +70,7 @@ pub(crate) struct Turn {
     pub(super) accounts: BTreeSet<JobName>,
     /// The reruns that have ended, and leave nothing to do for their times.
     pub(super) done_reruns: BTreeSet<ExecutionId>,
-    /// The reruns that have ended as [repairs](crate::jobs::lineage::Purpose::Repair).
+    /// The reruns that have ended as [repairs](crate::model::lineage::Purpose::Repair).
     pub(super) repairs: BTreeSet<ExecutionId>,
     /// The runs [in doubt](super::gaps) that have got a record.
     pub(super) in_doubt: BTreeSet<ExecutionId>,

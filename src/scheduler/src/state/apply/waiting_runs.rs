@@ -12,12 +12,12 @@ use std::sync::Arc;
 use super::execution_reports::count;
 use super::turn::{Cause, Turn};
 use crate::id::ExecutionId;
-use crate::jobs::execution::{
+use crate::model::execution::{
     Execution, ExecutionKind, Marks, Outcome, Phase, RunResult, Target, Trigger,
 };
-use crate::jobs::job::{Concurrency, Job, JobSpec};
-use crate::jobs::run_details::InTurn;
-use crate::jobs::run_status::Group;
+use crate::model::job::{Concurrency, Job, JobSpec};
+use crate::model::run_details::InTurn;
+use crate::model::run_status::Group;
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::admission::{Admission, AdmissionView, begins_workflow, needs_room_at_once};

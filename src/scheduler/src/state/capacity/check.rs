@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::run_queues::Place;
 use super::{Capacity, is_queued};
 use crate::id::JobName;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::Job;
+use crate::model::execution::Execution;
+use crate::model::job::Job;
 use crate::state::invariants::{Checked, same};
 
 impl Capacity {

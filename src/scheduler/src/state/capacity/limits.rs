@@ -14,8 +14,8 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::ExecutionId;
-use crate::jobs::job::JobSpec;
-use crate::jobs::teams::Teams;
+use crate::model::job::JobSpec;
+use crate::model::teams::Teams;
 use crate::state::collections::Counters;
 
 /// The most open executions of one job. When it is reached, scheduled times are skipped until some

@@ -18,9 +18,9 @@ use self::pauses::Pauses;
 use self::run_queues::{Need, Place, Queues, Rule};
 use self::team_accounts::{Accounts, Spent};
 use crate::id::{ExecutionId, JobName, NodeId};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::nodes::KnownNode;
+use crate::model::execution::{Execution, Outcome};
+use crate::model::job::{Job, JobSpec};
+use crate::model::nodes::KnownNode;
 use crate::state::collections::{Counters, readers};
 use crate::time::Wall;
 

@@ -11,8 +11,8 @@ use imbl::OrdMap;
 
 use super::Capacity;
 use crate::id::NodeName;
-use crate::jobs::nodes::{Avoidance, KnownNode, NodeChange, NodeNews};
-use crate::jobs::text_ends::head;
+use crate::model::nodes::{Avoidance, KnownNode, NodeChange, NodeNews};
+use crate::model::text_ends::head;
 use crate::state::command_result::{Applied, REASON_LEN_MAX, Reject};
 use crate::time::Wall;
 

@@ -18,10 +18,10 @@ use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 
 use crate::id::JobName;
-use crate::jobs::job::JobSpec;
-use crate::jobs::lineage::Rename;
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::teams::Teams;
+use crate::model::job::JobSpec;
+use crate::model::lineage::Rename;
+use crate::model::pause_scope::Scope;
+use crate::model::teams::Teams;
 use crate::planted::stress::{Limit, limit};
 use crate::time::Wall;
 

@@ -20,8 +20,8 @@ use imbl::{OrdMap, OrdSet};
 use super::limits::Limits;
 use crate::collections::string_map::StringMap;
 use crate::id::{ExecutionId, JobName, NodeId};
-use crate::jobs::execution::Execution;
-use crate::jobs::job::{Concurrency, Job};
+use crate::model::execution::Execution;
+use crate::model::job::{Concurrency, Job};
 
 /// Sorted labels.
 type Labels = Arc<[String]>;

@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Capacity;
 use crate::id::{ExecutionId, JobName, NodeId};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::execution_totals::Totals;
-use crate::jobs::job::JobSpec;
-use crate::jobs::teams::{Team, Teams};
-use crate::jobs::text_ends::tail;
+use crate::model::execution::{Execution, Outcome};
+use crate::model::execution_totals::Totals;
+use crate::model::job::JobSpec;
+use crate::model::teams::{Team, Teams};
+use crate::model::text_ends::tail;
 use crate::state::alerts::run_counts::{DAYS_MAX, DailyCounts, Day};
 use crate::state::collections::only;
 use crate::time::Wall;

@@ -3,8 +3,8 @@
 use super::old_levels;
 use super::pass_tasks::{ChangedZones, Times};
 use crate::id::Revision;
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::served_times::Served;
+use crate::model::job::{Job, JobSpec};
+use crate::model::served_times::Served;
 use crate::schedule::{Schedule, is_default_zone};
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};

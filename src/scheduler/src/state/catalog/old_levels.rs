@@ -1,6 +1,6 @@
 //! How clusters below [`Level::ZONE_RULES`] read schedules.
 
-use crate::jobs::job::JobSpec;
+use crate::model::job::JobSpec;
 use crate::schedule::is_default_zone;
 use crate::state::level::Level;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{JobName, Revision};
-use crate::jobs::job::JobSpec;
+use crate::model::job::JobSpec;
 use crate::time::Wall;
 
 /// The changes that have not reached all jobs.

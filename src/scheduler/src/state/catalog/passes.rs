@@ -20,7 +20,7 @@ use super::job_times::{asked_anew, depends_on};
 use super::pass_tasks::{Times, Work};
 use super::timetable::Division;
 use crate::id::{JobName, Revision};
-use crate::jobs::job::Job;
+use crate::model::job::Job;
 use crate::planted::stress::{Limit, limit, spend};
 use crate::state::capacity::pauses::Pauses;
 use crate::state::level::Level;

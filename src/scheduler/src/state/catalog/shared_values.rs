@@ -7,8 +7,8 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use crate::collections::string_map::StringMap;
-use crate::jobs::job::JobSpec;
-use crate::jobs::options::Rules;
+use crate::model::job::JobSpec;
+use crate::model::options::Rules;
 
 /// The number of maps at which all are forgotten. One that is still in use then takes its memory
 /// once more.

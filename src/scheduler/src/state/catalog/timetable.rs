@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use imbl::OrdSet;
 
 use crate::id::JobName;
-use crate::jobs::job::Job;
+use crate::model::job::Job;
 use crate::time::Wall;
 
 /// A job with its `next`.

@@ -19,8 +19,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::lineage::{Lineage, Origins, Purpose, Rename};
-use crate::jobs::options::RunOn;
+use crate::model::lineage::{Lineage, Origins, Purpose, Rename};
+use crate::model::options::RunOn;
 use crate::planted::stress::{Limit, limit};
 use crate::state::reasons::Reason;
 use crate::time::Wall;

@@ -14,10 +14,10 @@ use imbl::{OrdMap, OrdSet};
 
 use self::joins::{End, Ending, Join};
 use crate::id::{ExecutionId, JobName, LogIndex};
-use crate::jobs::backfill::Backfill;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::JobSpec;
-use crate::jobs::lineage::{Lineage, Origins, Purpose, Rename};
+use crate::model::backfill::Backfill;
+use crate::model::execution::Execution;
+use crate::model::job::JobSpec;
+use crate::model::lineage::{Lineage, Origins, Purpose, Rename};
 use crate::state::catalog::Catalog;
 use crate::state::collections::{only, readers, under};
 use crate::time::Wall;

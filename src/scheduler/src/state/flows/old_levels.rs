@@ -5,7 +5,7 @@ use imbl::OrdMap;
 
 use super::Flows;
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::job::JobSpec;
+use crate::model::job::JobSpec;
 
 impl Flows {
     /// Records whether the last run of `parent` ended as `child` requires: `run` is that run, or

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
-use crate::jobs::execution::{Execution, Target};
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::node_tags::node_count;
-use crate::jobs::nodes::KnownNode;
+use crate::model::execution::{Execution, Target};
+use crate::model::job::{Job, JobSpec};
+use crate::model::node_tags::node_count;
+use crate::model::nodes::KnownNode;
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::capacity::limits::OPEN_PER_JOB_MAX;

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use crate::id::JobName;
-pub use crate::jobs::recent::Acknowledge;
-use crate::jobs::recent::{ACKNOWLEDGED_FOR, Acknowledgement};
+pub use crate::model::recent::Acknowledge;
+use crate::model::recent::{ACKNOWLEDGED_FOR, Acknowledgement};
 use crate::state::State;
 use crate::state::alerts::run_problems::JobProblem;
 use crate::time::Wall;

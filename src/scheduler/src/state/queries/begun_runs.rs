@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::id::NodeName;
-use crate::jobs::execution::{Execution, ExecutionKind, Phase};
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::node_tags::node_count;
-use crate::jobs::nodes::KnownNode;
-use crate::jobs::options::steps::Step;
+use crate::model::execution::{Execution, ExecutionKind, Phase};
+use crate::model::job::{Job, JobSpec};
+use crate::model::node_tags::node_count;
+use crate::model::nodes::KnownNode;
+use crate::model::options::steps::Step;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::limits::Reached;

@@ -1,10 +1,10 @@
 //! What a called run has in common with its callers: deadlines, pauses, limits and the result.
 
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::JobSpec;
-use crate::jobs::options::steps::{CALL_DEPTH_MAX, StepRunOn};
-use crate::jobs::workflow_run::StepStatus;
+use crate::model::execution::{Execution, Outcome};
+use crate::model::job::JobSpec;
+use crate::model::options::steps::{CALL_DEPTH_MAX, StepRunOn};
+use crate::model::workflow_run::StepStatus;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::pauses::Pause;

@@ -4,9 +4,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::id::JobName;
-use crate::jobs::calendars::Calendar;
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::options::Misfire;
+use crate::model::calendars::Calendar;
+use crate::model::job::{Job, JobSpec};
+use crate::model::options::Misfire;
 use crate::schedule::{Zone, ZoneUpdate, Zones};
 use crate::state::State;
 use crate::state::catalog::job_times::{

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use crate::id::JobName;
-use crate::jobs::access::Token;
-use crate::jobs::definitions::{Definition, Edit, Item, PauseOptions};
-use crate::jobs::job::JobSpec;
-use crate::jobs::pause_scope::Scope;
+use crate::model::access::Token;
+use crate::model::definitions::{Definition, Edit, Item, PauseOptions};
+use crate::model::job::JobSpec;
+use crate::model::pause_scope::Scope;
 use crate::schedule::Schedule;
 use crate::state::State;
 

@@ -1,7 +1,7 @@
 //! Gaps, and lost servers.
 
-use crate::jobs::job::Job;
-use crate::jobs::nodes::LostServers;
+use crate::model::job::Job;
+use crate::model::nodes::LostServers;
 use crate::state::State;
 use crate::state::incidents::Gap;
 use crate::time::Wall;

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use crate::id::{NodeId, NodeName};
-use crate::jobs::access::Role;
-use crate::jobs::nodes::{KnownNode, NodeLimits};
+use crate::model::access::Role;
+use crate::model::nodes::{KnownNode, NodeLimits};
 use crate::state::State;
 use crate::state::capacity::node_table::KnownNodes;
 use crate::state::security::registry::Registry;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use crate::executors::references::{self, Kinds};
 use crate::id::{JobName, LogIndex};
-use crate::jobs::access::Rank;
-use crate::jobs::definitions::Edit;
-use crate::jobs::execution::{Execution, Outcome, RunResult};
-use crate::jobs::job::{Concurrency, Job, JobSpec};
-use crate::jobs::options::CatchUp;
-use crate::jobs::options::steps::{CALL_DEPTH_MAX, Link, Step, Steps};
-use crate::jobs::run_values::Values;
+use crate::model::access::Rank;
+use crate::model::definitions::Edit;
+use crate::model::execution::{Execution, Outcome, RunResult};
+use crate::model::job::{Concurrency, Job, JobSpec};
+use crate::model::options::CatchUp;
+use crate::model::options::steps::{CALL_DEPTH_MAX, Link, Step, Steps};
+use crate::model::run_values::Values;
 use crate::state::State;
 use crate::state::level::Level;
 

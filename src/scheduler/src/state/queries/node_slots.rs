@@ -2,7 +2,7 @@
 //!
 //! A run for a number of nodes gets them only when all of them have room, and waits without a node
 //! until then. A run for all matching nodes gets them at once, and each of its executions
-//! [waits for slots](crate::jobs::execution::ExecutionDetails::awaits_slots) on its own node. So do
+//! [waits for slots](crate::model::execution::ExecutionDetails::awaits_slots) on its own node. So do
 //! retries that are tied to a node, and runs that go through their nodes in turns. Both kinds wait
 //! in the same [queues](crate::state::capacity::run_queues).
 //!
@@ -12,11 +12,11 @@
 use std::sync::Arc;
 
 use crate::id::NodeId;
-use crate::jobs::execution::Target;
-use crate::jobs::job::JobSpec;
-use crate::jobs::node_tags::{fits, node_count};
-use crate::jobs::nodes::{KnownNode, NodeLimits};
-use crate::jobs::placement::Demand;
+use crate::model::execution::Target;
+use crate::model::job::JobSpec;
+use crate::model::node_tags::{fits, node_count};
+use crate::model::nodes::{KnownNode, NodeLimits};
+use crate::model::placement::Demand;
 use crate::state::State;
 use crate::state::admission::lack_among;
 use crate::state::capacity::run_queues::Need;

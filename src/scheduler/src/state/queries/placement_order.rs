@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::id::{ExecutionId, JobName, LogIndex, NodeId};
-use crate::jobs::execution::{Execution, Target};
-use crate::jobs::job::JobSpec;
+use crate::model::execution::{Execution, Target};
+use crate::model::job::JobSpec;
 use crate::state::State;
 use crate::state::admission::{AdmissionView, Deadline, Hold};
 use crate::state::capacity::run_queues::{Lane, Place};

@@ -1,4 +1,4 @@
-//! What each team uses, and its [quotas](crate::jobs::teams::Quotas): [`Usage`].
+//! What each team uses, and its [quotas](crate::model::teams::Quotas): [`Usage`].
 //!
 //! A run beyond a quota waits, as for a [limit](crate::state::limits). Retries belong to their run.
 
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::id::JobName;
-use crate::jobs::definitions::{Definition, Edit, Item};
+use crate::model::definitions::{Definition, Edit, Item};
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 pub use crate::state::capacity::team_accounts::Usage;

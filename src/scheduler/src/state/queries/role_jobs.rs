@@ -6,8 +6,8 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
 use crate::id::JobName;
-use crate::jobs::access::Role;
-use crate::jobs::job::Job;
+use crate::model::access::Role;
+use crate::model::job::Job;
 use crate::state::State;
 use crate::state::catalog::Catalog;
 

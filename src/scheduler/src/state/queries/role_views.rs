@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use crate::collections::string_map::StringMap;
 use crate::id::JobName;
-use crate::jobs::access::{Access, Rank, Role};
-use crate::jobs::definitions::{Definition, DefinitionKind, Item, Key};
-use crate::jobs::execution_totals::Totals;
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::options::Rules;
-use crate::jobs::pause_scope::Scope;
+use crate::model::access::{Access, Rank, Role};
+use crate::model::definitions::{Definition, DefinitionKind, Item, Key};
+use crate::model::execution_totals::Totals;
+use crate::model::job::{Job, JobSpec};
+use crate::model::options::Rules;
+use crate::model::pause_scope::Scope;
 use crate::state::alerts::Alerts;
 use crate::state::alerts::run_counts::DailyCounts;
 use crate::state::capacity::Capacity;

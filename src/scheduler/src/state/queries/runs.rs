@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use crate::id::{ExecutionId, JobName, LogIndex};
-use crate::jobs::backfill::Backfill;
-use crate::jobs::execution::{Execution, Outcome, Trigger};
-use crate::jobs::job::{Concurrency, Job};
-use crate::jobs::workflow_run::WorkflowRun;
+use crate::model::backfill::Backfill;
+use crate::model::execution::{Execution, Outcome, Trigger};
+use crate::model::job::{Concurrency, Job};
+use crate::model::workflow_run::WorkflowRun;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::Wall;

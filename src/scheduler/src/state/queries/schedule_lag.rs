@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::id::JobName;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::Job;
+use crate::model::execution::Execution;
+use crate::model::job::Job;
 use crate::state::State;
 use crate::state::admission::AdmissionView;
 use crate::time::Wall;

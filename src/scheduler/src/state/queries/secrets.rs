@@ -6,8 +6,8 @@ use std::sync::Arc;
 use crate::collections::string_map::StringMap;
 use crate::executors::secret_refs::names;
 use crate::id::JobName;
-use crate::jobs::secrets::Secret;
-use crate::jobs::wildcard::matches;
+use crate::model::secrets::Secret;
+use crate::model::wildcard::matches;
 use crate::state::State;
 pub use crate::state::security::SECRETS_MAX;
 

@@ -1,12 +1,12 @@
-//! [Teams](crate::jobs::teams) in the replicated state, and dependencies between their jobs.
+//! [Teams](crate::model::teams) in the replicated state, and dependencies between their jobs.
 
 use std::sync::Arc;
 
 use crate::id::JobName;
-use crate::jobs::access::{Access, Rank, Role};
-use crate::jobs::definitions::{DefinitionKind, Edit, Key};
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::teams::{Team, Teams};
+use crate::model::access::{Access, Rank, Role};
+use crate::model::definitions::{DefinitionKind, Edit, Key};
+use crate::model::job::{Job, JobSpec};
+use crate::model::teams::{Team, Teams};
 use crate::state::State;
 use crate::state::level::Level;
 

@@ -1,6 +1,6 @@
 //! The edits of transactions, which take effect together or not at all, and their staged parts.
 
-use crate::jobs::definitions::Edit;
+use crate::model::definitions::Edit;
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::catalog::passes::PASS_JOBS_MAX;

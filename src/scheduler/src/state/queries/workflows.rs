@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::id::JobName;
-use crate::jobs::access::Role;
-use crate::jobs::job::JobSpec;
+use crate::model::access::Role;
+use crate::model::job::JobSpec;
 use crate::state::State;
 use crate::state::flows::first_jobs::FIRST_JOBS_MAX;
 use crate::state::flows::joins::Parents;

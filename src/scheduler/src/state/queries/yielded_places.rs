@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::execution::Execution;
+use crate::model::execution::Execution;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::limits::Reached;

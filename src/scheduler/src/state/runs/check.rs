@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Runs;
-use crate::jobs::execution::Outcome;
+use crate::model::execution::Outcome;
 use crate::state::invariants::{Checked, each, same};
 
 impl Runs {

@@ -9,10 +9,10 @@ use imbl::{OrdMap, OrdSet};
 
 use self::executions_by_job::ByJob;
 use crate::id::{ExecutionId, JobName, NodeId};
-use crate::jobs::execution::{Execution, Outcome, Recovery};
-use crate::jobs::job::Job;
-use crate::jobs::lineage::Lineage;
-use crate::jobs::run_status::Group;
+use crate::model::execution::{Execution, Outcome, Recovery};
+use crate::model::job::Job;
+use crate::model::lineage::Lineage;
+use crate::model::run_status::Group;
 use crate::state::collections::readers;
 use crate::time::Wall;
 

@@ -1,7 +1,7 @@
 //! The invariants of [`Security`].
 
 use super::Security;
-use crate::jobs::access::Access;
+use crate::model::access::Access;
 use crate::state::invariants::{Checked, each};
 
 impl Security {

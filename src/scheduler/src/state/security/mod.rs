@@ -11,11 +11,11 @@ use imbl::OrdMap;
 
 use self::registry::Registry;
 use crate::id::{ClusterId, NodeName};
-use crate::jobs::access::{Access, AccessChange, TOKENS_MAX};
-use crate::jobs::definitions::Definition;
-use crate::jobs::predecessors::Fork;
-use crate::jobs::secrets::Secret;
-use crate::jobs::teams::{TEAMS_MAX, Team};
+use crate::model::access::{Access, AccessChange, TOKENS_MAX};
+use crate::model::definitions::Definition;
+use crate::model::predecessors::Fork;
+use crate::model::secrets::Secret;
+use crate::model::teams::{TEAMS_MAX, Team};
 use crate::state::collections::readers;
 use crate::state::command_result::Reject;
 use crate::state::trust::TrustChange;

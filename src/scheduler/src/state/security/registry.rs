@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::collections::persistent_map;
 use crate::id::NodeName;
-use crate::jobs::access::Access;
+use crate::model::access::Access;
 use crate::state::command_result::Reject;
 use crate::state::key_ring::{KeyId, KeyRing, KeyStep};
 use crate::state::trust::{

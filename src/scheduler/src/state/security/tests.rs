@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Security;
 use crate::id::NodeName;
-use crate::jobs::access::AccessChange;
+use crate::model::access::AccessChange;
 use crate::state::command_result::Reject;
 use crate::state::key_ring::{KEYS_MAX, KeyId, KeySet, KeyStep};
 use crate::state::trust::{

@@ -1,7 +1,7 @@
 //! Tests of tokens, roles and expelled agents.
 
 use super::*;
-use crate::jobs::access::{Access, AccessChange, Rank, Role as Rights, Token};
+use crate::model::access::{Access, AccessChange, Rank, Role as Rights, Token};
 use crate::state::command::ClusterRule;
 use crate::state::level::Level;
 

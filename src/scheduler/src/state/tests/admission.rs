@@ -11,13 +11,13 @@ use serde_json::json;
 use super::*;
 use crate::dispatch::leader::{Leader, NodeView, Patience, Step};
 use crate::id::{SessionId, Term};
-use crate::jobs::access::AccessChange;
-use crate::jobs::execution::Phase;
-use crate::jobs::json::parse_job;
-use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
-use crate::jobs::options::RunOn;
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::teams::Team;
+use crate::model::access::AccessChange;
+use crate::model::execution::Phase;
+use crate::model::json::parse_job;
+use crate::model::nodes::{NodeChange, NodeNews, NodeProfile};
+use crate::model::options::RunOn;
+use crate::model::pause_scope::Scope;
+use crate::model::teams::Team;
 use crate::state::admission::{Admission, AdmissionView, Hold, Reason, ReasonKind};
 use crate::state::command::{ClusterRule, Placement};
 use crate::state::level::Level;
@@ -131,7 +131,7 @@ impl World {
             9 => self.now = self.now + Duration::from_secs(30),
             10..=14 => {
                 let it = self.state.job(&name(job)).unwrap();
-                let count = crate::jobs::node_tags::node_count(&it.spec.tags).unwrap_or(2);
+                let count = crate::model::node_tags::node_count(&it.spec.tags).unwrap_or(2);
                 let plan = if rng.random_ratio(1, 6) { Plan::Force } else { Plan::Run };
                 let plan = plan(NODES.sample(rng, count).map(|it| target(it)).collect());
                 let (job, revision, trigger) = (name(job), it.revision, Trigger::Manual);

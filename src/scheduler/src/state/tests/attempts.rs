@@ -1,7 +1,7 @@
 //! Tests of retries after a node died, and of results that arrive late.
 
 use super::*;
-use crate::jobs::options::{Retry, RetryOn, Rules};
+use crate::model::options::{Retry, RetryOn, Rules};
 use crate::state::command::{ClusterRule, Placement};
 use crate::state::level::Level;
 

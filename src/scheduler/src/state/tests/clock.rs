@@ -1,10 +1,10 @@
 //! Tests of changes of the cluster's clock and default time zone.
 
 use super::*;
-use crate::jobs::calendars::Calendar;
-use crate::jobs::options::Rules;
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::served_times::Served;
+use crate::model::calendars::Calendar;
+use crate::model::options::Rules;
+use crate::model::pause_scope::Scope;
+use crate::model::served_times::Served;
 use crate::state::command::ClusterRule;
 use crate::state::level::Level;
 

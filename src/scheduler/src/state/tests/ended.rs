@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::jobs::execution::OUTPUT_LEN_MAX;
-use crate::jobs::execution_totals::Totals;
+use crate::model::execution::OUTPUT_LEN_MAX;
+use crate::model::execution_totals::Totals;
 use crate::state::LOST_COUNT_MAX;
 use crate::state::level::Level;
 use crate::view::{ExecutionView, JobView};

@@ -6,11 +6,11 @@ use imbl::OrdMap;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::jobs::access::{AccessChange, Token};
-use crate::jobs::json::parse_job;
-use crate::jobs::notifications::Occasion;
-use crate::jobs::pause_scope::{PauseEnd, Scope};
-use crate::jobs::teams::Team;
+use crate::model::access::{AccessChange, Token};
+use crate::model::json::parse_job;
+use crate::model::notifications::Occasion;
+use crate::model::pause_scope::{PauseEnd, Scope};
+use crate::model::teams::Team;
 use crate::state::command::{ClusterRule, Placement};
 use crate::state::level::Level;
 use crate::state::run_command::RunCommand;
@@ -73,7 +73,7 @@ fn busy() -> State {
     bench.finish(lost, Outcome::Lost);
     let late = Plan::Wait { last: secs(10), count: 1, reason: String::new() };
     bench.at(20).claim("t-a", Trigger::Schedule, late).unwrap();
-    let options = crate::jobs::backfill::BackfillOptions::default();
+    let options = crate::model::backfill::BackfillOptions::default();
     let times =
         json!({ "job": "t-a", "revision": revision, "options": options, "times": [secs(1)] });
     let times = serde_json::from_value(times).unwrap();
@@ -115,7 +115,7 @@ fn parts_that_disagree_are_found() {
         it.flows.meet(&spec("a"), gone, Some(ExecutionId::default()));
     });
     finds("problem has a job", |it| {
-        it.alerts.rename(crate::jobs::lineage::Rename { from: a, to: gone })
+        it.alerts.rename(crate::model::lineage::Rename { from: a, to: gone })
     });
     finds("deliveries have a job", |it| it.writes.count_delivery(gone, (secs(0), 1)));
     finds("paused job exists", |it| {

@@ -4,9 +4,9 @@
 use super::rules::child;
 use super::*;
 use crate::dispatch::explain::{activity, explain};
-use crate::jobs::execution::Outcome::{Failed, Lost, Missed, Skipped, Succeeded, Waiting};
-use crate::jobs::options::RunOn::{Completion, Failure, Success};
-use crate::jobs::pause_scope::Scope;
+use crate::model::execution::Outcome::{Failed, Lost, Missed, Skipped, Succeeded, Waiting};
+use crate::model::options::RunOn::{Completion, Failure, Success};
+use crate::model::pause_scope::Scope;
 use crate::state::command::{ClusterRule, Placement};
 use crate::state::joins::{OPEN_RUNS_MAX, RECORDED_RUNS_MAX};
 use crate::state::level::Level;

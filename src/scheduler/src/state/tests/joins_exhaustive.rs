@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::rules::child;
 use super::*;
-use crate::jobs::options::RunOn;
+use crate::model::options::RunOn;
 use crate::state::level::Level;
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];

@@ -1,7 +1,7 @@
 //! Tests of the schedule lag: which runs count as late, and which are held back by a rule.
 
 use super::*;
-use crate::jobs::pause_scope::Scope;
+use crate::model::pause_scope::Scope;
 use crate::state::command::ClusterRule;
 use crate::state::level::Level;
 

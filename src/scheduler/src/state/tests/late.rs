@@ -1,7 +1,7 @@
 //! Tests of late scheduled times, and of records that stand for several of them.
 
 use super::*;
-use crate::jobs::late_times::Span;
+use crate::model::late_times::Span;
 use crate::state::level::Level;
 
 fn span(first: i64, last: i64) -> Span {

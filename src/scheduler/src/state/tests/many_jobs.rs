@@ -4,9 +4,9 @@ use cronclave_schedule::fuzzing::zone_rules::fixed_offset;
 
 use super::*;
 use crate::codec::encode;
-use crate::jobs::access::{self, Rank};
-use crate::jobs::options::Rules;
-use crate::jobs::pause_scope::Scope;
+use crate::model::access::{self, Rank};
+use crate::model::options::Rules;
+use crate::model::pause_scope::Scope;
 use crate::schedule::{Replaces, ZoneUpdate};
 use crate::state::RoleJobs;
 use crate::state::command::ClusterRule;

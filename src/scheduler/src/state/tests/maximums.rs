@@ -1,7 +1,7 @@
 //! Tests of settings whose number has reached its maximum.
 
 use super::*;
-use crate::jobs::pause_scope::Scope;
+use crate::model::pause_scope::Scope;
 use crate::state::command::ClusterRule;
 use crate::state::level::Level;
 use crate::state::limits::LIMITS_MAX;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
-use crate::jobs::execution::Marks;
-use crate::jobs::notifications::{Notify, Occasion};
-use crate::jobs::options::{Expect, Rules};
+use crate::model::execution::Marks;
+use crate::model::notifications::{Notify, Occasion};
+use crate::model::options::{Expect, Rules};
 use crate::state::command::ClusterRule;
 use crate::state::delivery::{DeliveryResult, RECIPIENTS_MAX, RecipientError, SentMessage};
 use crate::state::level::Level;

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::jobs::options::Rules;
+use crate::model::options::Rules;
 use crate::state::command::{ClusterRule, Placement};
 use crate::state::level::Level;
 

@@ -4,13 +4,13 @@ use proptest::prelude::*;
 
 use super::rules::child;
 use super::*;
-use crate::jobs::access::{self, AccessChange, Rank};
-use crate::jobs::definitions::{Edit, Item};
-use crate::jobs::json::parse_job_and_rest;
-use crate::jobs::options::RunOn::{Completion, Success};
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::secrets::Secret;
-use crate::jobs::valid::check_schedule;
+use crate::model::access::{self, AccessChange, Rank};
+use crate::model::definitions::{Edit, Item};
+use crate::model::json::parse_job_and_rest;
+use crate::model::options::RunOn::{Completion, Success};
+use crate::model::pause_scope::Scope;
+use crate::model::secrets::Secret;
+use crate::model::valid::check_schedule;
 use crate::state::command::ClusterRule;
 
 const JOBS: [&str; 6] = ["extract", "other", "fast", "slow", "load", "clean"];

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use super::*;
-use crate::jobs::execution::Marks;
-use crate::jobs::options::{Expect, Retry, RetryOn, Rules, RunOn};
-use crate::jobs::pause_scope::Scope;
+use crate::model::execution::Marks;
+use crate::model::options::{Expect, Retry, RetryOn, Rules, RunOn};
+use crate::model::pause_scope::Scope;
 use crate::state::command::{ClusterRule, Placement};
 use crate::state::command_result::Fate;
 use crate::state::level::Level;

@@ -3,8 +3,8 @@
 use super::*;
 use crate::dispatch::plan::edits::with_timings_after;
 use crate::history::audit_entry::Author;
-use crate::jobs::access::{self, AccessChange, Credential, Denial, Rank, Token};
-use crate::jobs::definitions::{Definition, Edit, Item};
+use crate::model::access::{self, AccessChange, Credential, Denial, Rank, Token};
+use crate::model::definitions::{Definition, Edit, Item};
 use crate::state::level::Level;
 use crate::state::parts::Part;
 use crate::state::transactions::PARTS_MAX;

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::Writes;
 use crate::collections::persistent_map;
 use crate::id::CommandId;
-use crate::jobs::definitions::Edit;
+use crate::model::definitions::Edit;
 use crate::state::command::{Command, Timing};
 use crate::state::command_properties::ChangedTimes;
 use crate::state::command_result::Reject;

@@ -6,12 +6,12 @@ use super::*;
 use crate::codec::{decode, encode};
 use crate::dispatch::agent::{Agent, Effect};
 use crate::history::change::Change;
-use crate::jobs::access::AccessChange;
-use crate::jobs::execution::Execution;
-use crate::jobs::json::parse_job;
-use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
-use crate::jobs::run_status::JobStatus;
-use crate::jobs::teams::Team;
+use crate::model::access::AccessChange;
+use crate::model::execution::Execution;
+use crate::model::json::parse_job;
+use crate::model::nodes::{NodeChange, NodeNews, NodeProfile};
+use crate::model::run_status::JobStatus;
+use crate::model::teams::Team;
 use crate::state::admission::Reason;
 use crate::state::command::ClusterRule;
 

@@ -1,7 +1,7 @@
 //! Tests of runs whose nodes are not connected: due runs and lost executions.
 
 use super::*;
-use crate::jobs::options::{Misfire, Retry, RetryOn, Rules};
+use crate::model::options::{Misfire, Retry, RetryOn, Rules};
 use crate::state::command::ClusterRule;
 
 const SECOND: Duration = Duration::from_secs(1);

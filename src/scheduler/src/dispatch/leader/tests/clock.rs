@@ -3,7 +3,7 @@
 use rand::RngExt;
 
 use super::*;
-use crate::jobs::options::Rules;
+use crate::model::options::Rules;
 
 /// A schedule that is due every 10 seconds.
 const TENTHS: &str = "*/10 * * * * *";

@@ -9,7 +9,7 @@ use crate::dispatch::lease::TOKEN_VARIABLE;
 use crate::dispatch::start_record::StartRecord;
 use crate::history::change::Change;
 use crate::id::ClusterId;
-use crate::jobs::json::parse_job;
+use crate::model::json::parse_job;
 
 /// The nodes `a` and `b`. What they launch runs for ever.
 struct World {

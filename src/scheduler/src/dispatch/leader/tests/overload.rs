@@ -1,8 +1,8 @@
 //! Tests of a leader whose nodes are slower than its jobs are due.
 
 use super::*;
-use crate::jobs::options::{CatchUp, Rules};
-use crate::jobs::teams::Team;
+use crate::model::options::{CatchUp, Rules};
+use crate::model::teams::Team;
 use crate::planted::stress::{Stress, apply};
 use crate::state::command::ClusterRule;
 
@@ -130,7 +130,7 @@ fn another_team_and_a_higher_priority_do_not_wait_behind_a_flood() {
     let mut slow = Slow::new([2, 0]);
     let team = changed!(Team::default(), prefixes = vec!["web-".to_owned()]);
     let team = Some(Arc::new(team));
-    let change = crate::jobs::access::AccessChange::SetTeam { name: "web".to_owned(), team };
+    let change = crate::model::access::AccessChange::SetTeam { name: "web".to_owned(), team };
     slow.bench.apply(Command::Access(change));
     slow.put(("flood", 100), "a", 10, &Rules::default());
     slow.put(("web", 1), "a", 10, &Rules::default());
@@ -146,7 +146,7 @@ fn another_team_and_a_higher_priority_do_not_wait_behind_a_flood() {
 fn runs_that_wait_for_an_overloaded_node_are_recorded_as_missed_when_they_are_too_late() {
     let mut slow = Slow::new([0, 0]);
     let misfire =
-        crate::jobs::options::Misfire { policy: Some(CatchUp::None), ..Default::default() };
+        crate::model::options::Misfire { policy: Some(CatchUp::None), ..Default::default() };
     slow.bench.apply(Command::Rule(ClusterRule::Misfire(misfire)));
     slow.put(("job", 30), "a", 10, &Rules::default());
     slow.run(20);

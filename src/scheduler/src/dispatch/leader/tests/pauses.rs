@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::dispatch::forecast::forecast;
-use crate::jobs::pause_scope::{PauseEnd, Scope};
+use crate::model::pause_scope::{PauseEnd, Scope};
 use crate::state::command::ClusterRule;
 
 impl Bench {

@@ -1,11 +1,11 @@
 //! Tests of how the leader applies the rules of jobs and of the cluster.
 
 use super::*;
-use crate::jobs::calendars::Calendar;
-use crate::jobs::execution::Marks;
-use crate::jobs::options::{CatchUp, Expect, Misfire, Retry, RetryOn, Rules};
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::secrets::Secret;
+use crate::model::calendars::Calendar;
+use crate::model::execution::Marks;
+use crate::model::options::{CatchUp, Expect, Misfire, Retry, RetryOn, Rules};
+use crate::model::pause_scope::Scope;
+use crate::model::secrets::Secret;
 use crate::state::command::ClusterRule;
 use crate::state::limits::LIMITS_MAX;
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::codec::FRAME_LEN_MAX;
 use crate::codec::encode;
-use crate::jobs::secrets::Secret;
+use crate::model::secrets::Secret;
 use crate::state::command::ClusterRule;
 
 /// Number of jobs. With all their nodes, their claims need more than a frame.

@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::codec::{decode, encode};
-use crate::jobs::json::parse_job;
-use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
-use crate::jobs::notifications::{Notify, Occasion};
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::run_details::{Mark, RunRequest};
+use crate::model::json::parse_job;
+use crate::model::nodes::{NodeChange, NodeNews, NodeProfile};
+use crate::model::notifications::{Notify, Occasion};
+use crate::model::pause_scope::Scope;
+use crate::model::run_details::{Mark, RunRequest};
 use crate::planted::stress::{Limit, Stress};
 use crate::state::acknowledgements::Acknowledge;
 use crate::state::command::ClusterRule;
@@ -356,7 +356,7 @@ fn of_jobs_that_are_due_together_the_highest_priority_gets_the_slot() {
     for (job, priority) in [("a", 0), ("b", 3), ("c", 1)] {
         bench.define(job, json!({}));
         let mut spec = JobSpec::clone(&bench.state.job(&JobName::new(job).unwrap()).unwrap().spec);
-        spec.set_rules(crate::jobs::options::Rules { priority, ..Default::default() });
+        spec.set_rules(crate::model::options::Rules { priority, ..Default::default() });
         bench.put_with("@every 10s", |_| JobSpec { schedule: "@every 10s".into(), ..spec });
     }
     bench.pass(Duration::from_secs(10));

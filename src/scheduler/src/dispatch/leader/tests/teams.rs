@@ -10,12 +10,12 @@ use super::*;
 use crate::codec::{decode, encode};
 use crate::history::audit_entry::Author;
 use crate::history::change::Change;
-use crate::jobs::access::{AccessChange, Credential, Denial, Rank, Role, Token};
-use crate::jobs::definitions::DefinitionKind;
-use crate::jobs::json::parse_job;
-use crate::jobs::nodes::{NodeNews, NodeProfile};
-use crate::jobs::secrets::{Secret, SecretUsers};
-use crate::jobs::teams::{Team, Teams};
+use crate::model::access::{AccessChange, Credential, Denial, Rank, Role, Token};
+use crate::model::definitions::DefinitionKind;
+use crate::model::json::parse_job;
+use crate::model::nodes::{NodeNews, NodeProfile};
+use crate::model::secrets::{Secret, SecretUsers};
+use crate::model::teams::{Team, Teams};
 use crate::state::command::ClusterRule;
 use crate::state::command_result::Reject;
 

@@ -1,7 +1,7 @@
 //! Tests of when a leader sends notifications, and how many notices each contains.
 
 use super::*;
-use crate::jobs::notifications::{Notify, Occasion};
+use crate::model::notifications::{Notify, Occasion};
 use crate::state::command::ClusterRule;
 use crate::state::delivery::{RecipientError, SentMessage};
 use crate::state::outlet::WAITING_MAX;

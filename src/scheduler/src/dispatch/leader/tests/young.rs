@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::id::Boot;
-use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
-use crate::jobs::options::{CatchUp, Misfire, Rules};
-use crate::jobs::restrictions::Restrictions;
+use crate::model::nodes::{NodeChange, NodeNews, NodeProfile};
+use crate::model::options::{CatchUp, Misfire, Rules};
+use crate::model::restrictions::Restrictions;
 use crate::state::command::Role;
 
 const SECOND: Duration = Duration::from_secs(1);

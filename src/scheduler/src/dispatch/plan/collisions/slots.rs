@@ -12,8 +12,8 @@ use crate::dispatch::plan::edits::Plan;
 use crate::dispatch::plan::runs::RUNS_MAX;
 use crate::dispatch::plan::times::Timetable;
 use crate::id::{JobName, NodeName};
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::node_tags::node_count;
+use crate::model::job::{Job, JobSpec};
+use crate::model::node_tags::node_count;
 use crate::state::State;
 use crate::time::Wall;
 

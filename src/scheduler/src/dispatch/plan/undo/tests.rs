@@ -11,7 +11,7 @@ use crate::history::change::Change;
 use crate::history::query::{Query, Select, Subject};
 use crate::history::retention::Limits;
 use crate::id::{ExecutionId, JobName, LogIndex};
-use crate::jobs::access::{Rank, Role};
+use crate::model::access::{Rank, Role};
 use crate::state::State;
 use crate::state::command::{Command, Stamped};
 use crate::time::Wall;

@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::dispatch::timing::Schedules;
-use crate::jobs::execution::Outcome::{Failed, Lost, Succeeded};
-use crate::jobs::nodes::{NodeNews, NodeProfile};
-use crate::jobs::notifications::{Notify, Occasion};
-use crate::jobs::run_details::RunRequest;
-use crate::jobs::run_status::JobStatus;
-use crate::jobs::run_values::Datum;
+use crate::model::execution::Outcome::{Failed, Lost, Succeeded};
+use crate::model::nodes::{NodeNews, NodeProfile};
+use crate::model::notifications::{Notify, Occasion};
+use crate::model::run_details::RunRequest;
+use crate::model::run_status::JobStatus;
+use crate::model::run_values::Datum;
 use crate::state::claim::{Asked, Plan};
 
 /// Returns a world with the job `a`, which is due every ten minutes, and a pager.
@@ -58,7 +58,7 @@ impl World {
         format!("{}; {undone} undone; {pager}", counts(&self.report(1, 999).jobs[0]))
     }
 
-    fn job_a(&self) -> &crate::jobs::job::Job {
+    fn job_a(&self) -> &crate::model::job::Job {
         self.state.job(&name("a")).unwrap()
     }
 }

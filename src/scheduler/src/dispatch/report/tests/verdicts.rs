@@ -3,8 +3,8 @@
 use super::*;
 use crate::history::change::Change;
 use crate::history::query::{Order, Sort};
-use crate::jobs::execution::Trigger;
-use crate::jobs::lineage::Lineage;
+use crate::model::execution::Trigger;
+use crate::model::lineage::Lineage;
 
 const TEN_MINUTES: &str = "0 */10 * * * *";
 

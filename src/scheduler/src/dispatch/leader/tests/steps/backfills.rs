@@ -4,7 +4,7 @@ use super::*;
 use crate::dispatch::backfills::{BackfillPlan, plan, plan_rest};
 use crate::dispatch::run_times::period;
 use crate::dispatch::timing::time_zone_of;
-use crate::jobs::backfill::{Backfill, BackfillOptions, BackfillStatus, Redo};
+use crate::model::backfill::{Backfill, BackfillOptions, BackfillStatus, Redo};
 use crate::state::run_command::BackfillChange;
 
 fn daily(policy: &str) -> Value {

@@ -1,8 +1,8 @@
 //! Tests of workflows beside lost nodes, drains and full limits.
 
 use super::*;
-use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
-use crate::jobs::workflow_run::{DoneMark, RepeatFrom};
+use crate::model::nodes::{NodeChange, NodeNews, NodeProfile};
+use crate::model::workflow_run::{DoneMark, RepeatFrom};
 use crate::state::admission::AdmissionView;
 
 impl Cluster {

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::dispatch::backfills;
-use crate::jobs::backfill::{BackfillOptions, BackfillStatus};
-use crate::jobs::options::steps::CALL_DEPTH_MAX;
+use crate::model::backfill::{BackfillOptions, BackfillStatus};
+use crate::model::options::steps::CALL_DEPTH_MAX;
 
 pub(super) fn call(job: &str) -> Value {
     json!({ "name": "call", "executor": "job", "executor_config": { "job": job } })
@@ -260,7 +260,7 @@ fn called_runs_use_the_place_of_their_caller_one_at_a_time() {
 
 #[test]
 fn only_a_pause_that_spares_the_caller_holds_a_called_run() {
-    use crate::jobs::pause_scope::Scope;
+    use crate::model::pause_scope::Scope;
     for (scope, active) in [(Scope::Cluster, "start"), (Scope::Job(job_name("start")), "")] {
         let mut step = call("start");
         step["run_on"] = json!("always");

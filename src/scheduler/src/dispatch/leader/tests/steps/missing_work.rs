@@ -6,8 +6,8 @@ use super::*;
 use crate::dispatch::missing_work::{Past, Terms};
 use crate::dispatch::reruns::Selection;
 use crate::dispatch::reruns::marks::Decision;
-use crate::jobs::access::{Rank, Role};
-use crate::jobs::backfill::{BackfillOptions, BackfillTimes};
+use crate::model::access::{Rank, Role};
+use crate::model::backfill::{BackfillOptions, BackfillTimes};
 
 const NIGHT: &str = "2026-12-24T13:00:00Z";
 const COMMANDS: [&str; 4] = ["rerun", "backfill", "rerun ID", "run --for"];

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::dispatch::repeats::{RepeatError, Version, plan};
-use crate::jobs::access::AccessChange;
-use crate::jobs::teams::Team;
-use crate::jobs::workflow_run::RepeatFrom;
+use crate::model::access::AccessChange;
+use crate::model::teams::Team;
+use crate::model::workflow_run::RepeatFrom;
 
 impl Cluster {
     pub(super) fn plan(

@@ -4,9 +4,9 @@ use super::*;
 use crate::dispatch::reruns::marks::Decision;
 use crate::dispatch::reruns::result::RerunPlan;
 use crate::dispatch::reruns::{Planner, Selection};
-use crate::jobs::access::{Rank, Role};
-use crate::jobs::nodes::{NodeNews, NodeProfile};
-use crate::jobs::pause_scope::Scope;
+use crate::model::access::{Rank, Role};
+use crate::model::nodes::{NodeNews, NodeProfile};
+use crate::model::pause_scope::Scope;
 
 pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 

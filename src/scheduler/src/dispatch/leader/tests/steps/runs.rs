@@ -1,7 +1,7 @@
 //! Tests of single runs of workflows.
 
 use super::*;
-use crate::jobs::pause_scope::Scope;
+use crate::model::pause_scope::Scope;
 use crate::state::command_result::Fate;
 
 const HOUR: Duration = Duration::from_secs(3_600);

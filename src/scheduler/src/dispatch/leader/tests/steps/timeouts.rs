@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::dispatch::repeats;
-use crate::jobs::workflow_run::RepeatFrom;
+use crate::model::workflow_run::RepeatFrom;
 
 fn limited(timeout: &str) -> Value {
     json!({ "timeout": timeout, "retries": 2, "steps": [

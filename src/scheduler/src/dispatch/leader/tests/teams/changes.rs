@@ -4,8 +4,8 @@ use super::*;
 use crate::dispatch::plan::edits::{Plan, with_timings};
 use crate::dispatch::plan::placements::compare;
 use crate::dispatch::plan::undo::{Changes, Past};
-use crate::jobs::definitions::{Definition, Edit, Item, PauseOptions};
-use crate::jobs::pause_scope::Scope;
+use crate::model::definitions::{Definition, Edit, Item, PauseOptions};
+use crate::model::pause_scope::Scope;
 use crate::state::parts::Part;
 
 fn saved(job: &str, more: Value) -> Item {

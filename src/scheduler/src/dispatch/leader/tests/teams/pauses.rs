@@ -1,8 +1,8 @@
 //! Tests of the pauses of teams and of steps, and of who can end pauses and drains.
 
 use super::*;
-use crate::jobs::nodes::NodeChange;
-use crate::jobs::pause_scope::Scope;
+use crate::model::nodes::NodeChange;
+use crate::model::pause_scope::Scope;
 use crate::state::claim::Asked;
 
 fn pause(scope: &Scope) -> Command {

@@ -1,7 +1,7 @@
 //! Tests of teams on shared nodes: their turns, and the nodes that their jobs pass over.
 
 use super::*;
-use crate::jobs::restrictions::Restrictions;
+use crate::model::restrictions::Restrictions;
 
 /// Returns three teams that share the nodes `a` and `b`.
 fn shared_nodes(max_runs: Option<u32>) -> Bench {
