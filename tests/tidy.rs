@@ -109,6 +109,10 @@ impl File {
     fn module(&self) -> Option<&str> {
         let (name, inside) = self.path.strip_prefix("src/")?.split_once("/src/")?;
         let module = inside.strip_suffix(".rs")?.split('/').next()?;
+        if name == "schedule" && !["fuzzing", "id", "values"].contains(&module) {
+            // The other files of that crate form one module.
+            return Some(name);
+        }
         (PURE.iter().any(|it| it.0 == name) && !["lib", "released"].contains(&module))
             .then_some(module)
     }

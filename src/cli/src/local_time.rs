@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use cronclave_base::time::Wall;
-use cronclave_schedule::schedule::{Zones, format_go_duration};
+use cronclave_schedule::{Zones, format_go_duration};
 use serde_json::Value;
 
 use crate::cluster_client::text;

@@ -23,7 +23,7 @@ fn choose(variable: Option<&str>, link: Option<&Path>, file: Option<&str>) -> Op
     };
     let name = by_variable.or_else(by_system)?;
     let name = name.strip_prefix("posix/").unwrap_or(&name);
-    let zone = cronclave_schedule::schedule::parse_zone(name).ok()?;
+    let zone = cronclave_schedule::parse_zone(name).ok()?;
     let utc = ["UTC", "UCT", "GMT", "GMT0", "GMT+0", "GMT-0", "Greenwich", "Universal", "Zulu"];
     let is_utc = utc.contains(&zone.name().trim_start_matches("Etc/"));
     (!is_utc).then(|| zone.name().to_owned())

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use cronclave_formats::zoneinfo;
 use cronclave_process::exit::ExitError;
-use cronclave_schedule::schedule::ZoneRulesJson;
+use cronclave_schedule::ZoneRulesJson;
 use reqwest::Method;
 use serde_json::{Value, json};
 

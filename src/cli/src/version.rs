@@ -7,6 +7,6 @@ pub(crate) fn text() -> String {
 
 /// Returns the versions without the name of the program, which clap adds.
 pub(crate) fn long() -> String {
-    let (version, zones) = (env!("CARGO_PKG_VERSION"), cronclave_schedule::schedule::TZ_VERSION);
+    let (version, zones) = (env!("CARGO_PKG_VERSION"), cronclave_schedule::TZ_VERSION);
     format!("{version}\ntime zone database {zones}")
 }

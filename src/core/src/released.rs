@@ -234,7 +234,7 @@ pub mod quorum {
 
 /// Parses schedules and calculates the next scheduled time.
 pub mod schedule {
-    items! { cronclave_schedule::schedule as in_schedule:
+    items! { cronclave_schedule as in_schedule:
         ClockChange DurationError FieldProblem GO_DURATION_NANOS_MAX Replaces SCHEDULES_MAX
         SCHEDULE_LEN_MAX Schedule ScheduleError Series TZ_VERSION Upcoming ZONE_RULES_LEN_MAX Zone
         ZoneRules ZoneRulesJson ZoneUpdate Zones format_go_duration is_default_zone

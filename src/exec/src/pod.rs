@@ -21,7 +21,7 @@ use cronclave_jobs::model::execution::{Outcome, RunResult};
 use cronclave_net::outbound::tell;
 use cronclave_net::url::escape;
 use cronclave_providers::kube::{Kube, KubeError};
-use cronclave_schedule::schedule::format_go_duration;
+use cronclave_schedule::format_go_duration;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use tokio::sync::{Mutex, Notify, oneshot, watch};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cronclave_jobs::executors::{Executor, SettingsError, secret_refs};
 use cronclave_jobs::model::execution::RunResult;
-use cronclave_schedule::schedule::format_go_duration;
+use cronclave_schedule::format_go_duration;
 use ring::digest::{SHA256, digest};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};

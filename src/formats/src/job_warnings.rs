@@ -6,7 +6,7 @@ use cronclave_jobs::model::job::{Concurrency, JobSpec};
 use cronclave_jobs::model::json::{FIELDS, normalize};
 use cronclave_jobs::model::node_tags::node_count;
 use cronclave_jobs::model::options::JobOption;
-use cronclave_schedule::schedule::Schedule;
+use cronclave_schedule::Schedule;
 use serde_json::Value;
 
 use crate::{json, yaml};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use cronclave_base::codec::text_encoding;
-use cronclave_schedule::schedule::{TZ_VERSION, ZONE_RULES_LEN_MAX, ZoneRules};
+use cronclave_schedule::{TZ_VERSION, ZONE_RULES_LEN_MAX, ZoneRules};
 
 /// The usual folder of the machine's rules.
 const USUAL: &str = "/usr/share/zoneinfo";
@@ -174,7 +174,7 @@ fn add_links(folder: &Path, zones: &mut BTreeMap<String, Vec<u8>>) {
 #[cfg(test)]
 mod tests {
     use cronclave_base::time::Wall;
-    use cronclave_schedule::schedule::Zones;
+    use cronclave_schedule::Zones;
 
     use super::*;
 

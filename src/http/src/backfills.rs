@@ -13,7 +13,7 @@ use cronclave_core::node::request::{RequestError, View, Write};
 use cronclave_jobs::model::backfill::{Backfill, BackfillOptions, BackfillTimes, Redo};
 use cronclave_jobs::model::job::Job;
 use cronclave_jobs::model::run_values::as_json;
-use cronclave_schedule::schedule::Zone;
+use cronclave_schedule::Zone;
 use cronclave_schedule::values;
 use cronclave_scheduler::dispatch::backfills::{BackfillPlan, Earlier};
 use cronclave_scheduler::dispatch::reruns::Selection;

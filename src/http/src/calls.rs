@@ -11,7 +11,7 @@ use axum::routing::{MethodFilter, MethodRouter};
 use cronclave_formats::cluster_file::ClusterFile;
 use cronclave_jobs::model::access::Rank;
 use cronclave_jobs::model::options::table::MisfireView;
-use cronclave_schedule::schedule::ZoneRulesJson;
+use cronclave_schedule::ZoneRulesJson;
 use cronclave_scheduler::dispatch::report::result::Report;
 use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
 use cronclave_scheduler::view::{ExecutionView, JobView};

@@ -16,7 +16,7 @@ use cronclave_jobs::executors::plugins;
 use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::model::access::AccessChange;
 use cronclave_jobs::model::nodes::NodeChange;
-use cronclave_schedule::schedule::{TZ_VERSION, Zones};
+use cronclave_schedule::{TZ_VERSION, Zones};
 use cronclave_scheduler::state::command::Role;
 use cronclave_scheduler::state::command_result::{Applied, Reject};
 use cronclave_scheduler::state::level::Level;

@@ -11,8 +11,8 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use cronclave_base::time::Wall;
 use cronclave_core::node::request::Consistency;
-use cronclave_schedule::schedule::Zone;
-use cronclave_schedule::schedule::format_go_duration;
+use cronclave_schedule::Zone;
+use cronclave_schedule::format_go_duration;
 use cronclave_schedule::values;
 
 use super::error::ApiError;

@@ -6,7 +6,7 @@ use cronclave_base::time::Wall;
 use cronclave_jobs::model::execution::{Execution, Outcome};
 use cronclave_jobs::model::job::JobSpec;
 use cronclave_jobs::model::wildcard::matches;
-use cronclave_schedule::schedule::Zone;
+use cronclave_schedule::Zone;
 use cronclave_schedule::values;
 
 use super::error::ApiError;

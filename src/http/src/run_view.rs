@@ -10,7 +10,7 @@ use cronclave_jobs::model::execution::{Execution, Outcome};
 use cronclave_jobs::model::options::steps::{Step, StepRunOn};
 use cronclave_jobs::model::run_values::as_json;
 use cronclave_jobs::model::workflow_run::{StepProgress, WorkflowRun};
-use cronclave_schedule::schedule::Zone;
+use cronclave_schedule::Zone;
 use cronclave_scheduler::view::ExecutionView;
 use schemars::JsonSchema;
 use serde::Serialize;

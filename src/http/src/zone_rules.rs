@@ -9,7 +9,7 @@ use chrono::Datelike;
 use cronclave_base::codec::text_encoding;
 use cronclave_base::time::Wall;
 use cronclave_core::node::request::{RequestError, Write};
-use cronclave_schedule::schedule::{
+use cronclave_schedule::{
     Replaces, ZONE_RULES_LEN_MAX, Zone, ZoneRules, ZoneRulesJson, ZoneUpdate,
 };
 use cronclave_scheduler::dispatch::moved_runs::moved_runs;

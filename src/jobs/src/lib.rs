@@ -10,4 +10,4 @@ pub mod history;
 pub mod model;
 
 use cronclave_base::{codec, collections, time};
-use cronclave_schedule::{id, schedule, values};
+use cronclave_schedule::{self as schedule, id, values};

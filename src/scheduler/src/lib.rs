@@ -23,6 +23,6 @@ pub mod view;
 
 use cronclave_base::{codec, collections, planted, time};
 use cronclave_jobs::{executors, history, model};
-use cronclave_schedule::{id, schedule, values};
+use cronclave_schedule::{self as schedule, id, values};
 
 pub use self::state::admission;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cronclave_schedule::schedule::format_go_duration;
+use cronclave_schedule::format_go_duration;
 use serde_json::json;
 
 use self::unit::{Files, Unit, template_of};

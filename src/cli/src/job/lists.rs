@@ -2,7 +2,7 @@
 
 use cronclave_process::exit::ExitError;
 use cronclave_schedule::id::JobName;
-use cronclave_schedule::schedule::{Schedule, Zones, is_default_zone};
+use cronclave_schedule::{Schedule, Zones, is_default_zone};
 use serde_json::Value;
 
 use super::executions;

@@ -13,8 +13,8 @@ use cronclave_core::node::config::NODE_TAGS;
 use cronclave_net::trust::{JoinToken, parse_key};
 use cronclave_net::tunnel::ServerUrl;
 use cronclave_process::exit::ExitError;
-use cronclave_schedule::schedule::{ScheduleError, parse_zone};
 use cronclave_schedule::values::{self, ValueError};
+use cronclave_schedule::{ScheduleError, parse_zone};
 
 use super::key::{Kind, nearest_of};
 use super::value::{Found, Raw, Setting, Type, split_list};

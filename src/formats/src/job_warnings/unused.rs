@@ -3,7 +3,7 @@
 use cronclave_jobs::model::job::JobSpec;
 use cronclave_jobs::model::node_tags::node_count;
 use cronclave_jobs::model::options::{CatchUp, RetryOn, RunOn};
-use cronclave_schedule::schedule::Schedule;
+use cronclave_schedule::Schedule;
 
 /// Returns the warnings for a job and its steps.
 pub(super) fn of(job: &JobSpec) -> Vec<String> {

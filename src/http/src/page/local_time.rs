@@ -5,7 +5,6 @@ use std::time::Duration;
 use axum::http::{HeaderMap, header};
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDate, NaiveTime, Timelike};
 use cronclave_base::time::Wall;
-use cronclave_schedule::schedule;
 use cronclave_scheduler::state::State;
 
 use crate::error::ApiError;
@@ -14,7 +13,7 @@ use crate::query::{Params, invalid};
 pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 
 /// The time zone of a page.
-pub(super) struct Zone(pub(super) schedule::Zone);
+pub(super) struct Zone(pub(super) cronclave_schedule::Zone);
 
 impl Zone {
     /// Returns the time zone of the browser. Without scripts it is UTC, like all times on a page.

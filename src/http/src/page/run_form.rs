@@ -3,7 +3,7 @@
 use cronclave_jobs::model::job::JobSpec;
 use cronclave_jobs::model::options::parameters::{Param, ParamType};
 use cronclave_jobs::model::run_values::Datum;
-use cronclave_schedule::schedule::Zone;
+use cronclave_schedule::Zone;
 
 use super::formatting::Moment;
 

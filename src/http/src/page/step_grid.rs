@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cronclave_jobs::model::execution::Execution;
 use cronclave_jobs::model::options::steps::Step;
-use cronclave_schedule::schedule::Zone;
+use cronclave_schedule::Zone;
 
 use super::formatting::run_link;
 use super::step_graph::{self, Mark};

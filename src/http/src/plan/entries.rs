@@ -22,8 +22,8 @@ use cronclave_jobs::model::options::table::MisfireView;
 use cronclave_jobs::model::pause_scope::Scope;
 use cronclave_jobs::model::valid;
 use cronclave_schedule::id::JobName;
-use cronclave_schedule::schedule::{Zone, format_go_duration};
 use cronclave_schedule::values;
+use cronclave_schedule::{Zone, format_go_duration};
 use cronclave_scheduler::state::State;
 use serde_json::{Value, json};
 

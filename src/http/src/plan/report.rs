@@ -10,7 +10,7 @@ use cronclave_jobs::model::definitions::{Edit, Key};
 use cronclave_jobs::model::job::Concurrency;
 use cronclave_jobs::model::workflow_walk::blocked_by;
 use cronclave_schedule::id::JobName;
-use cronclave_schedule::schedule::{Zone, format_go_duration};
+use cronclave_schedule::{Zone, format_go_duration};
 use cronclave_scheduler::dispatch::plan::collisions::{Cause, Collision};
 use cronclave_scheduler::dispatch::plan::edits::Plan;
 use cronclave_scheduler::dispatch::plan::placements::PlacementChange;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Datelike, FixedOffset, Local, Months, TimeDelta, Timelike};
 use cronclave_base::time::Wall;
-use cronclave_schedule::schedule::format_go_duration;
+use cronclave_schedule::format_go_duration;
 use gotmpl::Value;
 
 use super::layout::format;

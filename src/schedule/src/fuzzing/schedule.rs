@@ -2,8 +2,8 @@
 
 use chrono_tz::TZ_VARIANTS;
 
+use crate::Schedule;
 use crate::id::JobName;
-use crate::schedule::Schedule;
 use crate::time::Wall;
 
 /// Number of scheduled times that are computed in a row.

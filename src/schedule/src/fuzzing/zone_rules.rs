@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::schedule::ZoneRules;
+use crate::ZoneRules;
 
 /// Returns a TZif file of a zone that is always `secs` seconds ahead of UTC.
 pub fn tzif(secs: i32) -> Vec<u8> {

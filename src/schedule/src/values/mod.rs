@@ -13,8 +13,8 @@ use chrono_tz::Tz;
 pub use cronclave_base::UnknownValue;
 use serde_json::Value;
 
-use crate::schedule::{Zone, Zones, parse_duration, parse_time};
 use crate::time::{TICK, Wall};
+use crate::{Zone, Zones, parse_duration, parse_time};
 
 #[cfg(test)]
 mod tests;

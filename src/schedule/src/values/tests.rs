@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::Schedule;
 use crate::id::JobName;
-use crate::schedule::Schedule;
 
 #[test]
 fn durations_and_sizes_are_read_as_people_write_them() {

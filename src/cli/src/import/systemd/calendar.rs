@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use chrono::{DateTime, Datelike, NaiveDate, Weekday};
-use cronclave_schedule::schedule::{SCHEDULES_MAX, parse_zone};
+use cronclave_schedule::{SCHEDULES_MAX, parse_zone};
 
 type Numbers = BTreeSet<u32>;
 

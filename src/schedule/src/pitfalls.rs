@@ -146,8 +146,8 @@ fn star_before(cycle: &Cycle, text: &str, next_text: &str, next: Set) -> Option<
 
 #[cfg(test)]
 mod tests {
+    use crate::Schedule;
     use crate::id::JobName;
-    use crate::schedule::Schedule;
 
     fn warnings(text: &str) -> Vec<String> {
         Schedule::warnings(text, &JobName::new("a").unwrap())

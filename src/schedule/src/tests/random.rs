@@ -200,6 +200,6 @@ proptest! {
         bytes in prop::collection::vec(any::<u8>(), 18),
         text in "[0-9*/, ]{11,30}|@every [0-9.]{1,6}[hms]",
     ) {
-        crate::fuzzing::schedule::fuzz_schedule(&[bytes.as_slice(), text.as_bytes()].concat());
+        fuzzing::schedule::fuzz_schedule(&[bytes.as_slice(), text.as_bytes()].concat());
     }
 }
