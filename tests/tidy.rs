@@ -38,26 +38,28 @@ const PURE: [(&str, &[&str]); 7] = [
 ];
 
 /// Modules, and the modules of their own crates that they do not use.
-const APART: [(&str, &[&str]); 10] = [
+const APART: [(&str, &[&str]); 11] = [
     ("codec", &["raft", "leader", "membership"]),
     ("raft", &["leader", "membership"]),
     ("membership", &["raft", "leader"]),
     ("schedule", &["values"]),
     ("executors", &["model", "history"]),
     ("model", &["history"]),
-    ("verdict", &["state", "dispatch", "view"]),
-    ("state", &["dispatch", "view"]),
+    ("verdict", &["state", "dispatch", "planning", "view"]),
+    ("state", &["dispatch", "planning", "view"]),
+    ("dispatch", &["planning"]),
     ("node", &["driver", "fuzzing"]),
     ("driver", &["fuzzing"]),
 ];
 
 /// Folders whose modules do not import each other in a loop.
-const WITHOUT_LOOPS: [&str; 23] = [
+const WITHOUT_LOOPS: [&str; 24] = [
     "src/agent/src",
     "src/cli/src",
     "src/base/src/collections",
     "src/consensus/src/raft",
     "src/scheduler/src/dispatch",
+    "src/scheduler/src/planning",
     "src/jobs/src/executors",
     "src/jobs/src/history",
     "src/history/src/store",

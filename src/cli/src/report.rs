@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use cronclave_formats::report_csv;
 use cronclave_process::exit::ExitError;
-use cronclave_scheduler::dispatch::report::result::{JobReport, Line, Report, Verdict};
+use cronclave_scheduler::planning::report::result::{JobReport, Line, Report, Verdict};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;

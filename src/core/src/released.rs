@@ -76,14 +76,20 @@ pub mod dispatch {
         ::agent {
             Agent Checkpoint Effect Fact JOURNAL_LEN_MAX LEFT_ALONE NODE_STOPPED REPORT_EVERY lost
         }
-        ::backfills { BackfillPlan Earlier plan plan_rest }
-        ::explain { Explanation activity explain next_after }
-        ::forecast { Due forecast }
         ::launch { Confinement LaunchSpec RunContext SharedFiles }
         ::leader { CLAIMS_MAX Leader NodeView ORDERS_MAX OutgoingMessage Patience Step fits }
         ::message { Message Order Progress Report }
-        ::moved_runs { command moved_runs }
         ::output { Answer PART_LEN_MAX Part Patience Position Question Stage WAIT_MAX }
+        ::repeats { RepeatError Version plan }
+        ::run_times { meant_by period }
+        ::timing { Schedules first_after next_after parse parse_in rests_at time_zone_of zone_of }
+        ::trace { TraceId }
+    }
+    items! { cronclave_scheduler::planning as in_planning:
+        ::backfills { BackfillPlan Earlier plan plan_rest }
+        ::explain { Explanation activity explain next_after }
+        ::forecast { Due forecast }
+        ::moved_runs { command moved_runs }
         ::plan {
             ::collisions { Cause Collision Nodes find find_with_teams timed_jobs }
             ::edits { BATCH_EDITS_MAX BATCH_LEN_MAX Plan old_names searches_jobs with_timings }
@@ -93,14 +99,10 @@ pub mod dispatch {
             ::undo { Changes Past Undo }
             ::warnings { losses }
         }
-        ::repeats { RepeatError Version plan }
         ::report {
             Options ReportError Reporter
             ::result { Gap JobReport Line Report Verdict }
         }
-        ::run_times { meant_by period }
-        ::timing { Schedules first_after next_after parse parse_in rests_at time_zone_of zone_of }
-        ::trace { TraceId }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Writes the report of a period as CSV, in which a spreadsheet evaluates no text: [`write()`].
 
-use cronclave_scheduler::dispatch::report::result::{JobReport, Report, Verdict};
+use cronclave_scheduler::planning::report::result::{JobReport, Report, Verdict};
 
 /// The characters with which a formula can begin.
 const FORMULA_STARTS: [char; 4] = ['=', '+', '-', '@'];

@@ -12,8 +12,8 @@ use cronclave_formats::cluster_file::ClusterFile;
 use cronclave_jobs::model::access::Rank;
 use cronclave_jobs::model::options::table::MisfireView;
 use cronclave_schedule::ZoneRulesJson;
-use cronclave_scheduler::dispatch::report::result::Report;
-use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
+use cronclave_scheduler::planning::report::result::Report;
+use cronclave_scheduler::planning::reruns::result::RerunPlan;
 use cronclave_scheduler::view::{ExecutionView, JobView};
 use serde_json::Value;
 

@@ -16,7 +16,7 @@ use cronclave_jobs::model::access::{Rank, Role};
 use cronclave_jobs::model::definitions::{Edit, Item};
 use cronclave_jobs::model::job::JobSpec;
 use cronclave_schedule::id::JobName;
-use cronclave_scheduler::dispatch::plan::edits::Plan;
+use cronclave_scheduler::planning::plan::edits::Plan;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::level::Level;
 

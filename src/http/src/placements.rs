@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cronclave_scheduler::dispatch::plan::placements::{JobPlacement, PlacementChange};
+use cronclave_scheduler::planning::plan::placements::{JobPlacement, PlacementChange};
 use schemars::JsonSchema;
 use serde::Serialize;
 

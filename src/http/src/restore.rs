@@ -1,7 +1,7 @@
 //! `POST /v1/restore`: restores the jobs and settings of a [backup](super::backup), or the jobs of
 //! a saved `GET /v1/jobs` of Dkron or Cronclave.
 //!
-//! The core [plans](cronclave_scheduler::dispatch::plan::restore) the restore, and it is saved as
+//! The core [plans](cronclave_scheduler::planning::plan::restore) the restore, and it is saved as
 //! one transaction. The history in a backup is only for its readers and is not restored.
 
 mod backup_keys;
@@ -23,8 +23,8 @@ use cronclave_jobs::model::definitions::{DefinitionKind, Edit, Key};
 use cronclave_jobs::model::job::JobSpec;
 use cronclave_net::trust::Vault;
 use cronclave_schedule::id::JobName;
-use cronclave_scheduler::dispatch::plan::placements::{self, PlacementChange};
-use cronclave_scheduler::dispatch::plan::restore::Restore;
+use cronclave_scheduler::planning::plan::placements::{self, PlacementChange};
+use cronclave_scheduler::planning::plan::restore::Restore;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::{Applied, Reject};
 use cronclave_scheduler::state::level::Level;

@@ -10,7 +10,7 @@ use cronclave_core::node::request::MemberStatus;
 use cronclave_jobs::history::query::{Order, Select, Sort};
 use cronclave_schedule::id::JobName;
 use cronclave_schedule::{Schedule, Upcoming, Zone};
-use cronclave_scheduler::dispatch::{explain, forecast};
+use cronclave_scheduler::planning::{explain, forecast};
 use cronclave_scheduler::view::ExecutionView;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -2,7 +2,7 @@
 
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Transaction};
 use cronclave_jobs::model::definitions::{Definition, Edit, Item};
-use cronclave_scheduler::dispatch::plan::edits::Plan;
+use cronclave_scheduler::planning::plan::edits::Plan;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::{Applied, Reject};
 use tokio::time::timeout_at;

@@ -12,7 +12,7 @@ use cronclave_core::node::request::{RequestError, Write};
 use cronclave_schedule::{
     Replaces, ZONE_RULES_LEN_MAX, Zone, ZoneRules, ZoneRulesJson, ZoneUpdate,
 };
-use cronclave_scheduler::dispatch::moved_runs::moved_runs;
+use cronclave_scheduler::planning::moved_runs::moved_runs;
 use cronclave_scheduler::state::command_result::{Applied, Reject};
 use cronclave_scheduler::state::level::Level;
 use cronclave_scheduler::state::moved_runs::{MovedRun, MovedRuns};

@@ -15,6 +15,7 @@ macro_rules! changed {
 }
 
 pub mod dispatch;
+pub mod planning;
 pub mod state;
 #[cfg(any(test, feature = "test-driver"))]
 pub mod test_driver;

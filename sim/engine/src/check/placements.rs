@@ -15,7 +15,7 @@ use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::state::State;
 use cronclave_core::state::command::{Command, Stamped};
 use cronclave_core::time::Mono;
-use cronclave_scheduler::dispatch::plan::placements::{JobPlacement, compare};
+use cronclave_scheduler::planning::plan::placements::{JobPlacement, compare};
 
 use super::model::actual::Actual;
 use super::violations::{Count, Judge};

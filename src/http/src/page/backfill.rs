@@ -15,9 +15,9 @@ use cronclave_jobs::model::backfill::{Backfill, BackfillOptions, BackfillStatus,
 use cronclave_jobs::model::job::{Concurrency, Job};
 use cronclave_schedule::Zone;
 use cronclave_schedule::id::{ExecutionId, Revision};
-use cronclave_scheduler::dispatch::backfills::{BackfillPlan, Earlier};
 use cronclave_scheduler::dispatch::missing_work::Past;
 use cronclave_scheduler::dispatch::{run_times, timing};
+use cronclave_scheduler::planning::backfills::{BackfillPlan, Earlier};
 use serde_json::json;
 
 use super::backfill_progress::Progress;

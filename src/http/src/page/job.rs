@@ -13,7 +13,7 @@ use cronclave_formats::{job_source, job_warnings};
 use cronclave_jobs::model::execution::{Execution, Outcome};
 use cronclave_jobs::model::job::Job;
 use cronclave_jobs::model::options::steps::Step;
-use cronclave_scheduler::dispatch::explain::explain;
+use cronclave_scheduler::planning::explain::explain;
 
 use super::approvals::Approvals;
 use super::backfill_progress::Progress;

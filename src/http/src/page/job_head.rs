@@ -6,8 +6,8 @@ use std::iter::successors;
 use cronclave_base::collections::string_map::StringMap;
 use cronclave_jobs::model::job::Job;
 use cronclave_schedule::id::JobName;
-use cronclave_scheduler::dispatch::explain::next_after;
 use cronclave_scheduler::dispatch::timing;
+use cronclave_scheduler::planning::explain::next_after;
 
 use super::formatting::{Moment, link};
 use super::frame::Paused;

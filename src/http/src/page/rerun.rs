@@ -4,8 +4,8 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::{IntoResponse, Redirect, Response};
-use cronclave_scheduler::dispatch::reruns::marks::results_read_by_children;
-use cronclave_scheduler::dispatch::reruns::result::{LeftOut, Line};
+use cronclave_scheduler::planning::reruns::marks::results_read_by_children;
+use cronclave_scheduler::planning::reruns::result::{LeftOut, Line};
 use cronclave_scheduler::state::State;
 use serde_json::json;
 

@@ -10,7 +10,7 @@ use cronclave_jobs::history::query::{Select, Subject};
 use cronclave_jobs::history::retention::DEEDS_PAGE_MAX;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_schedule::values;
-use cronclave_scheduler::dispatch::plan::undo::{Changes, Past};
+use cronclave_scheduler::planning::plan::undo::{Changes, Past};
 use cronclave_scheduler::state::State;
 use schemars::JsonSchema;
 use serde::Deserialize;

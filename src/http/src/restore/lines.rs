@@ -21,7 +21,7 @@ use cronclave_jobs::model::teams::TEAMS_MAX;
 use cronclave_jobs::model::{json, valid};
 use cronclave_net::trust::Vault;
 use cronclave_schedule::id::JobName;
-use cronclave_scheduler::dispatch::plan::restore::{Backup, SavedJob};
+use cronclave_scheduler::planning::plan::restore::{Backup, SavedJob};
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command::ClusterRule;
 use cronclave_scheduler::state::saved_rules::{calendar, limit, misfire, pause, text, texts, time};

@@ -2,8 +2,8 @@
 
 use cronclave_base::collections::string_map::StringMap;
 use cronclave_jobs::history::audit_entry::Author;
-use cronclave_scheduler::dispatch::moved_runs;
-use cronclave_scheduler::dispatch::plan::edits::with_timings;
+use cronclave_scheduler::planning::moved_runs;
+use cronclave_scheduler::planning::plan::edits::with_timings;
 
 use super::*;
 

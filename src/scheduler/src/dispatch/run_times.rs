@@ -79,7 +79,7 @@ impl Schedules {
 
     /// Returns the last time before `time` that the schedule and the calendars of `job` have. The
     /// first period of an interval begins when the job gets it.
-    pub(super) fn before(&mut self, state: &State, job: &Job, time: Wall) -> Option<Wall> {
+    pub(crate) fn before(&mut self, state: &State, job: &Job, time: Wall) -> Option<Wall> {
         let next = self.unbounded(state, job)?;
         let before = |after: Wall| next(after).filter(|found| *found < time);
         // Most schedules have equal gaps, so the first guess is right.

@@ -319,7 +319,7 @@ impl Schedules {
 
     /// Returns a function for the first time after a time that the schedule and the calendars of
     /// `job` have, whatever its start and expiry are. `None` if it has no scheduled times.
-    pub(super) fn unbounded<'a>(
+    pub(crate) fn unbounded<'a>(
         &'a mut self,
         state: &'a State,
         job: &'a Job,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cronclave_core::id::NodeId;
 use cronclave_core::state::State;
 use cronclave_core::time::{Mono, Wall};
-use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
+use cronclave_scheduler::planning::reruns::result::RerunPlan;
 
 use super::Checkers;
 use crate::check::exemptions::Exemption;

@@ -13,7 +13,7 @@ use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::options::RunOn;
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
-use cronclave_scheduler::dispatch::reruns::result::{Line, RerunPlan};
+use cronclave_scheduler::planning::reruns::result::{Line, RerunPlan};
 
 use super::StepRuns;
 use crate::check::terms::{children_of, is_paused, was_expelled};

@@ -38,8 +38,8 @@ use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 use cronclave_scheduler::dispatch::missing_work;
-use cronclave_scheduler::dispatch::reruns::Planner;
-use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
+use cronclave_scheduler::planning::reruns::Planner;
+use cronclave_scheduler::planning::reruns::result::RerunPlan;
 
 pub(super) use self::pauses::Pauses;
 pub(super) use self::settings::{CALENDAR, LABELS, TODAY};

@@ -11,8 +11,8 @@ use cronclave_core::node::request::Request;
 use cronclave_core::state::level::Level;
 use cronclave_core::state::run_command::RunCommand;
 use cronclave_core::time::Wall;
-use cronclave_scheduler::dispatch::reruns::marks::Decision;
-use cronclave_scheduler::dispatch::reruns::{Planner, Selection};
+use cronclave_scheduler::planning::reruns::marks::Decision;
+use cronclave_scheduler::planning::reruns::{Planner, Selection};
 use serde_json::json;
 
 use super::repairs::Repair;

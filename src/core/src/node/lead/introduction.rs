@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cronclave_scheduler::dispatch::plan::owners::FROM_SETTINGS;
+use cronclave_scheduler::planning::plan::owners::FROM_SETTINGS;
 
 use super::proposals::Own;
 use super::{Context, Lead};

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_scheduler::dispatch::leader::{fits, in_entries, no_node_for};
-use cronclave_scheduler::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
+use cronclave_scheduler::planning::plan::edits::{old_names, with_timings, with_timings_after};
 
 use super::known_nodes::node_command;
 use super::levels::check_level;

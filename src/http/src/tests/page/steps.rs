@@ -295,7 +295,7 @@ async fn backfill_shows_its_plan_and_then_its_progress() {
     (options.from, options.to) = (Wall::from_secs(1_698_624_000), Wall::from_secs(1_698_969_599));
     let (state, now) = (bench.fake.lock().jobs.clone(), Wall::from_secs(1_700_000_000));
     let job = state.job(&flow()).unwrap();
-    let plan = cronclave_scheduler::dispatch::backfills::plan(&state, job, options, &[], now);
+    let plan = cronclave_scheduler::planning::backfills::plan(&state, job, options, &[], now);
     bench.fake.command(RunCommand::Backfill(plan.unwrap().runs));
     let id = bench.fake.lock().jobs.backfill_of(&flow()).unwrap().id;
     let page = bench.page("/jobs/flow/backfill").await;

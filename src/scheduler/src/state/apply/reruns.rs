@@ -1,6 +1,6 @@
 //! Reruns in the replicated state: one backfill for each job, and what ties these parts together.
 //!
-//! The [plan](crate::dispatch::reruns) is read from the history, which `apply` cannot see. So the
+//! The [plan](crate::planning::reruns) is read from the history, which `apply` cannot see. So the
 //! state watches for all that outdates it: a plan is rejected if one of its jobs has got another
 //! result for a past time since it was read, and a planned run is dropped if its time gets one.
 //!

@@ -3,10 +3,10 @@
 
 use super::rules::child;
 use super::*;
-use crate::dispatch::explain::{activity, explain};
 use crate::model::execution::Outcome::{Failed, Lost, Missed, Skipped, Succeeded, Waiting};
 use crate::model::options::RunOn::{Completion, Failure, Success};
 use crate::model::pause_scope::Scope;
+use crate::planning::explain::{activity, explain};
 use crate::state::command::{ClusterRule, Placement};
 use crate::state::joins::{OPEN_RUNS_MAX, RECORDED_RUNS_MAX};
 use crate::state::level::Level;

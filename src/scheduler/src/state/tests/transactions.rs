@@ -1,10 +1,10 @@
 //! Tests of transactions, and of the permissions of their clients.
 
 use super::*;
-use crate::dispatch::plan::edits::with_timings_after;
 use crate::history::audit_entry::Author;
 use crate::model::access::{self, AccessChange, Credential, Denial, Rank, Token};
 use crate::model::definitions::{Definition, Edit, Item};
+use crate::planning::plan::edits::with_timings_after;
 use crate::state::level::Level;
 use crate::state::parts::Part;
 use crate::state::transactions::PARTS_MAX;

@@ -1,8 +1,8 @@
 //! Tests of pauses that end by themselves.
 
 use super::*;
-use crate::dispatch::forecast::forecast;
 use crate::model::pause_scope::{PauseEnd, Scope};
+use crate::planning::forecast::forecast;
 use crate::state::command::ClusterRule;
 
 impl Bench {

@@ -3,8 +3,8 @@
 use cronclave_schedule::fuzzing::zone_rules::fixed_offset;
 
 use super::*;
-use crate::dispatch::moved_runs::{command, moved_among, moved_runs};
 use crate::dispatch::timing::Schedules;
+use crate::planning::moved_runs::{command, moved_among, moved_runs};
 use crate::schedule::{Replaces, ZoneUpdate};
 use crate::state::command_result::Reject;
 

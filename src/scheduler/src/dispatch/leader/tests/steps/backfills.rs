@@ -1,10 +1,10 @@
 //! Tests of backfills.
 
 use super::*;
-use crate::dispatch::backfills::{BackfillPlan, plan, plan_rest};
 use crate::dispatch::run_times::period;
 use crate::dispatch::timing::time_zone_of;
 use crate::model::backfill::{Backfill, BackfillOptions, BackfillStatus, Redo};
+use crate::planning::backfills::{BackfillPlan, plan, plan_rest};
 use crate::state::run_command::BackfillChange;
 
 fn daily(policy: &str) -> Value {

@@ -1,9 +1,9 @@
 //! Steps that run other jobs or wait for them, and `depends_on_past`.
 
 use super::*;
-use crate::dispatch::backfills;
 use crate::model::backfill::{BackfillOptions, BackfillStatus};
 use crate::model::options::steps::CALL_DEPTH_MAX;
+use crate::planning::backfills;
 
 pub(super) fn call(job: &str) -> Value {
     json!({ "name": "call", "executor": "job", "executor_config": { "job": job } })

@@ -4,10 +4,10 @@ use super::links::call;
 use super::reruns::{HOUR, child, daily, night, shown};
 use super::*;
 use crate::dispatch::missing_work::{Past, Terms};
-use crate::dispatch::reruns::Selection;
-use crate::dispatch::reruns::marks::Decision;
 use crate::model::access::{Rank, Role};
 use crate::model::backfill::{BackfillOptions, BackfillTimes};
+use crate::planning::reruns::Selection;
+use crate::planning::reruns::marks::Decision;
 
 const NIGHT: &str = "2026-12-24T13:00:00Z";
 const COMMANDS: [&str; 4] = ["rerun", "backfill", "rerun ID", "run --for"];

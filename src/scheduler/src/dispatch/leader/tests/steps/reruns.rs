@@ -1,12 +1,12 @@
 //! Tests of reruns of missing work, and of marks.
 
 use super::*;
-use crate::dispatch::reruns::marks::Decision;
-use crate::dispatch::reruns::result::RerunPlan;
-use crate::dispatch::reruns::{Planner, Selection};
 use crate::model::access::{Rank, Role};
 use crate::model::nodes::{NodeNews, NodeProfile};
 use crate::model::pause_scope::Scope;
+use crate::planning::reruns::marks::Decision;
+use crate::planning::reruns::result::RerunPlan;
+use crate::planning::reruns::{Planner, Selection};
 
 pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 

@@ -1,11 +1,11 @@
 //! Tests of planned changes in a cluster with teams: quotas, rights, placements and undo.
 
 use super::*;
-use crate::dispatch::plan::edits::{Plan, with_timings};
-use crate::dispatch::plan::placements::compare;
-use crate::dispatch::plan::undo::{Changes, Past};
 use crate::model::definitions::{Definition, Edit, Item, PauseOptions};
 use crate::model::pause_scope::Scope;
+use crate::planning::plan::edits::{Plan, with_timings};
+use crate::planning::plan::placements::compare;
+use crate::planning::plan::undo::{Changes, Past};
 use crate::state::parts::Part;
 
 fn saved(job: &str, more: Value) -> Item {

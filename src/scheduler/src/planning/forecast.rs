@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use super::timing::Schedules;
+use crate::dispatch::timing::Schedules;
 use crate::id::JobName;
 use crate::schedule::ClockChange;
 use crate::state::State;

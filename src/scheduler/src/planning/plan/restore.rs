@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::edits::{Plan, differences};
-use crate::dispatch::explain::next_after;
 use crate::id::JobName;
 use crate::model::access::Role;
 use crate::model::definitions::{
@@ -18,6 +17,7 @@ use crate::model::job::{Job, JobSpec};
 use crate::model::pause_scope::Scope;
 use crate::model::run_status::{Counts, JobStatus};
 use crate::model::teams::Teams;
+use crate::planning::explain::next_after;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::Wall;

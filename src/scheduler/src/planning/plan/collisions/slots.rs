@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use super::{Cause, Collision, Search};
 use crate::collections::string_map::StringMap;
-use crate::dispatch::plan::edits::Plan;
-use crate::dispatch::plan::runs::RUNS_MAX;
-use crate::dispatch::plan::times::Timetable;
 use crate::id::{JobName, NodeName};
 use crate::model::job::{Job, JobSpec};
 use crate::model::node_tags::node_count;
+use crate::planning::plan::edits::Plan;
+use crate::planning::plan::runs::RUNS_MAX;
+use crate::planning::plan::times::Timetable;
 use crate::state::State;
 use crate::time::Wall;
 

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::dispatch::report::result::Report;
-use crate::dispatch::report::{PERIOD_MAX, ScheduledTime};
 use crate::dispatch::timing::Schedules;
 use crate::id::{JobName, NodeName};
 use crate::model::access::{Rank, Role};
 use crate::model::backfill::{BackfillOptions, BackfillTimes, Redo};
 use crate::model::job::{Job, JobSpec};
 use crate::model::wildcard::matches;
+use crate::planning::report::result::Report;
+use crate::planning::report::{PERIOD_MAX, ScheduledTime};
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::timing::{self, Schedules};
+use crate::dispatch::timing::{self, Schedules};
 use crate::executors::{Executor, kill_grace};
 use crate::id::NodeName;
 use crate::model::execution::{Execution, Outcome, Trigger};

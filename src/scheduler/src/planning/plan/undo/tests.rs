@@ -5,13 +5,13 @@ use std::sync::Arc;
 use cronclave_history::memory_backend::MemoryBackend;
 use cronclave_history::store::{DEEDS_LEN_MAX, Store};
 
-use crate::dispatch::plan::undo::{Changes, Past};
 use crate::history::audit_entry::{Act, AuditEntry, Author};
 use crate::history::change::Change;
 use crate::history::query::{Query, Select, Subject};
 use crate::history::retention::Limits;
 use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::model::access::{Rank, Role};
+use crate::planning::plan::undo::{Changes, Past};
 use crate::state::State;
 use crate::state::command::{Command, Stamped};
 use crate::time::Wall;

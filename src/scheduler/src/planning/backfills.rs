@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::missing_work::Past;
 use super::reruns::LEN_MAX;
-use super::timing::{Schedules, parse_in};
 use crate::codec::encode;
+use crate::dispatch::missing_work::Past;
+use crate::dispatch::timing::{Schedules, parse_in};
 use crate::history::query::Page;
 use crate::model::backfill::{
     AT_ONCE_MAX, Backfill, BackfillOptions, BackfillTimes, Redo, TIMES_MAX,

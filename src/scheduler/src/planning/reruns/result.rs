@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::dispatch::report::ScheduledTime;
-use crate::dispatch::report::result::Verdict;
 use crate::id::JobName;
 use crate::model::job::Job;
+use crate::planning::report::ScheduledTime;
+use crate::planning::report::result::Verdict;
 use crate::schedule::Zone;
 use crate::state::run_command::Rerun;
 use crate::time::Wall;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::timing::{self, Schedules};
+use crate::dispatch::timing::{self, Schedules};
 use crate::model::job::Job;
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
@@ -34,7 +34,7 @@ pub fn moved_runs(state: &State, update: &ZoneUpdate, now: Wall) -> MovedRuns {
 }
 
 /// As [`moved_runs`], for the first `looks` jobs. The others in changed zones count as unlisted.
-pub(super) fn moved_among(
+pub(crate) fn moved_among(
     looks: usize,
     state: &State,
     update: &ZoneUpdate,

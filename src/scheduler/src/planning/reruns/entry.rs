@@ -3,9 +3,9 @@
 use super::result::{LeftOut, Line};
 use super::times::Times;
 use crate::dispatch::missing_work::{Terms, Work};
-use crate::dispatch::report::ScheduledTime;
 use crate::model::job::Job;
 use crate::model::rerun::PlannedRun;
+use crate::planning::report::ScheduledTime;
 use crate::verdict::recorded::TimeRecords;
 
 /// One scheduled time in a plan.
