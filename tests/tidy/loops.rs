@@ -3,11 +3,15 @@
 //! A module is a file of the folder, with the folder of the same name. What the folder's own file
 //! (`mod.rs`, `lib.rs`, or the file beside the folder) imports is followed, so an import of
 //! `super::State` counts as one of the module that defines `State`. Code for tests is left out.
+//! The files of a folder in [`GROUPS`] count as modules of the folder above it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The longest chain of re-exports that is followed.
 const EXPORTS_MAX: usize = 8;
+
+/// Folders that only group modules by subject. Their modules use those of other groups.
+const GROUPS: [&str; 5] = ["api", "api::access", "api::cluster", "api::jobs", "api::runs"];
 
 /// An absolute path of names, from the root of the crate.
 type Path = Vec<String>;
@@ -63,10 +67,13 @@ pub(super) fn find(folder: &str, files: &[(&str, &str)]) -> Vec<String> {
     let tests: BTreeSet<Path> = read.iter().flat_map(tests).collect();
     read.retain(|module, _| (1..=module.len()).all(|len| !tests.contains(&module[..len])));
     let own = read.remove(&root).unwrap_or_default();
-    let modules: BTreeSet<&str> = read.keys().map(|module| &*module[root.len()]).collect();
+    let names: BTreeSet<String> = read.keys().filter_map(|it| name_in(&root, it)).collect();
+    let modules: BTreeSet<&str> = names.iter().map(String::as_str).collect();
     let mut arrows: Arrows<'_> = BTreeMap::new();
     for (module, file) in &read {
-        let from = &*module[root.len()];
+        let Some(from) = name_in(&root, module).and_then(|it| modules.get(&*it).copied()) else {
+            continue;
+        };
         for import in &file.imports {
             let to = target(&import.path, &root, &own, &read);
             let to = to.and_then(|name| modules.get(&*name).copied()).filter(|to| *to != from);
@@ -100,12 +107,18 @@ fn module_of(path: &str) -> Path {
     names.filter(|name| !["", "lib", "mod"].contains(name)).map(str::to_owned).collect()
 }
 
+/// Returns the module of the folder `root` in which `path` lies, or `None` for a group.
+fn name_in(root: &Path, path: &Path) -> Option<String> {
+    let inside = path.strip_prefix(&root[..])?;
+    (1..=inside.len()).map(|len| inside[..len].join("::")).find(|it| !GROUPS.contains(&&**it))
+}
+
 /// Returns the module of the folder `root` to which a path leads. `own` is the folder's own file.
 fn target(path: &Path, root: &Path, own: &File, modules: &BTreeMap<Path, File>) -> Option<String> {
     let mut path = path.clone();
     for _ in 0..EXPORTS_MAX {
-        let name = path.strip_prefix(&root[..])?.first()?.clone();
-        if modules.keys().any(|module| module[root.len()] == name) {
+        let name = name_in(root, &path)?;
+        if modules.keys().any(|module| name_in(root, module).as_ref() == Some(&name)) {
             return Some(name);
         }
         let is_it = |import: &&Import| import.name.as_ref() == Some(&name);
@@ -414,5 +427,19 @@ mod tests {
         let found = find("src/core/src/made", &files);
         let [text] = &found[..] else { panic!("one loop: {found:?}") };
         assert!(text.starts_with("src/core/src/made: c -> e -> d -> c\n"), "{text}");
+    }
+
+    #[test]
+    fn modules_in_groups_are_checked_one_by_one() {
+        let files = |back| {
+            [
+                ("src/lib.rs", "mod api;"),
+                ("src/api/jobs/save.rs", "use crate::api::runs::start::start;"),
+                ("src/api/jobs/find.rs", ""),
+                ("src/api/runs/start.rs", back),
+            ]
+        };
+        assert_eq!(find("src", &files("use crate::api::jobs::find::find;")), [] as [&str; 0]);
+        assert_eq!(find("src", &files("use crate::api::jobs::save::save;")).len(), 1);
     }
 }

@@ -17,19 +17,22 @@ use cronclave_scheduler::planning::reruns::result::RerunPlan;
 use cronclave_scheduler::view::{ExecutionView, JobView};
 use serde_json::Value;
 
-use super::acknowledgements::{self, AcknowledgeBody, Acknowledged};
-use super::matching::Matched;
-use super::nodes;
 use super::openapi::{Call, Param, Shape};
 use super::routing::{Answering, on};
-use super::run_list::{self, SearchView};
-use super::{
-    Api, audit, backfills, backup, cluster, debug_vars, done_marks, events, executions, health,
-    hooks, job_list, jobs, metrics, notifications, openapi, output, plan, problems, report, reruns,
-    restore, rules, run_calls, run_options, run_view, runs, schedules, secrets, teams, tokens,
-    zone_rules,
+use super::{Api, openapi};
+use crate::api::access::{join_tokens, keys, secrets, teams, tokens};
+use crate::api::cluster::acknowledgements::{self, AcknowledgeBody, Acknowledged};
+use crate::api::cluster::{
+    audit, backup, debug_vars, events, health, members, metrics, nodes, notifications, problems,
+    restore, rules, zone_rules,
 };
-use super::{join_tokens, keys};
+use crate::api::jobs::matching::Matched;
+use crate::api::jobs::{job_list, plan, schedules, single_job};
+use crate::api::runs::run_list::{self, SearchView};
+use crate::api::runs::{
+    backfills, done_marks, executions, hooks, manual_runs, output, report, reruns, run_calls,
+    run_options, run_view,
+};
 
 fn call<H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call
 where
@@ -184,54 +187,58 @@ fn of_cluster() -> Vec<Call> {
             .gives::<Value>(),
         get("/metrics", metrics::show, "Get the metrics of this server and the cluster")
             .streams(Shape::Metrics),
-        get("/v1", cluster::root, "Get the state of this server: Raft, gossip and tags")
+        get("/v1", members::root, "Get the state of this server: Raft, gossip and tags")
             .also_at("/v1/")
-            .gives::<cluster::RootView<'static>>(),
+            .gives::<members::RootView<'static>>(),
         get("/v1/openapi.json", openapi::document, "Get this description")
             .by_anybody()
             .gives::<Value>(),
-        get("/v1/members", cluster::members, "List members")
-            .lists::<cluster::MemberView<'static>>(),
+        get("/v1/members", members::members, "List members")
+            .lists::<members::MemberView<'static>>(),
         post(
             "/v1/members/{member}/remove",
-            cluster::remove,
+            members::remove,
             "Remove a dead server from the Raft configuration",
         )
         .asks(&[Param::flag("force", "Also if the server is alive. It then stops.")])
-        .gives::<cluster::Done>(),
-        post("/v1/members/{member}/expel", cluster::expel, "Revoke the certificate of an agent")
-            .gives::<cluster::Done>(),
-        get("/v1/leader", cluster::leader, "Get the leader")
-            .gives::<cluster::MemberView<'static>>(),
-        post("/v1/leader", cluster::hand_over, "Transfer the leadership")
+        .gives::<members::Done>(),
+        post("/v1/members/{member}/expel", members::expel, "Revoke the certificate of an agent")
+            .gives::<members::Done>(),
+        get("/v1/leader", members::leader, "Get the leader")
+            .gives::<members::MemberView<'static>>(),
+        post("/v1/leader", members::hand_over, "Transfer the leadership")
             .asks(&[Param::text(
                 "to",
                 "Name of the new leader. By default, the best of the other servers.",
             )])
-            .gives_with::<cluster::Heir>(202),
+            .gives_with::<members::Heir>(202),
         get(
             "/v1/isleader",
-            cluster::is_leader,
+            members::is_leader,
             "Check whether this server is the leader: 200 or 404",
         )
         .by_anybody()
         .gives::<String>()
         .gives_with::<String>(404),
-        post("/v1/leave", cluster::leave, "Remove this server from the cluster, and stop it")
-            .gives::<cluster::Done>(),
-        get("/v1/timezone", cluster::timezone, "Get the default time zone")
+        post("/v1/leave", members::leave, "Remove this server from the cluster, and stop it")
+            .gives::<members::Done>(),
+        get("/v1/timezone", members::timezone, "Get the default time zone")
             .asks(&[STALE])
-            .gives::<cluster::ZoneView>(),
-        put("/v1/timezone", cluster::set_timezone, "Set the default time zone")
-            .takes::<cluster::ZoneView>()
-            .gives::<cluster::ZoneView>(),
+            .gives::<members::ZoneView>(),
+        put("/v1/timezone", members::set_timezone, "Set the default time zone")
+            .takes::<members::ZoneView>()
+            .gives::<members::ZoneView>(),
     ]
 }
 
 fn of_tunnels() -> Call {
-    get("/v1/connect", super::connect::upgrade, "Open the WebSocket of an agent that dials out")
-        .by_anybody()
-        .switches_protocols()
+    get(
+        "/v1/connect",
+        crate::api::cluster::connect::upgrade,
+        "Open the WebSocket of an agent that dials out",
+    )
+    .by_anybody()
+    .switches_protocols()
 }
 
 fn of_nodes() -> Vec<Call> {
@@ -247,9 +254,9 @@ fn of_nodes() -> Vec<Call> {
             .gives::<nodes::DrainAnswer<'static>>(),
         post("/v1/members/{member}/resume", nodes::resume, "End the drain or avoidance of a node")
             .by(Rank::Operator)
-            .gives::<cluster::Done>(),
+            .gives::<members::Done>(),
         post("/v1/members/{member}/forget", nodes::forget, "Forget a node that is gone for good")
-            .gives::<cluster::Done>(),
+            .gives::<members::Done>(),
     ]
 }
 
@@ -288,9 +295,9 @@ fn of_everything() -> Vec<Call> {
     const JOBS: Param = Param::text("job", "Only these jobs, separated by commas (role editor).");
     const REPORT: Param = Param::flag("report", "Answer with a report, instead of Dkron's answer.");
     vec![
-        get("/v1/stats", cluster::stats, "Count successful and failed executions per day")
+        get("/v1/stats", members::stats, "Count successful and failed executions per day")
             .asks(&[Param::number("days", "Number of days. By default 30, at most 365."), STALE])
-            .gives::<cluster::StatsView>(),
+            .gives::<members::StatsView>(),
         get("/v1/events", events::stream, "Stream events about runs, jobs, members and the leader")
             .asks(EVENTS)
             .streams(Shape::Events),
@@ -308,34 +315,34 @@ fn of_everything() -> Vec<Call> {
 fn of_jobs() -> Vec<Call> {
     vec![
         get("/v1/jobs", job_list::list, "List jobs").asks(LISTS_JOBS).lists::<JobView<'static>>(),
-        post("/v1/jobs", jobs::create, "Create or replace a job")
+        post("/v1/jobs", single_job::create, "Create or replace a job")
             .by(Rank::Editor)
             .asks(&[CREATES])
             .takes_job()
-            .gives_with::<jobs::Stored<'static>>(201),
-        patch("/v1/jobs", jobs::create, "Create or replace a job")
+            .gives_with::<single_job::Stored<'static>>(201),
+        patch("/v1/jobs", single_job::create, "Create or replace a job")
             .by(Rank::Editor)
             .asks(&[CREATES])
             .takes_job()
-            .gives_with::<jobs::Stored<'static>>(201),
-        get("/v1/jobs/{job}", jobs::one, "Get a job")
+            .gives_with::<single_job::Stored<'static>>(201),
+        get("/v1/jobs/{job}", single_job::one, "Get a job")
             .asks(&[STALE, INDEX, WAIT])
             .gives::<JobView<'static>>(),
-        put("/v1/jobs/{job}", jobs::replace, "Create or replace a job by its name")
+        put("/v1/jobs/{job}", single_job::replace, "Create or replace a job by its name")
             .by(Rank::Editor)
             .asks(&[CREATES])
             .takes_job()
-            .gives_with::<jobs::Stored<'static>>(201),
-        patch("/v1/jobs/{job}", jobs::replace, "Create or replace a job by its name")
+            .gives_with::<single_job::Stored<'static>>(201),
+        patch("/v1/jobs/{job}", single_job::replace, "Create or replace a job by its name")
             .by(Rank::Editor)
             .asks(&[CREATES])
             .takes_job()
-            .gives_with::<jobs::Stored<'static>>(201),
-        delete("/v1/jobs/{job}", jobs::delete, "Delete a job and its history")
+            .gives_with::<single_job::Stored<'static>>(201),
+        delete("/v1/jobs/{job}", single_job::delete, "Delete a job and its history")
             .by(Rank::Editor)
             .asks(&[Param::flag("cascade", "Also delete all jobs that run after it.")])
             .gives::<Value>(),
-        post("/v1/jobs/{job}/toggle", jobs::toggle, "Enable or disable a job")
+        post("/v1/jobs/{job}/toggle", single_job::toggle, "Enable or disable a job")
             .by(Rank::Operator)
             .gives::<JobView<'static>>(),
         get("/v1/jobs/{job}/explain", schedules::explain, "Explain why a job ran or did not run")
@@ -415,17 +422,17 @@ const RUN: &[Param] = &[
 fn of_runs() -> Vec<Call> {
     const RUNS: &str = "Run a job now, and with wait return its executions";
     vec![
-        post("/v1/jobs/{job}", runs::run, RUNS)
+        post("/v1/jobs/{job}", manual_runs::run, RUNS)
             .by(Rank::Operator)
             .asks(RUN)
             .may_take::<run_options::RunBody>()
-            .gives::<runs::Answer<'static>>()
+            .gives::<manual_runs::Answer<'static>>()
             .gives_with::<JobView<'static>>(202),
-        post("/v1/jobs/{job}/run", runs::run, RUNS)
+        post("/v1/jobs/{job}/run", manual_runs::run, RUNS)
             .by(Rank::Operator)
             .asks(RUN)
             .may_take::<run_options::RunBody>()
-            .gives::<runs::Answer<'static>>()
+            .gives::<manual_runs::Answer<'static>>()
             .gives_with::<JobView<'static>>(202),
         get("/v1/busy", executions::busy, "List active executions")
             .asks(LISTS_BUSY)
@@ -663,7 +670,7 @@ fn of_keys() -> Vec<Call> {
                 "force",
                 "Also if it is unknown: from cronclave init, and unused.",
             )])
-            .gives::<cluster::Done>(),
+            .gives::<members::Done>(),
         get("/v1/keys", keys::show, "List the ids of the cluster's keys, and certificates")
             .by(Rank::Admin)
             .gives::<keys::KeysView>(),
@@ -719,7 +726,7 @@ fn of_secrets_and_notifications() -> Vec<Call> {
             .gives::<tokens::Gone>(),
         post("/v1/notifications/{name}/test", notifications::test, "Send a test notification")
             .asks(&[Param::flag("unsaved", "Use the rule in the body, which is as for PUT.")])
-            .gives::<cluster::Done>(),
+            .gives::<members::Done>(),
     ]
 }
 

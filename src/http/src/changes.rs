@@ -15,8 +15,8 @@ use cronclave_schedule::id::JobName;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::error::ApiError;
-use super::visibility::is_own;
 use super::{ApiCall, mismatch};
+use crate::api::access::visibility::is_own;
 
 /// Default time for which a client waits.
 const WAIT_DEFAULT: Duration = Duration::from_secs(30);

@@ -11,7 +11,7 @@
 //! (`error`, `code`). Reads see every write that was acknowledged before them. `?stale` reads the
 //! state of this server, which may be old, and sets `X-Cronclave-Stale`. Each read returns an
 //! `X-Cronclave-Index`, with which a client can [wait](changes) for the next change, and accepts
-//! [`?team=`](team_filter).
+//! [`?team=`](api::access::team_filter).
 //!
 //! **Invariants**
 //! - A call is answered within [`ANSWER_TIMEOUT`] after its body has arrived, with or without a
@@ -29,80 +29,22 @@
 //! - Times in the job's time zone, which Dkron returns in one list only: all times are in UTC,
 //!   except in a report, which names its time zone.
 
-mod acknowledgements;
 mod any_backend;
-mod audit;
-mod authorization;
-mod backfills;
-mod backup;
+mod api;
 mod calls;
 mod changes;
-mod cluster;
 mod computing;
-mod connect;
-mod debug_vars;
-mod done_marks;
 mod error;
-mod events;
-mod executions;
-mod failure_pauses;
-mod health;
-mod hooks;
-mod job_in_path;
-mod job_list;
-mod job_sources;
-mod jobs;
-mod join_tokens;
-mod keys;
 mod listener;
-mod local_callers;
-mod matching;
-mod member_work;
-mod metrics;
-mod missing_work;
-mod nodes;
-mod notifications;
-mod older_nodes;
 mod open_calls;
 mod openapi;
-mod output;
 mod page;
-mod placements;
-mod plan;
-mod problem_groups;
-mod problems;
 mod public_url;
 mod query;
-mod report;
-mod reruns;
-mod restore;
-mod restricted_calls;
-mod role_views;
 mod routing;
-mod rules;
-mod run_calls;
-mod run_filter;
-mod run_list;
-mod run_options;
-mod run_records;
-mod run_search;
-mod run_tally;
-mod run_view;
-mod runs;
-mod schedules;
-mod secrets;
-mod selection;
 mod shared_reads;
-mod team_filter;
-mod teams;
 #[cfg(test)]
 mod tests;
-mod token_names;
-mod tokens;
-mod transactions;
-mod visibility;
-mod waits;
-mod zone_rules;
 
 use std::borrow::Cow;
 use std::ops::Deref;
@@ -143,8 +85,12 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use self::any_backend::AnyBackend;
-use self::authorization::Needs;
-pub use self::authorization::Remote;
+use self::api::access::authorization::Needs;
+pub use self::api::access::authorization::Remote;
+use self::api::access::role_views;
+use self::api::access::team_filter::TeamFilter;
+use self::api::cluster::{health, metrics};
+use self::api::runs::report;
 use self::error::ApiError;
 pub use self::listener::{serve, serve_with};
 use self::open_calls::{OpenCalls, end_in_time};
@@ -152,7 +98,6 @@ use self::openapi::Call;
 use self::query::{Layout, Params};
 use self::routing::get;
 use self::shared_reads::Reads;
-use self::team_filter::TeamFilter;
 
 /// Time limit for an answer after the body has arrived. The node answers within
 /// [`REQUEST_TIMEOUT`](cronclave_core::node::request::REQUEST_TIMEOUT); this limit holds even if it

@@ -29,8 +29,8 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::Remote;
-use super::local_callers::Peer;
 use super::public_url::OverTls;
+use crate::api::access::local_callers::Peer;
 
 /// If all connections are in use, a new client waits this long before idle connections are closed.
 const ROOM_INTERVAL: Duration = Duration::from_millis(10);

@@ -14,9 +14,9 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use super::error::ErrorBody;
-use super::restricted_calls::is_open_to_teams;
 use super::routing::{Answering, on};
 use super::{Api, ApiCall};
+use crate::api::access::restricted_calls::is_open_to_teams;
 
 /// The place of the schemas in the document.
 const SCHEMAS: &str = "/components/schemas";

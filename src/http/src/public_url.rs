@@ -8,7 +8,7 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 
 use super::Api;
-use super::local_callers::is_forwarded;
+use crate::api::access::local_callers::is_forwarded;
 
 /// Marks a call that has come over TLS. The listener adds it.
 #[derive(Clone, Copy)]

@@ -19,11 +19,12 @@ use serde_json::Value;
 
 use super::formatting::{Moment, address, clipped, counted, link};
 use super::{Frame, Look, page};
-use crate::audit::{is_managed, without_hidden_version};
+use crate::ApiCall;
+use crate::api::cluster::audit::{is_managed, without_hidden_version};
+use crate::api::jobs::job_in_path::named;
+use crate::api::jobs::plan;
 use crate::error::ApiError;
-use crate::job_in_path::named;
 use crate::query::invalid;
-use crate::{ApiCall, plan};
 
 /// Number of changes on a page.
 const CHANGES: usize = 30;

@@ -24,11 +24,11 @@ use super::backfill_progress::Progress;
 use super::formatting::{counted, link, number, run_link};
 use super::{Frame, Look, aside, page};
 use crate::ApiCall;
+use crate::api::jobs::job_in_path::{find, named};
+use crate::api::runs::missing_work::read_period;
+use crate::api::runs::run_view::local_text;
 use crate::error::ApiError;
-use crate::job_in_path::{find, named};
-use crate::missing_work::read_period;
 use crate::query::{Params, invalid};
-use crate::run_view::local_text;
 
 /// Number of days of the period that the form suggests.
 const SUGGESTED_DAYS: u64 = 7;

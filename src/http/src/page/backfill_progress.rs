@@ -4,7 +4,7 @@ use cronclave_jobs::model::backfill::Backfill;
 use cronclave_scheduler::state::State;
 
 use super::formatting::link;
-use crate::reruns::{self, RerunView};
+use crate::api::runs::reruns::{self, RerunView};
 
 pub(super) struct Progress {
     pub(super) id: String,

@@ -13,10 +13,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::aside;
+use crate::ApiCall;
+use crate::api::access::selection;
+use crate::api::access::tokens::{all_checked, read};
+use crate::api::jobs::matching::Selector;
 use crate::error::ApiError;
-use crate::matching::Selector;
-use crate::tokens::{all_checked, read};
-use crate::{ApiCall, selection};
 
 /// Maximum number of jobs in one bulk edit, so that they fit into the body of one call.
 const JOBS_MAX: usize = 1_000;

@@ -15,9 +15,10 @@ use serde_json::Value;
 
 use super::aside;
 use super::what_if::{Preview, Scenario};
+use crate::ApiCall;
+use crate::api::access::tokens::read;
+use crate::api::jobs::single_job;
 use crate::error::ApiError;
-use crate::tokens::read;
-use crate::{ApiCall, jobs};
 
 /// A job that is not saved yet.
 #[derive(Deserialize)]
@@ -64,7 +65,7 @@ impl Draft {
             line: line.map(|line| line as u64 + 1),
             text,
         };
-        let parse = |job: &Value| jobs::parse(job.to_string().as_bytes(), None);
+        let parse = |job: &Value| single_job::parse(job.to_string().as_bytes(), None);
         let (mut remarks, preview): (Vec<Remark>, _) = match parse(&job) {
             Ok((spec, warnings)) => {
                 let lines =

@@ -13,9 +13,9 @@ use cronclave_jobs::model::options::steps::STEPS;
 use super::formatting::link;
 use super::{Frame, Look, definitions, page};
 use crate::ApiCall;
-use crate::cluster::fetch_plugins;
+use crate::api::cluster::members::fetch_plugins;
+use crate::api::jobs::job_in_path::{find, named};
 use crate::error::ApiError;
-use crate::job_in_path::{find, named};
 
 /// Maximum number of job names that a field suggests.
 const OFFERED_MAX: usize = 500;

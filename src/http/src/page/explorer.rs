@@ -14,11 +14,11 @@ use super::local_time::Zone;
 use super::trend::Chart;
 use super::{Frame, Look, page};
 use crate::ApiCall;
+use crate::api::runs::run_filter::{OUTCOMES, PERIOD_MAX, RunFilter};
+use crate::api::runs::run_search::{error_lines, search};
+use crate::api::runs::run_tally::{Counts, Entry, Tally, end_of};
 use crate::error::ApiError;
 use crate::query::Params;
-use crate::run_filter::{OUTCOMES, PERIOD_MAX, RunFilter};
-use crate::run_search::{error_lines, search};
-use crate::run_tally::{Counts, Entry, Tally, end_of};
 
 /// Number of rows on a page.
 const ROWS: usize = 50;

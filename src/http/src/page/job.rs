@@ -28,11 +28,11 @@ use super::step_graph::{self, Mark};
 use super::step_grid::Grid;
 use super::{Frame, Look, page, trend};
 use crate::ApiCall;
-use crate::audit::written;
+use crate::api::cluster::audit::written;
+use crate::api::cluster::problem_groups::Member;
+use crate::api::jobs::job_in_path::{find, named};
+use crate::api::jobs::schedules::time;
 use crate::error::ApiError;
-use crate::job_in_path::{find, named};
-use crate::problem_groups::Member;
-use crate::schedules::time;
 
 /// Maximum number of executions in the bar chart.
 const STRIP_LEN: usize = 60;

@@ -13,7 +13,7 @@ use super::formatting::{Moment, address, link, number};
 use super::history;
 use super::reason::Reason;
 use crate::ApiCall;
-use crate::problem_groups::{Group, Member, line};
+use crate::api::cluster::problem_groups::{Group, Member, line};
 
 /// Maximum number of jobs that the row of a group names.
 const NAMES_MAX: usize = 8;

@@ -17,9 +17,9 @@ use super::formatting::{Moment, address, lasted, link, number, run_link, zone_of
 use super::frame::{Needs, Paused};
 use super::{Frame, Look, aside, history, page};
 use crate::ApiCall;
+use crate::api::jobs::job_list::{Condition, Narrow, Wanted};
+use crate::api::jobs::matching::Selector;
 use crate::error::ApiError;
-use crate::job_list::{Condition, Narrow, Wanted};
-use crate::matching::Selector;
 use crate::query::{Params, invalid};
 
 /// Number of jobs that are loaded at a time.

@@ -14,7 +14,7 @@ use cronclave_net::url::escape;
 use serde::Deserialize;
 
 use crate::Api;
-use crate::authorization::COOKIE;
+use crate::api::access::authorization::COOKIE;
 use crate::error::ApiError;
 use crate::public_url::OverTls;
 

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use super::login::cookie;
 use super::oidc_login;
 use crate::Api;
-use crate::authorization::token;
+use crate::api::access::authorization::token;
 
 /// `POST /logout`: signs out.
 pub(super) async fn sign_out(State(api): State<Api>, headers: HeaderMap) -> Response {

@@ -84,9 +84,10 @@ use self::formatting::Run;
 use self::frame::{Frame, Needs, Paused};
 use self::login::Login;
 use super::error::ApiError;
-use super::problems::{self, Problems};
 use super::routing::{get, post};
-use super::{Api, ApiCall, cluster as calls, mismatch};
+use super::{Api, ApiCall, mismatch};
+use crate::api::cluster::members as calls;
+use crate::api::cluster::problems::{self, Problems};
 
 /// The Content-Security-Policy: only resources of this server, and no inline scripts.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \

@@ -17,8 +17,8 @@ use super::cluster::Shown;
 use super::formatting::{Duration, Moment, Run, counted, link};
 use super::{Frame, Look, aside, history, page};
 use crate::ApiCall;
+use crate::api::cluster::member_work::shows_load;
 use crate::error::ApiError;
-use crate::member_work::shows_load;
 
 /// Maximum number of rows in each list.
 const ROWS: usize = 30;

@@ -6,8 +6,8 @@ use cronclave_jobs::model::access::Rank;
 use super::Look;
 use super::formatting::Moment;
 use super::frame::denied;
-use crate::member_work::shows_load;
-use crate::nodes::check_role;
+use crate::api::cluster::member_work::shows_load;
+use crate::api::cluster::nodes::check_role;
 
 /// See the [module](self).
 pub(super) struct Work {

@@ -22,9 +22,9 @@ use cronclave_scheduler::state::command_result::Applied;
 use tokio::time::{Instant, sleep};
 
 use super::login::{Login, cookie_of, place};
-use crate::authorization::COOKIE;
+use crate::api::access::authorization::COOKIE;
+use crate::api::access::token_names::role_of_user;
 use crate::error::ApiError;
-use crate::token_names::role_of_user;
 use crate::{ANSWER_TIMEOUT, Api, Backend};
 
 /// Time for which a user stays signed in.

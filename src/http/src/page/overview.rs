@@ -20,8 +20,8 @@ use super::history::{self, Usual};
 use super::job_problem::{Trouble, acknowledged};
 use super::{Frame, Look, page};
 use crate::ApiCall;
+use crate::api::cluster::problem_groups::{self, Group};
 use crate::error::ApiError;
-use crate::problem_groups::{self, Group};
 
 /// Maximum number of running and of waiting executions that are shown, longest first.
 const RUNNING_MAX: usize = 30;

@@ -17,9 +17,9 @@ use super::graph::{Graph, Label, WHOLE};
 use super::step_graph::{self, Mark};
 use super::{Frame, page, run};
 use crate::ApiCall;
+use crate::api::jobs::job_in_path::find;
+use crate::api::runs::missing_work::read_time;
 use crate::error::ApiError;
-use crate::job_in_path::find;
-use crate::missing_work::read_time;
 use crate::query::invalid;
 
 /// The values of the parameter `version`, with their titles.

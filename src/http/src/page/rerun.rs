@@ -12,9 +12,10 @@ use serde_json::json;
 use super::backfill_progress::Progress;
 use super::formatting::{Moment, address, counted, link};
 use super::{Frame, Look, page};
+use crate::ApiCall;
+use crate::api::cluster::problem_groups;
+use crate::api::runs::reruns::{self, NAMES_MAX, RerunBody, RerunView};
 use crate::error::ApiError;
-use crate::reruns::{self, NAMES_MAX, RerunBody, RerunView};
-use crate::{ApiCall, problem_groups};
 
 /// Maximum number of rows of each table.
 const ROWS_MAX: usize = 200;

@@ -16,11 +16,11 @@ use super::formatting::{Moment, counted, number};
 use super::frame::Paused;
 use super::{Frame, Look, page};
 use crate::ApiCall;
+use crate::api::access::tokens::{TokenView, admins, lets_admins_in};
+use crate::api::cluster::notifications::NotifyView;
+use crate::api::cluster::rules::days;
+use crate::api::jobs::matching::Selector;
 use crate::error::ApiError;
-use crate::matching::Selector;
-use crate::notifications::NotifyView;
-use crate::rules::days;
-use crate::tokens::{TokenView, admins, lets_admins_in};
 
 /// Maximum number of pauses that are listed.
 const PAUSES_MAX: usize = 100;
@@ -244,7 +244,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         path: escape(name),
         jobs: secret.jobs.join(", "),
         matches: counter.html(&Definition::Secret(name.clone(), None)),
-        users: crate::secrets::users(secret),
+        users: crate::api::access::secrets::users(secret),
         set: Moment(secret.set),
     });
     let rules = state

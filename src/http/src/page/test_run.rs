@@ -8,8 +8,10 @@ use cronclave_schedule::id::JobName;
 use cronclave_scheduler::state::State;
 use serde_json::{Map, Value};
 
+use crate::ApiCall;
+use crate::api::access::selection;
+use crate::api::jobs::single_job;
 use crate::error::ApiError;
-use crate::{ApiCall, jobs, selection};
 
 /// Number of bytes of a job's name that the temporary job keeps.
 const STEM_LEN: usize = 240;
@@ -24,21 +26,21 @@ pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiEr
         }
     }
     let definition = Value::Object(fields);
-    let (mut spec, _) = jobs::parse(definition.to_string().as_bytes(), None)?;
+    let (mut spec, _) = single_job::parse(definition.to_string().as_bytes(), None)?;
     if spec.is_workflow() {
         let text = "a job with steps has no test run: save it as @manually, and run it";
         return Err(ApiError::BadRequest(text.to_owned()));
     }
     let until = ApiCall::deadline();
     let view = asked.view(until).await?;
-    jobs::keep_confined(&view.state, &mut spec, &definition);
+    single_job::keep_confined(&view.state, &mut spec, &definition);
     // The previous time of a child job comes from the schedule of its root job.
     let roots = spec.rules().parents.first().map(|parent| view.state.firsts_of(parent));
     if let Some(root) = roots.and_then(|all| view.state.job(all.first()?)) {
         spec.schedule.clone_from(&root.spec.schedule);
     }
     let name = temporary_name(&view.state, spec.name.as_str())?;
-    jobs::put(asked, until, temporary(name, spec), Vec::new()).await
+    single_job::put(asked, until, temporary(name, spec), Vec::new()).await
 }
 
 /// Returns a new name of the same team. Roles and secrets for the beginning of `name` cover it too.

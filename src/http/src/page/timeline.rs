@@ -20,8 +20,8 @@ use super::load::Load;
 use super::local_time::{self, HOUR, Zone};
 use super::{Frame, Look, history, page, scheduled};
 use crate::ApiCall;
+use crate::api::jobs::job_list::mentions;
 use crate::error::ApiError;
-use crate::job_list::mentions;
 
 /// Number of lanes on a page.
 const LANES: usize = 60;

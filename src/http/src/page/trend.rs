@@ -6,7 +6,7 @@ use cronclave_base::time::Wall;
 use cronclave_jobs::model::execution::{Execution, Outcome};
 
 use super::formatting::{Duration, Moment, run_link};
-use crate::run_tally::end_of;
+use crate::api::runs::run_tally::end_of;
 
 /// The fewest successes from which a trend is told.
 const SUCCESSES_MIN: usize = 6;

@@ -15,9 +15,9 @@ use super::formatting::{Moment, link};
 use super::job_head::Head;
 use super::{Frame, Look, aside, page};
 use crate::ApiCall;
-use crate::audit::{self, written};
+use crate::api::cluster::audit::{self, written};
+use crate::api::jobs::job_in_path::named;
 use crate::error::ApiError;
-use crate::job_in_path::named;
 
 #[derive(Template)]
 #[template(path = "versions.html")]

@@ -260,7 +260,7 @@ pub(super) async fn show(
     }
     aside(move || {
         let (state, job, id) = (&look.view.state, &record.job, record.id);
-        crate::waits::add_reasons(state, &mut found.rows, look.now);
+        crate::api::runs::waits::add_reasons(state, &mut found.rows, look.now);
         let (round, run) = (Round::new(&record, &found.rows, look.now), &record.course.workflow);
         let definition = run.as_ref().map_or(&[][..], |run| run.definition.all());
         let rows = step_graph::order(definition).into_iter();

@@ -1,0 +1,137 @@
+//! Calls that mark a scheduled time or a failed step as done.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use axum::http::StatusCode;
+use axum::response::Response;
+use cronclave_core::node::request::Write;
+use cronclave_jobs::history::query::Select;
+use cronclave_schedule::id::JobName;
+use cronclave_scheduler::dispatch::missing_work::Terms;
+use cronclave_scheduler::dispatch::run_times::period;
+use cronclave_scheduler::dispatch::timing::time_zone_of;
+use cronclave_scheduler::planning::reruns::Selection;
+use cronclave_scheduler::planning::reruns::marks::{Decision, NOTE_LEN_MAX};
+use cronclave_scheduler::state::command_result::Reject;
+use cronclave_scheduler::state::run_command::RunCommand;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::missing_work;
+use super::run_calls::{ATTEMPTS_MAX, begin_round, read, refusal};
+use crate::ApiCall;
+use crate::api::jobs::job_in_path::{find, named};
+use crate::computing::compute;
+use crate::error::{ApiError, rejected};
+
+/// The executions among which a job's last success shows the names of its results.
+const RECENT: Select = Select::WithoutSteps { skip: 0, limit: 100 };
+
+/// A scheduled time whose work is done.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TimeDoneBody {
+    /// The scheduled time, or its day, in the job's time zone.
+    #[serde(rename = "for")]
+    time: String,
+    /// Why it counts as done: one line of at most 500 bytes.
+    note: String,
+    /// The results that its child jobs get.
+    #[serde(default)]
+    results: BTreeMap<String, Value>,
+}
+
+/// A failed step whose work is done.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StepDoneBody {
+    /// Why it counts as done: one line of at most 500 bytes.
+    note: String,
+    /// The results that the step declares.
+    #[serde(default)]
+    results: BTreeMap<String, Value>,
+}
+
+/// A scheduled time that was marked as done.
+#[derive(JsonSchema, Serialize)]
+pub(crate) struct MarkedTime {
+    /// The name of the job.
+    job: String,
+    /// The scheduled time.
+    time: String,
+}
+
+/// `POST /v1/jobs/:job/done`: marks a scheduled time as done, or with `?dry_run` only finds it.
+pub(crate) async fn time(
+    path: Result<Path<String>, PathRejection>,
+    asked: ApiCall,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let body: TimeDoneBody = read(&asked, body).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        let (view, decision) =
+            (asked.view(ApiCall::deadline()).await?, decision(&asked, &body.note)?);
+        let zone = time_zone_of(&view.state, &find(&view.state, &name)?.spec);
+        let period = period(&body.time, &zone, asked.begun);
+        let period = period.map_err(|why| ApiError::BadRequest(format!("for {why}")))?;
+        let planner =
+            missing_work::read_history(&asked, &view.state, Selection::for_mark(&name, period))
+                .await?;
+        let job = name.clone();
+        let recent = asked.executions(ApiCall::deadline(), &name, RECENT).await?;
+        let results =
+            body.results.iter().map(|(name, it)| (name.trim().to_ascii_lowercase(), it.into()));
+        let decision = decision.with_results(results.collect(), &recent.rows);
+        let mark = compute(move || planner.mark(&job, decision)).await;
+        let mut mark = mark.expect("a plan only reads").map_err(ApiError::Conflict)?;
+        let (time, job) = (mark.request.time.unwrap_or_default(), find(&view.state, &name)?);
+        let past = missing_work::read_time(&asked, &view.state, job, time).await?;
+        Arc::make_mut(&mut mark.request).spared = past.followers(time);
+        let time = time.to_string();
+        let answer = asked.answer(StatusCode::OK, &MarkedTime { job: name.to_string(), time });
+        if asked.params.flag("dry_run") {
+            return Ok(answer);
+        }
+        let write = Write::Run(Box::new(RunCommand::MarkDone(mark)));
+        match refusal(&asked.write(ApiCall::deadline(), write).await?) {
+            None => return Ok(answer),
+            Some(Reject::Changed | Reject::StaleRevision(_)) => {}
+            Some(reject) => return Err(rejected(&name, reject)),
+        }
+    }
+    Err(ApiError::Conflict("the job or its runs have changed meanwhile: try again".to_owned()))
+}
+
+/// `POST /v1/jobs/:job/runs/:run/steps/:step/done`: marks a failed step as done, and runs the steps
+/// that it has blocked, by the present definition of the job.
+pub(crate) async fn step(
+    path: Result<Path<(String, String, String)>, PathRejection>,
+    asked: ApiCall,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let Path((job, id, step)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
+    let StepDoneBody { note, results } = read(&asked, body).await?;
+    let results = results.iter().map(|(name, value)| (name.clone(), value.into())).collect();
+    let mut terms = Terms::new(false);
+    terms.from = decision(&asked, &note)?.about_step(step, results);
+    missing_work::check_level(&asked.view(ApiCall::deadline()).await?.state)?;
+    begin_round(&asked, (&name, &id), &terms).await
+}
+
+fn decision(asked: &ApiCall, note: &str) -> Result<Decision, ApiError> {
+    let caller = &asked.caller;
+    let address = caller.from.filter(|_| caller.name.is_empty());
+    let by = address.map_or_else(|| caller.name.clone(), |it| it.to_canonical().to_string());
+    Decision::new(by, note).ok_or_else(|| {
+        ApiError::BadRequest(format!(
+            "the note has to say why the work is done, in one line of at most {NOTE_LEN_MAX} bytes"
+        ))
+    })
+}

@@ -1,0 +1,185 @@
+//! Reads the history for the plan of a rerun, a backfill, one time or one run.
+
+use std::sync::Arc;
+
+use cronclave_base::time::Wall;
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, RunOptions, Write};
+use cronclave_jobs::model::backfill::BackfillOptions;
+use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::job::{Concurrency, Job};
+use cronclave_schedule::id::ExecutionId;
+use cronclave_scheduler::dispatch::missing_work::{Past, Terms, Work};
+use cronclave_scheduler::dispatch::repeats::RepeatError;
+use cronclave_scheduler::dispatch::run_times::meant_by;
+use cronclave_scheduler::planning::reruns::result::RerunPlan;
+use cronclave_scheduler::planning::reruns::{Planner, Selection};
+use cronclave_scheduler::state::State;
+use cronclave_scheduler::state::command_result::{Applied, Reject};
+use cronclave_scheduler::state::level::Level;
+use cronclave_scheduler::state::run_command::RunCommand;
+use cronclave_scheduler::verdict::MissingPiece;
+
+use super::report;
+use crate::computing::compute;
+use crate::error::ApiError;
+use crate::{ApiCall, mismatch};
+
+impl From<RepeatError> for ApiError {
+    fn from(error: RepeatError) -> Self {
+        match error == RepeatError::Changed {
+            true => Self::Changed(error.to_string()),
+            false => Self::Conflict(error.to_string()),
+        }
+    }
+}
+
+/// Reads the period of a backfill, which takes as much time and memory as a report.
+pub(crate) async fn read_period(
+    asked: &ApiCall,
+    state: &State,
+    job: &Job,
+    options: &BackfillOptions,
+) -> Result<Past, ApiError> {
+    let past = Past::new(state, job, (options.from, options.to));
+    let past = if options.has_children { past.with_children(&asked.caller.role) } else { past };
+    let take = |past: &mut Past, page| {
+        past.read(page);
+        Ok(())
+    };
+    report::read(asked, past, Past::next_query, take).await
+}
+
+/// Reads one scheduled time, without waiting for reports.
+pub(crate) async fn read_time(
+    asked: &ApiCall,
+    state: &State,
+    job: &Job,
+    time: Wall,
+) -> Result<Past, ApiError> {
+    let mut past = Past::new(state, job, (time, time)).with_children(&asked.caller.role);
+    while let Some((job, select)) = past.next_query() {
+        // The history of this server is at least as new as the state that it has returned.
+        let request = Request::Executions { job, select, consistency: Consistency::Stale };
+        let reply = asked.ask(ApiCall::deadline(), request).await?;
+        let Reply::Executions(page) = reply else { return Err(mismatch(&reply)) };
+        past.read(*page);
+    }
+    Ok(past)
+}
+
+/// Returns the work that the run of `record` has left, if all of it can run.
+pub(crate) async fn of_run(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    record: &Arc<Execution>,
+    terms: &Terms,
+) -> Result<Work, ApiError> {
+    let work =
+        read_time(asked, state, job, record.time()).await?.of_run(record, terms)?.complete()?;
+    if !work.rest.request.nodes.is_empty() && state.level() < Level::RERUNS {
+        let text = "a run on the failed nodes needs version 0.6.0 on all servers";
+        return Err(ApiError::Conflict(text.to_owned()));
+    }
+    Ok(work)
+}
+
+/// Narrows a run for a chosen time to its missing work. Returns what its client should know.
+pub(crate) async fn narrow_to_time(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    options: &mut RunOptions,
+) -> Result<Option<String>, ApiError> {
+    // The leader says what is wrong with a time.
+    let Ok(time) = meant_by(state, job, options.time.trim(), asked.begun) else { return Ok(None) };
+    let (past, is_forced) = (read_time(asked, state, job, time).await?, asked.params.flag("force"));
+    if !is_forced {
+        past.check_order(time)?;
+    }
+    let (given, includes_lost) = (options.params.clone(), asked.params.flag("lost"));
+    let work = compute(move || past.of_time(time, &given, includes_lost)).await;
+    let work = match work.expect("a plan only reads") {
+        Ok(Some(work)) => work,
+        Ok(None) => return Ok(Some("this time was done before, and runs again".to_owned())),
+        Err(RepeatError::Active) if is_forced || job.spec.concurrency == Concurrency::Replace => {
+            return Ok(None);
+        }
+        Err(why) => return Err(ApiError::Conflict(format!("{why}. To run all of it: --whole"))),
+    };
+    if state.level() < Level::MISSING_WORK {
+        let text = "finished steps and nodes run again until all servers have version 0.7.0";
+        return Ok(work.keeps_work().then(|| text.to_owned()));
+    }
+    let spared = Vec::from_iter(work.spared().iter().map(|it| it.as_str()).take(10)).join(", ");
+    let notes = [
+        work.keeps_work().then(|| {
+            format!("only the missing work runs: {}", MissingPiece::describe(&work.pieces))
+        }),
+        (!spared.is_empty()).then(|| format!("jobs that have run before do not follow: {spared}")),
+    ];
+    let notes = Vec::from_iter(notes.into_iter().flatten()).join("; ");
+    narrow(state, options, work);
+    // It travels in a header.
+    let notes = notes.replace(|it: char| !(' '..='~').contains(&it), "?");
+    Ok((!notes.is_empty()).then(|| format!("{notes}. To run all of it: --whole")))
+}
+
+/// Lets a run do only this work.
+pub(crate) fn narrow(state: &State, options: &mut RunOptions, work: Work) {
+    if state.level() < Level::MISSING_WORK {
+        options.nodes = work.rest.request.nodes;
+    } else {
+        options.rest = Some(Arc::new(work.rest));
+    }
+}
+
+/// Returns the plan of a rerun.
+pub(crate) async fn plan_for(
+    asked: &ApiCall,
+    state: &State,
+    selection: Selection,
+) -> Result<RerunPlan, ApiError> {
+    let planner = read_history(asked, state, selection).await?;
+    Ok(compute(move || planner.finish()).await.expect("a plan only reads"))
+}
+
+/// Returns a planner that has read all that it needs.
+pub(crate) async fn read_history(
+    asked: &ApiCall,
+    state: &State,
+    selection: Selection,
+) -> Result<Planner, ApiError> {
+    check_level(state)?;
+    let planner = Planner::new(state, selection, (*asked.caller.role).clone(), asked.begun);
+    report::read(asked, planner.map_err(report::refusal)?, Planner::next_query, Planner::read).await
+}
+
+/// Checks that all servers know reruns and marks.
+pub(crate) fn check_level(state: &State) -> Result<(), ApiError> {
+    let text = "reruns and marks need version 0.6.0 on all servers: finish the upgrade";
+    if state.level() < Level::RERUNS { Err(ApiError::Conflict(text.to_owned())) } else { Ok(()) }
+}
+
+/// Starts a rerun, and returns its id. `None` if it has to be planned again.
+pub(crate) async fn start(
+    asked: &ApiCall,
+    plan: &mut RerunPlan,
+) -> Result<Option<ExecutionId>, ApiError> {
+    let command = RunCommand::Rerun(std::mem::take(&mut plan.command));
+    let applied = asked.write(ApiCall::deadline(), Write::Run(Box::new(command))).await?;
+    if let Applied::Claimed(claims) = &applied
+        && let [Ok(rows)] = claims[..]
+    {
+        return Ok(Some(rows.first));
+    }
+    let refusal = if let Applied::Rejected(it) = applied { Some(it) } else { None };
+    match refusal {
+        Some(
+            Reject::Changed
+            | Reject::StaleRevision(_)
+            | Reject::JobNotFound
+            | Reject::BackfillIsActive,
+        ) => Ok(None),
+        Some(reject) => Err(reject.into()),
+        None => Err(RequestError::Unknown.into()),
+    }
+}
