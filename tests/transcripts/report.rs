@@ -70,56 +70,58 @@ impl Report {
     ) {
         for change in changes {
             match change {
-                Change::Put(row) => self.on_end(at, row),
+                Change::Put(execution) => self.on_end(at, execution),
                 // Runs of a deleted job go on.
-                Change::Forget(job) => self.known.retain(|_, row| {
-                    row.job != *job || matches!(row.outcome, Outcome::Claimed | Outcome::Running)
+                Change::Forget(job) => self.known.retain(|_, execution| {
+                    execution.job != *job
+                        || matches!(execution.outcome, Outcome::Claimed | Outcome::Running)
                 }),
                 Change::Did(_) | Change::Rename { .. } => {}
             }
         }
-        for row in state.open() {
-            let before = self.known.insert(row.id, Arc::clone(row));
-            let was_running = before.is_some_and(|row| row.outcome == Outcome::Running);
-            if row.outcome == Outcome::Running && !was_running {
-                self.on_start(at, row);
+        for execution in state.open() {
+            let before = self.known.insert(execution.id, Arc::clone(execution));
+            let was_running = before.is_some_and(|execution| execution.outcome == Outcome::Running);
+            if execution.outcome == Outcome::Running && !was_running {
+                self.on_start(at, execution);
             }
         }
         if let Applied::Marked(rows) = applied {
-            for row in rows {
-                let marks = row.course.marks;
+            for execution in rows {
+                let marks = execution.course.marks;
                 let what = if marks.is_overdue { "overdue" } else { "late" };
-                self.say(at, &format!("{}: is marked as {what}", label(row, at)));
+                self.say(at, &format!("{}: is marked as {what}", label(execution, at)));
             }
         }
     }
 
-    fn on_start(&mut self, at: Wall, row: &Execution) {
-        self.waits.remove(&row.id);
-        let (what, node) = (attempt(row), node(row));
-        let late = row.lateness().filter(|late| *late > LATE && row.attempt == 1);
-        let how = match (row.trigger, late) {
+    fn on_start(&mut self, at: Wall, execution: &Execution) {
+        self.waits.remove(&execution.id);
+        let (what, node) = (attempt(execution), node(execution));
+        let late = execution.lateness().filter(|late| *late > LATE && execution.attempt == 1);
+        let how = match (execution.trigger, late) {
             (Trigger::Schedule, Some(late)) => format!(", {} late", length(late)),
             (Trigger::Manual, _) => ", by hand".to_owned(),
             (Trigger::Parent, _) => {
-                let parent = row.course.after.and_then(|id| self.job_of(id)).unwrap_or("a parent");
+                let parent =
+                    execution.course.after.and_then(|id| self.job_of(id)).unwrap_or("a parent");
                 format!(", after {parent}")
             }
             (Trigger::Schedule | Trigger::Retry, _) => String::new(),
         };
-        self.say(at, &format!("{}: {what}starts on {node}{how}", label(row, at)));
+        self.say(at, &format!("{}: {what}starts on {node}{how}", label(execution, at)));
     }
 
-    fn on_end(&mut self, at: Wall, row: &Arc<Execution>) {
-        self.waits.remove(&row.id);
-        let before = self.known.insert(row.id, Arc::clone(row));
-        let was_lost = before.is_some_and(|row| row.outcome == Outcome::Lost);
-        let (node, what) = (node(row), attempt(row));
-        let reason = self.shorten(&row.reason, at);
-        let text = match row.outcome {
+    fn on_end(&mut self, at: Wall, execution: &Arc<Execution>) {
+        self.waits.remove(&execution.id);
+        let before = self.known.insert(execution.id, Arc::clone(execution));
+        let was_lost = before.is_some_and(|execution| execution.outcome == Outcome::Lost);
+        let (node, what) = (node(execution), attempt(execution));
+        let reason = self.shorten(&execution.reason, at);
+        let text = match execution.outcome {
             Outcome::Succeeded if was_lost => format!("{what}has succeeded on {node} after all"),
             Outcome::Succeeded => format!("{what}succeeded on {node}"),
-            Outcome::Failed if row.node.is_none() => format!("{what}failed: {reason}"),
+            Outcome::Failed if execution.node.is_none() => format!("{what}failed: {reason}"),
             Outcome::Failed => format!("{what}failed on {node}: {reason}"),
             Outcome::Lost => format!("{what}is lost on {node}: {reason}"),
             Outcome::Claimed
@@ -127,23 +129,23 @@ impl Report {
             | Outcome::Waiting
             | Outcome::Missed
             | Outcome::Skipped
-            | Outcome::Cancelled => format!("{what}{}: {reason}", row.outcome.as_str()),
+            | Outcome::Cancelled => format!("{what}{}: {reason}", execution.outcome.as_str()),
         };
         // The reason of a record for many scheduled times names the times and the outcome.
-        let text = match row.span {
-            Some(_) => format!("{}: {reason}", row.job),
-            None => format!("{}: {text}", label(row, at)),
+        let text = match execution.span {
+            Some(_) => format!("{}: {reason}", execution.job),
+            None => format!("{}: {text}", label(execution, at)),
         };
         self.say(at, &text);
     }
 
     /// Tells why executions wait, when the leader has nothing more to do for now.
     pub(crate) fn on_rest(&mut self, at: Wall, state: &State) {
-        for row in state.open() {
-            let Some(job) = state.job(&row.job) else { continue };
-            let Some(text) = self.wait_of(at, state, job, row) else { continue };
-            if self.waits.insert(row.id, text.clone()).as_ref() != Some(&text) {
-                self.say(at, &format!("{}: {text}", label(row, at)));
+        for execution in state.open() {
+            let Some(job) = state.job(&execution.job) else { continue };
+            let Some(text) = self.wait_of(at, state, job, execution) else { continue };
+            if self.waits.insert(execution.id, text.clone()).as_ref() != Some(&text) {
+                self.say(at, &format!("{}: {text}", label(execution, at)));
             }
         }
         for job in state.jobs() {
@@ -167,33 +169,41 @@ impl Report {
         }
     }
 
-    fn wait_of(&self, at: Wall, state: &State, job: &Job, row: &Execution) -> Option<String> {
-        if row.outcome == Outcome::Running {
+    fn wait_of(&self, at: Wall, state: &State, job: &Job, execution: &Execution) -> Option<String> {
+        if execution.outcome == Outcome::Running {
             return None;
         }
-        let on = row.node.as_ref().map_or(String::new(), |node| format!(" on {}", node.name));
-        if row.not_before > at {
-            return Some(format!("{}follows{on} at {}", attempt(row), clock(row.not_before)));
+        let on = execution.node.as_ref().map_or(String::new(), |node| format!(" on {}", node.name));
+        if execution.not_before > at {
+            return Some(format!(
+                "{}follows{on} at {}",
+                attempt(execution),
+                clock(execution.not_before)
+            ));
         }
-        if row.outcome == Outcome::Claimed {
-            return Some(format!("{}waits for {}, which does not answer", attempt(row), node(row)));
+        if execution.outcome == Outcome::Claimed {
+            return Some(format!(
+                "{}waits for {}, which does not answer",
+                attempt(execution),
+                node(execution)
+            ));
         }
-        let kept = state.kept_back(job, row).map(|why| self.shorten(&why, at));
-        let why = kept.unwrap_or_else(|| match &row.node {
+        let kept = state.kept_back(job, execution).map(|why| self.shorten(&why, at));
+        let why = kept.unwrap_or_else(|| match &execution.node {
             Some(node) => format!("{} does not answer", node.name),
             None => "no node can take it".to_owned(),
         });
-        Some(format!("{}waits: {why}", attempt(row)))
+        Some(format!("{}waits: {why}", attempt(execution)))
     }
 
     /// Shortens a text of the product: times, and executions, whose ids say nothing here.
     pub(crate) fn shorten(&self, text: &str, now: Wall) -> String {
         let mut text = text.to_owned();
-        for row in self.known.values() {
-            let run = format!("the run of {}", due(row.due, now));
-            text = text.replace(&format!("execution {}", row.id), &run);
-            let attempt = format!("attempt {}", row.attempt);
-            text = text.replace(&format!("attempt {}", row.id), &attempt);
+        for execution in self.known.values() {
+            let run = format!("the run of {}", due(execution.due, now));
+            text = text.replace(&format!("execution {}", execution.id), &run);
+            let attempt = format!("attempt {}", execution.attempt);
+            text = text.replace(&format!("attempt {}", execution.id), &attempt);
         }
         let shorten = |word: &str| {
             let time = word.trim_end_matches([':', ',', ';', ')']);
@@ -235,17 +245,17 @@ fn length(time: Duration) -> String {
 }
 
 /// Names a run by its job and its scheduled time.
-fn label(row: &Execution, now: Wall) -> String {
-    format!("{} {}", row.job, due(row.time(), now))
+fn label(execution: &Execution, now: Wall) -> String {
+    format!("{} {}", execution.job, due(execution.time(), now))
 }
 
-fn node(row: &Execution) -> &str {
-    row.node.as_ref().map_or("no node", |node| node.name.as_str())
+fn node(execution: &Execution) -> &str {
+    execution.node.as_ref().map_or("no node", |node| node.name.as_str())
 }
 
 /// Names the attempt, unless it is the first one.
-fn attempt(row: &Execution) -> String {
-    match row.attempt {
+fn attempt(execution: &Execution) -> String {
+    match execution.attempt {
         0 | 1 => String::new(),
         number => format!("retry {} ", number - 1),
     }

@@ -164,8 +164,10 @@ fn hash_reply(reply: &Reply) -> Hash {
 /// An event counts with its line in the node's log, and with the record that it carries.
 fn hash_event(event: &Event) -> Hash {
     let line = Hash::of(&event.to_string());
-    if let Event::RunStarted(row) | Event::RunMarked(row) | Event::RunEnded(row) = event {
-        line.bytes(&encode(row))
+    if let Event::RunStarted(execution) | Event::RunMarked(execution) | Event::RunEnded(execution) =
+        event
+    {
+        line.bytes(&encode(execution))
     } else if let Event::JobStored(job) = event {
         line.bytes(&encode(job))
     } else if let Event::AccessKnown(access) = event {

@@ -439,8 +439,8 @@ pub(super) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String
     if rows.is_empty() {
         return "none\n".to_owned();
     }
-    for row in &rows {
-        table.add_row(row);
+    for execution in &rows {
+        table.add_row(execution);
     }
     let text = table.trim_fmt();
     if !has_colours() {

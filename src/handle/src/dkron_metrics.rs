@@ -135,14 +135,14 @@ impl Recorded {
             self.job(&job.spec.name).saved += 1;
         } else if let Event::JobDeleted(job) = event {
             self.job(job).deleted += 1;
-        } else if let Event::RunStarted(row) = event
-            && row.course.step.is_none()
-            && let Some(start) = row.started_at
+        } else if let Event::RunStarted(execution) = event
+            && execution.course.step.is_none()
+            && let Some(start) = execution.started_at
         {
             self.time("set_execution", since(start));
-        } else if let Event::RunEnded(row) = event
-            && row.course.step.is_none()
-            && let (Some(start), Some(end)) = (row.started_at, row.finished_at)
+        } else if let Event::RunEnded(execution) = event
+            && execution.course.step.is_none()
+            && let (Some(start), Some(end)) = (execution.started_at, execution.finished_at)
         {
             self.time("client_agent_run", end.saturating_since(start));
             self.time("execution_done", since(end));

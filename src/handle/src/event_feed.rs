@@ -183,10 +183,10 @@ impl Feed {
 }
 
 fn is_trouble(event: &Event) -> bool {
-    if let Event::RunEnded(row) = event {
+    if let Event::RunEnded(execution) = event {
         // The run of a workflow stands for its steps.
-        return row.course.step.is_none()
-            && matches!(row.outcome, Outcome::Failed | Outcome::Missed | Outcome::Lost);
+        return execution.course.step.is_none()
+            && matches!(execution.outcome, Outcome::Failed | Outcome::Missed | Outcome::Lost);
     }
     matches!(event, Event::RunMarked(_))
 }

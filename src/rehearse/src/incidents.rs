@@ -125,8 +125,8 @@ pub(super) fn find(
     record: &Record,
 ) -> (usize, Vec<Incident>) {
     let mut runs: BTreeMap<ExecutionId, Vec<&Execution>> = BTreeMap::new();
-    for row in record.executions.values().filter(|row| row.due < scenario.to) {
-        runs.entry(row.group).or_default().push(row);
+    for execution in record.executions.values().filter(|execution| execution.due < scenario.to) {
+        runs.entry(execution.group).or_default().push(execution);
     }
     let mut finder =
         Finder { backup, scenario, record, found: Vec::new(), unsuccessful: BTreeSet::new() };
@@ -163,50 +163,56 @@ fn needs_no_node(job: &Job) -> bool {
 
 impl<'a> Finder<'a> {
     /// Returns the job of an execution, or its step.
-    fn job_of(&self, row: &Execution) -> &'a Job {
-        self.scenario.jobs[&row.job].part(row.course.step.as_ref().map(|step| step.name.as_str()))
+    fn job_of(&self, execution: &Execution) -> &'a Job {
+        self.scenario.jobs[&execution.job]
+            .part(execution.course.step.as_ref().map(|step| step.name.as_str()))
     }
 
     /// Returns when the process of an execution has started, or the run of a workflow has begun.
-    fn start_of(&self, row: &Execution) -> Option<Wall> {
-        let process = self.record.processes.get(&row.id).map(|process| process.start);
-        process.or(row.started_at.filter(|_| row.course.workflow.is_some()))
+    fn start_of(&self, execution: &Execution) -> Option<Wall> {
+        let process = self.record.processes.get(&execution.id).map(|process| process.start);
+        process.or(execution.started_at.filter(|_| execution.course.workflow.is_some()))
     }
 
     /// Checks the times of the run of a workflow that has begun at `start`.
-    fn check_workflow(&mut self, row: &Execution, start: Wall) {
-        let is_late = start > row.due + self.scenario.late_after;
+    fn check_workflow(&mut self, execution: &Execution, start: Wall) {
+        let is_late = start > execution.due + self.scenario.late_after;
         if is_late {
-            self.add(row, Kind::Late, self.delay(row));
+            self.add(execution, Kind::Late, self.delay(execution));
         }
-        if row.course.marks.is_late || row.course.marks.is_overdue {
-            self.add(row, Kind::Overdue, if is_late { self.delay(row) } else { Cause::Steps });
+        if execution.course.marks.is_late || execution.course.marks.is_overdue {
+            self.add(
+                execution,
+                Kind::Overdue,
+                if is_late { self.delay(execution) } else { Cause::Steps },
+            );
         }
     }
 
-    fn add(&mut self, row: &Execution, kind: Kind, cause: Cause) {
-        let (start, step) = (self.start_of(row), row.course.step.as_ref());
-        let run = self.record.executions.get(&row.run()).filter(|it| it.course.workflow.is_some());
-        let due = run.map_or(row.due, |run| run.due);
+    fn add(&mut self, execution: &Execution, kind: Kind, cause: Cause) {
+        let (start, step) = (self.start_of(execution), execution.course.step.as_ref());
+        let run =
+            self.record.executions.get(&execution.run()).filter(|it| it.course.workflow.is_some());
+        let due = run.map_or(execution.due, |run| run.due);
         if matches!(kind, Kind::Missed | Kind::Lost | Kind::Skipped | Kind::Replaced) {
-            self.unsuccessful.insert(row.run());
+            self.unsuccessful.insert(execution.run());
         }
         self.found.push(Incident {
-            job: row.job.clone(),
+            job: execution.job.clone(),
             step: step.map(|step| step.name.clone()),
             run: run.cloned(),
             kind,
             due,
-            due_last: row.span.map_or(due, |span| span.last),
-            count: row.span.map_or(1, |span| span.count),
-            lateness: start.map(|start| start.saturating_since(row.due).as_secs_f64()),
-            reason: row.reason.clone(),
+            due_last: execution.span.map_or(due, |span| span.last),
+            count: execution.span.map_or(1, |span| span.count),
+            lateness: start.map(|start| start.saturating_since(execution.due).as_secs_f64()),
+            reason: execution.reason.clone(),
             cause,
         });
     }
 
-    fn host_of(&self, row: &Execution) -> Option<usize> {
-        let name = &row.node.as_ref()?.name;
+    fn host_of(&self, execution: &Execution) -> Option<usize> {
+        let name = &execution.node.as_ref()?.name;
         self.backup.nodes.iter().position(|node| node.name == *name)
     }
 
@@ -276,22 +282,27 @@ impl<'a> Finder<'a> {
     }
 
     /// Returns why an execution did not start on time.
-    fn delay(&self, row: &Execution) -> Cause {
-        let until = self.start_of(row).or(row.finished_at).unwrap_or(self.scenario.to);
-        let before = row.course.after.filter(|_| row.attempt > 1);
+    fn delay(&self, execution: &Execution) -> Cause {
+        let until = self.start_of(execution).or(execution.finished_at).unwrap_or(self.scenario.to);
+        let before = execution.course.after.filter(|_| execution.attempt > 1);
         let before = before.and_then(|id| self.host_of(self.record.executions.get(&id)?));
-        self.cause(self.job_of(row), row.due, until, before.or_else(|| self.host_of(row)))
+        self.cause(
+            self.job_of(execution),
+            execution.due,
+            until,
+            before.or_else(|| self.host_of(execution)),
+        )
     }
 
     /// Checks when and where a run has started. Its first process started at `start`.
     fn check_start(&mut self, rows: &[&Execution], start: Wall) {
         let started =
             rows.iter().filter_map(|row| Some((self.record.processes.get(&row.id)?.start, *row)));
-        let firsts = started.filter(|(at, row)| row.attempt == 1 || *at == start);
-        if let Some((at, row)) = firsts.max_by_key(|(at, _)| *at)
-            && at > row.due + self.scenario.late_after
+        let firsts = started.filter(|(at, execution)| execution.attempt == 1 || *at == start);
+        if let Some((at, execution)) = firsts.max_by_key(|(at, _)| *at)
+            && at > execution.due + self.scenario.late_after
         {
-            self.add(row, Kind::Late, self.delay(row));
+            self.add(execution, Kind::Late, self.delay(execution));
         }
         let job = self.job_of(rows[0]);
         let counts = job.spec.tags.iter().filter_map(|(_, it)| it.split_once(':')?.1.parse().ok());
@@ -303,7 +314,9 @@ impl<'a> Finder<'a> {
         };
         if rows
             .iter()
-            .filter(|row| row.attempt == 1 && !row.is_left_out() && !row.awaits_node())
+            .filter(|execution| {
+                execution.attempt == 1 && !execution.is_left_out() && !execution.awaits_node()
+            })
             .count()
             < wanted
             && let Some(&host) = job.hosts.iter().find(is_out)
@@ -315,50 +328,56 @@ impl<'a> Finder<'a> {
     /// Checks how the executions of a run have ended. Each kind counts once for a run.
     fn check_results(&mut self, rows: &[&Execution]) {
         let mut kinds = BTreeMap::new();
-        for &row in rows {
-            if let Some((kind, cause)) = self.result(row) {
-                kinds.entry(kind).or_insert((row, cause));
+        for &execution in rows {
+            if let Some((kind, cause)) = self.result(execution) {
+                kinds.entry(kind).or_insert((execution, cause));
             }
-            let Some(process) = self.record.processes.get(&row.id) else { continue };
-            if row.course.marks.is_late || row.course.marks.is_overdue {
-                let is_late = process.start > row.due + self.scenario.late_after;
-                let cause = if is_late { self.delay(row) } else { Cause::Duration };
-                kinds.entry(Kind::Overdue).or_insert((row, cause));
+            let Some(process) = self.record.processes.get(&execution.id) else { continue };
+            if execution.course.marks.is_late || execution.course.marks.is_overdue {
+                let is_late = process.start > execution.due + self.scenario.late_after;
+                let cause = if is_late { self.delay(execution) } else { Cause::Duration };
+                kinds.entry(Kind::Overdue).or_insert((execution, cause));
             }
-            let lost = row.course.recovery.as_ref().filter(|it| it.first != row.id);
+            let lost = execution.course.recovery.as_ref().filter(|it| it.first != execution.id);
             if let Some(first) = lost.and_then(|it| self.record.processes.get(&it.first)) {
-                kinds.entry(Kind::Twice).or_insert((row, Cause::Node(first.host)));
+                kinds.entry(Kind::Twice).or_insert((execution, Cause::Node(first.host)));
             }
         }
         if let Some((_, cause)) = kinds.get_mut(&Kind::Lost)
             && let Cause::Node(host) = *cause
-            && rows.iter().any(|row| row.outcome == Outcome::Failed && row.node.is_none())
+            && rows
+                .iter()
+                .any(|execution| execution.outcome == Outcome::Failed && execution.node.is_none())
         {
             *cause = Cause::RetryWithoutNode(host);
         }
         kinds.into_iter().for_each(|(kind, (row, cause))| self.add(row, kind, cause));
     }
 
-    fn result(&self, row: &Execution) -> Option<(Kind, Cause)> {
-        let (job, end) = (self.job_of(row), self.scenario.to);
-        let node = || self.host_of(row).map_or(Cause::Unknown, Cause::Node);
-        let is = |kind| ReasonKind::of(&row.reason) == Some(kind);
-        match row.outcome {
+    fn result(&self, execution: &Execution) -> Option<(Kind, Cause)> {
+        let (job, end) = (self.job_of(execution), self.scenario.to);
+        let node = || self.host_of(execution).map_or(Cause::Unknown, Cause::Node);
+        let is = |kind| ReasonKind::of(&execution.reason) == Some(kind);
+        match execution.outcome {
             // Its run counts as partial.
-            _ if row.is_left_out() || row.awaits_node() => None,
+            _ if execution.is_left_out() || execution.awaits_node() => None,
             // Its lost step is reported.
-            Outcome::Lost if row.course.workflow.is_some() => None,
+            Outcome::Lost if execution.course.workflow.is_some() => None,
             Outcome::Lost => Some((Kind::Lost, node())),
             // The period ends before the leader has given up the node.
-            Outcome::Running | Outcome::Claimed if self.record.unreported.contains(&row.id) => {
+            Outcome::Running | Outcome::Claimed
+                if self.record.unreported.contains(&execution.id) =>
+            {
                 Some((Kind::Lost, node()))
             }
             // It has waited for slots on its node for too long, or the node is too small.
             Outcome::Failed
-                if row.attempt == 1 && (is(ReasonKind::Slots) || is(ReasonKind::TooLarge)) =>
+                if execution.attempt == 1
+                    && (is(ReasonKind::Slots) || is(ReasonKind::TooLarge)) =>
             {
-                let hosts = Vec::from_iter(self.host_of(row));
-                let is_small = |&it: &usize| self.backup.nodes[it].max_runs < Some(row.slots());
+                let hosts = Vec::from_iter(self.host_of(execution));
+                let is_small =
+                    |&it: &usize| self.backup.nodes[it].max_runs < Some(execution.slots());
                 let cause = if hosts.iter().any(is_small) { Cause::TooLarge } else { Cause::Slots };
                 Some((Kind::Missed, cause(hosts)))
             }
@@ -369,30 +388,30 @@ impl<'a> Finder<'a> {
             | Outcome::Skipped
             | Outcome::Waiting
             | Outcome::Claimed
-                if row.attempt > 1 =>
+                if execution.attempt > 1 =>
             {
                 None
             }
             // The cause is reported for another step, or for the run.
-            Outcome::Cancelled | Outcome::Skipped if row.course.step.is_some() => None,
-            Outcome::Missed => Some((Kind::Missed, self.delay(row))),
+            Outcome::Cancelled | Outcome::Skipped if execution.course.step.is_some() => None,
+            Outcome::Missed => Some((Kind::Missed, self.delay(execution))),
             Outcome::Cancelled => Some((Kind::Replaced, Cause::EarlierRun)),
             Outcome::Skipped if is(ReasonKind::Paused) => None,
             Outcome::Skipped if is(ReasonKind::EarlierRun) => {
                 Some((Kind::Skipped, Cause::EarlierRun))
             }
-            Outcome::Skipped if row.trigger == Trigger::Parent => {
+            Outcome::Skipped if execution.trigger == Trigger::Parent => {
                 let is_passed_on =
-                    row.course.after.is_some_and(|it| self.unsuccessful.contains(&it))
+                    execution.course.after.is_some_and(|it| self.unsuccessful.contains(&it))
                         && job.spec.rules().run_on != RunOn::Failure;
                 let has_failed = is_passed_on || is(ReasonKind::ParentFailed);
                 (has_failed && !job.spec.disabled).then_some((Kind::Skipped, Cause::Parent))
             }
-            Outcome::Skipped => Some((Kind::Skipped, self.delay(row))),
+            Outcome::Skipped => Some((Kind::Skipped, self.delay(execution))),
             Outcome::Waiting | Outcome::Claimed => {
-                let waits = end > row.due + self.scenario.late_after
-                    && !self.record.processes.contains_key(&row.id);
-                waits.then(|| (self.waiting(job, self.host_of(row)), self.delay(row)))
+                let waits = end > execution.due + self.scenario.late_after
+                    && !self.record.processes.contains_key(&execution.id);
+                waits.then(|| (self.waiting(job, self.host_of(execution)), self.delay(execution)))
             }
         }
     }
@@ -415,19 +434,20 @@ impl<'a> Finder<'a> {
         let schedule = self.backup.schedule(&job.spec).ok();
         let schedule = schedule.filter(|_| !job.spec.is_child());
         let (mut busy_until, mut repeated) = (Wall::EPOCH, Vec::new());
-        for &(start, end, row) in runs {
+        for &(start, end, execution) in runs {
             if start < busy_until {
-                self.add(row, Kind::Overlap, Cause::EarlierRun);
+                self.add(execution, Kind::Overlap, Cause::EarlierRun);
             }
             busy_until = busy_until.max(end);
-            let before = row.due - Duration::from_micros(1);
-            let due =
-                schedule.as_ref().and_then(|it| it.upcoming(before, job.anchor, row.due, 1).pop());
+            let before = execution.due - Duration::from_micros(1);
+            let due = schedule
+                .as_ref()
+                .and_then(|it| it.upcoming(before, job.anchor, execution.due, 1).pop());
             match due.and_then(|due| due.change) {
                 Some(ClockChange::Skipped { .. }) => {
-                    self.add(row, Kind::Shifted, Cause::SkippedHour)
+                    self.add(execution, Kind::Shifted, Cause::SkippedHour)
                 }
-                Some(ClockChange::First) => repeated.push(row),
+                Some(ClockChange::First) => repeated.push(execution),
                 // A job that runs in both hours keeps its rhythm.
                 Some(ClockChange::Second) => repeated.clear(),
                 None => {}

@@ -175,8 +175,8 @@ impl Run<'_> {
     /// Records the executions of log entries, when the first server applies them.
     fn keep_history(&mut self, upto: LogIndex, changes: Vec<(LogIndex, Change)>) {
         for (index, change) in changes {
-            if let (true, Change::Put(row)) = (Some(index) > self.recorded, change) {
-                self.record.executions.insert(row.id, row);
+            if let (true, Change::Put(execution)) = (Some(index) > self.recorded, change) {
+                self.record.executions.insert(execution.id, execution);
             }
         }
         if Some(upto) > self.recorded {

@@ -284,47 +284,51 @@ pub struct ExecutionView<'a> {
 }
 
 impl<'a> From<&'a Execution> for ExecutionView<'a> {
-    fn from(row: &'a Execution) -> Self {
-        let (step, workflow) = (row.course.step.as_deref(), row.course.workflow.as_deref());
-        let params =
-            workflow.map(|run| &run.params).or(row.course.request.as_ref().map(|it| &it.params));
+    fn from(execution: &'a Execution) -> Self {
+        let (step, workflow) =
+            (execution.course.step.as_deref(), execution.course.workflow.as_deref());
+        let params = workflow.map(|run| &run.params).or(execution
+            .course
+            .request
+            .as_ref()
+            .map(|it| &it.params));
         Self {
-            id: row.id,
-            job_name: row.job.as_str(),
-            started_at: row.started_at,
-            finished_at: row.finished_at,
-            success: row.outcome == Outcome::Succeeded,
-            output: match row.output.is_empty() && !row.output_truncated {
-                true => &row.reason,
-                false => &row.output,
+            id: execution.id,
+            job_name: execution.job.as_str(),
+            started_at: execution.started_at,
+            finished_at: execution.finished_at,
+            success: execution.outcome == Outcome::Succeeded,
+            output: match execution.output.is_empty() && !execution.output_truncated {
+                true => &execution.reason,
+                false => &execution.output,
             },
-            output_truncated: row.output_truncated,
-            node_name: row.node.as_ref().map_or("", |target| target.name.as_str()),
-            group: row.group_number(),
-            attempt: row.attempt,
-            due: row.due,
-            time: row.time(),
-            outcome: row.outcome.as_str(),
-            reason: &row.reason,
-            exit_code: row.exit_code,
-            trigger: row.trigger.as_str(),
-            lateness: row.lateness().map(|late| late.as_secs_f64()),
-            due_count: row.span.map_or(1, |span| span.count),
-            due_last: row.span.map_or(row.due, |span| span.last),
-            after: row.course.after,
-            late: row.course.marks.is_late,
-            overdue: row.course.marks.is_overdue,
-            cancelled: row.course.cancelled.is_some(),
-            executor_config: row.course.with.as_deref(),
-            run: row.run(),
-            left_out: (row.course.left_out.as_ref())
+            output_truncated: execution.output_truncated,
+            node_name: execution.node.as_ref().map_or("", |target| target.name.as_str()),
+            group: execution.group_number(),
+            attempt: execution.attempt,
+            due: execution.due,
+            time: execution.time(),
+            outcome: execution.outcome.as_str(),
+            reason: &execution.reason,
+            exit_code: execution.exit_code,
+            trigger: execution.trigger.as_str(),
+            lateness: execution.lateness().map(|late| late.as_secs_f64()),
+            due_count: execution.span.map_or(1, |span| span.count),
+            due_last: execution.span.map_or(execution.due, |span| span.last),
+            after: execution.course.after,
+            late: execution.course.marks.is_late,
+            overdue: execution.course.marks.is_overdue,
+            cancelled: execution.course.cancelled.is_some(),
+            executor_config: execution.course.with.as_deref(),
+            run: execution.run(),
+            left_out: (execution.course.left_out.as_ref())
                 .map(|names| names.iter().map(|name| name.as_str()).collect()),
             params: params.filter(|params| !params.is_empty()).map(as_json),
             step: step.map(|step| step.name.as_str()),
             item: step.and_then(|step| step.item.as_ref()).map(Datum::shown),
             round: step.map(|step| step.round).or(workflow.map(|run| run.round)),
-            results: row.course.results.as_deref().map(as_json),
-            backfill: row.backfill().map(|id| id.to_string()),
+            results: execution.course.results.as_deref().map(as_json),
+            backfill: execution.backfill().map(|id| id.to_string()),
         }
     }
 }

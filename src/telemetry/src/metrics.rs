@@ -298,8 +298,8 @@ impl Metrics {
     fn of_runs(&mut self, state: &State) {
         let [mut running, mut starting, mut waiting] = [0_usize; 3];
         // The run of a workflow counts once, whatever its steps do.
-        for row in state.live().filter(|row| row.course.step.is_none()) {
-            match row.phase() {
+        for execution in state.live().filter(|execution| execution.course.step.is_none()) {
+            match execution.phase() {
                 Phase::Running => running += 1,
                 Phase::Waiting | Phase::WaitingForSlots => waiting += 1,
                 Phase::Ordered | Phase::Ended => starting += 1,

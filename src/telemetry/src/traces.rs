@@ -112,12 +112,12 @@ async fn gather(
                     leads = true;
                 } else if let Event::LeadershipLost(_) = &told.event {
                     leads = false;
-                } else if let (Event::RunEnded(row), true) = (&told.event, leads) {
+                } else if let (Event::RunEnded(execution), true) = (&told.event, leads) {
                     // A node that is starting may be the leader before it belongs to a cluster.
                     if cluster.is_none() {
                         cluster = status(&node).await.and_then(|status| status.cluster);
                     }
-                    spans.extend(cluster.map(|cluster| span(cluster, row)));
+                    spans.extend(cluster.map(|cluster| span(cluster, execution)));
                 }
             }
             Some(Err(RecvError::Lagged(count))) => {
@@ -166,47 +166,52 @@ fn request(node: &str, spans: Vec<Span>) -> ExportTraceServiceRequest {
 
 /// Returns an execution as a span, from its scheduled time to its end. The span of a step is a
 /// child of that of its run.
-fn span(cluster: ClusterId, row: &Execution) -> Span {
-    let trace = TraceId::of(cluster, row.run());
-    let end = row.finished_at.unwrap_or(row.claimed_at);
-    let start = match row.trigger {
-        Trigger::Schedule => row.due,
-        Trigger::Manual | Trigger::Retry | Trigger::Parent => row.not_before,
+fn span(cluster: ClusterId, execution: &Execution) -> Span {
+    let trace = TraceId::of(cluster, execution.run());
+    let end = execution.finished_at.unwrap_or(execution.claimed_at);
+    let start = match execution.trigger {
+        Trigger::Schedule => execution.due,
+        Trigger::Manual | Trigger::Retry | Trigger::Parent => execution.not_before,
     };
-    let (parent, cause) = match (row.trigger, row.course.after) {
+    let (parent, cause) = match (execution.trigger, execution.course.after) {
         (Trigger::Retry, Some(before)) => (Some(trace.span(before)), None),
-        _ if row.course.step.is_some() => (Some(trace.span(row.run())), None),
+        _ if execution.course.step.is_some() => (Some(trace.span(execution.run())), None),
         (Trigger::Parent, cause) => (None, cause),
         _ => (None, None),
     };
     let mut attributes = vec![
-        text("cronclave.job", row.job.to_string()),
-        text("cronclave.execution", row.id.to_string()),
-        text("cronclave.outcome", row.outcome.as_str().to_owned()),
-        text("cronclave.trigger", row.trigger.as_str().to_owned()),
-        number("cronclave.attempt", row.attempt.into()),
+        text("cronclave.job", execution.job.to_string()),
+        text("cronclave.execution", execution.id.to_string()),
+        text("cronclave.outcome", execution.outcome.as_str().to_owned()),
+        text("cronclave.trigger", execution.trigger.as_str().to_owned()),
+        number("cronclave.attempt", execution.attempt.into()),
     ];
-    attributes.extend(row.node.iter().map(|node| text("cronclave.node", node.name.to_string())));
-    let step = row.course.step.as_ref().map(|step| &step.name);
+    attributes
+        .extend(execution.node.iter().map(|node| text("cronclave.node", node.name.to_string())));
+    let step = execution.course.step.as_ref().map(|step| &step.name);
     attributes.extend(step.map(|step| text("cronclave.step", step.clone())));
-    attributes.extend(row.exit_code.map(|code| number("process.exit_code", code.into())));
-    let started = row.started_at.map(|at| Moment {
+    attributes.extend(execution.exit_code.map(|code| number("process.exit_code", code.into())));
+    let started = execution.started_at.map(|at| Moment {
         time_unix_nano: nanos(at),
         name: "started".to_owned(),
         ..Moment::default()
     });
     Span {
         trace_id: trace.bytes().to_vec(),
-        span_id: trace.span(row.id).to_be_bytes().to_vec(),
+        span_id: trace.span(execution.id).to_be_bytes().to_vec(),
         parent_span_id: parent.map(|parent| parent.to_be_bytes().to_vec()).unwrap_or_default(),
-        name: step.map_or_else(|| row.job.to_string(), |step| format!("{}/{step}", row.job)),
+        name: step
+            .map_or_else(|| execution.job.to_string(), |step| format!("{}/{step}", execution.job)),
         kind: SpanKind::Internal.into(),
         start_time_unix_nano: nanos(start.min(end)),
         end_time_unix_nano: nanos(end),
         attributes,
         events: started.into_iter().collect(),
         links: cause.map(|run| link(cluster, run)).into_iter().collect(),
-        status: Some(Status { message: row.reason.clone(), code: code(row.outcome).into() }),
+        status: Some(Status {
+            message: execution.reason.clone(),
+            code: code(execution.outcome).into(),
+        }),
         ..Span::default()
     }
 }

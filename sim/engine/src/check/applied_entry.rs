@@ -20,7 +20,7 @@ impl AppliedEntry<'_> {
     /// Returns the execution with this id after the entry.
     pub(crate) fn find(&self, id: ExecutionId) -> Option<&Arc<Execution>> {
         let ended = self.changes.iter().rev().find_map(|change| match change {
-            Change::Put(row) if row.id == id => Some(row),
+            Change::Put(execution) if execution.id == id => Some(execution),
             Change::Put(_) | Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => None,
         });
         self.state.open_execution(id).or(ended)
@@ -29,10 +29,10 @@ impl AppliedEntry<'_> {
     /// Returns the executions that the entry created.
     pub(crate) fn created(&self) -> impl Iterator<Item = &Arc<Execution>> {
         let ended = self.changes.iter().filter_map(|change| match change {
-            Change::Put(row) => Some(row),
+            Change::Put(execution) => Some(execution),
             Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => None,
         });
         let rows = ended.chain(self.state.open());
-        rows.filter(|row| row.id.claim == self.index)
+        rows.filter(|execution| execution.id.claim == self.index)
     }
 }

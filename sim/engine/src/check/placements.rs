@@ -61,9 +61,9 @@ impl Placements {
         }
         // An entry that was stuck may be as old as the decision in it.
         if judge.wall <= entry.stamp + OUTDATED_FOR / 2 {
-            for record in records.values().filter(|it| it.begins_run() && it.outcome.is_open()) {
-                if before.open_execution(record.id).is_none_or(|it| it.node.is_none()) {
-                    self.check(judge, count, after, record);
+            for execution in records.values().filter(|it| it.begins_run() && it.outcome.is_open()) {
+                if before.open_execution(execution.id).is_none_or(|it| it.node.is_none()) {
+                    self.check(judge, count, after, execution);
                 }
             }
         }
@@ -74,11 +74,12 @@ impl Placements {
         judge: &mut Judge,
         count: &mut Count,
         state: &State,
-        record: &Execution,
+        execution: &Execution,
     ) -> Option<bool> {
-        let (node, job) = (state.known_node(&record.node.as_ref()?.name)?, state.job_of(record)?);
+        let (node, job) =
+            (state.known_node(&execution.node.as_ref()?.name)?, state.job_of(execution)?);
         let (_, shown) =
-            self.shown.get(&record.job).filter(|(at, _)| *at + OUTDATED_FOR < judge.at)?;
+            self.shown.get(&execution.job).filter(|(at, _)| *at + OUTDATED_FOR < judge.at)?;
         let (name, teams, spec) = (&node.profile.name, state.teams(), &job.spec);
         let would_run = |it: &Arc<KnownNode>| {
             fits(&spec.tags, &it.profile.tags)
@@ -87,7 +88,7 @@ impl Placements {
                 && it.gone_since.is_none()
         };
         let is_right = match refuses(teams, node, &spec.name) {
-            true => !record.required_nodes().is_empty() || !state.known_nodes().any(would_run),
+            true => !execution.required_nodes().is_empty() || !state.known_nodes().any(would_run),
             // A run for all nodes fails on one that is too small.
             false => {
                 shown.nodes.contains(name)
@@ -96,7 +97,7 @@ impl Placements {
             }
         };
         Some(count.check(judge, is_right && shown.is_confined == is_confined(state, spec), || {
-            format!("{} of {} goes to {name}, but was planned {shown}", record.id, record.job)
+            format!("{} of {} goes to {name}, but was planned {shown}", execution.id, execution.job)
         }))
     }
 }

@@ -118,11 +118,11 @@ impl TeamRules {
             &model.actual,
             token.is_some_and(|it| it.role.contains(':')),
         );
-        for record in records.values().filter(|it| it.id == it.group && it.outcome.is_open()) {
-            let had_node = before.open_execution(record.id).is_some_and(|it| it.node.is_some());
-            if record.node.is_some() && !had_node {
-                self.check_quotas(judge, model, record);
-                self.check_turns(judge, model, record, &has_node);
+        for execution in records.values().filter(|it| it.id == it.group && it.outcome.is_open()) {
+            let had_node = before.open_execution(execution.id).is_some_and(|it| it.node.is_some());
+            if execution.node.is_some() && !had_node {
+                self.check_quotas(judge, model, execution);
+                self.check_turns(judge, model, execution, &has_node);
             }
         }
         self.check_usage(judge, model);
@@ -252,22 +252,23 @@ impl TeamRules {
             own.flat_map(|it| std::iter::successors(Some(it), above)).map(|it| &it.job),
         );
         // So does a cancel reach the run that the team's job has called before.
-        let is_called = |run: &Arc<Execution>| {
-            let first = before.open_execution(run.run()).or(before.open_execution(run.id));
+        let is_called = |execution: &Arc<Execution>| {
+            let first =
+                before.open_execution(execution.run()).or(before.open_execution(execution.id));
             std::iter::successors(first, above).any(|it| is_own(it.job.as_str()))
         };
         // A rerun of several jobs goes on to the next one.
         let is_next =
-            |run: &Execution| {
-                before.backfill_of(&run.job).is_some()
-                    && run.course.request.as_ref().is_some_and(|it| {
+            |execution: &Execution| {
+                before.backfill_of(&execution.job).is_some()
+                    && execution.course.request.as_ref().is_some_and(|it| {
                         it.rerun.is_some_and(|id| Some(id.claim) <= before.applied())
                     })
             };
         // The steps of an active run follow the rename of the job that they call or wait for.
-        let follows_rename = |run: &Execution| {
-            let steps = before.workflow_run(run.id).map(|it| &it.definition);
-            run.outcome.is_open()
+        let follows_rename = |execution: &Execution| {
+            let steps = before.workflow_run(execution.id).map(|it| &it.definition);
+            execution.outcome.is_open()
                 && actual.changes.iter().any(|change| {
                     matches!(change, Change::Rename { from, to }
                         if steps.is_some_and(|it| it.relinked(from, to).is_some()))
@@ -286,16 +287,18 @@ impl TeamRules {
         self.count.check(judge, lost.is_none(), || format!("{team} has caused {lost:?}"));
     }
 
-    /// Checks the quotas of a team after the run or step of `record` has got its nodes.
-    fn check_quotas(&mut self, judge: &mut Judge, model: &Model, record: &Execution) {
-        let Some((name, team)) = team_of(&model.rules.teams, record.job.as_str()) else { return };
+    /// Checks the quotas of a team after the run or step of `execution` has got its nodes.
+    fn check_quotas(&mut self, judge: &mut Judge, model: &Model, execution: &Execution) {
+        let Some((name, team)) = team_of(&model.rules.teams, execution.job.as_str()) else {
+            return;
+        };
         let runs = runs_of(model, team);
         let starts = self.starts.entry((name.to_owned(), model.last_stamp.as_secs() / 60));
         let (starts, quotas) = (*starts.and_modify(|it| *it += 1).or_insert(1), team.quotas);
         let is_within = quotas.runs.is_none_or(|most| runs.len() <= most as usize)
             && quotas.runs_per_minute.is_none_or(|most| starts <= most);
         self.count.check(judge, is_within, || {
-            let id = record.id;
+            let id = execution.id;
             format!("{id} is run {starts} of {name} in its minute, beside {runs:?}: {quotas:?}")
         });
     }
@@ -305,24 +308,26 @@ impl TeamRules {
         &mut self,
         judge: &mut Judge,
         model: &Model,
-        record: &Execution,
+        execution: &Execution,
         has_node: impl Fn(&ExpectedExecution) -> bool,
     ) {
         let teams = &model.rules.teams;
-        let Some(served) = owner(teams, record.job.as_str()) else { return };
+        let Some(served) = owner(teams, execution.job.as_str()) else { return };
         let limits = model.rules.limits.iter();
-        let waiting = model.executions.all_waiting().filter_map(|row| {
-            let (spec, team) = (model.spec_of(row)?, owner(teams, row.job.as_str())?);
+        let waiting = model.executions.all_waiting().filter_map(|expected| {
+            let (spec, team) = (model.spec_of(expected)?, owner(teams, expected.job.as_str())?);
             let mut own = limits.clone().filter(|(label, _)| is_under(teams, spec, label));
             let (label, _) = own.next().filter(|(_, it)| it.max == 1 && own.next().is_none())?;
-            let is_free = team != served && !model.has_quota(&row.job) && row.attempt == 1;
-            (is_free && model.blocker_of(row) == Some(Blocker::Limited) && has_node(row))
+            let is_free =
+                team != served && !model.has_quota(&expected.job) && expected.attempt == 1;
+            (is_free && model.blocker_of(expected) == Some(Blocker::Limited) && has_node(expected))
                 .then(|| (team.to_owned(), label.clone()))
         });
         let waiting: BTreeSet<(String, String)> = waiting.collect();
         self.overtaken.retain(|key, _| waiting.contains(key));
         for key @ (team, label) in &waiting {
-            if model.rules.limits[label].runs.contains(&record.id) && !record.course.is_forced {
+            if model.rules.limits[label].runs.contains(&execution.id) && !execution.course.is_forced
+            {
                 let times = self.overtaken.entry(key.clone()).or_default().entry(served.to_owned());
                 let times = *times.and_modify(|it| *it += 1).or_insert(1);
                 self.count.check(judge, times <= TURNS_MAX, || {

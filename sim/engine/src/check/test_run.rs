@@ -57,8 +57,8 @@ impl TestRun {
         let (_, changes) = self.state.apply(LogIndex(index), stamped);
         for change in changes {
             match change {
-                Change::Put(row) => drop(self.rows.insert(row.id, row)),
-                Change::Forget(job) => self.rows.retain(|_, row| row.job != job),
+                Change::Put(execution) => drop(self.rows.insert(execution.id, execution)),
+                Change::Forget(job) => self.rows.retain(|_, execution| execution.job != job),
                 Change::Did(_) | Change::Rename { .. } => {}
             }
         }

@@ -31,8 +31,9 @@ impl Sim {
         let Some(store) = self.machines[host].store() else { return };
         let all = all_rows(store);
         let samples = all.iter().step_by(all.len().div_ceil(SAMPLES).max(1));
-        let wrong =
-            samples.filter(|_| all.len() <= ROWS_MAX).map(|row| wrong_about(store, &all, row));
+        let wrong = samples
+            .filter(|_| all.len() <= ROWS_MAX)
+            .map(|execution| wrong_about(store, &all, execution));
         let wrong: Vec<Option<String>> = wrong.collect();
         self.own_checks.compared(CHECKER, wrong.len() as u64);
         if let Some(text) = wrong.into_iter().flatten().next() {
@@ -49,8 +50,9 @@ fn read(store: &Store, job: &JobName, select: Select) -> Page {
 fn all_rows(store: &Store) -> Rows {
     let mut all = Rows::new();
     while all.len() <= ROWS_MAX {
-        let job = all.last().map_or_else(JobName::least, |row| row.job.clone());
-        let page = read(store, &job, Select::Ended { after: all.last().map(|row| row.id) });
+        let job = all.last().map_or_else(JobName::least, |execution| execution.job.clone());
+        let page =
+            read(store, &job, Select::Ended { after: all.last().map(|execution| execution.id) });
         if page.rows.is_empty() {
             break;
         }
@@ -59,12 +61,12 @@ fn all_rows(store: &Store) -> Rows {
     all
 }
 
-/// Returns what is wrong with the queries about the job, the time and the node of `row`.
-fn wrong_about(store: &Store, all: &Rows, row: &Arc<Execution>) -> Option<String> {
-    let mut own: Rows = all.iter().filter(|it| it.job == row.job).cloned().collect();
-    let one = read(store, &row.job, Select::One(row.id));
-    if (one.rows.as_slice(), one.total) != (std::slice::from_ref(row), own.len() as u64) {
-        return Some(format!("{row:?} of {} records is read as {one:?}", own.len()));
+/// Returns what is wrong with the queries about the job, the time and the node of `execution`.
+fn wrong_about(store: &Store, all: &Rows, execution: &Arc<Execution>) -> Option<String> {
+    let mut own: Rows = all.iter().filter(|it| it.job == execution.job).cloned().collect();
+    let one = read(store, &execution.job, Select::One(execution.id));
+    if (one.rows.as_slice(), one.total) != (std::slice::from_ref(execution), own.len() as u64) {
+        return Some(format!("{execution:?} of {} records is read as {one:?}", own.len()));
     }
     for (sort, order) in
         [(Sort::StartedAt, Order::Ascending), (Sort::FinishedAt, Order::Descending)]
@@ -76,29 +78,36 @@ fn wrong_about(store: &Store, all: &Rows, row: &Arc<Execution>) -> Option<String
             own.reverse();
         }
         let (limit, output_len_max) = (LIMIT as u64, OUTPUT_LEN as u64);
-        let page =
-            read(store, &row.job, Select::Part { sort, order, skip: 1, limit, output_len_max });
+        let page = read(
+            store,
+            &execution.job,
+            Select::Part { sort, order, skip: 1, limit, output_len_max },
+        );
         if !page.rows.iter().map(|it| (**it).clone()).eq(own
             .iter()
             .skip(1)
             .take(LIMIT)
             .map(|it| cut(it)))
         {
-            return Some(format!("the records of {} by {sort:?} are {page:?}", row.job));
+            return Some(format!("the records of {} by {sort:?} are {page:?}", execution.job));
         }
     }
-    wrong_by_time(store, all, row)
+    wrong_by_time(store, all, execution)
 }
 
 /// Returns a record with the end of its output.
-fn cut(row: &Execution) -> Execution {
-    let from = row.output.len().saturating_sub(OUTPUT_LEN);
-    Execution { output: row.output[from..].into(), output_truncated: from > 0, ..row.clone() }
+fn cut(execution: &Execution) -> Execution {
+    let from = execution.output.len().saturating_sub(OUTPUT_LEN);
+    Execution {
+        output: execution.output[from..].into(),
+        output_truncated: from > 0,
+        ..execution.clone()
+    }
 }
 
-fn wrong_by_time(store: &Store, all: &Rows, row: &Execution) -> Option<String> {
-    let end = |row: &Execution| row.finished_at.unwrap_or(row.claimed_at);
-    let (from, to, limit) = (row.due, end(row), LIMIT as u64);
+fn wrong_by_time(store: &Store, all: &Rows, execution: &Execution) -> Option<String> {
+    let end = |execution: &Execution| execution.finished_at.unwrap_or(execution.claimed_at);
+    let (from, to, limit) = (execution.due, end(execution), LIMIT as u64);
     // Records with the same end come in any order.
     let is_first = |page: &Page, mut matching: Vec<(Wall, ExecutionId)>, order: Order| {
         matching.sort_unstable();
@@ -113,15 +122,15 @@ fn wrong_by_time(store: &Store, all: &Rows, row: &Execution) -> Option<String> {
     };
     for has_later_ends in [false, true] {
         let period = Period { from, to, has_later_ends };
-        let page = read(store, &row.job, Select::During { period, limit });
+        let page = read(store, &execution.job, Select::During { period, limit });
         let has_begun = |it: &Execution| has_later_ends && it.started_at.unwrap_or(it.due) < to;
         let ours = matching(&|it| end(it) >= from && (end(it) < to || has_begun(it)));
         if page.total != ours.len() as u64 || !is_first(&page, ours, Order::Ascending) {
             return Some(format!("the records of {period:?} are {page:?}"));
         }
     }
-    let node = row.node.as_ref()?.id;
-    let page = read(store, &row.job, Select::OnNode { node, limit });
+    let node = execution.node.as_ref()?.id;
+    let page = read(store, &execution.job, Select::OnNode { node, limit });
     let ours = matching(&|it| it.node.as_ref().is_some_and(|on| on.id == node));
     (!is_first(&page, ours, Order::Descending))
         .then(|| format!("the records of {node} are {page:?}"))

@@ -149,8 +149,8 @@ impl Sim {
             // An older version cannot end an execution.
             let can_end = hosts.contains(&host) && machine.level >= Level::RULES;
             for (id, process) in &mut machine.processes {
-                let record = state.open_execution(*id);
-                process.is_cancelled |= record.is_some_and(|it| it.course.cancelled.is_some());
+                let execution = state.open_execution(*id);
+                process.is_cancelled |= execution.is_some_and(|it| it.course.cancelled.is_some());
                 let goes_on = process.is_cancelled && process.killed.is_none();
                 let is_due =
                     goes_on && can_end && process.life == machine.life && state.awaits_end(*id);

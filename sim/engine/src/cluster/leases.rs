@@ -177,15 +177,15 @@ impl Sim {
     /// Returns the job's version and the run of an execution, if no other run may be beside it.
     fn run_that_is_alone(&mut self, spec: &LaunchSpec) -> Option<(Revision, ExecutionId)> {
         let state = self.judged_state(self.checkers.committed())?;
-        let (record, job) = (state.live_execution(spec.execution)?, state.job(&spec.job)?);
+        let (execution, job) = (state.live_execution(spec.execution)?, state.job(&spec.job)?);
         if state.live_of(job).any(|it| it.course.is_forced) {
             self.leases.forced.insert(spec.job.clone(), job.revision);
         }
         let is_alone = job.spec.concurrency != Concurrency::Allow
             && state.live_of(job).all(|it| it.revision == job.revision)
-            && record.revision == job.revision
+            && execution.revision == job.revision
             && self.leases.forced.get(&spec.job) != Some(&job.revision);
-        is_alone.then(|| (job.revision, record.run()))
+        is_alone.then(|| (job.revision, execution.run()))
     }
 
     fn check_token_after_recovery(&mut self, spec: &LaunchSpec, token: Option<u64>) {

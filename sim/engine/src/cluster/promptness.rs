@@ -82,16 +82,16 @@ impl Sim {
         let is_judged = has_time && self.health.calm_leave == Some((host, self.steps_done));
         let Some(state) = self.newest_state().filter(|_| is_judged) else { return };
         self.own_checks.compared(CHECKER, 1);
-        let waits = state.assigned().find(|row| {
-            let is_here = state.node_of(row.id) == Some(self.machines[host].config.id());
-            let has_turn = row.course.in_turn.is_none() && !row.course.awaits_slots;
+        let waits = state.assigned().find(|execution| {
+            let is_here = state.node_of(execution.id) == Some(self.machines[host].config.id());
+            let has_turn = execution.course.in_turn.is_none() && !execution.course.awaits_slots;
             is_here
                 && has_turn
-                && row.outcome == Outcome::Claimed
-                && row.not_before <= row.claimed_at
+                && execution.outcome == Outcome::Claimed
+                && execution.not_before <= execution.claimed_at
         });
-        if let Some(row) = waits {
-            self.violated(CHECKER, &format!("{} waits for a node that has left", row.id));
+        if let Some(execution) = waits {
+            self.violated(CHECKER, &format!("{} waits for a node that has left", execution.id));
         }
     }
 

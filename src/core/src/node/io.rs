@@ -552,14 +552,14 @@ impl fmt::Display for Event {
                 "the execution history is {bytes} bytes behind: no new runs start until it has \
                  caught up"
             ),
-            Self::RunEnded(row) => write_end(f, row),
-            Self::RunMarked(row) => {
-                let how = if row.course.marks.is_overdue { "overdue" } else { "late" };
-                write!(f, "execution {} of {} is {how}", row.id, row.job)
+            Self::RunEnded(execution) => write_end(f, execution),
+            Self::RunMarked(execution) => {
+                let how = if execution.course.marks.is_overdue { "overdue" } else { "late" };
+                write!(f, "execution {} of {} is {how}", execution.id, execution.job)
             }
-            Self::RunStarted(row) => {
-                let node = row.node.as_ref().map_or("no node", |node| node.name.as_str());
-                write!(f, "execution {} of {} has started on {node}", row.id, row.job)
+            Self::RunStarted(execution) => {
+                let node = execution.node.as_ref().map_or("no node", |node| node.name.as_str());
+                write!(f, "execution {} of {} has started on {node}", execution.id, execution.job)
             }
             Self::JobStored(job) => write!(f, "job {} was saved", job.spec.name),
             Self::JobDeleted(name) => write!(f, "job {name} was deleted"),
@@ -611,9 +611,9 @@ fn write_clock(f: &mut fmt::Formatter<'_>, from: Wall, to: Wall) -> fmt::Result 
     )
 }
 
-fn write_end(f: &mut fmt::Formatter<'_>, row: &Execution) -> fmt::Result {
-    let (id, job, outcome) = (row.id, &row.job, row.outcome.as_str());
-    match row.reason.as_str() {
+fn write_end(f: &mut fmt::Formatter<'_>, execution: &Execution) -> fmt::Result {
+    let (id, job, outcome) = (execution.id, &execution.job, execution.outcome.as_str());
+    match execution.reason.as_str() {
         "" => write!(f, "execution {id} of {job} {outcome}"),
         reason => write!(f, "execution {id} of {job} {outcome}: {reason}"),
     }

@@ -25,10 +25,10 @@ const WAITING_AFTER: Duration = Duration::from_secs(10);
 pub fn find(state: &State, members: &[Member], now: Wall) -> Vec<JobProblem> {
     let alive = Alive::of(members);
     let mut names: BTreeSet<&JobName> = state.jobs_with_problems().collect();
-    let open = state.open().filter(|record| {
-        alive.problems_of(record).next().is_some() || is_unplaced_step(record, now)
+    let open = state.open().filter(|execution| {
+        alive.problems_of(execution).next().is_some() || is_unplaced_step(execution, now)
     });
-    names.extend(open.map(|record| &record.job));
+    names.extend(open.map(|execution| &execution.job));
     let least = JobName::least();
     names.extend(state.late_from(&least).chain(state.failing_jobs()).map(|job| &job.spec.name));
     let jobs = names.into_iter().filter_map(|name| state.job(name));
@@ -54,9 +54,9 @@ fn collect(state: &State, job: &Job, alive: &Alive, now: Wall) -> Vec<JobProblem
     }
     // A disabled job cannot recover.
     problems.retain(|it| !it.is_old(now) || (it.recovered_at.is_none() && !job.spec.disabled));
-    for record in state.open_of(job) {
-        for kind in alive.problems_of(record) {
-            JobProblem::of(record, kind, record.started_at.unwrap_or(record.due))
+    for execution in state.open_of(job) {
+        for kind in alive.problems_of(execution) {
+            JobProblem::of(execution, kind, execution.started_at.unwrap_or(execution.due))
                 .add_to(&mut problems);
         }
     }
@@ -79,23 +79,23 @@ fn collect(state: &State, job: &Job, alive: &Alive, now: Wall) -> Vec<JobProblem
 
 /// Returns whether an execution is a step that has had no node for [`WAITING_AFTER`]. One that
 /// waits for the return of its node does not count, as for a job without steps.
-fn is_unplaced_step(record: &Execution, now: Wall) -> bool {
-    record.course.step.is_some()
-        && record.outcome == Outcome::Waiting
-        && record.ready_at() + WAITING_AFTER <= now
+fn is_unplaced_step(execution: &Execution, now: Wall) -> bool {
+    execution.course.step.is_some()
+        && execution.outcome == Outcome::Waiting
+        && execution.ready_at() + WAITING_AFTER <= now
 }
 
 /// Returns the problem of the oldest step that no node can run.
 fn step_without_node(state: &State, job: &Job, now: Wall) -> Option<JobProblem> {
     let mut view = AdmissionView::new(state, now);
-    state.open_of(job).filter(|it| is_unplaced_step(it, now)).find_map(|record| {
-        let step = &record.course.step.as_ref()?.name;
-        let hold = view.hold(record)?;
+    state.open_of(job).filter(|it| is_unplaced_step(it, now)).find_map(|execution| {
+        let step = &execution.course.step.as_ref()?.name;
+        let hold = view.hold(execution)?;
         matches!(hold, Hold::NoNode { .. } | Hold::Drained(_) | Hold::TooLarge { .. }).then(|| {
             JobProblem {
-                execution: Some(record.run()),
+                execution: Some(execution.run()),
                 reason: format!("step {step}: {hold}"),
-                ..JobProblem::new(&record.job, Kind::Waiting, record.ready_at())
+                ..JobProblem::new(&execution.job, Kind::Waiting, execution.ready_at())
             }
         })
     })
@@ -121,11 +121,11 @@ impl Alive {
     }
 
     /// Returns the problems of an open execution.
-    fn problems_of(&self, record: &Execution) -> impl Iterator<Item = Kind> + use<> {
+    fn problems_of(&self, execution: &Execution) -> impl Iterator<Item = Kind> + use<> {
         let silent =
-            record.node.as_ref().filter(|it| !self.0.is_empty() && !self.0.contains(&it.id));
+            execution.node.as_ref().filter(|it| !self.0.is_empty() && !self.0.contains(&it.id));
         // The restart of a node is no problem of the jobs that wait for it.
-        let silent = if record.awaits_node() { None } else { silent };
-        Kind::all_of(record).chain(silent.map(|_| Kind::NodeSilent))
+        let silent = if execution.awaits_node() { None } else { silent };
+        Kind::all_of(execution).chain(silent.map(|_| Kind::NodeSilent))
     }
 }

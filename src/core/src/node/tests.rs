@@ -346,7 +346,7 @@ fn executions_are_read_with_the_open_ones_after_what_was_handed_out_before() {
         let id = bench.read("a", consistency);
         let (asked, query) = bench.reads.pop_front().unwrap();
         assert_eq!((asked, &query.job, query.select), (id, &name("a"), LIST));
-        assert!(query.open.iter().map(|row| row.id).eq(bench.launched.iter().copied()));
+        assert!(query.open.iter().map(|execution| execution.id).eq(bench.launched.iter().copied()));
         let page = Page { rows: query.open, total: 1, ..Page::default() };
         bench.input(Input::HistoryRead { id, page: Ok(page.clone()) });
         let Some(Reply::Executions(read)) = bench.replies.remove(&id) else { panic!() };
@@ -443,8 +443,8 @@ fn a_change_of_a_job_does_not_overtake_what_is_due() {
     assert!(matches!(changed, Reply::Written(_)));
     assert_eq!(bench.launched.len(), 1, "the newest instant runs");
     let rows = bench.changes();
-    let [(_, Change::Put(row))] = rows.as_slice() else { panic!("{rows:?}") };
-    assert_eq!((row.outcome, row.span.unwrap().count), (Outcome::Missed, 2));
+    let [(_, Change::Put(execution))] = rows.as_slice() else { panic!("{rows:?}") };
+    assert_eq!((execution.outcome, execution.span.unwrap().count), (Outcome::Missed, 2));
     bench.pass(Duration::from_secs(20));
     assert_eq!(bench.launched.len(), 1);
 }
@@ -466,8 +466,8 @@ fn change_right_after_another_one_of_its_job_does_not_overtake_what_is_due() {
     (0..10).for_each(|_| bench.pass(Duration::from_millis(50)));
     assert!(matches!(bench.replies[&second], Reply::Written(_)));
     let missed = bench.changes().into_iter().map(|(_, change)| {
-        let Change::Put(row) = change else { return 0 };
-        row.span.map_or(1, |span| span.count)
+        let Change::Put(execution) = change else { return 0 };
+        execution.span.map_or(1, |span| span.count)
     });
     assert_eq!(missed.sum::<u64>() + bench.launched.len() as u64, 3);
 }

@@ -27,18 +27,19 @@ impl HeldRead {
     /// Returns a query for which `store` gives a page with all earlier changes, if there is one.
     pub(super) fn query(self, store: &Store) -> Result<Option<Query>, HistoryError> {
         let Some((mut query, held)) = self.asks else { return Ok(None) };
-        let mut held: BTreeMap<_, _> = held.into_iter().map(|row| (row.id, row)).collect();
+        let mut held: BTreeMap<_, _> =
+            held.into_iter().map(|execution| (execution.id, execution)).collect();
         for open in &query.open {
             held.remove(&open.id);
         }
-        for (id, row) in held {
+        for (id, execution) in held {
             // A stored record of the execution would hide the one that replaces it.
-            let open = vec![Arc::clone(&row)];
+            let open = vec![Arc::clone(&execution)];
             let one = Query { job: query.job.clone(), open, select: Select::One(id) };
             if store.page(&one)?.rows != one.open {
                 return Ok(None);
             }
-            query.open.push(row);
+            query.open.push(execution);
         }
         Ok(Some(query))
     }
@@ -90,9 +91,9 @@ impl Ahead<'_> {
                     self.changes_deeds = true;
                     continue;
                 }
-                Change::Put(row) => {
-                    if let Some(Some(rows)) = self.rows.get_mut(&row.job) {
-                        rows.push(Arc::clone(row));
+                Change::Put(execution) => {
+                    if let Some(Some(rows)) = self.rows.get_mut(&execution.job) {
+                        rows.push(Arc::clone(execution));
                     }
                     [None, None]
                 }

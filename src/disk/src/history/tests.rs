@@ -31,7 +31,7 @@ fn name() -> JobName {
 fn put(claim: u64) -> (LogIndex, Change) {
     let id = ExecutionId { claim: LogIndex(claim), slot: 0 };
     let at = Wall::from_secs(i64::try_from(claim).unwrap());
-    let row = Execution {
+    let execution = Execution {
         id,
         group: id,
         job: name(),
@@ -53,7 +53,7 @@ fn put(claim: u64) -> (LogIndex, Change) {
         span: None,
         course: cronclave_core::jobs::execution::ExecutionDetails::default(),
     };
-    (LogIndex(claim), Change::Put(Arc::new(row)))
+    (LogIndex(claim), Change::Put(Arc::new(execution)))
 }
 
 fn newest_first() -> Query {
@@ -85,7 +85,7 @@ fn page(events: &Receiver<ArchiveEvent>) -> Result<Page, String> {
 }
 
 fn claims(page: &Page) -> Vec<u64> {
-    page.rows.iter().map(|row| row.id.claim.0).collect()
+    page.rows.iter().map(|execution| execution.id.claim.0).collect()
 }
 
 #[test]
@@ -176,9 +176,9 @@ fn a_full_disk_holds_changes_and_reads_show_them() {
 
 /// Returns the record of [`put`] with another output, as a change at `index`.
 fn put_again(claim: u64, index: u64) -> (LogIndex, Change) {
-    let (_, Change::Put(row)) = put(claim) else { unreachable!() };
-    let row = Execution { output: Arc::from("again"), ..Execution::clone(&row) };
-    (LogIndex(index), Change::Put(Arc::new(row)))
+    let (_, Change::Put(execution)) = put(claim) else { unreachable!() };
+    let execution = Execution { output: Arc::from("again"), ..Execution::clone(&execution) };
+    (LogIndex(index), Change::Put(Arc::new(execution)))
 }
 
 #[test]

@@ -101,7 +101,9 @@ impl Journal {
 /// Returns the approximate size of the changes in bytes.
 pub(super) fn len_of(changes: &[(LogIndex, Change)]) -> u64 {
     let len = |change: &Change| match change {
-        Change::Put(row) => ROW_OVERHEAD + (row.output.len() + row.reason.len()) as u64,
+        Change::Put(execution) => {
+            ROW_OVERHEAD + (execution.output.len() + execution.reason.len()) as u64
+        }
         Change::Forget(_) | Change::Rename { .. } => ROW_OVERHEAD,
         Change::Did(_) => 4 * ROW_OVERHEAD,
     };

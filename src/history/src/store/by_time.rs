@@ -107,9 +107,11 @@ pub(super) fn latest(
         }
         examined += 1;
         let Some(value) = rows.get((job, claim, slot))? else { continue };
-        let row = BareRow::decode((job, claim, slot), value.value())?.execution;
-        if row.course.step.is_none() && !(skips_successes && row.outcome == Outcome::Succeeded) {
-            page.rows.push(Arc::new(row));
+        let execution = BareRow::decode((job, claim, slot), value.value())?.execution;
+        if execution.course.step.is_none()
+            && !(skips_successes && execution.outcome == Outcome::Succeeded)
+        {
+            page.rows.push(Arc::new(execution));
         }
     }
     page.total = page.rows.len() as u64;

@@ -186,7 +186,7 @@ fn candidates(
 ) -> Result<Vec<Candidate>, HistoryError> {
     let open = query.open.iter();
     let mut open: BTreeMap<ExecutionId, Option<i64>> =
-        open.map(|row| (row.id, sort_value(row, sort))).collect();
+        open.map(|execution| (execution.id, sort_value(execution, sort))).collect();
     let mut found = Vec::new();
     if let Some(job) = job {
         for item in Records::read(txn)?.of_job(job.number, None) {
@@ -210,7 +210,7 @@ impl Found<'_> {
     fn output_len(&self) -> usize {
         match self {
             Self::Stored(_, row) => row.output_len,
-            Self::Open(row) => row.output.len(),
+            Self::Open(execution) => execution.output.len(),
         }
     }
 }
@@ -233,7 +233,7 @@ fn rows(
         let stored = key.map(|key| table.get(key)).transpose()?.flatten();
         let stored =
             key.zip(stored).map(|(key, it)| BareRow::decode(key, it.value()).map(|row| (key, row)));
-        let round = |row: &Execution| row.course.workflow.as_ref().map(|run| run.round);
+        let round = |execution: &Execution| execution.course.workflow.as_ref().map(|run| run.round);
         // The store has the earlier round of a run that is being repeated.
         found.extend(match (stored.transpose()?, open.get(id)) {
             (Some((_, row)), Some(open)) if round(open) > round(&row.execution) => {
@@ -253,10 +253,14 @@ fn rows(
 fn show(records: &Records, row: Found<'_>, len_max: usize) -> Result<Arc<Execution>, HistoryError> {
     match row {
         Found::Stored(key, row) => read_output(records, key, *row, len_max).map(Arc::new),
-        Found::Open(row) if row.output.len() <= len_max => Ok(Arc::clone(row)),
-        Found::Open(row) => {
-            let output = Arc::from(tail(&row.output, len_max));
-            Ok(Arc::new(Execution { output, output_truncated: true, ..Execution::clone(row) }))
+        Found::Open(execution) if execution.output.len() <= len_max => Ok(Arc::clone(execution)),
+        Found::Open(execution) => {
+            let output = Arc::from(tail(&execution.output, len_max));
+            Ok(Arc::new(Execution {
+                output,
+                output_truncated: true,
+                ..Execution::clone(execution)
+            }))
         }
     }
 }

@@ -43,9 +43,9 @@ impl View {
             return Ok(None);
         };
         let (after, mut digest) = (after.max(since), 0);
-        self.each_row(&mut |row| {
-            if row.run().claim.min(row.id.claim) > after {
-                digest = crc32c_append(digest, &encode(row));
+        self.each_row(&mut |execution| {
+            if execution.run().claim.min(execution.id.claim) > after {
+                digest = crc32c_append(digest, &encode(execution));
             }
             Ok(())
         })?;
@@ -115,8 +115,8 @@ impl Store {
             return Err(HistoryError::Block("it belongs to another log entry".to_owned()));
         };
         self.edit(&mut |writer| {
-            other.rows_after(None, &mut |row| match gap.contains(row.id.claim) {
-                true => writer.restore(row).map(|()| true),
+            other.rows_after(None, &mut |execution| match gap.contains(execution.id.claim) {
+                true => writer.restore(execution).map(|()| true),
                 false => Ok(true),
             })?;
             audit_log::each(&other.txn, &mut |entry| match gap.contains(entry.id.claim) {

@@ -39,14 +39,14 @@ impl<'t> RerunIndex<'t> {
     /// Adds or removes the record `key`, if it is that of a rerun.
     pub(super) fn set(
         &mut self,
-        record: &Execution,
+        execution: &Execution,
         key: RowKey,
         is_there: bool,
     ) -> Result<(), HistoryError> {
-        if !record.course.is_kept_as_rerun {
+        if !execution.course.is_kept_as_rerun {
             return Ok(());
         }
-        let entry = (key.0, record.time().as_micros(), key.1, key.2);
+        let entry = (key.0, execution.time().as_micros(), key.1, key.2);
         let was_there = match is_there {
             true => self.reruns.insert(entry, ())?.is_some(),
             false => self.reruns.remove(entry)?.is_some(),

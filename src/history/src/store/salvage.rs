@@ -85,9 +85,9 @@ impl Source<'_> {
         for key in keys {
             let is_tried = failures % (1 + failures / FAILURES_MAX).next_power_of_two() == 0;
             match if is_tried { self.record(key) } else { None } {
-                Some(record) => {
+                Some(execution) => {
                     failures = 0;
-                    to.put(&record)?;
+                    to.put(&execution)?;
                 }
                 None => {
                     failures += 1;

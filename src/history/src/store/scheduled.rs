@@ -30,11 +30,11 @@ impl Store {
         (from, to): (Wall, Wall),
         after: Option<ExecutionId>,
     ) -> Result<Page, HistoryError> {
-        let matches = |record: &Execution| {
-            record.course.step.is_none()
-                && record
+        let matches = |execution: &Execution| {
+            execution.course.step.is_none()
+                && execution
                     .times()
-                    .any(|time| time <= to && record.span.map_or(time, |span| span.last) >= from)
+                    .any(|time| time <= to && execution.span.map_or(time, |span| span.last) >= from)
         };
         let mut page = Page::default();
         page.scan.complete_from = self.complete_from(txn, job)?;
@@ -50,11 +50,11 @@ impl Store {
                 // No scheduled time of a record is later than both of these.
                 let due = read_sort_value(value, Sort::Due)?;
                 if due.max(read_sort_value(value, Sort::FinishedAt)?) >= Some(from.as_micros()) {
-                    let record = BareRow::decode(key, value)?.execution;
-                    if matches(&record) {
-                        let outlived = edge.and_then(|it| outlived_reruns(&record, it));
+                    let execution = BareRow::decode(key, value)?.execution;
+                    if matches(&execution) {
+                        let outlived = edge.and_then(|it| outlived_reruns(&execution, it));
                         page.scan.reruns_from = page.scan.reruns_from.max(outlived);
-                        page.rows.push(Arc::new(record));
+                        page.rows.push(Arc::new(execution));
                     }
                 }
                 if count == EXAMINED_MAX {
@@ -63,7 +63,7 @@ impl Store {
                 }
             }
         }
-        page.rows.extend(unwritten.iter().filter(|record| matches(record)).cloned());
+        page.rows.extend(unwritten.iter().filter(|execution| matches(execution)).cloned());
         Ok(page)
     }
 
@@ -101,10 +101,11 @@ impl Store {
 /// Returns the scheduled time before which reruns for a record may be deleted, although the record
 /// is not: after the clock was set back, they can have an earlier end. All that ended before `cut`
 /// may be deleted, and the log entry `next` has created the record that goes next.
-fn outlived_reruns(record: &Execution, (cut, next): (Wall, u64)) -> Option<Wall> {
+fn outlived_reruns(execution: &Execution, (cut, next): (Wall, u64)) -> Option<Wall> {
     // The end of a process under a fast clock looks like that of a long one.
-    let may_be_ahead = record.node.is_some() || record.id.claim.0 < next;
-    let is_undone = record.trigger == Trigger::Schedule && record.outcome != Outcome::Succeeded;
-    let last = record.span.map_or(record.time(), |span| span.last);
-    (may_be_ahead && is_undone && record.time() < cut).then(|| cut.min(last + TICK))
+    let may_be_ahead = execution.node.is_some() || execution.id.claim.0 < next;
+    let is_undone =
+        execution.trigger == Trigger::Schedule && execution.outcome != Outcome::Succeeded;
+    let last = execution.span.map_or(execution.time(), |span| span.last);
+    (may_be_ahead && is_undone && execution.time() < cut).then(|| cut.min(last + TICK))
 }

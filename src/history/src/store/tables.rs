@@ -156,29 +156,29 @@ pub(super) fn id_of(key: RowKey) -> ExecutionId {
 
 /// Returns when an execution ended. All stored executions have ended, so the fallback is never
 /// needed.
-pub(super) fn end_of(row: &Execution) -> Wall {
-    row.finished_at.unwrap_or(row.claimed_at)
+pub(super) fn end_of(execution: &Execution) -> Wall {
+    execution.finished_at.unwrap_or(execution.claimed_at)
 }
 
-pub(super) fn end_key(row: &Execution, key: RowKey) -> EndKey {
-    (end_of(row).as_micros(), key.0, key.1, key.2)
+pub(super) fn end_key(execution: &Execution, key: RowKey) -> EndKey {
+    (end_of(execution).as_micros(), key.0, key.1, key.2)
 }
 
 /// Returns the size of a record in bytes, by the formula that the limits use.
-pub(super) fn weight(row: &Execution, output_len: usize) -> u64 {
-    let node = row.node.as_ref().map_or(0, |target| target.name.as_str().len());
-    let texts = output_len + row.reason.len() + row.job.as_str().len() + node;
-    ROW_OVERHEAD + (texts + row.values_len()) as u64
+pub(super) fn weight(execution: &Execution, output_len: usize) -> u64 {
+    let node = execution.node.as_ref().map_or(0, |target| target.name.as_str().len());
+    let texts = output_len + execution.reason.len() + execution.job.as_str().len() + node;
+    ROW_OVERHEAD + (texts + execution.values_len()) as u64
 }
 
 /// Returns the sort key of a record. Records with the same key are sorted by id.
-pub(super) fn sort_value(row: &Execution, sort: Sort) -> Option<i64> {
+pub(super) fn sort_value(execution: &Execution, sort: Sort) -> Option<i64> {
     match sort {
         Sort::Id => None,
-        Sort::Due => Some(row.due.as_micros()),
-        Sort::StartedAt => row.started_at.map(Wall::as_micros),
-        Sort::FinishedAt => row.finished_at.map(Wall::as_micros),
-        Sort::Attempt => Some(i64::from(row.attempt)),
+        Sort::Due => Some(execution.due.as_micros()),
+        Sort::StartedAt => execution.started_at.map(Wall::as_micros),
+        Sort::FinishedAt => execution.finished_at.map(Wall::as_micros),
+        Sort::Attempt => Some(i64::from(execution.attempt)),
     }
 }
 
@@ -192,11 +192,11 @@ const OUTPUT_CRC_AT: usize = 38;
 const EXECUTION_AT: usize = 42;
 
 /// Encodes a record without its output.
-pub(super) fn encode_row(row: &Execution) -> Vec<u8> {
+pub(super) fn encode_row(execution: &Execution) -> Vec<u8> {
     BareRow {
-        execution: Execution { output: Arc::from(""), ..row.clone() },
-        output_len: row.output.len(),
-        output_crc: crc32c::crc32c(row.output.as_bytes()),
+        execution: Execution { output: Arc::from(""), ..execution.clone() },
+        output_len: execution.output.len(),
+        output_crc: crc32c::crc32c(execution.output.as_bytes()),
     }
     .encode()
 }

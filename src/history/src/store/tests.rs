@@ -61,8 +61,8 @@ fn row(name: &str, claim: u64, output: &str) -> Execution {
     }
 }
 
-fn put(row: Execution) -> Change {
-    Change::Put(Arc::new(row))
+fn put(execution: Execution) -> Change {
+    Change::Put(Arc::new(execution))
 }
 
 fn open(backend: &MemoryBackend, limits: Limits) -> Store {
@@ -82,8 +82,8 @@ fn apply(store: &mut Store, index: u64, change: Change) {
 fn all(store: &Store) -> Vec<Execution> {
     let mut rows = Vec::new();
     let view = store.view().unwrap();
-    view.each_row(&mut |row| {
-        rows.push(row.clone());
+    view.each_row(&mut |execution| {
+        rows.push(execution.clone());
         Ok(())
     })
     .unwrap();

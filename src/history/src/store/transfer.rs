@@ -224,11 +224,11 @@ impl View {
         }
         let mut open = OpenBlock(vec![BLOCK_FORMAT, *kind]);
         if *kind == ROWS_BLOCK {
-            self.rows_after(last.clone().as_ref(), &mut |row| {
-                let fits = open.push(&codec::encode(row));
+            self.rows_after(last.clone().as_ref(), &mut |execution| {
+                let fits = open.push(&codec::encode(execution));
                 if fits {
-                    end.add_row(row);
-                    *last = Some((row.job.clone(), row.id));
+                    end.add_row(execution);
+                    *last = Some((execution.job.clone(), execution.id));
                 }
                 Ok(fits)
             })?;
@@ -304,9 +304,9 @@ impl View {
 }
 
 impl End {
-    fn add_row(&mut self, row: &Execution) {
+    fn add_row(&mut self, execution: &Execution) {
         self.rows += 1;
-        self.bytes += tables::weight(row, row.output.len());
+        self.bytes += tables::weight(execution, execution.output.len());
     }
 
     fn add_crc(&mut self, block: &[u8]) {
@@ -401,19 +401,19 @@ impl Import {
         mut content: &[u8],
     ) -> Result<(), HistoryError> {
         while !content.is_empty() {
-            let (row, rest): (Execution, &[u8]) =
+            let (execution, rest): (Execution, &[u8]) =
                 codec::value::read(content).map_err(|error| bad(&error.to_string()))?;
             content = rest;
-            let place = Some((row.job.clone(), row.id));
+            let place = Some((execution.job.clone(), execution.id));
             if place <= self.last {
                 return Err(bad("the records are out of order"));
             }
-            if row.outcome.is_open() {
+            if execution.outcome.is_open() {
                 return Err(bad("an execution has not ended"));
             }
             self.last = place;
-            self.read.add_row(&row);
-            writer.put(&row)?;
+            self.read.add_row(&execution);
+            writer.put(&execution)?;
         }
         Ok(())
     }

@@ -70,9 +70,9 @@ impl<'t> Writer<'t> {
 
     pub(super) fn carry_out(&mut self, change: &Change) -> Result<(), HistoryError> {
         match change {
-            Change::Put(row) => {
-                let job = self.put_for(row)?;
-                self.drop_excess(row, job)
+            Change::Put(execution) => {
+                let job = self.put_for(execution)?;
+                self.drop_excess(execution, job)
             }
             Change::Forget(job) => self.forget(job),
             Change::Did(entry) => self.put_deed(entry),
@@ -97,46 +97,46 @@ impl<'t> Writer<'t> {
     }
 
     /// Adds a record, unless it is there or over the limits.
-    pub(super) fn restore(&mut self, row: &Execution) -> Result<(), HistoryError> {
+    pub(super) fn restore(&mut self, execution: &Execution) -> Result<(), HistoryError> {
         self.sweep()?;
-        if let Some(job) = self.job(&row.job)?
-            && self.rows.get(key_of(job, row.id))?.is_some()
+        if let Some(job) = self.job(&execution.job)?
+            && self.rows.get(key_of(job, execution.id))?.is_some()
         {
             return Ok(());
         }
-        let job = self.put_for(row)?;
-        self.drop_excess(row, job)
+        let job = self.put_for(execution)?;
+        self.drop_excess(execution, job)
     }
 
     /// Adds a record, or replaces the one with its id. It deletes nothing else.
-    pub(super) fn put(&mut self, row: &Execution) -> Result<(), HistoryError> {
-        self.put_for(row).map(drop)
+    pub(super) fn put(&mut self, execution: &Execution) -> Result<(), HistoryError> {
+        self.put_for(execution).map(drop)
     }
 
     /// As [`put`](Self::put). Returns the entry of the record's job, which counts doomed records.
-    fn put_for(&mut self, row: &Execution) -> Result<JobRecord, HistoryError> {
-        let weight = weight(row, row.output.len());
+    fn put_for(&mut self, execution: &Execution) -> Result<JobRecord, HistoryError> {
+        let weight = weight(execution, execution.output.len());
         // First, so that a sweep cannot remove the entry of the job.
-        let mut job = self.count(&row.job, weight)?;
-        let key = key_of(job, row.id);
-        self.expect(end_key(row, key))?;
-        let old = self.rows.insert(key, &encode_row(row))?;
+        let mut job = self.count(&execution.job, weight)?;
+        let key = key_of(job, execution.id);
+        self.expect(end_key(execution, key))?;
+        let old = self.rows.insert(key, &encode_row(execution))?;
         if let Some(old) = old.map(|value| BareRow::decode(key, value.value())).transpose()? {
             self.unlist(key, &old)?;
-            job = self.discount(&row.job, 1, old.weight())?;
+            job = self.discount(&execution.job, 1, old.weight())?;
         }
-        if !row.output.is_empty() {
-            self.rows.insert_output(key, row.output.as_bytes())?;
+        if !execution.output.is_empty() {
+            self.rows.insert_output(key, execution.output.as_bytes())?;
         }
-        self.ends.insert(end_key(row, key), ())?;
-        self.none_before = self.none_before.min(end_of(row).as_micros());
-        if let Some(step) = &row.course.step {
+        self.ends.insert(end_key(execution, key), ())?;
+        self.none_before = self.none_before.min(end_of(execution).as_micros());
+        if let Some(step) = &execution.course.step {
             self.steps.set(step.run, key, true)?;
         }
-        self.reruns.set(row, key, true)?;
+        self.reruns.set(execution, key, true)?;
         self.meta.rows += 1;
         self.meta.bytes += weight;
-        self.meta.newest = self.meta.newest.max(end_of(row));
+        self.meta.newest = self.meta.newest.max(end_of(execution));
         Ok(job)
     }
 
@@ -272,12 +272,12 @@ impl<'t> Writer<'t> {
 
     /// Deletes a record. If it is a part of the ended run of a workflow, it deletes all of that.
     fn drop_run(&mut self, key: RowKey) -> Result<(), HistoryError> {
-        let record = self.drop_row(key)?;
-        let run = record.run();
+        let execution = self.drop_row(key)?;
+        let run = execution.run();
         let of_run = (key.0, run.claim.0, run.slot);
-        if record.course.step.is_some() && self.rows.get(of_run)?.is_some() {
+        if execution.course.step.is_some() && self.rows.get(of_run)?.is_some() {
             self.drop_row(of_run)?;
-        } else if record.course.workflow.is_none() {
+        } else if execution.course.workflow.is_none() {
             return Ok(());
         }
         self.steps.of_run(key.0, run)?.into_iter().try_for_each(|key| self.drop_row(key).map(drop))

@@ -39,30 +39,37 @@ impl Approvals {
     /// Finds the approvals among open executions.
     pub(super) fn among<'a>(look: &Look, open: impl Iterator<Item = &'a Arc<Execution>>) -> Self {
         let mut all: Vec<&Arc<Execution>> = open.filter(|row| row.is_approval()).collect();
-        all.sort_by_cached_key(|row| (look.view.state.approval_deadline(row), row.id));
+        all.sort_by_cached_key(|execution| {
+            (look.view.state.approval_deadline(execution), execution.id)
+        });
         let shown = all.iter().take(SHOWN_MAX).filter_map(|row| Approval::new(look, row));
         Self { shown: shown.collect(), more: all.len().saturating_sub(SHOWN_MAX) }
     }
 }
 
 impl Approval {
-    fn new(look: &Look, row: &Execution) -> Option<Self> {
-        let (state, step) = (&look.view.state, row.course.step.as_ref()?);
+    fn new(look: &Look, execution: &Execution) -> Option<Self> {
+        let (state, step) = (&look.view.state, execution.course.step.as_ref()?);
         let run = state.workflow_run(step.run)?;
         let approval = run.step(run.definition.find(&step.name).ok()?)?.0.approval()?;
         let token = state.access().tokens.get(&look.who).filter(|_| look.has_token);
         let own = token.map(|token| token.role.as_str());
         let role = if approval.role.is_empty() { "operator" } else { approval.role };
         Some(Self {
-            job: row.job.to_string(),
+            job: execution.job.to_string(),
             step: step.name.clone(),
-            run_link: run_link(&row.job, step.run),
-            call: format!("v1/{}/runs/{}/steps/{}/approval", link(&row.job), step.run, step.name),
+            run_link: run_link(&execution.job, step.run),
+            call: format!(
+                "v1/{}/runs/{}/steps/{}/approval",
+                link(&execution.job),
+                step.run,
+                step.name
+            ),
             question: clipped(approval.question, QUESTION_LEN),
             params: assignments(&run.params, VALUE_LEN),
-            time: Moment(row.time()),
-            until: Moment(state.approval_deadline(row)),
-            needs: match state.check_approver(&look.role, own.as_slice(), row.id) {
+            time: Moment(execution.time()),
+            until: Moment(state.approval_deadline(execution)),
+            needs: match state.check_approver(&look.role, own.as_slice(), execution.id) {
                 Ok(()) => String::new(),
                 Err(_) => denied(&format!("Needs the role {role}")),
             },

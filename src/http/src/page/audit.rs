@@ -253,16 +253,16 @@ async fn read(
         let records = asked.deeds(wanted.job.as_ref(), before, limit).await?;
         let is_last = (records.len() as u64) < limit;
         (before, limit) = (records.last().map(|it| it.id), DEEDS_PAGE_MAX);
-        for record in records {
-            let index = record.id.claim;
+        for execution in records {
+            let index = execution.id.claim;
             if wanted.only.is_some_and(|only| index < only) {
                 return Ok((changes, false));
             }
-            let is_wanted = (!role.is_narrow() || is_managed(role, &record, state))
-                && wanted.by.is_none_or(|by| record.by.name == by)
+            let is_wanted = (!role.is_narrow() || is_managed(role, &execution, state))
+                && wanted.by.is_none_or(|by| execution.by.name == by)
                 && wanted.before.is_none_or(|before| index < before)
                 && wanted.only.is_none_or(|only| index == only);
-            let record = without_hidden_version(role, record);
+            let record = without_hidden_version(role, execution);
             let items = record.item_before().map(|old| {
                 let new = later.insert(old.key(), old.clone());
                 let new = new.unwrap_or_else(|| state.item(&old.definition));

@@ -172,8 +172,10 @@ impl Calendar {
             Some(it) => it.remaining().iter().copied().collect(),
         };
         let rows = past.pages.iter().flat_map(|page| &page.rows).chain(state.open_of(job));
-        let last: BTreeMap<Wall, ExecutionId> =
-            rows.filter(|row| row.course.step.is_none()).map(|row| (row.time(), row.id)).collect();
+        let last: BTreeMap<Wall, ExecutionId> = rows
+            .filter(|execution| execution.course.step.is_none())
+            .map(|row| (row.time(), row.id))
+            .collect();
         let mut days: BTreeMap<NaiveDate, Vec<(Wall, Earlier)>> = BTreeMap::new();
         for time in &all {
             days.entry(zone.local(time.0).date_naive()).or_default().push(*time);

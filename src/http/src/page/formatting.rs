@@ -153,9 +153,9 @@ pub(super) fn assignments(values: &Values, max: usize) -> Vec<String> {
 }
 
 /// Returns the duration of an execution, until `now` if it is still running.
-pub(super) fn lasted(row: &Execution, now: Wall) -> Option<Duration> {
-    let start = row.started_at?;
-    Some(Duration(row.finished_at.unwrap_or(now).saturating_since(start)))
+pub(super) fn lasted(execution: &Execution, now: Wall) -> Option<Duration> {
+    let start = execution.started_at?;
+    Some(Duration(execution.finished_at.unwrap_or(now).saturating_since(start)))
 }
 
 /// An execution, or a scheduled time that was missed or skipped.
@@ -189,59 +189,59 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn new(row: &Execution, now: Wall) -> Self {
-        let job_link = link(&row.job);
-        let node = row.node.as_ref().map_or("", |node| node.name.as_str());
-        let step = row.course.step.as_ref().map(|step| match &step.item {
+    pub(super) fn new(execution: &Execution, now: Wall) -> Self {
+        let job_link = link(&execution.job);
+        let node = execution.node.as_ref().map_or("", |node| node.name.as_str());
+        let step = execution.course.step.as_ref().map(|step| match &step.item {
             Some(item) => format!("{} ({})", step.name, clipped(&item.text(), VALUE_LEN)),
             None => step.name.clone(),
         });
         Self {
-            job: row.job.to_string(),
-            id: row.id.to_string(),
-            link: run_link(&row.job, row.id),
+            job: execution.job.to_string(),
+            id: execution.id.to_string(),
+            link: run_link(&execution.job, execution.id),
             job_link,
             step: step.unwrap_or_default(),
-            due: Moment(row.due),
-            time: (row.time() != row.due).then(|| Moment(row.time())),
+            due: Moment(execution.due),
+            time: (execution.time() != execution.due).then(|| Moment(execution.time())),
             node: node.to_owned(),
             node_link: format!("nodes/{}", escape(node)),
-            started: row.started_at.map(Moment),
-            outcome: row.outcome.as_str(),
-            lasted: lasted(row, now),
-            exit_code: row.exit_code,
-            reason: Cause::of(&row.reason).to_string(),
-            attempt: row.attempt,
-            trigger: match (&row.course.step, row.backfill()) {
-                (Some(_), _) if row.attempt == 1 => "step",
-                (None, _) if row.attempt == 1 && row.caller().is_some() => "call",
-                (None, Some(_)) if row.attempt == 1 => {
-                    let rerun = row.course.request.as_ref().and_then(|it| it.rerun);
+            started: execution.started_at.map(Moment),
+            outcome: execution.outcome.as_str(),
+            lasted: lasted(execution, now),
+            exit_code: execution.exit_code,
+            reason: Cause::of(&execution.reason).to_string(),
+            attempt: execution.attempt,
+            trigger: match (&execution.course.step, execution.backfill()) {
+                (Some(_), _) if execution.attempt == 1 => "step",
+                (None, _) if execution.attempt == 1 && execution.caller().is_some() => "call",
+                (None, Some(_)) if execution.attempt == 1 => {
+                    let rerun = execution.course.request.as_ref().and_then(|it| it.rerun);
                     if rerun.is_some() { "rerun" } else { "backfill" }
                 }
-                _ => row.trigger.as_str(),
+                _ => execution.trigger.as_str(),
             },
-            is_late: row.course.marks.is_late,
-            is_overdue: row.course.marks.is_overdue,
-            delays: delays(row, now),
+            is_late: execution.course.marks.is_late,
+            is_overdue: execution.course.marks.is_overdue,
+            delays: delays(execution, now),
             is_silent: false,
-            is_open: row.outcome.is_open(),
+            is_open: execution.outcome.is_open(),
         }
     }
 }
 
 /// Explains why an execution is marked as late or overdue.
-fn delays(row: &Execution, now: Wall) -> String {
-    let (expect, marks) = (row.course.expect, row.course.marks);
-    let end = row.finished_at.unwrap_or(now);
-    let start = row.started_at.unwrap_or(end);
+fn delays(execution: &Execution, now: Wall) -> String {
+    let (expect, marks) = (execution.course.expect, execution.course.marks);
+    let end = execution.finished_at.unwrap_or(now);
+    let start = execution.started_at.unwrap_or(end);
     let over = |max: Option<Span>, is_marked: bool, from: Wall, to: Wall| {
         max.filter(|max| is_marked && to.saturating_since(from) > *max).map(Duration)
     };
     let delays = [
-        over(expect.start_within, marks.is_late, row.due, start)
+        over(expect.start_within, marks.is_late, execution.due, start)
             .map(|max| format!("Should start within {max} of its scheduled time.")),
-        over(expect.end_within, marks.is_overdue, row.due, end)
+        over(expect.end_within, marks.is_overdue, execution.due, end)
             .map(|max| format!("Should end within {max} of its scheduled time.")),
         over(expect.max_runtime, marks.is_overdue, start, end)
             .map(|max| format!("Should run for at most {max}.")),
@@ -257,7 +257,7 @@ pub(super) fn zone_of(state: &State, job: &Job) -> String {
 
 /// Returns the status of a job as one word.
 pub(super) fn standing(state: &State, job: &Job) -> &'static str {
-    if state.live_of(job).any(|row| row.outcome == Outcome::Running) {
+    if state.live_of(job).any(|execution| execution.outcome == Outcome::Running) {
         "running"
     } else if job.spec.disabled {
         "disabled"

@@ -83,7 +83,7 @@ async fn of_teams(asked: &ApiCall, select: Select) -> Page {
         all.rows.append(&mut page.rows);
         all.total += page.total;
     }
-    all.rows.sort_by_key(|row| row.finished_at.unwrap_or(row.claimed_at));
+    all.rows.sort_by_key(|execution| execution.finished_at.unwrap_or(execution.claimed_at));
     all
 }
 
@@ -142,16 +142,17 @@ pub(super) async fn on_node(
 
 /// Returns one execution for each run, oldest first: the worst of the last attempts on its nodes.
 pub(super) fn runs(rows: &[Arc<Execution>]) -> Vec<&Execution> {
-    let retried: Vec<ExecutionId> = rows.iter().filter_map(|row| row.course.after).collect();
+    let retried: Vec<ExecutionId> =
+        rows.iter().filter_map(|execution| execution.course.after).collect();
     let mut runs: BTreeMap<ExecutionId, &Execution> = BTreeMap::new();
     // An attempt that was lost and retried can still have succeeded.
     let counts = |row: &&Arc<Execution>| {
         row.outcome == Outcome::Succeeded || !(retried.contains(&row.id) || row.is_spare())
     };
-    for row in rows.iter().filter(counts) {
-        let worst = runs.entry(row.group).or_insert(row);
-        if weight(row.outcome) > weight(worst.outcome) {
-            *worst = row;
+    for execution in rows.iter().filter(counts) {
+        let worst = runs.entry(execution.group).or_insert(execution);
+        if weight(execution.outcome) > weight(worst.outcome) {
+            *worst = execution;
         }
     }
     runs.into_values().collect()
@@ -182,8 +183,10 @@ impl Usual {
     pub(super) fn of<'a>(rows: impl IntoIterator<Item = &'a Arc<Execution>>) -> Option<Self> {
         let mut lasted: Vec<Span> = rows
             .into_iter()
-            .filter(|row| row.outcome == Outcome::Succeeded)
-            .filter_map(|row| Some(row.finished_at?.saturating_since(row.started_at?)))
+            .filter(|execution| execution.outcome == Outcome::Succeeded)
+            .filter_map(|execution| {
+                Some(execution.finished_at?.saturating_since(execution.started_at?))
+            })
             .take(SAMPLE as usize)
             .collect();
         lasted.sort_unstable();

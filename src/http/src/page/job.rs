@@ -113,10 +113,10 @@ struct Past {
 impl Past {
     /// Lists the first `count` of the `rows`. `more` is the URL of the others.
     fn new(look: &Look, job: &Job, rows: &[Arc<Execution>], count: usize, more: String) -> Self {
-        let row = |row: &Arc<Execution>| {
-            let request = row.course.request.as_ref().filter(|it| it.caller.is_some());
+        let row = |execution: &Arc<Execution>| {
+            let request = execution.course.request.as_ref().filter(|it| it.caller.is_some());
             let params = request.map(|it| assignments(&it.params, VALUE_LEN));
-            (look.run(row), Reason::of(row), params.unwrap_or_default())
+            (look.run(execution), Reason::of(execution), params.unwrap_or_default())
         };
         let bars = strip(rows, look.now);
         Self {
@@ -153,19 +153,20 @@ struct Bar {
 /// so that one long run does not make all other bars flat.
 fn strip(rows: &[Arc<Execution>], now: Wall) -> Vec<Bar> {
     let shown = || rows.iter().take(STRIP_LEN).rev();
-    let root = |row: &Execution| lasted(row, now).map_or(0.0, |it| it.0.as_secs_f64().sqrt());
+    let root =
+        |execution: &Execution| lasted(execution, now).map_or(0.0, |it| it.0.as_secs_f64().sqrt());
     let highest = shown().map(|row| root(row)).fold(0.001, f64::max);
     shown()
         .enumerate()
-        .map(|(place, row)| {
-            let ran = lasted(row, now);
+        .map(|(place, execution)| {
+            let ran = lasted(execution, now);
             #[expect(
                 clippy::cast_possible_truncation,
                 clippy::cast_sign_loss,
                 reason = "a part of a small height"
             )]
-            let height = 6 + (root(row) / highest * (HEIGHT - 6) as f64) as u64;
-            let run = Run::new(row, now);
+            let height = 6 + (root(execution) / highest * (HEIGHT - 6) as f64) as u64;
+            let run = Run::new(execution, now);
             let took = ran.map_or_else(String::new, |took| format!(", {took}"));
             Bar {
                 x: place * BAR,
@@ -180,17 +181,19 @@ fn strip(rows: &[Arc<Execution>], now: Wall) -> Vec<Bar> {
         .collect()
 }
 
-/// Returns the graph of the present steps of a job, with their states in the run `record`.
-fn graph(look: &Look, job: &Job, record: Option<&Execution>) -> Graph {
+/// Returns the graph of the present steps of a job, with their states in the run `execution`.
+fn graph(look: &Look, job: &Job, execution: Option<&Execution>) -> Graph {
     let (name, steps) = (&job.spec.name, job.spec.rules().steps.all());
     let open = look.view.state.open_of(job).map(|row| &**row);
-    let open = Vec::from_iter(open.filter(|row| record.is_some_and(|it| it.id == row.run())));
+    let open = Vec::from_iter(open.filter(|row| execution.is_some_and(|it| it.id == row.run())));
     let label = |step: &Step| {
         let mut own = open.clone();
-        own.retain(|row| row.course.step.as_ref().is_some_and(|it| it.name == step.name));
-        let found = record.and_then(|record| {
-            let run = record.course.workflow.as_ref()?;
-            Some((record.id, run.step(run.definition.find(&step.name).ok()?)?))
+        own.retain(|execution| {
+            execution.course.step.as_ref().is_some_and(|it| it.name == step.name)
+        });
+        let found = execution.and_then(|execution| {
+            let run = execution.course.workflow.as_ref()?;
+            Some((execution.id, run.step(run.definition.find(&step.name).ok()?)?))
         });
         let (to, Mark { class, word }) = match found {
             Some((run, (step, progress))) => (
@@ -228,8 +231,10 @@ pub(super) async fn show(
         let is_over = trouble.recovered.is_some() && trouble.arrears.count == 0;
         if is_over { &mut recovered } else { &mut troubles }.push(trouble);
     }
-    let has_run = |row: &&Execution| !matches!(row.outcome, Outcome::Skipped | Outcome::Missed);
-    let with_steps = rows.iter().find(|row| row.course.workflow.is_some()).map(|row| &**row);
+    let has_run =
+        |execution: &&Execution| !matches!(execution.outcome, Outcome::Skipped | Outcome::Missed);
+    let with_steps =
+        rows.iter().find(|execution| execution.course.workflow.is_some()).map(|row| &**row);
     let (frame, head) = Head::new(&look, job, "Overview");
     page(&Overview {
         frame,
@@ -246,7 +251,7 @@ pub(super) async fn show(
             .is_workflow()
             .then(|| (graph(&look, job, with_steps), with_steps.map(|it| look.run(it)))),
         past: Past::new(&look, job, &rows, ROWS, link(&name) + "/runs"),
-        at: Moment(wanted.or_else(|| rows.first().map(|row| row.due)).unwrap_or(now)),
+        at: Moment(wanted.or_else(|| rows.first().map(|execution| execution.due)).unwrap_or(now)),
         answer: wanted.map(|at| explain(state, job, &rows, at, now).answer),
         approvals: Approvals::among(&look, state.open_of(job)),
         backfill: state.backfill_of(&name).map(|it| Progress::new(it)),

@@ -62,7 +62,7 @@ const STATES: [(&str, &str, Condition); 7] = [
     }),
     ("missed", "Missed", |_, job| job.misses_runs()),
     ("running", "Running", |state, job| {
-        state.live_of(job).any(|row| row.outcome == Outcome::Running)
+        state.live_of(job).any(|execution| execution.outcome == Outcome::Running)
     }),
     ("paused", "Paused", |state, job| state.pauses().of(&job.spec).is_some()),
     ("disabled", "Disabled", |_, job| job.spec.disabled),
@@ -153,11 +153,11 @@ impl Row {
         let rows = history::newest_until(asked, &spec.name, is_enough).await;
         let runs = history::runs(&rows);
         let (mut marks, mut details, mut counts) = (Vec::new(), Vec::new(), BTreeMap::new());
-        for run in &runs[runs.len().saturating_sub(MARKS)..] {
-            let took = lasted(run, look.now).map(|took| took.to_string()).unwrap_or_default();
-            details.push(format!("{},{},{took}", run.id, run.due.as_secs()));
-            marks.push(run.outcome.as_str());
-            *counts.entry(run.outcome.as_str()).or_insert(0) += 1;
+        for execution in &runs[runs.len().saturating_sub(MARKS)..] {
+            let took = lasted(execution, look.now).map(|took| took.to_string()).unwrap_or_default();
+            details.push(format!("{},{},{took}", execution.id, execution.due.as_secs()));
+            marks.push(execution.outcome.as_str());
+            *counts.entry(execution.outcome.as_str()).or_insert(0) += 1;
         }
         let counts: Vec<String> = counts.iter().map(|(word, n)| format!("{n} {word}")).collect();
         let label = |(key, value): (&str, &str)| {
@@ -168,7 +168,7 @@ impl Row {
         // A scheduled time that was skipped or missed is no run.
         let last =
             runs.iter().rfind(|run| !matches!(run.outcome, Outcome::Skipped | Outcome::Missed));
-        let took = last.and_then(|run| lasted(run, look.now));
+        let took = last.and_then(|execution| lasted(execution, look.now));
         let parents: Vec<&str> = spec.rules().parents.iter().map(|name| name.as_str()).collect();
         let rank = look.role.rank_for_name(spec.name.as_str()).unwrap_or(look.role.rank);
         Self {

@@ -296,16 +296,16 @@ impl Look {
     }
 
     /// Returns whether an execution is open on a node that does not answer.
-    fn is_silent(&self, row: &Execution) -> bool {
-        let node = row.node.as_ref().filter(|_| row.outcome.is_open());
+    fn is_silent(&self, execution: &Execution) -> bool {
+        let node = execution.node.as_ref().filter(|_| execution.outcome.is_open());
         let member = node.and_then(|node| self.members.iter().find(|it| it.id == node.id));
         member.is_some_and(|member| member.status == MemberStatus::Failed)
     }
 
     /// Returns an execution as pages show it.
-    fn run(&self, row: &Execution) -> Run {
-        let run = Run { is_silent: self.is_silent(row), ..Run::new(row, self.now) };
-        match AdmissionView::new(&self.view.state, self.now).reason(row) {
+    fn run(&self, execution: &Execution) -> Run {
+        let run = Run { is_silent: self.is_silent(execution), ..Run::new(execution, self.now) };
+        match AdmissionView::new(&self.view.state, self.now).reason(execution) {
             Some(reason) => Run { outcome: "waiting", reason, ..run },
             None => run,
         }

@@ -72,10 +72,10 @@ impl Only {
 }
 
 /// Returns what happens to an execution if its node dies.
-fn if_lost(state: &State, row: &Execution) -> &'static str {
-    let job = state.job_of(row);
+fn if_lost(state: &State, execution: &Execution) -> &'static str {
+    let job = state.job_of(execution);
     let spec = job.as_ref().map(|job| &job.spec);
-    match spec.is_some_and(|it| row.attempt <= it.retries && !it.rules().retry.never_lost) {
+    match spec.is_some_and(|it| execution.attempt <= it.retries && !it.rules().retry.never_lost) {
         true => "Lost, then retried",
         false => "Lost, without a retry",
     }
@@ -108,7 +108,10 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
     Node {
         frame: look.frame("cluster", &node.name, format!("nodes/{}", node.path)),
         quorum: (node.votes && member.status == MemberStatus::Alive).then_some(quorum),
-        running: open.take(ROWS).map(|row| (look.run(row), if_lost(state, row))).collect(),
+        running: open
+            .take(ROWS)
+            .map(|execution| (look.run(execution), if_lost(state, execution)))
+            .collect(),
         only_count: only.len(),
         only: only.iter().take(ROWS).map(|job| Only::new(state, job)).collect(),
         shared: (shared > 0).then(|| counted(shared, "job")),

@@ -92,8 +92,8 @@ struct Due {
 }
 
 /// Returns the names of the first active steps of a run.
-fn active_steps(row: &Execution) -> String {
-    let steps = row.course.workflow.iter().flat_map(|run| run.iter());
+fn active_steps(execution: &Execution) -> String {
+    let steps = execution.course.workflow.iter().flat_map(|run| run.iter());
     let mut active = steps.filter(|(_, progress)| progress.status == StepStatus::Active);
     let mut names: Vec<&str> = active.by_ref().take(STEPS_MAX).map(|it| &*it.0.name).collect();
     names.extend(active.next().map(|_| "and others"));
@@ -127,19 +127,20 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let (state, voters) = (&look.view.state, Voters::of(&look.status));
 
-    let open = state.live().filter(|row| row.outcome == Outcome::Running);
-    let mut open: Vec<&Arc<Execution>> = open.filter(|row| row.course.step.is_none()).collect();
-    open.sort_by_key(|row| (row.started_at, row.id));
+    let open = state.live().filter(|execution| execution.outcome == Outcome::Running);
+    let mut open: Vec<&Arc<Execution>> =
+        open.filter(|execution| execution.course.step.is_none()).collect();
+    open.sort_by_key(|execution| (execution.started_at, execution.id));
     let (mut usual, mut running) = (BTreeMap::new(), Vec::new());
-    for row in &open[..open.len().min(RUNNING_MAX)] {
-        if !usual.contains_key(&row.job) {
-            let rows = history::newest(&asked, &row.job, history::SAMPLE).await;
-            usual.insert(&row.job, Usual::of(&rows));
+    for execution in &open[..open.len().min(RUNNING_MAX)] {
+        if !usual.contains_key(&execution.job) {
+            let rows = history::newest(&asked, &execution.job, history::SAMPLE).await;
+            usual.insert(&execution.job, Usual::of(&rows));
         }
-        let run = look.run(row);
-        let both = usual[&row.job].zip(run.lasted);
+        let run = look.run(execution);
+        let both = usual[&execution.job].zip(run.lasted);
         let usual = both.map(|(usual, lasted)| (usual.median, lasted.percent_of(usual.median)));
-        running.push(Running { run, steps: active_steps(row), usual });
+        running.push(Running { run, steps: active_steps(execution), usual });
     }
     let mut admission = AdmissionView::new(state, look.now);
     let mut waiting =

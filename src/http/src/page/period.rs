@@ -84,7 +84,8 @@ async fn executions(
     (from, to): (Wall, Wall),
 ) -> (Vec<Arc<Execution>>, u64) {
     let (mut rows, more) = if let Ok(name) = JobName::new(job) {
-        let is_enough = |rows: &[Arc<Execution>]| rows.last().is_some_and(|row| row.due < from);
+        let is_enough =
+            |rows: &[Arc<Execution>]| rows.last().is_some_and(|execution| execution.due < from);
         (history::newest_until(asked, &name, is_enough).await, 0)
     } else {
         let mut found = history::during(asked, state, from, to).await;
@@ -92,8 +93,10 @@ async fn executions(
         found.rows.extend(state.open().cloned());
         (found.rows, more)
     };
-    let start = |row: &Execution| row.started_at.unwrap_or(row.due);
-    rows.retain(|row| start(row) < to && row.finished_at.is_none_or(|end| end >= from));
+    let start = |execution: &Execution| execution.started_at.unwrap_or(execution.due);
+    rows.retain(|execution| {
+        start(execution) < to && execution.finished_at.is_none_or(|end| end >= from)
+    });
     rows.sort_by_key(|row| (start(row), row.id));
     rows.dedup_by_key(|row| row.id);
     (rows, more)

@@ -40,8 +40,8 @@ impl Reason {
         Self { text: cause.to_string(), way }
     }
 
-    pub(super) fn of(record: &Execution) -> Self {
-        Self::new(&record.reason, &record.job, record.run())
+    pub(super) fn of(execution: &Execution) -> Self {
+        Self::new(&execution.reason, &execution.job, execution.run())
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -67,11 +67,11 @@ pub(super) struct Caller {
 
 impl Caller {
     /// Returns the caller of a run, if it has one that the user may see and the history still has.
-    pub(super) async fn of(asked: &ApiCall, state: &State, record: &Execution) -> Option<Self> {
-        let id = record.caller()?.step;
+    pub(super) async fn of(asked: &ApiCall, state: &State, execution: &Execution) -> Option<Self> {
+        let id = execution.caller()?.step;
         let mut found = state.open_execution(id).cloned();
         // A record has only the id of its caller, and the history is sorted by job.
-        let jobs: Vec<_> = state.jobs_linking(&record.job).take(CALLERS_MAX).collect();
+        let jobs: Vec<_> = state.jobs_linking(&execution.job).take(CALLERS_MAX).collect();
         for spec in jobs {
             if found.is_none() {
                 found = history::one(asked, &spec.name, id).await;

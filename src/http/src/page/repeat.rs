@@ -85,10 +85,10 @@ pub(super) async fn show(
     path: Result<Path<(String, String)>, PathRejection>,
     asked: ApiCall,
 ) -> Result<Response, ApiError> {
-    let (look, record) = run::find(path, &asked).await?;
-    let (state, params, run) = (&look.view.state, &asked.params, look.run(&record));
-    let Some(last) = &record.course.workflow else {
-        let text = format!("{} is not a run in which steps have run", record.id);
+    let (look, execution) = run::find(path, &asked).await?;
+    let (state, params, run) = (&look.view.state, &asked.params, look.run(&execution));
+    let Some(last) = &execution.course.workflow else {
+        let text = format!("{} is not a run in which steps have run", execution.id);
         return Err(ApiError::NotFound(text));
     };
     let word = params.value("version").unwrap_or_default();
@@ -98,7 +98,7 @@ pub(super) async fn show(
     }
     let is_bad = |status| [StepStatus::Failed, StepStatus::Blocked].contains(&status);
     let has_failures =
-        last.steps.iter().any(|it| is_bad(it.status)) || record.outcome == Outcome::Failed;
+        last.steps.iter().any(|it| is_bad(it.status)) || execution.outcome == Outcome::Failed;
     let step = params.value("from").unwrap_or_default();
     let from = match step {
         "" if params.flag("all") || !has_failures => RepeatFrom::Start,
@@ -115,12 +115,13 @@ pub(super) async fn show(
         Some(choice("All steps", link("", "1", word), from == RepeatFrom::Start)),
         (!step.is_empty()).then(|| choice(&format!("From {step}"), link(step, "", word), true)),
     ];
-    let is_changed = repeats::plan(state, &record, &from, None).err() == Some(RepeatError::Changed);
+    let is_changed =
+        repeats::plan(state, &execution, &from, None).err() == Some(RepeatError::Changed);
     let versions = VERSIONS.iter().filter(|_| is_changed);
-    let past = read_time(&asked, state, find(state, &record.job)?, record.time()).await?;
+    let past = read_time(&asked, state, find(state, &execution.job)?, execution.time()).await?;
     let mut terms = Terms::new(false);
     (terms.from, terms.version) = (from.clone(), version);
-    let work = past.of_run(&record, &terms);
+    let work = past.of_run(&execution, &terms);
     let lost = work.as_ref().map(|it| MissingPiece::describe(&it.lost)).unwrap_or_default();
     let plan = work.and_then(|it| it.rest.round.ok_or(RepeatError::Active));
     let shown = plan.as_ref().map_or(last, |plan| &plan.round);

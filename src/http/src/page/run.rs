@@ -112,50 +112,51 @@ pub(super) async fn show(
     path: Result<Path<(String, String)>, PathRejection>,
     asked: ApiCall,
 ) -> Result<Response, ApiError> {
-    let (look, row) = find(path, &asked).await?;
-    let (name, id) = (row.job.clone(), row.id);
+    let (look, execution) = find(path, &asked).await?;
+    let (name, id) = (execution.job.clone(), execution.id);
     // A run that has not begun has no steps yet.
     let is_of_workflow = look.view.state.job(&name).is_some_and(|job| job.spec.is_workflow());
-    let is_run = is_of_workflow && row.node.is_none() && row.course.step.is_none();
-    if is_run || row.course.workflow.is_some() {
-        return workflow_run::show(asked, look, row).await;
+    let is_run = is_of_workflow && execution.node.is_none() && execution.course.step.is_none();
+    if is_run || execution.course.workflow.is_some() {
+        return workflow_run::show(asked, look, execution).await;
     }
-    let output = exit_status::strip(&row.output, row.exit_code);
+    let output = exit_status::strip(&execution.output, execution.exit_code);
     if asked.params.flag("output") {
-        let headers = [("x-cronclave-truncated", row.output_truncated.to_string())];
+        let headers = [("x-cronclave-truncated", execution.output_truncated.to_string())];
         return Ok((headers, output.to_owned()).into_response());
     }
     let output = plain(output);
     let start = output.ceil_char_boundary(output.len().saturating_sub(INLINE_LEN_MAX));
-    let all = match &row.course.step {
+    let all = match &execution.course.step {
         Some(step) => {
             let rows = history::steps(&asked, &name, step.run).await.rows.into_iter().rev();
-            rows.filter(|other| other.group == row.group).collect()
+            rows.filter(|other| other.group == execution.group).collect()
         }
         None => history::newest(&asked, &name, LOOK_MAX).await,
     };
-    let others = all.iter().rev().filter(|other| other.group == row.group).take(ATTEMPTS_MAX);
-    let (runs, run) = (history::runs(&all), look.run(&row));
-    let usual = Usual::of(all.iter().filter(|other| other.id != id && row.course.step.is_none()));
+    let others = all.iter().rev().filter(|other| other.group == execution.group).take(ATTEMPTS_MAX);
+    let (runs, run) = (history::runs(&all), look.run(&execution));
+    let usual =
+        Usual::of(all.iter().filter(|other| other.id != id && execution.course.step.is_none()));
     let whole = |values| assignments(values, usize::MAX);
-    let settings = row.course.with.iter().flat_map(|with| with.iter());
-    let caller = Caller::of(&asked, &look.view.state, &row).await;
+    let settings = execution.course.with.iter().flat_map(|with| with.iter());
+    let caller = Caller::of(&asked, &look.view.state, &execution).await;
     page(&Shown {
         caller,
         frame: look.frame("jobs", &format!("{name}, run {id}"), run_link(&name, id)),
         gauge: usual.zip(run.lasted).map(Gauge::new),
         run,
-        ended: row.finished_at.map(Moment),
+        ended: execution.finished_at.map(Moment),
         output: output[start..].to_owned(),
-        is_cut: row.output_truncated,
+        is_cut: execution.output_truncated,
         is_shortened: start > 0,
         others: others.map(|other| look.run(other)).collect(),
-        before: runs.iter().rfind(|it| it.group < row.group).map(|it| look.run(it)),
-        after: runs.iter().find(|it| it.group > row.group).map(|it| look.run(it)),
+        before: runs.iter().rfind(|it| it.group < execution.group).map(|it| look.run(it)),
+        after: runs.iter().find(|it| it.group > execution.group).map(|it| look.run(it)),
         settings: settings.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
-        params: row.course.request.as_ref().map(|it| whole(&it.params)).unwrap_or_default(),
-        results: row.course.results.as_deref().map(whole).unwrap_or_default(),
-        step: row.course.step.as_ref().map(|step| OfStep {
+        params: execution.course.request.as_ref().map(|it| whole(&it.params)).unwrap_or_default(),
+        results: execution.course.results.as_deref().map(whole).unwrap_or_default(),
+        step: execution.course.step.as_ref().map(|step| OfStep {
             name: step.name.clone(),
             run: step.run,
             run_link: run_link(&name, step.run),

@@ -42,8 +42,11 @@ pub(super) struct Log {
 }
 
 impl Log {
-    fn of(row: &Execution) -> Option<Self> {
-        row.node.is_some().then(|| Self { id: row.id, is_open: row.outcome.is_open() })
+    fn of(execution: &Execution) -> Option<Self> {
+        execution
+            .node
+            .is_some()
+            .then(|| Self { id: execution.id, is_open: execution.outcome.is_open() })
     }
 
     fn of_part(part: &Part) -> Option<Self> {
@@ -54,11 +57,14 @@ impl Log {
     fn of_failure(executions: &[&Execution]) -> Option<Self> {
         let placed = executions.iter().filter(|row| row.node.is_some());
         let last = placed.clone().next_back()?;
-        let is_retried = |row: &Execution| {
-            placed.clone().any(|it| it.group == row.group && it.node == row.node && it.id > row.id)
+        let is_retried = |execution: &Execution| {
+            placed.clone().any(|it| {
+                it.group == execution.group && it.node == execution.node && it.id > execution.id
+            })
         };
-        let mut failed = placed.clone().rev().filter(|row| {
-            row.group == last.group && matches!(row.outcome, Outcome::Failed | Outcome::Lost)
+        let mut failed = placed.clone().rev().filter(|execution| {
+            execution.group == last.group
+                && matches!(execution.outcome, Outcome::Failed | Outcome::Lost)
         });
         Self::of(failed.find(|row| !is_retried(row)).unwrap_or(last))
     }
@@ -86,18 +92,22 @@ fn called_link(step: &Step, run: Option<ExecutionId>) -> Option<String> {
 }
 
 impl Row {
-    fn of_execution(step: &Step, row: &Execution, now: Wall) -> Self {
-        let round = row.course.step.as_ref().map_or(1, |step| step.round);
-        let results = row.course.results.iter().flat_map(|it| assignments(it, VALUE_LEN));
+    fn of_execution(step: &Step, execution: &Execution, now: Wall) -> Self {
+        let round = execution.course.step.as_ref().map_or(1, |step| step.round);
+        let results = execution.course.results.iter().flat_map(|it| assignments(it, VALUE_LEN));
         Self {
-            title: format!("Round {round}, attempt {}", row.attempt),
-            log: Log::of(row),
-            called: called_link(step, row.link().and_then(|it| it.called)),
-            mark: Mark { class: row.outcome.as_str(), word: row.outcome.as_str() },
-            node: row.node.as_ref().map(|node| node.name.to_string()).unwrap_or_default(),
-            lasted: lasted(row, now),
-            reason: Reason::of(row),
-            line: if row.link().is_some() { row.output.to_string() } else { String::new() },
+            title: format!("Round {round}, attempt {}", execution.attempt),
+            log: Log::of(execution),
+            called: called_link(step, execution.link().and_then(|it| it.called)),
+            mark: Mark { class: execution.outcome.as_str(), word: execution.outcome.as_str() },
+            node: execution.node.as_ref().map(|node| node.name.to_string()).unwrap_or_default(),
+            lasted: lasted(execution, now),
+            reason: Reason::of(execution),
+            line: if execution.link().is_some() {
+                execution.output.to_string()
+            } else {
+                String::new()
+            },
             results: results.take(RESULTS_MAX).collect(),
             earlier: Vec::new(),
         }
@@ -105,7 +115,7 @@ impl Row {
 
     /// Returns the row of an element with these executions, which may not be all.
     fn of_element(
-        record: &Execution,
+        execution: &Execution,
         (step, part): (&Step, &Part),
         own: &[&Execution],
         now: Wall,
@@ -128,8 +138,10 @@ impl Row {
             node: last.as_ref().map(|it| it.node.clone()).unwrap_or_default(),
             lasted: last.as_ref().and_then(|it| it.lasted),
             line: last.as_ref().map(|it| it.line.clone()).unwrap_or_default(),
-            reason: last
-                .map_or_else(|| Reason::new(&part.reason, &record.job, record.id), |it| it.reason),
+            reason: last.map_or_else(
+                || Reason::new(&part.reason, &execution.job, execution.id),
+                |it| it.reason,
+            ),
             results: results.take(RESULTS_MAX).collect(),
             earlier: earlier
                 .filter_map(|it| Some((format!("{}: {}", it.title, it.mark.word), it.log?)))
@@ -139,9 +151,9 @@ impl Row {
 }
 
 impl Details {
-    /// Lists a step of the run `record`. `executions` are those of the step, oldest first.
+    /// Lists a step of the run `execution`. `executions` are those of the step, oldest first.
     pub(super) fn new(
-        record: &Execution,
+        execution: &Execution,
         (step, progress): (&Step, &StepProgress),
         executions: &[&Execution],
         params: &Params,
@@ -149,23 +161,27 @@ impl Details {
     ) -> Result<Self, ApiError> {
         let has_elements = step.for_each.is_some() && !progress.parts.is_empty();
         let count = if has_elements { progress.parts.len() } else { executions.len() };
-        let mut pager = Pager::new(&run_link(&record.job, record.id), params, &[], ROWS, count)?;
+        let mut pager =
+            Pager::new(&run_link(&execution.job, execution.id), params, &[], ROWS, count)?;
         for link in [&mut pager.before, &mut pager.after].into_iter().flatten() {
             link.push_str(&format!("&step={}#step", step.name));
         }
         let rows: Vec<Row> = if has_elements {
             let mut by_part: BTreeMap<_, Vec<&Execution>> = BTreeMap::new();
-            for row in executions {
-                let key =
-                    row.course.step.as_ref().map(|it| (it.part, it.item.as_ref().map(Datum::json)));
-                by_part.entry(key).or_default().push(row);
+            for execution in executions {
+                let key = execution
+                    .course
+                    .step
+                    .as_ref()
+                    .map(|it| (it.part, it.item.as_ref().map(Datum::json)));
+                by_part.entry(key).or_default().push(execution);
             }
             let mut parts: Vec<(usize, &Part)> = progress.parts.iter().enumerate().collect();
             let first = [StepStatus::Failed, StepStatus::Active];
             parts.sort_by_key(|(_, part)| first.map(|status| part.status != status));
             let row = |(place, part): &(usize, &Part)| {
                 let own = by_part.get(&Some((*place, part.item.as_ref().map(Datum::json))));
-                Row::of_element(record, (step, part), own.map_or(&[], Vec::as_slice), now)
+                Row::of_element(execution, (step, part), own.map_or(&[], Vec::as_slice), now)
             };
             parts[pager.range.clone()].iter().map(row).collect()
         } else {
@@ -186,7 +202,7 @@ impl Details {
         // The executions from the middle of a large run were not read.
         let has_unread = executions.is_empty() && step.needs_node();
         let log = log.or_else(|| Log::of_part(progress.parts.first()?).filter(|_| has_unread));
-        let (run, start) = (run_link(&record.job, record.id), pager.range.start);
+        let (run, start) = (run_link(&execution.job, execution.id), pager.range.start);
         let page = if start == 0 { String::new() } else { format!("&_start={start}") };
         let link = format!("{run}?step={}{page}&execution=", step.name);
         Ok(Self { link, log, has_elements, rows, pager })

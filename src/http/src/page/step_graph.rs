@@ -40,7 +40,7 @@ impl Mark {
     /// Returns the mark of a running step or element as waiting, if all its open executions lack a
     /// node or have another reason to wait.
     pub(super) fn with(self, executions: &[&Execution]) -> Self {
-        let mut open = executions.iter().filter(|row| row.outcome.is_open()).peekable();
+        let mut open = executions.iter().filter(|execution| execution.outcome.is_open()).peekable();
         let waits = open.peek().is_some()
             && open.all(|row| {
                 row.link().is_none_or(|it| it.called.is_none())

@@ -45,25 +45,27 @@ impl Grid {
     pub(super) fn new(steps: &[Step], runs: &[Arc<Execution>], zone: &Zone) -> Option<Self> {
         let most = CELLS_MAX.checked_div(steps.len())?.min(RUNS_MAX);
         let mut shown: Vec<&Arc<Execution>> = Vec::new();
-        for run in runs {
+        for execution in runs {
             let is_same = |it: &&Arc<Execution>| {
-                let (own, other) = (run.course.workflow.as_ref(), it.course.workflow.as_ref());
-                it.time() == run.time()
+                let (own, other) =
+                    (execution.course.workflow.as_ref(), it.course.workflow.as_ref());
+                it.time() == execution.time()
                     && own.zip(other).is_none_or(|it| it.0.params == it.1.params)
             };
             match shown.iter().position(is_same) {
                 Some(at)
-                    if shown[at].course.workflow.is_none() && run.course.workflow.is_some() =>
+                    if shown[at].course.workflow.is_none()
+                        && execution.course.workflow.is_some() =>
                 {
-                    shown[at] = run
+                    shown[at] = execution
                 }
-                None if shown.len() < most => shown.push(run),
+                None if shown.len() < most => shown.push(execution),
                 Some(_) | None => {}
             }
         }
         let mut runs = shown;
         runs.sort_by_key(|run| (run.time(), run.id));
-        let day = |run: &Execution| zone.local(run.time()).date_naive();
+        let day = |execution: &Execution| zone.local(execution.time()).date_naive();
         // Runs of one day differ only in their time of day.
         let is_one_day = day(runs.first()?) == day(runs.last()?) && runs.len() > 1;
         let (above, below) = if is_one_day { ("%H", ":%M") } else { ("%b", "%-d") };
@@ -77,7 +79,7 @@ impl Grid {
                 below: text(below),
             }
         };
-        let cells: Vec<_> = runs.iter().map(|run| cells(run)).collect();
+        let cells: Vec<_> = runs.iter().map(|execution| cells(execution)).collect();
         let row = |at: usize| {
             let name = steps[at].name.as_str();
             Row { name: name.into(), cells: cells.iter().map(|it| it.get(name).cloned()).collect() }
@@ -91,9 +93,9 @@ impl Grid {
 }
 
 /// Returns the cells of a run by the names of its steps.
-fn cells(record: &Execution) -> BTreeMap<&str, (String, Mark)> {
-    let steps = record.course.workflow.iter().flat_map(|run| run.iter());
-    let link = run_link(&record.job, record.id);
+fn cells(execution: &Execution) -> BTreeMap<&str, (String, Mark)> {
+    let steps = execution.course.workflow.iter().flat_map(|run| run.iter());
+    let link = run_link(&execution.job, execution.id);
     let cells = steps.map(|(step, progress)| {
         let link = format!("{link}?step={}#step", step.name);
         (step.name.as_str(), (link, Mark::of(step, progress.status).or_lost(progress.is_lost())))

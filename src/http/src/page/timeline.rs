@@ -91,15 +91,18 @@ impl Axis {
             slots[self.slot(at) as usize] = "scheduled";
             from = Some((self.from + self.slot_len() * (self.slot(at) + 1)).max(at + TICK));
         }
-        rows.sort_by_key(|row| history::weight(row.outcome));
-        for row in rows {
-            let (start, end) = match row.started_at {
-                Some(start) => (start, row.finished_at.unwrap_or(self.now).max(start)),
-                None => (row.due, row.span.map_or(row.due, |span| span.last.max(row.due))),
+        rows.sort_by_key(|execution| history::weight(execution.outcome));
+        for execution in rows {
+            let (start, end) = match execution.started_at {
+                Some(start) => (start, execution.finished_at.unwrap_or(self.now).max(start)),
+                None => (
+                    execution.due,
+                    execution.span.map_or(execution.due, |span| span.last.max(execution.due)),
+                ),
             };
             if start < self.to && end >= self.from {
                 slots[self.slot(start) as usize..=self.slot(end) as usize]
-                    .fill(row.outcome.as_str());
+                    .fill(execution.outcome.as_str());
             }
         }
         Lane { job: job.spec.name.to_string(), link: link(&job.spec.name), paths: paths(&slots) }
@@ -143,7 +146,8 @@ pub(super) async fn show(headers: HeaderMap, asked: ApiCall) -> Result<Response,
     let pager = Pager::new("timeline", &asked.params, &["day", "q"], LANES, jobs.len())?;
     let mut lanes = Vec::new();
     for job in &jobs[pager.range.clone()] {
-        let is_enough = |rows: &[Arc<Execution>]| rows.last().is_some_and(|row| row.due < from);
+        let is_enough =
+            |rows: &[Arc<Execution>]| rows.last().is_some_and(|execution| execution.due < from);
         let rows = history::newest_until(&asked, &job.spec.name, is_enough).await;
         lanes.push(axis.lane(state, job, rows));
     }

@@ -37,24 +37,25 @@ pub(super) struct Point {
     pub(super) took: Duration,
 }
 
-fn took(row: &Execution) -> Option<Span> {
-    Some(row.finished_at?.saturating_since(row.started_at?))
+fn took(execution: &Execution) -> Option<Span> {
+    Some(execution.finished_at?.saturating_since(execution.started_at?))
 }
 
 impl Chart {
     /// Returns the chart of executions, newest first, in a period; `None` if none has started.
     pub(super) fn new(rows: &[&Execution], (since, until): (Wall, Wall)) -> Option<Self> {
-        let all: Vec<_> = rows.iter().filter_map(|row| Some((*row, took(row)?))).collect();
+        let all: Vec<_> =
+            rows.iter().filter_map(|execution| Some((*execution, took(execution)?))).collect();
         let shown = &all[..all.len().min(POINTS_MAX)];
         let longest = shown.iter().map(|(_, took)| *took).max()?.max(Span::from_millis(2));
         let percent = |part: Span, whole: Span| part.div_duration_f64(whole) * 100.0;
         let period = until.saturating_since(since);
-        let points = shown.iter().map(|(row, took)| Point {
-            x: format!("{:.1}%", percent(end_of(row).saturating_since(since), period)),
+        let points = shown.iter().map(|(execution, took)| Point {
+            x: format!("{:.1}%", percent(end_of(execution).saturating_since(since), period)),
             y: format!("{:.1}%", 100.0 - percent(*took, longest)),
-            link: run_link(&row.job, row.id),
-            outcome: row.outcome.as_str(),
-            at: Moment(end_of(row)),
+            link: run_link(&execution.job, execution.id),
+            outcome: execution.outcome.as_str(),
+            at: Moment(end_of(execution)),
             took: Duration(*took),
         });
         Some(Self {
@@ -70,7 +71,7 @@ impl Chart {
 /// Compares the newest third of the successes among `rows`, which begin with the newest, with the
 /// oldest third. Returns `None` if there are too few.
 pub(super) fn in_words<'a>(rows: impl Iterator<Item = &'a Execution>) -> Option<String> {
-    let successes = rows.filter(|row| row.outcome == Outcome::Succeeded);
+    let successes = rows.filter(|execution| execution.outcome == Outcome::Succeeded);
     of_durations(&successes.filter_map(took).collect::<Vec<_>>())
 }
 

@@ -118,12 +118,14 @@ struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    fn new(record: &'a Execution, rows: &'a [Arc<Execution>], now: Wall) -> Option<Self> {
+    fn new(execution: &'a Execution, rows: &'a [Arc<Execution>], now: Wall) -> Option<Self> {
         let mut executions: BTreeMap<&str, Vec<&Execution>> = BTreeMap::new();
-        for (step, row) in rows.iter().filter_map(|row| Some((row.course.step.as_ref()?, row))) {
+        for (step, row) in
+            rows.iter().filter_map(|execution| Some((execution.course.step.as_ref()?, execution)))
+        {
             executions.entry(&step.name).or_default().push(row);
         }
-        Some(Self { record, run: record.course.workflow.as_ref()?, executions, now })
+        Some(Self { record: execution, run: execution.course.workflow.as_ref()?, executions, now })
     }
 
     fn of_step(&self, step: &Step) -> &[&'a Execution] {
@@ -148,11 +150,13 @@ impl<'a> Round<'a> {
             fill(start, progress.ended_at, "skipped");
         }
         let mut rows = self.of_step(step).to_vec();
-        rows.retain(|row| row.course.step.as_ref().is_some_and(|it| it.round == self.run.round));
-        rows.sort_by_key(|row| history::weight(row.outcome));
-        for row in rows {
-            if let Some(start) = row.started_at.or(row.finished_at) {
-                fill(start, row.finished_at, row.outcome.as_str());
+        rows.retain(|execution| {
+            execution.course.step.as_ref().is_some_and(|it| it.round == self.run.round)
+        });
+        rows.sort_by_key(|execution| history::weight(execution.outcome));
+        for execution in rows {
+            if let Some(start) = execution.started_at.or(execution.finished_at) {
+                fill(start, execution.finished_at, execution.outcome.as_str());
             }
         }
         timeline::paths(&slots)
@@ -164,11 +168,14 @@ impl<'a> Round<'a> {
         let link = format!("{}?step={}#step", run_link(job, self.record.id), step.name);
         let has_output = step.for_each.is_none() && step.needs_node();
         let first = progress.parts.first().filter(|_| has_output).and_then(|part| part.execution);
-        let own = || all.iter().filter(|row| Some(row.group) == first);
+        let own = || all.iter().filter(|execution| Some(execution.group) == first);
         let last = own().next_back().filter(|_| own().filter(|it| it.attempt == 1).count() <= 1);
         // The decision of an approval, or the reason for which an execution waits.
         let note = all.last().filter(|_| step.for_each.is_none() && !progress.parts.is_empty());
-        let note = all.iter().find(|row| row.outcome.is_open() && !row.reason.is_empty()).or(note);
+        let note = all
+            .iter()
+            .find(|execution| execution.outcome.is_open() && !execution.reason.is_empty())
+            .or(note);
         let note = note.map(|row| row.reason.as_str()).filter(|_| progress.reason.is_empty());
         let span = progress.began_at.filter(|_| !progress.parts.is_empty());
         let mut results = assignments(&self.run.results_of(at), VALUE_LEN);
@@ -240,28 +247,30 @@ impl StepRow {
     }
 }
 
-/// Shows the run `record`.
+/// Shows the run `execution`.
 pub(super) async fn show(
     asked: ApiCall,
     look: Look,
-    record: Arc<Execution>,
+    execution: Arc<Execution>,
 ) -> Result<Response, ApiError> {
-    let mut found = history::steps(&asked, &record.job, record.id).await;
-    let runs = history::newest(&asked, &record.job, LOOK_MAX).await;
-    let caller = Caller::of(&asked, &look.view.state, &record).await;
+    let mut found = history::steps(&asked, &execution.job, execution.id).await;
+    let runs = history::newest(&asked, &execution.job, LOOK_MAX).await;
+    let caller = Caller::of(&asked, &look.view.state, &execution).await;
     // The output of a failed call is the error line of its run.
-    let is_failed_call = |row: &Execution| row.link().is_some() && row.outcome == Outcome::Failed;
+    let is_failed_call =
+        |execution: &Execution| execution.link().is_some() && execution.outcome == Outcome::Failed;
     let calls = found.rows.iter().enumerate().rev().filter(|(_, row)| is_failed_call(row));
     let calls: Vec<_> = calls.map(|(at, row)| (at, row.id)).take(CALLS_MAX).collect();
     for (at, id) in calls {
-        if let Some(whole) = history::one(&asked, &record.job, id).await {
+        if let Some(whole) = history::one(&asked, &execution.job, id).await {
             found.rows[at] = whole;
         }
     }
     aside(move || {
-        let (state, job, id) = (&look.view.state, &record.job, record.id);
+        let (state, job, id) = (&look.view.state, &execution.job, execution.id);
         crate::api::runs::waits::add_reasons(state, &mut found.rows, look.now);
-        let (round, run) = (Round::new(&record, &found.rows, look.now), &record.course.workflow);
+        let (round, run) =
+            (Round::new(&execution, &found.rows, look.now), &execution.course.workflow);
         let definition = run.as_ref().map_or(&[][..], |run| run.definition.all());
         let rows = step_graph::order(definition).into_iter();
         let steps: Vec<StepRow> = rows.filter_map(|at| round.as_ref()?.row(at)).collect();
@@ -270,19 +279,19 @@ pub(super) async fn show(
             |it: &StepRow| it.label(chosen.as_ref().is_some_and(|(row, _)| row.at == it.at));
         let labels: BTreeMap<usize, Label> = steps.iter().map(|it| (it.at, label(it))).collect();
         let open = state.job(job).into_iter().flat_map(|job| state.open_of(job));
-        let given = record.course.request.as_ref().map(|request| &request.params);
+        let given = execution.course.request.as_ref().map(|request| &request.params);
         let params = run.as_ref().map(|run| &run.params).or(given);
         page(&Shown {
             frame: look.frame("jobs", &format!("{job}, run {id}"), run_link(job, id)),
-            run: look.run(&record),
-            reason: Reason { text: look.run(&record).reason, ..Reason::of(&record) },
-            line: if record.outcome == Outcome::Failed {
-                record.error_line()
+            run: look.run(&execution),
+            reason: Reason { text: look.run(&execution).reason, ..Reason::of(&execution) },
+            line: if execution.outcome == Outcome::Failed {
+                execution.error_line()
             } else {
                 String::new()
             },
             caller,
-            ended: record.finished_at.map(Moment),
+            ended: execution.finished_at.map(Moment),
             before: runs.iter().find(|it| it.id < id).map(|it| look.run(it)),
             after: runs.iter().rfind(|it| it.id > id).map(|it| look.run(it)).filter(|_| {
                 // An older run has other neighbours than those that were read.
@@ -291,7 +300,7 @@ pub(super) async fn show(
             params: params.map(|it| assignments(it, PARAM_LEN)).unwrap_or_default(),
             approvals: Approvals::among(&look, open.filter(|row| row.run() == id)),
             round: run.as_ref().map_or(0, |run| run.round),
-            earlier_rounds: record
+            earlier_rounds: execution
                 .earlier_rounds()
                 .iter()
                 .map(|it| (it.outcome.as_str(), Reason::new(&it.reason, job, id)))

@@ -241,27 +241,31 @@ impl Marks {
 impl Expect {
     /// Returns which expected times an execution has not met by `now`, or by its end if it has
     /// ended.
-    pub fn marks(&self, row: &Execution, now: Wall) -> Marks {
-        let end = row.finished_at.unwrap_or(now);
-        let start = row.started_at.unwrap_or(end);
+    pub fn marks(&self, execution: &Execution, now: Wall) -> Marks {
+        let end = execution.finished_at.unwrap_or(now);
+        let start = execution.started_at.unwrap_or(end);
         let is_over = |max: Option<Duration>, from: Wall, to: Wall| {
             max.is_some_and(|max| to.saturating_since(from) > max)
         };
         Marks {
-            is_late: is_over(self.start_within, row.due, row.fully_started_at().unwrap_or(end)),
-            is_overdue: is_over(self.end_within, row.due, end)
+            is_late: is_over(
+                self.start_within,
+                execution.due,
+                execution.fully_started_at().unwrap_or(end),
+            ),
+            is_overdue: is_over(self.end_within, execution.due, end)
                 || is_over(self.max_runtime, start, end),
         }
     }
 
     /// Returns the next time after `now` at which [`Expect::marks`] can change for an open
     /// execution.
-    pub fn next_look(&self, row: &Execution, now: Wall) -> Option<Wall> {
-        let start = self.start_within.filter(|_| row.fully_started_at().is_none());
-        let run = row.started_at.zip(self.max_runtime);
+    pub fn next_look(&self, execution: &Execution, now: Wall) -> Option<Wall> {
+        let start = self.start_within.filter(|_| execution.fully_started_at().is_none());
+        let run = execution.started_at.zip(self.max_runtime);
         let looks = [
-            start.map(|max| row.due + max),
-            self.end_within.map(|max| row.due + max),
+            start.map(|max| execution.due + max),
+            self.end_within.map(|max| execution.due + max),
             run.map(|(from, max)| from + max),
         ];
         looks.into_iter().flatten().map(|at| at + TICK).filter(|at| *at > now).min()

@@ -48,8 +48,8 @@ impl Nothing for Totals {
 impl Totals {
     /// Counts an execution, or the scheduled times for which its record stands.
     #[doc(hidden)]
-    pub fn count(&mut self, row: &Execution) {
-        let number = match row.outcome {
+    pub fn count(&mut self, execution: &Execution) {
+        let number = match execution.outcome {
             Outcome::Succeeded => &mut self.succeeded,
             Outcome::Failed => &mut self.failed,
             Outcome::Lost => &mut self.lost,
@@ -58,9 +58,9 @@ impl Totals {
             Outcome::Missed => &mut self.missed,
             Outcome::Claimed | Outcome::Running | Outcome::Waiting => return,
         };
-        *number = number.saturating_add(row.span.map_or(1, |span| span.count));
+        *number = number.saturating_add(execution.span.map_or(1, |span| span.count));
         if let (true, Some((start, end))) =
-            (row.outcome != Outcome::Lost, row.started_at.zip(row.finished_at))
+            (execution.outcome != Outcome::Lost, execution.started_at.zip(execution.finished_at))
         {
             let millis = u64::try_from(end.saturating_since(start).as_millis()).unwrap_or(u64::MAX);
             self.millis = self.millis.saturating_add(millis);

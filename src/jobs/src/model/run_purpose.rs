@@ -93,15 +93,15 @@ impl Execution {
     pub fn previous_round(&self) -> Option<Self> {
         let round = self.earlier_rounds().last()?.clone();
         let EarlierRound { outcome, reason, started_at, finished_at, expect, params } = round;
-        let mut record = Self { outcome, reason, started_at, finished_at, ..self.clone() };
-        record.course.expect = expect;
-        let request = Arc::make_mut(record.course.request.as_mut()?);
+        let mut execution = Self { outcome, reason, started_at, finished_at, ..self.clone() };
+        execution.course.expect = expect;
+        let request = Arc::make_mut(execution.course.request.as_mut()?);
         request.earlier_rounds.pop();
         request.mark = None;
         if let Some(params) = params {
             request.params = params;
         }
-        Some(record)
+        Some(execution)
     }
 }
 
@@ -109,8 +109,8 @@ impl Execution {
 impl Job {
     /// Returns the latest scheduled time about which a record says something. For a manual run that
     /// is the one before it, so a rerun of that time can still show that the job works again.
-    pub fn scheduled_time_of(&self, record: &Execution) -> Wall {
-        let time = record.span.map_or(record.time(), |span| span.last);
-        if record.is_for_now() && self.next.is_some() { time.min(self.cursor) } else { time }
+    pub fn scheduled_time_of(&self, execution: &Execution) -> Wall {
+        let time = execution.span.map_or(execution.time(), |span| span.last);
+        if execution.is_for_now() && self.next.is_some() { time.min(self.cursor) } else { time }
     }
 }

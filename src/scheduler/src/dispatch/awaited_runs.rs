@@ -45,8 +45,8 @@ fn accounts_of(state: &State, job: &Job, pages: &[Page]) -> Accounts {
     Accounts::of(pages, state.open_of(job), job.spec.rules().params.with_defaults(Values::new()))
 }
 
-fn last_time(record: &Execution) -> Wall {
-    record.span.map_or(record.time(), |span| span.last)
+fn last_time(execution: &Execution) -> Wall {
+    execution.span.map_or(execution.time(), |span| span.last)
 }
 
 /// Returns the last scheduled time of a period that was not skipped. `pages` cover the period.
@@ -119,11 +119,11 @@ fn newest(mut all: Vec<&Execution>) -> Option<Awaited> {
     all.retain(|it| it.course.step.is_none() && it.outcome != Outcome::Skipped);
     let run = all.iter().map(|it| it.group).max()?;
     all.retain(|it| it.group == run);
-    let record = decisive_execution(&all)?;
-    let verdict = match record.outcome {
+    let execution = decisive_execution(&all)?;
+    let verdict = match execution.outcome {
         outcome if outcome.is_open() => Verdict::Pending,
-        outcome if outcome == Outcome::Succeeded || record.is_spare() => Verdict::OnTime,
+        outcome if outcome == Outcome::Succeeded || execution.is_spare() => Verdict::OnTime,
         outcome => outcome.as_str().parse().unwrap_or(Verdict::Unknown),
     };
-    Some(Awaited { time: record.time(), verdict })
+    Some(Awaited { time: execution.time(), verdict })
 }

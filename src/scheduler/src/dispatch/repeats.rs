@@ -33,29 +33,29 @@ pub enum RepeatError {
     Impossible(String),
 }
 
-/// Returns the command for another round of the run `record`. `state` must not be newer than the
+/// Returns the command for another round of the run `execution`. `state` must not be newer than the
 /// history from which the record was read.
 ///
 /// # Errors
 /// If the run cannot be repeated in this way.
 pub fn plan(
     state: &State,
-    record: &Execution,
+    execution: &Execution,
     from: &RepeatFrom,
     version: Option<Version>,
 ) -> Result<Repeat, RepeatError> {
     let impossible = |text: &str| RepeatError::Impossible(text.to_owned());
-    if record.outcome.is_open() || state.open_execution(record.id).is_some() {
+    if execution.outcome.is_open() || state.open_execution(execution.id).is_some() {
         return Err(RepeatError::Active);
     }
-    let run = record.course.workflow.as_ref().ok_or_else(|| {
-        let job = &record.job;
+    let run = execution.course.workflow.as_ref().ok_or_else(|| {
+        let job = &execution.job;
         impossible(&format!(
             "no step has run in it: use cronclave job run {job} --for {}",
-            record.time()
+            execution.time()
         ))
     })?;
-    let job = state.job_of(record).ok_or_else(|| impossible("its job was deleted"))?;
+    let job = state.job_of(execution).ok_or_else(|| impossible("its job was deleted"))?;
     let (steps, inherited, revision) = job.steps();
     let (definition, params) = match version {
         None if (&steps, &inherited) != (&run.definition, &run.inherited) => {
@@ -77,15 +77,15 @@ pub fn plan(
     let next = WorkflowRun::new(definition, run.times.clone(), params);
     let round =
         Arc::new(run.repeated(next, from).map_err(|it| RepeatError::Impossible(it.into()))?);
-    let mut record = Execution { output: Arc::from(""), ..record.clone() };
-    record.course.workflow = None;
+    let mut execution = Execution { output: Arc::from(""), ..execution.clone() };
+    execution.course.workflow = None;
     // The terms of the last round do not hold for this one.
-    if let Some(request) = record.course.request.as_mut().map(Arc::make_mut) {
+    if let Some(request) = execution.course.request.as_mut().map(Arc::make_mut) {
         (request.spared, request.spares_lost) = Default::default();
-        request.is_without_children &= record.trigger == Trigger::Manual;
+        request.is_without_children &= execution.trigger == Trigger::Manual;
     }
-    record.course.lineage.iter_mut().for_each(|it| Arc::make_mut(it).spared.clear());
+    execution.course.lineage.iter_mut().for_each(|it| Arc::make_mut(it).spared.clear());
     let read_at = state.applied().unwrap_or_default();
     let mark = if let RepeatFrom::Done(it) = from { Some(Box::new(it.clone())) } else { None };
-    Ok(Repeat { record: Arc::new(record), round, revision: job.revision, read_at, mark })
+    Ok(Repeat { record: Arc::new(execution), round, revision: job.revision, read_at, mark })
 }

@@ -41,15 +41,16 @@ struct Known<'a> {
 /// If a reference has no value, or the values are too large.
 pub(super) fn of(
     state: &State,
-    (spec, record): (&JobSpec, &Execution),
+    (spec, execution): (&JobSpec, &Execution),
     times: &RunTimes,
     config: &mut BTreeMap<String, String>,
 ) -> Result<RunContext, String> {
-    let workflow = record.course.step.as_ref().and_then(|step| state.workflow_run(step.run));
-    let given = || record.course.request.as_ref().map(|it| it.params.clone()).unwrap_or_default();
+    let workflow = execution.course.step.as_ref().and_then(|step| state.workflow_run(step.run));
+    let given =
+        || execution.course.request.as_ref().map(|it| it.params.clone()).unwrap_or_default();
     let params = workflow
         .map_or_else(|| spec.rules().params.with_defaults(given()), |run| run.params.clone());
-    let known = Known { record, times, params, workflow: workflow.map(|run| &**run) };
+    let known = Known { record: execution, times, params, workflow: workflow.map(|run| &**run) };
     let kinds = if workflow.is_some() { references::Kinds::ALL } else { spec.reference_kinds() };
     let (mut values, mut len, mut zone) = (BTreeMap::new(), 0, None);
     for reference in config.values().flat_map(|text| references::valid(text, kinds)) {
@@ -83,11 +84,11 @@ pub(super) fn of(
     }
     let results = match known.step() {
         Some((run, at)) => run.step(at).map(|(step, _)| step.results.clone()),
-        None if record.caller().is_some() => {
-            let call = record.caller().and_then(|it| state.open_execution(it.step));
+        None if execution.caller().is_some() => {
+            let call = execution.caller().and_then(|it| state.open_execution(it.step));
             call.and_then(|it| state.step_of(it)).map(|it| it.results.clone())
         }
-        None => state.children_of(&record.job).next().map(|_| BTreeMap::new()),
+        None => state.children_of(&execution.job).next().map(|_| BTreeMap::new()),
     };
     let variables = known.variables(state, config)?;
     let trusted = known.trusted(state, spec).among(values.keys().chain(variables.keys()));
@@ -96,7 +97,7 @@ pub(super) fn of(
         variables,
         values,
         results,
-        is_step: workflow.is_some() || record.caller().is_some(),
+        is_step: workflow.is_some() || execution.caller().is_some(),
         lease: None,
     })
 }

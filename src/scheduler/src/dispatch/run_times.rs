@@ -19,10 +19,15 @@ use crate::values;
 const LOOKS_BACK: Duration = Duration::from_secs(9 * 366 * 86_400);
 
 impl Schedules {
-    /// Returns the times of the run of `record`.
-    pub(crate) fn run_times(&mut self, state: &State, job: &Job, record: &Execution) -> RunTimes {
-        let is_anew = record.course.request.as_ref().is_some_and(|it| it.is_by_present_schedule);
-        self.times_for(state, job, record.time(), is_anew)
+    /// Returns the times of the run of `execution`.
+    pub(crate) fn run_times(
+        &mut self,
+        state: &State,
+        job: &Job,
+        execution: &Execution,
+    ) -> RunTimes {
+        let is_anew = execution.course.request.as_ref().is_some_and(|it| it.is_by_present_schedule);
+        self.times_for(state, job, execution.time(), is_anew)
     }
 
     /// Returns the times of a run for `time`. See [`Self::period_start`] for `is_anew`.

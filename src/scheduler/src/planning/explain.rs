@@ -45,13 +45,14 @@ pub fn explain(
     at: Wall,
     now: Wall,
 ) -> Explanation {
-    let is_of = |row: &&Arc<Execution>| match row.span {
+    let is_of = |execution: &&Arc<Execution>| match execution.span {
         Some(span) => (span.first..=span.last).contains(&at),
-        None => row.due == at || row.time() == at,
+        None => execution.due == at || execution.time() == at,
     };
     let of_rows = |is_due, rows: Vec<Arc<Execution>>| {
         let view = &mut AdmissionView::new(state, now);
-        let texts: Vec<String> = rows.iter().map(|row| row_text(view, job, row)).collect();
+        let texts: Vec<String> =
+            rows.iter().map(|execution| row_text(view, job, execution)).collect();
         Explanation { is_due, answer: texts.join("; "), rows }
     };
     let exact: Vec<_> = rows.iter().filter(is_of).cloned().collect();
@@ -61,14 +62,15 @@ pub fn explain(
     let (is_due, answer) = without_rows(state, job, at, now);
     // Runs without a schedule have times with microseconds. Users name the second or the minute.
     let end = at + Duration::from_secs(if at.as_secs() % 60 == 0 { 60 } else { 1 });
-    let is_near = |row: &&Arc<Execution>| {
-        matches!(row.trigger, Trigger::Manual | Trigger::Parent)
-            && [row.due, row.time()].iter().any(|time| (at..end).contains(time))
+    let is_near = |execution: &&Arc<Execution>| {
+        matches!(execution.trigger, Trigger::Manual | Trigger::Parent)
+            && [execution.due, execution.time()].iter().any(|time| (at..end).contains(time))
     };
     match rows.iter().find(is_near).filter(|_| !is_due) {
-        Some(near) => {
-            of_rows(false, rows.iter().filter(|row| row.group == near.group).cloned().collect())
-        }
+        Some(near) => of_rows(
+            false,
+            rows.iter().filter(|execution| execution.group == near.group).cloned().collect(),
+        ),
         None => Explanation { is_due, answer, rows: Vec::new() },
     }
 }
@@ -85,16 +87,16 @@ pub fn activity(
     let (view, usual) = (&mut AdmissionView::new(state, now), usual_duration(rows));
     let mut active = state.open_of(job);
     let mut lines = Vec::new();
-    for row in active.by_ref().take(ACTIVE_MAX) {
-        let mut parts = vec![row_text(view, job, row)];
-        if row.node.as_ref().is_some_and(|node| silent.contains(&node.name)) {
+    for execution in active.by_ref().take(ACTIVE_MAX) {
+        let mut parts = vec![row_text(view, job, execution)];
+        if execution.node.as_ref().is_some_and(|node| silent.contains(&node.name)) {
             parts.push("its node does not answer".to_owned());
         }
-        if let Some(started) = row.started_at {
+        if let Some(started) = execution.started_at {
             // A step has its own timeout, and the usual duration is that of the whole run.
-            let step = row.course.step.as_ref().and_then(|_| state.job_of(row));
+            let step = execution.course.step.as_ref().and_then(|_| state.job_of(execution));
             let (job, usual) = step.as_deref().map_or((job, usual), |step| (step, None));
-            parts.extend(running_for(job, row, now.saturating_since(started), usual));
+            parts.extend(running_for(job, execution, now.saturating_since(started), usual));
         }
         lines.push(format!("now: {}", parts.join("; ")));
     }
@@ -105,8 +107,10 @@ pub fn activity(
     if let Some(first) = job.late.first().filter(|_| job.spec.rules().depends_on_past) {
         lines.push(format!("now, {first}: {}", without_rows(state, job, first, now).1));
     }
-    let last = rows.iter().find(|row| !row.outcome.is_open());
-    lines.extend(last.map(|row| format!("last, {}: {}", row.time(), row_text(view, job, row))));
+    let last = rows.iter().find(|execution| !execution.outcome.is_open());
+    lines.extend(last.map(|execution| {
+        format!("last, {}: {}", execution.time(), row_text(view, job, execution))
+    }));
     lines
 }
 
@@ -119,9 +123,13 @@ fn awaited_parents(state: &State, job: &Job, time: Option<Wall>) -> Option<Strin
 
 /// Returns the median duration of the latest successful executions.
 fn usual_duration(rows: &[Arc<Execution>]) -> Option<Duration> {
-    let good = rows.iter().filter(|row| row.outcome == Outcome::Succeeded).take(USUAL_COUNT);
-    let mut durations: Vec<Duration> =
-        good.filter_map(|row| Some(row.finished_at?.saturating_since(row.started_at?))).collect();
+    let good =
+        rows.iter().filter(|execution| execution.outcome == Outcome::Succeeded).take(USUAL_COUNT);
+    let mut durations: Vec<Duration> = good
+        .filter_map(|execution| {
+            Some(execution.finished_at?.saturating_since(execution.started_at?))
+        })
+        .collect();
     durations.sort_unstable();
     durations.get(durations.len() / 2).copied()
 }
@@ -129,7 +137,7 @@ fn usual_duration(rows: &[Arc<Execution>]) -> Option<Duration> {
 /// Describes an execution that has run for `elapsed`: what ends it, and what it holds up.
 fn running_for(
     job: &Job,
-    row: &Execution,
+    execution: &Execution,
     elapsed: Duration,
     usual: Option<Duration>,
 ) -> Vec<String> {
@@ -139,21 +147,21 @@ fn running_for(
     };
     let mut parts = vec![format!("running for {}", shown(elapsed))];
     parts.extend(usual.map(|usual| format!("usual duration {}", shown(usual))));
-    if row.course.marks.is_overdue {
+    if execution.course.marks.is_overdue {
         parts.push("it is overdue".to_owned());
     }
-    let own = row.course.with.as_ref().and_then(|settings| settings.get("timeout"));
-    let run = row.course.workflow.as_ref();
+    let own = execution.course.with.as_ref().and_then(|settings| settings.get("timeout"));
+    let run = execution.course.workflow.as_ref();
     let of_run = run.and_then(|run| run.timeout).map(format_go_duration);
     parts.push(
         match of_run.as_deref().or(own).or_else(|| job.spec.executor_config.get("timeout")) {
             _ if run.is_some_and(|run| run.has_timed_out) => "it has timed out".to_owned(),
-            _ if row.course.cancelled.is_some() => "it is being cancelled".to_owned(),
+            _ if execution.course.cancelled.is_some() => "it is being cancelled".to_owned(),
             Some(timeout) => format!("timeout {timeout}"),
             None => "the job sets no timeout".to_owned(),
         },
     );
-    let own = row.course.with.as_ref().and_then(|settings| settings.get(kill_grace::KEY));
+    let own = execution.course.with.as_ref().and_then(|settings| settings.get(kill_grace::KEY));
     let grace = match own {
         Some(text) => Executor::of(&job.spec.executor).kill_grace(text),
         None => job.spec.kill_grace(),
@@ -167,28 +175,31 @@ fn running_for(
     parts
 }
 
-fn row_text(view: &mut AdmissionView<'_>, job: &Job, row: &Execution) -> String {
-    let (id, reason) = (row.id, &row.reason);
-    if let Some(reason) = view.reason(row) {
+fn row_text(view: &mut AdmissionView<'_>, job: &Job, execution: &Execution) -> String {
+    let (id, reason) = (execution.id, &execution.reason);
+    if let Some(reason) = view.reason(execution) {
         return format!("{reason} (execution {id})");
     }
-    let node = row.node.as_ref().map_or("no node", |node| node.name.as_str());
-    let on =
-        if row.course.workflow.is_some() { "its steps".to_owned() } else { format!("on {node}") };
-    let late = row.lateness().filter(|late| *late > LATENESS_SHOWN);
+    let node = execution.node.as_ref().map_or("no node", |node| node.name.as_str());
+    let on = if execution.course.workflow.is_some() {
+        "its steps".to_owned()
+    } else {
+        format!("on {node}")
+    };
+    let late = execution.lateness().filter(|late| *late > LATENESS_SHOWN);
     let late = late.map_or_else(String::new, |late| format!(", {} s late", late.as_secs()));
-    let late = if row.trigger == Trigger::Manual { format!(" manually{late}") } else { late };
-    match row.outcome {
-        Outcome::Succeeded if row.mark().is_some() && row.course.workflow.is_none() => {
+    let late = if execution.trigger == Trigger::Manual { format!(" manually{late}") } else { late };
+    match execution.outcome {
+        Outcome::Succeeded if execution.mark().is_some() && execution.course.workflow.is_none() => {
             format!("it was {reason} (execution {id})")
         }
         Outcome::Succeeded => format!("it ran {on}{late}, and succeeded (execution {id})"),
         Outcome::Running => format!("it runs {on}{late} (execution {id})"),
-        Outcome::Claimed if row.course.cancelled.is_some() => {
+        Outcome::Claimed if execution.course.cancelled.is_some() => {
             format!("it is being cancelled on {node} (execution {id})")
         }
         Outcome::Claimed => format!("it is about to start on {node} (execution {id})"),
-        Outcome::Waiting if row.link().is_some() => {
+        Outcome::Waiting if execution.link().is_some() => {
             format!("it waits for {reason} (execution {id})")
         }
         Outcome::Waiting => format!("it is about to start (execution {id})"),

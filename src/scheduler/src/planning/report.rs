@@ -220,12 +220,12 @@ impl Reporter {
         let life = &self.lifetimes.all[task.child.unwrap_or(task.first)];
         let Some(job) = life.job.clone() else { return Ok(()) };
         // What was created after the state is left out, and what is open in the state stays open.
-        let stored = page.rows.into_iter().filter(|record| {
-            record.job_created == job.created && Some(record.id.claim) <= self.state.applied()
+        let stored = page.rows.into_iter().filter(|execution| {
+            execution.job_created == job.created && Some(execution.id.claim) <= self.state.applied()
         });
         // A record from the future was made by a wrong clock.
         let stored = stored.filter(|it| it.claimed_at <= self.state.last_stamp() + JUMP_MIN);
-        self.records.all.extend(stored.map(|record| (record.id, record)));
+        self.records.all.extend(stored.map(|execution| (execution.id, execution)));
         self.records.scan = self.records.scan.and(page.scan);
         if self.records.all.len() > RECORDS_MAX {
             return Err(ReportError::TooManyRecords(job.spec.name.clone()));
@@ -235,10 +235,10 @@ impl Reporter {
             return Ok(());
         }
         let period = self.options.from..=self.options.to;
-        let open = self.state.open_of(&job).filter(|record| {
-            record.course.step.is_none() && record.times().any(|it| period.contains(&it))
+        let open = self.state.open_of(&job).filter(|execution| {
+            execution.course.step.is_none() && execution.times().any(|it| period.contains(&it))
         });
-        self.records.all.extend(open.map(|record| (record.id, Arc::clone(record))));
+        self.records.all.extend(open.map(|execution| (execution.id, Arc::clone(execution))));
         self.tasks.pop();
         self.finish_job(&task)
     }

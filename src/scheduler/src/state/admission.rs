@@ -138,42 +138,42 @@ impl<'a> AdmissionView<'a> {
 /// Open executions.
 impl<'a> AdmissionView<'a> {
     /// Returns why an execution waits. `None` if it is about to start, has started or is cancelled.
-    pub fn hold(&mut self, run: &Execution) -> Option<Hold> {
-        match run.phase() {
+    pub fn hold(&mut self, execution: &Execution) -> Option<Hold> {
+        match execution.phase() {
             Phase::Running | Phase::Ended => None,
-            _ if run.course.cancelled.is_some() => None,
-            _ if run.kind() == ExecutionKind::Approval => {
-                Some(Hold::Approval { until: self.state.approval_deadline(run) })
+            _ if execution.course.cancelled.is_some() => None,
+            _ if execution.kind() == ExecutionKind::Approval => {
+                Some(Hold::Approval { until: self.state.approval_deadline(execution) })
             }
             // A called run shows its own hold.
-            _ if run.kind() == ExecutionKind::Link => {
-                run.link()?.called.is_none().then_some(Hold::OtherJob)
+            _ if execution.kind() == ExecutionKind::Link => {
+                execution.link()?.called.is_none().then_some(Hold::OtherJob)
             }
-            _ if run.is_retry() && run.not_before > self.now => {
-                Some(Hold::Backoff { until: run.not_before })
+            _ if execution.is_retry() && execution.not_before > self.now => {
+                Some(Hold::Backoff { until: execution.not_before })
             }
             Phase::Waiting => {
-                let job = self.state.job_of(run)?;
-                self.rule_hold(&job, run).or_else(|| self.node_hold(&job, run))
+                let job = self.state.job_of(execution)?;
+                self.rule_hold(&job, execution).or_else(|| self.node_hold(&job, execution))
             }
-            Phase::WaitingForSlots if run.awaits_node() => {
-                let (job, node) = (self.state.job_of(run)?, run.node.as_ref()?);
-                self.late_hold(&job, run, node)
+            Phase::WaitingForSlots if execution.awaits_node() => {
+                let (job, node) = (self.state.job_of(execution)?, execution.node.as_ref()?);
+                self.late_hold(&job, execution, node)
                     .or(Some(Hold::NoNode { required: Some(node.name.clone()) }))
             }
             Phase::WaitingForSlots => {
-                let node = run.node.as_ref().map(|node| node.name.clone());
-                self.hold_on_node(run).or(Some(Hold::Slots { node }))
+                let node = execution.node.as_ref().map(|node| node.name.clone());
+                self.hold_on_node(execution).or(Some(Hold::Slots { node }))
             }
-            Phase::Ordered => self.awaits_turn(run).then_some(Hold::NodeTurn),
+            Phase::Ordered => self.awaits_turn(execution).then_some(Hold::NodeTurn),
         }
     }
 
     /// Returns the [hold](Self::hold) of an execution as the sentence that users see everywhere.
     /// A workflow whose steps all wait has the reason of the oldest.
-    pub fn reason(&mut self, run: &Execution) -> Option<String> {
-        if (run.kind(), run.phase()) == (ExecutionKind::Workflow, Phase::Running) {
-            let step = self.waiting_step(run)?;
+    pub fn reason(&mut self, execution: &Execution) -> Option<String> {
+        if (execution.kind(), execution.phase()) == (ExecutionKind::Workflow, Phase::Running) {
+            let step = self.waiting_step(execution)?;
             let (name, reason) = (&step.course.step.as_ref()?.name, self.reason(step)?);
             return Some(if step.is_approval() {
                 reason
@@ -181,13 +181,13 @@ impl<'a> AdmissionView<'a> {
                 format!("step {name}: {reason}")
             });
         }
-        match self.hold(run) {
+        match self.hold(execution) {
             // Its record has the step and the question.
-            Some(Hold::Approval { .. }) => Some(run.reason.clone()),
-            Some(Hold::OtherJob) => Some(run.reason.clone()),
-            None if run.outcome.is_open() => {
-                let called = self.state.open_execution(run.link()?.called?)?;
-                Some(format!("{}: {}", run.reason, self.reason(called)?))
+            Some(Hold::Approval { .. }) => Some(execution.reason.clone()),
+            Some(Hold::OtherJob) => Some(execution.reason.clone()),
+            None if execution.outcome.is_open() => {
+                let called = self.state.open_execution(execution.link()?.called?)?;
+                Some(format!("{}: {}", execution.reason, self.reason(called)?))
             }
             Some(Hold::Slots { node: Some(it) }) => {
                 Some(format!("it waits for free slots on {it}"))
@@ -197,9 +197,9 @@ impl<'a> AdmissionView<'a> {
     }
 
     /// Returns the oldest open step of a workflow, if all of them wait.
-    fn waiting_step(&mut self, run: &Execution) -> Option<&'a Execution> {
+    fn waiting_step(&mut self, execution: &Execution) -> Option<&'a Execution> {
         let state = self.state;
-        let mut steps = state.open_steps_of(run).peekable();
+        let mut steps = state.open_steps_of(execution).peekable();
         let oldest = *steps.peek()?;
         steps.all(|it| self.hold(it).is_some()).then_some(oldest)
     }
@@ -217,79 +217,89 @@ impl<'a> AdmissionView<'a> {
 
     /// Returns the first rule that keeps an execution from getting nodes. `job` is its
     /// [job](State::job_of).
-    pub(crate) fn rule_hold(&mut self, job: &Job, run: &Execution) -> Option<Hold> {
-        if run.kind() == ExecutionKind::Link {
+    pub(crate) fn rule_hold(&mut self, job: &Job, execution: &Execution) -> Option<Hold> {
+        if execution.kind() == ExecutionKind::Link {
             return None;
         }
-        let uses_quota = !run.is_retry() && run.kind() != ExecutionKind::Approval;
-        if run.course.is_forced && self.state.found_before(run).is_none() {
+        let uses_quota = !execution.is_retry() && execution.kind() != ExecutionKind::Approval;
+        if execution.course.is_forced && self.state.found_before(execution).is_none() {
             let counts = uses_quota && self.state.level() >= Level::FAIR_ORDER;
-            let hold = self.deadlock(job, run);
+            let hold = self.deadlock(job, execution);
             return hold.or_else(|| if counts { self.quota(&job.spec) } else { None });
         }
         if job.spec.is_workflow() && self.state.runs.results_len() > ALL_RESULTS_LEN_MAX {
             return Some(Hold::ResultsFull);
         }
-        if run.begins_run()
-            && let Some(pause) = self.run_pause(job, run)
+        if execution.begins_run()
+            && let Some(pause) = self.run_pause(job, execution)
         {
             return Some(pause);
         }
-        if let Some(pause) = self.step_pause(job, run) {
+        if let Some(pause) = self.step_pause(job, execution) {
             return Some(Hold::Paused(pause.clone()));
         }
-        if let Some(lost) = self.state.found_before(run) {
+        if let Some(lost) = self.state.found_before(execution) {
             let node = lost.node.as_ref().map(|node| node.name.clone());
             return Some(Hold::LostAttempt { execution: lost.id, node });
         }
-        if let Some(found) = self.found_beside(run) {
+        if let Some(found) = self.found_beside(execution) {
             return Some(found);
         }
-        if !run.is_approval()
-            && let Some(Reached { label, max }) = self.state.lacking_yielded(run)
+        if !execution.is_approval()
+            && let Some(Reached { label, max }) = self.state.lacking_yielded(execution)
         {
             return Some(Hold::Limit { label: label.to_owned(), max });
         }
-        let hold = self.earlier_run(job, run).or_else(|| {
-            self.limit(&job.spec, run.group, &self.state.borrowed_labels(&job.spec, run))
+        let hold = self.earlier_run(job, execution).or_else(|| {
+            self.limit(
+                &job.spec,
+                execution.group,
+                &self.state.borrowed_labels(&job.spec, execution),
+            )
         });
-        let hold = hold.or_else(|| self.deadlock(job, run));
+        let hold = hold.or_else(|| self.deadlock(job, execution));
         hold.or_else(|| if uses_quota { self.quota(&job.spec) } else { None })
     }
 
     /// Returns why a waiting execution cannot have these nodes, where it takes `slots` at once.
     pub(super) fn place_on(
         &self,
-        run: &Execution,
+        execution: &Execution,
         targets: &[Target],
         slots: Option<u32>,
     ) -> Option<Hold> {
-        self.targets(Some(run), targets, |it| {
+        self.targets(Some(execution), targets, |it| {
             slots.is_some_and(|slots| !self.state.has_room(it, slots))
         })
     }
 
     /// Returns what keeps an execution from the slots of its node, even if they are free.
-    pub(crate) fn hold_on_node(&mut self, run: &Execution) -> Option<Hold> {
-        if self.awaits_turn(run) { Some(Hold::NodeTurn) } else { self.pause_on_node(run) }
+    pub(crate) fn hold_on_node(&mut self, execution: &Execution) -> Option<Hold> {
+        if self.awaits_turn(execution) {
+            Some(Hold::NodeTurn)
+        } else {
+            self.pause_on_node(execution)
+        }
     }
 
     /// Returns why an execution cannot take the slots that the leader gives it on its node.
-    pub(crate) fn slots_hold(&self, run: &Execution) -> Option<Hold> {
-        match &run.node {
-            Some(node) if self.state.has_room(node, run.slots()) => self.pause_on_node(run),
+    pub(crate) fn slots_hold(&self, execution: &Execution) -> Option<Hold> {
+        match &execution.node {
+            Some(node) if self.state.has_room(node, execution.slots()) => {
+                self.pause_on_node(execution)
+            }
             node => Some(Hold::Slots { node: node.as_ref().map(|it| it.name.clone()) }),
         }
     }
 
     /// Returns whether an execution has to wait for others of its run, because of `at_once`.
-    pub(crate) fn awaits_turn(&mut self, run: &Execution) -> bool {
-        self.turns.waits(self.state, run)
+    pub(crate) fn awaits_turn(&mut self, execution: &Execution) -> bool {
+        self.turns.waits(self.state, execution)
     }
 
     /// Returns why an execution that no rule holds back has no nodes.
-    fn node_hold(&mut self, job: &Job, run: &Execution) -> Option<Hold> {
-        let placed = placed_as(self.state, job, run);
+    fn node_hold(&mut self, job: &Job, execution: &Execution) -> Option<Hold> {
+        let placed = placed_as(self.state, job, execution);
         let (state, spec) = (self.state, &placed.as_deref().unwrap_or(job).spec);
         let team = state.teams().owner_of(spec.name.as_str());
         let lack_on = |name: &NodeName| {
@@ -297,8 +307,8 @@ impl<'a> AdmissionView<'a> {
             let absent = || Some(Hold::NoNode { required: Some(name.clone()) });
             node.map_or_else(absent, |node| lack_among([node], spec.slots()))
         };
-        let lost_on = run.node_of_lost().filter(|_| node_count(&spec.tags).is_none());
-        let lack = match (lost_on, run.required_nodes()) {
+        let lost_on = execution.node_of_lost().filter(|_| node_count(&spec.tags).is_none());
+        let lack = match (lost_on, execution.required_nodes()) {
             _ if placed.is_none() => None,
             (Some(node), _) => lack_on(&node.name),
             (None, []) => {
@@ -311,20 +321,20 @@ impl<'a> AdmissionView<'a> {
             }
         };
         let lack = match lack {
-            Some(Hold::Drained(name)) if state.passes_drain(run, &name) => {
+            Some(Hold::Drained(name)) if state.passes_drain(execution, &name) => {
                 let is_limited =
                     state.known_node(&name).is_some_and(|it| it.profile.max_runs.is_some());
                 is_limited.then_some(Hold::Slots { node: Some(name) })
             }
             other => other,
         };
-        if lack.is_some() || self.now < run.ready_at() + PLACED_WITHIN {
+        if lack.is_some() || self.now < execution.ready_at() + PLACED_WITHIN {
             return lack;
         }
         // The last place in a limit can be reserved, and the state that a team sees lacks the runs
         // with which others fill one.
         let may_be_taken = |label| team.is_some() || state.limits().room(label) == 1;
-        if !run.is_retry() && state.limits().of(spec).into_keys().any(may_be_taken) {
+        if !execution.is_retry() && state.limits().of(spec).into_keys().any(may_be_taken) {
             return Some(Hold::QueuedBehindOthers);
         }
         placed.is_some().then_some(Hold::NoNode { required: None })
@@ -337,8 +347,8 @@ impl AdmissionView<'_> {
         self.state.pauses().of(spec).cloned().map(Hold::Paused)
     }
 
-    fn run_pause(&self, job: &Job, run: &Execution) -> Option<Hold> {
-        self.state.pause_of_run(&job.spec, run).cloned().map(Hold::Paused)
+    fn run_pause(&self, job: &Job, execution: &Execution) -> Option<Hold> {
+        self.state.pause_of_run(&job.spec, execution).cloned().map(Hold::Paused)
     }
 
     /// Returns a pause whose time is not over. After an outage, results can reach the log before
@@ -354,9 +364,10 @@ impl AdmissionView<'_> {
     }
 
     /// Returns the pause of a label that a step has itself. It also holds in a run that has begun.
-    fn step_pause(&self, job: &Job, run: &Execution) -> Option<&Pause> {
-        let owner = self.state.open_execution(run.course.step.as_ref()?.run)?;
-        let is_exempt = run.is_retry() || run.course.in_turn.is_some() || owner.course.is_forced;
+    fn step_pause(&self, job: &Job, execution: &Execution) -> Option<&Pause> {
+        let owner = self.state.open_execution(execution.course.step.as_ref()?.run)?;
+        let is_exempt =
+            execution.is_retry() || execution.course.in_turn.is_some() || owner.course.is_forced;
         if is_exempt || self.state.level() < Level::TEAM_PAUSES {
             return None;
         }
@@ -364,17 +375,17 @@ impl AdmissionView<'_> {
     }
 
     /// The pause of a job does not stop retries, later steps, turns and forced runs.
-    pub(crate) fn pause_on_node(&self, run: &Execution) -> Option<Hold> {
-        debug_assert!(run.course.awaits_slots, "{} does not wait on a node", run.id);
-        if let Some(pause) = self.step_pause(&*self.state.job_of(run)?, run) {
+    pub(crate) fn pause_on_node(&self, execution: &Execution) -> Option<Hold> {
+        debug_assert!(execution.course.awaits_slots, "{} does not wait on a node", execution.id);
+        if let Some(pause) = self.step_pause(&*self.state.job_of(execution)?, execution) {
             return Some(Hold::Paused(pause.clone()));
         }
-        let is_in_turn = run.course.in_turn.is_some();
-        let run = self.state.run_started_by(run).unwrap_or(run);
-        if !run.begins_run() || is_in_turn || run.course.is_forced {
+        let is_in_turn = execution.course.in_turn.is_some();
+        let execution = self.state.run_started_by(execution).unwrap_or(execution);
+        if !execution.begins_run() || is_in_turn || execution.course.is_forced {
             return None;
         }
-        self.run_pause(&*self.state.job_of(run)?, run)
+        self.run_pause(&*self.state.job_of(execution)?, execution)
     }
 
     fn open_run(&self, job: &Job) -> Option<Hold> {
@@ -385,7 +396,7 @@ impl AdmissionView<'_> {
     /// Attempts of the same run do not hold each other back, and an earlier run comes before a
     /// later one. The nodes of a run in turns wait for its retries, so these retries wait neither
     /// for such nodes of a later run, nor for an earlier run that has not begun.
-    fn earlier_run(&mut self, job: &Job, run: &Execution) -> Option<Hold> {
+    fn earlier_run(&mut self, job: &Job, execution: &Execution) -> Option<Hold> {
         let (state, policy) = (self.state, job.spec.concurrency);
         if policy == Concurrency::Allow {
             return None;
@@ -396,24 +407,26 @@ impl AdmissionView<'_> {
             if is_waiting
                 && !other.is_retry()
                 && other.course.step.is_none()
-                && !run.lent_labels().is_empty()
+                && !execution.lent_labels().is_empty()
             {
                 return false;
             }
             // A forced run and the runs beside it have all begun, so none waits for the others.
             if other.course.is_forced
                 && state.level() >= Level::STEP_DETAILS
-                && (run.is_retry() || other.is_retry())
+                && (execution.is_retry() || other.is_retry())
             {
-                return !run.is_retry();
+                return !execution.is_retry();
             }
-            if other.group < run.group {
-                return !is_waiting || other.is_retry() || run.course.in_turn.is_none();
+            if other.group < execution.group {
+                return !is_waiting || other.is_retry() || execution.course.in_turn.is_none();
             }
-            other.group > run.group && !is_waiting && !(run.is_retry() && self.awaits_turn(other))
+            other.group > execution.group
+                && !is_waiting
+                && !(execution.is_retry() && self.awaits_turn(other))
         };
         let execution = match state.oldest_run_if_all_wait(&job.spec.name) {
-            Some(oldest) => (oldest < run.group).then_some(oldest)?,
+            Some(oldest) => (oldest < execution.group).then_some(oldest)?,
             None => state.open_of(job).find(comes_first)?.id,
         };
         Some(Hold::EarlierRun { policy, execution })
@@ -430,11 +443,11 @@ impl AdmissionView<'_> {
 
     /// A workflow does not begin if it and others would then wait for each other's limits. This
     /// also holds for a forced one, because its steps keep to their limits.
-    fn deadlock(&self, job: &Job, run: &Execution) -> Option<Hold> {
-        if !begins_workflow(job, run) {
+    fn deadlock(&self, job: &Job, execution: &Execution) -> Option<Hold> {
+        if !begins_workflow(job, execution) {
             return None;
         }
-        let Reached { label, max } = self.state.deadlocking_limit(job, run)?;
+        let Reached { label, max } = self.state.deadlocking_limit(job, execution)?;
         Some(Hold::Limit { label: label.to_owned(), max })
     }
 
@@ -452,11 +465,13 @@ impl AdmissionView<'_> {
 
     fn targets(
         &self,
-        run: Option<&Execution>,
+        execution: Option<&Execution>,
         targets: &[Target],
         is_full: impl Fn(&Target) -> bool,
     ) -> Option<Hold> {
-        let passes = |it: &Target| run.is_some_and(|run| self.state.passes_drain(run, &it.name));
+        let passes = |it: &Target| {
+            execution.is_some_and(|execution| self.state.passes_drain(execution, &it.name))
+        };
         targets.iter().find_map(|it| {
             match self.state.limits_of_target(it).is_drained && !passes(it) {
                 true => Some(Hold::Drained(it.name.clone())),
@@ -487,17 +502,21 @@ pub(super) fn lack_among<'a>(
 }
 
 /// Returns whether a waiting execution of `job` is the run of a workflow, which needs no node.
-pub(crate) fn begins_workflow(job: &Job, run: &Execution) -> bool {
-    run.kind() == ExecutionKind::Workflow || (job.spec.is_workflow() && !run.is_retry())
+pub(crate) fn begins_workflow(job: &Job, execution: &Execution) -> bool {
+    execution.kind() == ExecutionKind::Workflow || (job.spec.is_workflow() && !execution.is_retry())
 }
 
 /// Returns the job or step whose nodes a waiting execution needs; `None` if it begins without any.
-pub(crate) fn placed_as<'a>(state: &State, job: &'a Job, run: &Execution) -> Option<Cow<'a, Job>> {
-    if !begins_workflow(job, run) {
+pub(crate) fn placed_as<'a>(
+    state: &State,
+    job: &'a Job,
+    execution: &Execution,
+) -> Option<Cow<'a, Job>> {
+    if !begins_workflow(job, execution) {
         return Some(Cow::Borrowed(job));
     }
     // A rerun can begin with any step.
-    let first = (run.kind() == ExecutionKind::Job).then(|| state.first_step_of(job));
+    let first = (execution.kind() == ExecutionKind::Job).then(|| state.first_step_of(job));
     first.filter(|it| !it.spec.is_workflow())
 }
 
@@ -537,23 +556,25 @@ pub(crate) struct Deadline {
 
 impl Deadline {
     /// Returns the deadline of an execution of `job`. A scheduled run keeps the one of its time.
-    pub(crate) fn of(state: &State, job: &Job, run: &Execution, default: Duration) -> Self {
+    pub(crate) fn of(state: &State, job: &Job, execution: &Execution, default: Duration) -> Self {
         // On its node, the first step of a workflow has the deadline of its run.
-        let whole = if run.course.awaits_slots { state.run_started_by(run) } else { None };
+        let whole =
+            if execution.course.awaits_slots { state.run_started_by(execution) } else { None };
         let job = whole.and_then(|it| state.job(&it.job)).map_or(job, |it| it);
         let (spec, own) = (&job.spec, job.spec.rules().misfire);
-        let Execution { trigger, due, .. } = *whole.unwrap_or(run);
+        let Execution { trigger, due, .. } = *whole.unwrap_or(execution);
         // The rerun of a workflow keeps its trigger, but its time is long past.
-        let is_scheduled = trigger == Trigger::Schedule && run.kind() != ExecutionKind::Workflow;
+        let is_scheduled =
+            trigger == Trigger::Schedule && execution.kind() != ExecutionKind::Workflow;
         // If a replacement were missed while the cancelled run ends, neither would do the work.
         let replaces = spec.concurrency == Concurrency::Replace;
         if !is_scheduled || replaces || state.level() < Level::ONE_DEADLINE {
             let grace = deadline(state, own, WaitKind::Unscheduled, default);
             // A step does not wait in vain while other parts of its run get through.
-            let progress = run.course.step.as_ref().and_then(|it| state.workflow_run(it.run));
+            let progress = execution.course.step.as_ref().and_then(|it| state.workflow_run(it.run));
             let progress = progress.and_then(|it| it.progressed_at);
-            let progress = progress.max(interrupted_until(state, job, run));
-            let from = progress.map_or(run.ready_at(), |at| at.max(run.ready_at()));
+            let progress = progress.max(interrupted_until(state, job, execution));
+            let from = progress.map_or(execution.ready_at(), |at| at.max(execution.ready_at()));
             return Self { grace, from, is_firm: false };
         }
         let has_window = spec.schedule.to_ascii_lowercase().contains("@after");
@@ -561,10 +582,10 @@ impl Deadline {
         let window = schedule.and_then(|it| it.ok()?.grace());
         let grace = deadline(state, own, WaitKind::Scheduled { window }, default);
         // Neither the turns of its nodes nor reruns of its job make a run too late.
-        let is_excused = run.course.in_turn.is_some()
-            || job.recent.rerun_ended_at >= Some(run.due)
+        let is_excused = execution.course.in_turn.is_some()
+            || job.recent.rerun_ended_at >= Some(execution.due)
             || (spec.concurrency != Concurrency::Allow && state.backfill_of(&spec.name).is_some());
-        let from = if is_excused { run.ready_at() } else { due };
+        let from = if is_excused { execution.ready_at() } else { due };
         Self { grace, from, is_firm: !is_excused }
     }
 
@@ -590,8 +611,8 @@ fn interrupted_until(state: &State, job: &Job, step: &Execution) -> Option<Wall>
 
 impl State {
     /// Returns why a rule keeps an execution from getting nodes. `job` is its [job](Self::job_of).
-    pub fn kept_back(&self, job: &Job, record: &Execution) -> Option<String> {
-        Some(AdmissionView::new(self, self.last_stamp()).rule_hold(job, record)?.to_string())
+    pub fn kept_back(&self, job: &Job, execution: &Execution) -> Option<String> {
+        Some(AdmissionView::new(self, self.last_stamp()).rule_hold(job, execution)?.to_string())
     }
 
     /// Returns why a run of a job waits although a node with its tags is known, if that is so.

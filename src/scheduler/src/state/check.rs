@@ -21,7 +21,9 @@ impl State {
         runs.check()?;
         security.check()?;
         same("capacity.teams", capacity.teams(), self.teams())?;
-        let open = self.open().map(|record| (record, self.job_of(record), self.place_of(record)));
+        let open = self
+            .open()
+            .map(|execution| (execution, self.job_of(execution), self.place_of(execution)));
         capacity.check(catalog.jobs().keys(), open, runs.lost().values())?;
         flows.check(catalog)?;
         alerts.check()?;

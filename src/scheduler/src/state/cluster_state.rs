@@ -226,8 +226,8 @@ impl State {
 
     /// Returns the node of an execution that is open or was given up as lost, if it has one.
     pub fn node_of(&self, id: ExecutionId) -> Option<NodeId> {
-        let record = self.open_execution(id).or_else(|| self.runs.lost().get(&id))?;
-        record.node.as_ref().map(|target| target.id)
+        let execution = self.open_execution(id).or_else(|| self.runs.lost().get(&id))?;
+        execution.node.as_ref().map(|target| target.id)
     }
 
     /// Returns the open executions of this job, oldest first, without those of a deleted job of the
@@ -236,7 +236,7 @@ impl State {
         let created = job.created;
         let rows =
             self.runs.open_by_job().of(&job.spec.name).filter_map(|id| self.open_execution(id));
-        rows.filter(move |record| record.job_created == created)
+        rows.filter(move |execution| execution.job_created == created)
     }
 
     /// Returns the limits on runs of jobs with a label.

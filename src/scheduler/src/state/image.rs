@@ -211,8 +211,8 @@ impl Image {
         state.runs.restore_groups(self.groups);
         state.alerts.restore_accounts(self.accounts);
         // The queue of a step depends on its run, which has a lower id.
-        self.open.into_iter().for_each(|record| state.store_open(record));
-        self.lost.into_iter().for_each(|record| state.store_lost(record));
+        self.open.into_iter().for_each(|execution| state.store_open(execution));
+        self.lost.into_iter().for_each(|execution| state.store_lost(execution));
         state
     }
 }

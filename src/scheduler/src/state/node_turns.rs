@@ -16,12 +16,14 @@ pub(crate) struct Turns(BTreeMap<ExecutionId, Option<u32>>);
 
 impl Turns {
     /// Returns whether an execution has to wait for the end of others of its run.
-    pub(crate) fn waits(&mut self, state: &State, record: &Execution) -> bool {
-        let Some(own) = record.course.in_turn.filter(|_| record.outcome == Outcome::Claimed) else {
+    pub(crate) fn waits(&mut self, state: &State, execution: &Execution) -> bool {
+        let Some(own) = execution.course.in_turn.filter(|_| execution.outcome == Outcome::Claimed)
+        else {
             return false;
         };
-        let first_waiting = self.0.entry(record.group).or_insert_with(|| {
-            let run = state.open_of(state.job(&record.job)?).filter(|it| it.group == record.group);
+        let first_waiting = self.0.entry(execution.group).or_insert_with(|| {
+            let run =
+                state.open_of(state.job(&execution.job)?).filter(|it| it.group == execution.group);
             let mut places: Vec<u32> =
                 run.filter_map(|it| Some(it.course.in_turn?.place)).collect();
             places.sort_unstable();

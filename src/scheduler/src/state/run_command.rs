@@ -167,11 +167,11 @@ impl fmt::Display for RunCommand {
                 let colon = if reason.is_empty() { "" } else { ": " };
                 write!(f, "{verdict} {execution}{colon}{reason}")
             }
-            Self::Repeat(Repeat { record, mark: Some(mark), .. }) => {
-                write!(f, "mark step {} of {} as done: {}", mark.step, record.id, mark.note)
+            Self::Repeat(Repeat { record: execution, mark: Some(mark), .. }) => {
+                write!(f, "mark step {} of {} as done: {}", mark.step, execution.id, mark.note)
             }
-            Self::Repeat(Repeat { record, round, .. }) => {
-                write!(f, "repeat {} as round {}", record.id, round.round)
+            Self::Repeat(Repeat { record: execution, round, .. }) => {
+                write!(f, "repeat {} as round {}", execution.id, round.round)
             }
             Self::Backfill(BackfillTimes { options, times, .. }) => {
                 write!(f, "backfill {} runs from {} to {}", times.len(), options.from, options.to)

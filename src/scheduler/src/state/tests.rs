@@ -107,11 +107,11 @@ impl History {
     fn carry_out(&mut self, changes: Vec<Change>) {
         for change in changes {
             match change {
-                Change::Put(row) => drop(self.0.insert(row.id, row)),
-                Change::Forget(job) => self.0.retain(|_, row| row.job != job),
+                Change::Put(execution) => drop(self.0.insert(execution.id, execution)),
+                Change::Forget(job) => self.0.retain(|_, execution| execution.job != job),
                 Change::Rename { from, to } => {
-                    let own = self.0.values_mut().filter(|record| record.job == from);
-                    own.for_each(|record| Arc::make_mut(record).job = to.clone());
+                    let own = self.0.values_mut().filter(|execution| execution.job == from);
+                    own.for_each(|execution| Arc::make_mut(execution).job = to.clone());
                 }
                 Change::Did(_) => {}
             }
@@ -119,7 +119,7 @@ impl History {
     }
 
     fn of(&self, job: &str) -> impl Iterator<Item = &Arc<Execution>> {
-        self.0.values().filter(move |row| row.job.as_str() == job)
+        self.0.values().filter(move |execution| execution.job.as_str() == job)
     }
 }
 
@@ -205,14 +205,17 @@ impl Bench {
 
     /// Returns an execution, open or ended.
     fn find(&self, id: ExecutionId) -> Option<&Execution> {
-        self.state.open_execution(id).or_else(|| self.history.0.get(&id)).map(|row| &**row)
+        self.state
+            .open_execution(id)
+            .or_else(|| self.history.0.get(&id))
+            .map(|execution| &**execution)
     }
 
     /// Returns the executions of a job, open and ended.
     fn rows_of(&self, job: &str) -> Vec<&Execution> {
         let stored = self.state.job(&name(job));
         let open = stored.into_iter().flat_map(|stored| self.state.open_of(stored));
-        open.chain(self.history.of(job)).map(|row| &**row).collect()
+        open.chain(self.history.of(job)).map(|execution| &**execution).collect()
     }
 }
 
@@ -295,8 +298,11 @@ fn a_due_instant_is_claimed_once() {
     let claim = bench.claim_of("a", Trigger::Schedule, Plan::Run(vec![target("n1")]));
     assert_eq!(bench.at(9).claim_this(claim.clone()), Err(Reject::Early(secs(9))));
     let rows = bench.at(11).claim_this(claim.clone()).unwrap();
-    let row = bench.row(rows.first);
-    assert_eq!((row.due, row.claimed_at, row.outcome), (secs(10), secs(11), Outcome::Claimed));
+    let execution = bench.row(rows.first);
+    assert_eq!(
+        (execution.due, execution.claimed_at, execution.outcome),
+        (secs(10), secs(11), Outcome::Claimed)
+    );
     assert_eq!((bench.job("a").cursor, bench.job("a").next), (secs(10), Some(secs(20))));
     assert_eq!(bench.claim_this(claim), Err(Reject::NotDue(secs(10))));
     assert_eq!(bench.state.open_count(), 1);
@@ -355,7 +361,9 @@ fn what_does_not_run_leaves_a_row_with_the_reason() {
     let nowhere = bench.at(30).claim("a", Trigger::Schedule, Plan::Run(Vec::new()));
     let ends: Vec<_> = [skipped, missed, nowhere]
         .map(|rows| bench.row(rows.unwrap().first))
-        .map(|row| (row.outcome, row.reason.as_str(), row.finished_at.is_some()))
+        .map(|execution| {
+            (execution.outcome, execution.reason.as_str(), execution.finished_at.is_some())
+        })
         .to_vec();
     assert_eq!(
         ends,
@@ -492,6 +500,6 @@ fn a_node_is_admitted_once_a_boot_and_a_new_disk_replaces_the_old() {
     }
     assert_eq!(bench.run(admit(1, 3)), Applied::Admitted);
     assert_eq!(bench.run(admit(5, 1)), Applied::Admitted);
-    assert_eq!(bench.state.node(&node).map(|record| record.id), Some(NodeId(5)));
+    assert_eq!(bench.state.node(&node).map(|execution| execution.id), Some(NodeId(5)));
     assert_eq!(bench.state.nodes().count(), 1);
 }

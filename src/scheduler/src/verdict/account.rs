@@ -130,9 +130,9 @@ impl Account {
         self.counted().any(|run| run.has_run && run.decisive().is_some())
     }
 
-    /// Returns whether the run of `record` counts for this time.
-    pub(crate) fn counts(&self, record: &Execution) -> bool {
-        self.difference(&RunResults::new(record, false)).is_none()
+    /// Returns whether the run of `execution` counts for this time.
+    pub(crate) fn counts(&self, execution: &Execution) -> bool {
+        self.difference(&RunResults::new(execution, false)).is_none()
     }
 
     /// Returns why a run does not count for this time; `None` if it does.

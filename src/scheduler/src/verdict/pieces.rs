@@ -103,10 +103,10 @@ impl fmt::Display for MissingPiece {
 }
 
 /// Returns whether an execution has done work, may have done some, or is about to.
-pub(crate) fn may_have_effect(record: &Execution) -> bool {
-    let round = record.course.workflow.as_ref();
-    matches!(record.outcome, Outcome::Succeeded | Outcome::Lost)
-        || record.outcome.is_open()
-        || record.course.is_in_doubt
+pub(crate) fn may_have_effect(execution: &Execution) -> bool {
+    let round = execution.course.workflow.as_ref();
+    matches!(execution.outcome, Outcome::Succeeded | Outcome::Lost)
+        || execution.outcome.is_open()
+        || execution.course.is_in_doubt
         || round.is_some_and(|it| it.has_work_to_keep() || it.lost_steps().next().is_some())
 }

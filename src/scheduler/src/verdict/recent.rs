@@ -93,47 +93,51 @@ pub(crate) struct RecentAccounts {
 
 impl RecentAccounts {
     /// Returns whether a record matters even to a job without accounts.
-    pub(crate) fn begins_with(record: &Execution) -> bool {
-        !matches!(record.outcome, Outcome::Succeeded | Outcome::Skipped)
+    pub(crate) fn begins_with(execution: &Execution) -> bool {
+        !matches!(execution.outcome, Outcome::Succeeded | Outcome::Skipped)
     }
 
     /// Takes the record of an execution that has ended, or its late result.
-    pub(crate) fn add(&mut self, job: &Job, record: &Execution) {
+    pub(crate) fn add(&mut self, job: &Job, execution: &Execution) {
         let mut is_late = false;
         for entry in &mut self.entries {
-            if let Some(at) = entry.account.runs.iter().position(|run| run.has(record)) {
-                Arc::make_mut(entry).account.runs[at].add(record);
+            if let Some(at) = entry.account.runs.iter().position(|run| run.has(execution)) {
+                Arc::make_mut(entry).account.runs[at].add(execution);
                 is_late = true;
             }
         }
-        let has_entry = record.times().any(|time| self.position(time).is_some());
-        if let Some(run) = self.active.iter_mut().find(|it| it.results.has(record)) {
-            run.results.add(record);
-        } else if !is_late && (has_entry || Self::begins_with(record)) {
+        let has_entry = execution.times().any(|time| self.position(time).is_some());
+        if let Some(run) = self.active.iter_mut().find(|it| it.results.has(execution)) {
+            run.results.add(execution);
+        } else if !is_late && (has_entry || Self::begins_with(execution)) {
             // The parents of a child can decide it again, after a late result. And its own schedule
             // may have run the time before it became a child.
-            let was_own = record.time() <= job.cursor && job.revision.0 != job.created.0;
-            let is_again = (has_entry || was_own) && record.course.lineage.is_some();
-            let is_regular = record.purpose() == Purpose::Scheduled && !is_again;
-            let mut results = RunResults::new(record, is_regular);
-            results.add(record);
-            let times = match record.span {
+            let was_own = execution.time() <= job.cursor && job.revision.0 != job.created.0;
+            let is_again = (has_entry || was_own) && execution.course.lineage.is_some();
+            let is_regular = execution.purpose() == Purpose::Scheduled && !is_again;
+            let mut results = RunResults::new(execution, is_regular);
+            results.add(execution);
+            let times = match execution.span {
                 Some(span) => vec![span],
-                None if !record.concerns_schedule() => Vec::new(),
-                None => record.times().map(single).collect(),
+                None if !execution.concerns_schedule() => Vec::new(),
+                None => execution.times().map(single).collect(),
             };
             self.active.push(ActiveRun { results, times });
         }
     }
 
-    /// Returns the verdict of the run of `record` alone, if any of its results are kept.
-    pub(crate) fn verdict_of_run(&self, record: &Execution) -> Option<Verdict> {
-        self.active.iter().map(|it| &it.results).find(|it| it.has(record)).map(RunResults::verdict)
+    /// Returns the verdict of the run of `execution` alone, if any of its results are kept.
+    pub(crate) fn verdict_of_run(&self, execution: &Execution) -> Option<Verdict> {
+        self.active
+            .iter()
+            .map(|it| &it.results)
+            .find(|it| it.has(execution))
+            .map(RunResults::verdict)
     }
 
-    /// Returns whether the open run of `record` was lost on any node.
-    pub(crate) fn has_lost_node(&self, record: &Execution) -> bool {
-        let own = self.active.iter().map(|it| &it.results).filter(|it| it.has(record));
+    /// Returns whether the open run of `execution` was lost on any node.
+    pub(crate) fn has_lost_node(&self, execution: &Execution) -> bool {
+        let own = self.active.iter().map(|it| &it.results).filter(|it| it.has(execution));
         own.flat_map(|it| &it.nodes).any(|it| it.verdict == Verdict::Lost)
     }
 
@@ -142,11 +146,11 @@ impl RecentAccounts {
         Some(&self.entries[self.position(time)?].account)
     }
 
-    /// Returns whether a later run than that of `record` may have ended for the same time.
-    pub(crate) fn may_have_later_run(&self, record: &Execution) -> bool {
-        match self.at(record.time()) {
-            Some(account) => account.runs.iter().any(|run| run.id > record.run()),
-            None => Some(record.time()) <= self.dropped,
+    /// Returns whether a later run than that of `execution` may have ended for the same time.
+    pub(crate) fn may_have_later_run(&self, execution: &Execution) -> bool {
+        match self.at(execution.time()) {
+            Some(account) => account.runs.iter().any(|run| run.id > execution.run()),
+            None => Some(execution.time()) <= self.dropped,
         }
     }
 
@@ -205,8 +209,8 @@ impl RecentAccounts {
     }
 
     /// Returns whether a record can change anything.
-    pub(crate) fn concerns(&self, record: &Execution) -> bool {
-        !self.active.is_empty() || record.times().any(|time| self.position(time).is_some())
+    pub(crate) fn concerns(&self, execution: &Execution) -> bool {
+        !self.active.is_empty() || execution.times().any(|time| self.position(time).is_some())
     }
 
     /// Drops all accounts, as the history of the job is deleted.

@@ -48,8 +48,8 @@ impl TimeRecords {
     }
 }
 
-fn is_called(record: &Execution) -> bool {
-    record.course.request.as_ref().is_some_and(|it| it.caller.is_some() || it.was_called)
+fn is_called(execution: &Execution) -> bool {
+    execution.course.request.as_ref().is_some_and(|it| it.caller.is_some() || it.was_called)
 }
 
 /// The runs of one job, by the scheduled times that they are for.
@@ -83,8 +83,11 @@ impl Accounts {
         params: Values,
     ) -> Self {
         let mut grouped: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for record in records.values().filter(|it| it.course.step.is_none()).flat_map(rounds) {
-            grouped.entry((record.group, record.earlier_rounds().len())).or_default().push(record);
+        for execution in records.values().filter(|it| it.course.step.is_none()).flat_map(rounds) {
+            grouped
+                .entry((execution.group, execution.earlier_rounds().len()))
+                .or_default()
+                .push(execution);
         }
         let (runs, by_time, ranges) = Default::default();
         let mut accounts = Self { runs, by_time, ranges, params, scan };
@@ -112,9 +115,9 @@ impl Accounts {
         results.is_incomplete = !is_single
             && (first.id != first.group || Some(first.claimed_at) < self.scan.complete_from);
         let mut delays = BTreeMap::new();
-        for record in &records {
-            let delay = delays.entry(results.add(record)).or_insert(None);
-            *delay = delay.or(record.lateness());
+        for execution in &records {
+            let delay = delays.entry(results.add(execution)).or_insert(None);
+            *delay = delay.or(execution.lateness());
         }
         match first.span {
             Some(span) => drop(self.ranges.insert(span.first, (span.last, at))),
@@ -227,11 +230,11 @@ impl RecordedRun {
 }
 
 /// Returns whether a record has replaced that of a lost execution.
-pub(crate) fn has_late_result(record: &Execution) -> bool {
-    matches!(record.course.absence, Some(Absence::Silent | Absence::Replaced))
+pub(crate) fn has_late_result(execution: &Execution) -> bool {
+    matches!(execution.course.absence, Some(Absence::Silent | Absence::Replaced))
 }
 
 /// Returns a record, and one for each of its earlier rounds.
-fn rounds(record: &Arc<Execution>) -> impl Iterator<Item = Arc<Execution>> {
-    std::iter::successors(Some(Arc::clone(record)), |it| it.previous_round().map(Arc::new))
+fn rounds(execution: &Arc<Execution>) -> impl Iterator<Item = Arc<Execution>> {
+    std::iter::successors(Some(Arc::clone(execution)), |it| it.previous_round().map(Arc::new))
 }

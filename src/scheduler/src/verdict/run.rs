@@ -61,42 +61,42 @@ pub(crate) struct RunResults {
 }
 
 impl RunResults {
-    /// Returns the run of `record`, without any result yet.
-    pub(crate) fn new(record: &Execution, is_regular: bool) -> Self {
-        let request = record.course.request.as_deref();
+    /// Returns the run of `execution`, without any result yet.
+    pub(crate) fn new(execution: &Execution, is_regular: bool) -> Self {
+        let request = execution.course.request.as_deref();
         let started = request.filter(|it| it.mark.is_none());
         Self {
-            id: record.group,
-            earlier_rounds: record.earlier_rounds().len(),
+            id: execution.group,
+            earlier_rounds: execution.earlier_rounds().len(),
             is_regular,
             params: started.map(|it| it.params.clone()).unwrap_or_default(),
-            has_own_settings: record.course.with.is_some(),
+            has_own_settings: execution.course.with.is_some(),
             only: request.map(|it| it.nodes.clone()).unwrap_or_default(),
-            follows_variant: record.follows_variant(),
+            follows_variant: execution.follows_variant(),
             has_run: false,
             is_incomplete: false,
             nodes: Vec::new(),
         }
     }
 
-    /// Returns whether `record` is one of this run.
-    pub(crate) fn has(&self, record: &Execution) -> bool {
-        self.id == record.group && self.earlier_rounds == record.earlier_rounds().len()
+    /// Returns whether `execution` is one of this run.
+    pub(crate) fn has(&self, execution: &Execution) -> bool {
+        self.id == execution.group && self.earlier_rounds == execution.earlier_rounds().len()
     }
 
     /// Adds an attempt after those before it, or the late result of a lost one. Returns the
     /// position of its node.
-    pub(crate) fn add(&mut self, record: &Execution) -> usize {
-        self.has_run |= record.node.is_some() || record.course.workflow.is_some();
+    pub(crate) fn add(&mut self, execution: &Execution) -> usize {
+        self.has_run |= execution.node.is_some() || execution.course.workflow.is_some();
         let new = NodeResult {
-            node: record.node.as_ref().map(|node| node.name.clone()),
-            verdict: verdict_of(record),
-            execution: record.id,
-            first_lost: record.first_lost(),
+            node: execution.node.as_ref().map(|node| node.name.clone()),
+            verdict: verdict_of(execution),
+            execution: execution.id,
+            first_lost: execution.first_lost(),
         };
-        let continues = |old: &NodeResult| match record.course.after {
+        let continues = |old: &NodeResult| match execution.course.after {
             _ if old.first_lost == new.first_lost => true,
-            _ if !record.is_retry() => false,
+            _ if !execution.is_retry() => false,
             Some(before) => old.execution == before,
             // The first release did not link retries, and ran them on the same node.
             None => old.node == new.node,
@@ -113,7 +113,7 @@ impl RunResults {
             // A retry that got no node does not tell what a lost attempt has done. Only one that
             // was lost can be cancelled and have a retry.
             (Verdict::Lost | Verdict::Cancelled, Verdict::Failed)
-                if record.is_retry() && new.node.is_none() =>
+                if execution.is_retry() && new.node.is_none() =>
             {
                 false
             }
@@ -161,23 +161,23 @@ pub fn decisive_execution<'a>(run: &[&'a Execution]) -> Option<&'a Execution> {
     let mut run = run.to_vec();
     run.sort_by_key(|it| it.id);
     let mut results = RunResults::new(run.first()?, true);
-    for record in &run {
-        results.add(record);
+    for execution in &run {
+        results.add(execution);
     }
     let result =
         results.decisive().or_else(|| results.nodes.iter().find(|it| it.verdict.is_success()))?;
     run.into_iter().min_by_key(|it| (!it.outcome.is_open(), it.id != result.execution))
 }
 
-fn verdict_of(record: &Execution) -> Verdict {
-    match record.outcome {
-        _ if record.is_spare() => Verdict::OnTime,
+fn verdict_of(execution: &Execution) -> Verdict {
+    match execution.outcome {
+        _ if execution.is_spare() => Verdict::OnTime,
         Outcome::Succeeded => Verdict::OnTime,
         Outcome::Failed => Verdict::Failed,
         Outcome::Lost => Verdict::Lost,
         Outcome::Cancelled => Verdict::Cancelled,
         Outcome::Missed => Verdict::Missed,
-        Outcome::Skipped if record.course.is_in_doubt => Verdict::Unknown,
+        Outcome::Skipped if execution.course.is_in_doubt => Verdict::Unknown,
         Outcome::Skipped => Verdict::Skipped,
         Outcome::Claimed | Outcome::Waiting | Outcome::Running => Verdict::Pending,
     }

@@ -51,7 +51,8 @@ impl Checkers {
                 model: &self.model,
             };
             let is_well = |id| self.availability.is_surely_there(context.at, id);
-            let has_node = |row: &_| has_node(&self.model, &self.availability, row, is_well);
+            let has_node =
+                |execution: &_| has_node(&self.model, &self.availability, execution, is_well);
             self.teams.on_entry(judge, (index, &entry), &self.model, has_node);
             for step in &steps {
                 if let Step::Decided(decision) = step {

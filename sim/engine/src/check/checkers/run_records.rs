@@ -25,10 +25,11 @@ impl Checkers {
     /// scheduled time that no leader has claimed yet is [`Outcome::Waiting`].
     pub(crate) fn runs_due(&self, until: Wall) -> Vec<(RunKey<'_>, Outcome)> {
         let mut all = Vec::new();
-        for row in self.model.executions.all() {
-            let span = row.span.unwrap_or(Span { first: row.due, last: row.due, count: 1 });
-            let key = self.key_of(row);
-            all.extend(times(span, until).map(|due| (RunKey { due, ..key }, row.outcome)));
+        for expected in self.model.executions.all() {
+            let span =
+                expected.span.unwrap_or(Span { first: expected.due, last: expected.due, count: 1 });
+            let key = self.key_of(expected);
+            all.extend(times(span, until).map(|due| (RunKey { due, ..key }, expected.outcome)));
         }
         for (job, plan) in self.ledger.plans() {
             let Some(known) = self.model.jobs.get(job) else { continue };
@@ -43,8 +44,9 @@ impl Checkers {
     /// Returns the key of a process whose node was told the id `run`. The reference model knows no
     /// entries after the loss of too many disks.
     pub(crate) fn run_of<'a>(&'a self, start: &'a Start, run: ExecutionId) -> RunKey<'a> {
-        let row = self.model.executions.get(start.execution).filter(|row| row.due == start.due);
-        row.map(|row| self.key_of(row)).unwrap_or_else(|| {
+        let expected =
+            self.model.executions.get(start.execution).filter(|expected| expected.due == start.due);
+        expected.map(|expected| self.key_of(expected)).unwrap_or_else(|| {
             let job = self.model.jobs.get(&start.job);
             let is_scheduled = job.is_some_and(|job| job.spec.rules().parents.is_empty());
             let (created, unscheduled) = (job.map(|it| it.created), (!is_scheduled).then_some(run));
@@ -57,10 +59,15 @@ impl Checkers {
         self.ledger.ends.get(&execution).is_some_and(|end| end.outcome == Outcome::Lost)
     }
 
-    fn key_of<'a>(&'a self, row: &'a ExpectedExecution) -> RunKey<'a> {
-        let first = self.model.executions.get(row.group).unwrap_or(row);
-        let unscheduled = (first.trigger != Trigger::Schedule).then_some(row.group);
-        RunKey { due: row.due, job: &row.job, created: Some(row.job_created), unscheduled }
+    fn key_of<'a>(&'a self, expected: &'a ExpectedExecution) -> RunKey<'a> {
+        let first = self.model.executions.get(expected.group).unwrap_or(expected);
+        let unscheduled = (first.trigger != Trigger::Schedule).then_some(expected.group);
+        RunKey {
+            due: expected.due,
+            job: &expected.job,
+            created: Some(expected.job_created),
+            unscheduled,
+        }
     }
 }
 

@@ -141,13 +141,13 @@ impl ExecutionLists {
             return None;
         }
         let mut changes: BTreeSet<LogIndex> = lives.iter().map(|(index, _)| *index).collect();
-        for row in model.executions.named(job) {
-            if row.is_rerun() {
+        for expected in model.executions.named(job) {
+            if expected.is_rerun() {
                 return None;
             }
-            changes.extend(row.past.iter().map(|(index, _)| *index));
-            changes.extend(row.forgotten_by);
-            changes.extend(model.history.deletions_of(row.id).iter().map(|(by, _)| *by));
+            changes.extend(expected.past.iter().map(|(index, _)| *index));
+            changes.extend(expected.forgotten_by);
+            changes.extend(model.history.deletions_of(expected.id).iter().map(|(by, _)| *by));
         }
         let mut at = vec![*floor];
         at.extend(changes.into_iter().filter(|index| index > floor));
@@ -165,13 +165,14 @@ impl ExecutionLists {
             at.into_iter().rev().flat_map(|at| stored(at).map(move |it| (at, it)))
         {
             let Some(created) = created(index) else { continue };
-            let there = |row: &&ExpectedExecution| {
+            let there = |expected: &&ExpectedExecution| {
                 // One that ended after the deletion of its job never had a record.
-                let gone_by = row.forgotten_by.or(row.closed_by.filter(|_| !row.has_row));
+                let gone_by =
+                    expected.forgotten_by.or(expected.closed_by.filter(|_| !expected.has_row));
                 let is_deleted =
-                    [stored, index].iter().all(|at| model.history.is_deleted(row.id, *at));
+                    [stored, index].iter().all(|at| model.history.is_deleted(expected.id, *at));
                 let is_kept = gone_by.is_none_or(|by| index < by) && !is_deleted;
-                row.job_created == created && row.outcome_at(index).is_some() && is_kept
+                expected.job_created == created && expected.outcome_at(index).is_some() && is_kept
             };
             let rows: Vec<&ExpectedExecution> = model.executions.named(job).filter(there).collect();
             if is_page_of(page, index, &question.select, rows)? {
@@ -206,12 +207,12 @@ fn is_page_of(
         | Select::OnNodeByPrefix { .. }
         | Select::Latest { .. }
         | Select::Scheduled { .. } => return None,
-        Select::One(id) => rows.retain(|row| row.id == id),
+        Select::One(id) => rows.retain(|expected| expected.id == id),
         Select::Part { sort, order, skip, limit, .. } => {
             match sort {
                 Sort::Id => {}
-                Sort::Due => rows.sort_by_key(|row| row.due),
-                Sort::Attempt => rows.sort_by_key(|row| row.attempt),
+                Sort::Due => rows.sort_by_key(|expected| expected.due),
+                Sort::Attempt => rows.sort_by_key(|expected| expected.attempt),
                 Sort::StartedAt | Sort::FinishedAt => return None,
             }
             if order == Order::Descending {
@@ -222,18 +223,21 @@ fn is_page_of(
             rows.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
         }
     }
-    let is_same =
-        |(row, shown): (&&ExpectedExecution, &std::sync::Arc<Execution>)| is_row(row, at, shown);
+    let is_same = |(expected, shown): (&&ExpectedExecution, &std::sync::Arc<Execution>)| {
+        is_row(expected, at, shown)
+    };
     let has_all = rows.len() == page.rows.len() && page.total == total;
     Some(has_all && rows.iter().zip(&page.rows).all(is_same))
 }
 
 /// Returns whether the execution was like this after the entry at `at`. Of earlier states, only the
 /// outcome is known.
-fn is_row(row: &ExpectedExecution, at: LogIndex, shown: &Execution) -> bool {
-    let outcome = row.outcome_at(at);
-    let is_final = outcome == Some(row.outcome) && !row.outcome.is_open();
+fn is_row(expected: &ExpectedExecution, at: LogIndex, shown: &Execution) -> bool {
+    let outcome = expected.outcome_at(at);
+    let is_final = outcome == Some(expected.outcome) && !expected.outcome.is_open();
     // The late result of a step can change the reason of its failed run.
-    let is_final = is_final && row.closed_by <= Some(at);
-    row.id == shown.id && outcome == Some(shown.outcome) && (!is_final || row.is_shown_by(shown))
+    let is_final = is_final && expected.closed_by <= Some(at);
+    expected.id == shown.id
+        && outcome == Some(shown.outcome)
+        && (!is_final || expected.is_shown_by(shown))
 }

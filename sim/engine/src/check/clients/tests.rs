@@ -395,10 +395,10 @@ fn histories_that_differ_are_found() {
             plan,
         };
         let (_, changes) = state.apply(LogIndex(1), &stamped(0, Command::Claim(vec![claim])));
-        let cronclave_core::history::change::Change::Put(row) = &changes[0] else {
+        let cronclave_core::history::change::Change::Put(execution) = &changes[0] else {
             panic!("a skipped run leaves a row")
         };
-        Arc::clone(row)
+        Arc::clone(execution)
     };
     let upto = Some(LogIndex(1));
     let histories =

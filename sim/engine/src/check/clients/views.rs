@@ -61,16 +61,19 @@ impl Views {
             }
         }
         for change in applied.changes {
-            let Change::Put(row) = change else { continue };
-            let Some(job) = state.job(&row.job).filter(|_| row.course.step.is_none()) else {
+            let Change::Put(execution) = change else { continue };
+            let Some(job) = state.job(&execution.job).filter(|_| execution.course.step.is_none())
+            else {
                 continue;
             };
-            let rows = std::slice::from_ref(row);
-            let told = explain(state, job, rows, row.due, state.last_stamp());
-            let names_it = told.answer.contains(&row.id.to_string()) || !row.reason.is_empty();
-            let holds = told.is_due && told.rows == rows && told.answer.contains(&row.reason);
-            self.count
-                .check(judge, holds && names_it, || format!("{row:?} is explained: {told:?}"));
+            let rows = std::slice::from_ref(execution);
+            let told = explain(state, job, rows, execution.due, state.last_stamp());
+            let names_it =
+                told.answer.contains(&execution.id.to_string()) || !execution.reason.is_empty();
+            let holds = told.is_due && told.rows == rows && told.answer.contains(&execution.reason);
+            self.count.check(judge, holds && names_it, || {
+                format!("{execution:?} is explained: {told:?}")
+            });
         }
         if applied.index.0.is_multiple_of(LOOK_EVERY) {
             self.check_forecast(judge, state, ledger);

@@ -334,15 +334,15 @@ impl ClusterSituations {
                     self.note(Situation::JobChangedWhileOpen);
                 }
                 Step::Opened(id) => {
-                    let row = model.executions.get(*id);
-                    if row.is_some_and(|row| row.trigger == Trigger::Retry) {
+                    let expected = model.executions.get(*id);
+                    if expected.is_some_and(|execution| execution.trigger == Trigger::Retry) {
                         self.note(Situation::RunRetried);
                     }
                 }
                 Step::Closed { is_corrected: true, .. } => self.note(Situation::RunFoundAgain),
                 Step::Closed { id, .. } => {
-                    let row = model.executions.get(*id);
-                    if row.is_some_and(|row| row.outcome == Outcome::Lost) {
+                    let expected = model.executions.get(*id);
+                    if expected.is_some_and(|execution| execution.outcome == Outcome::Lost) {
                         self.note(Situation::RunLost);
                     }
                 }

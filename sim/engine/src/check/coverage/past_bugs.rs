@@ -58,10 +58,10 @@ impl PastBugs {
         self.on_command(seen, (before, after.state), entry);
         let mut ended = None;
         for change in after.changes {
-            let Change::Put(record) = change else { continue };
-            ended = Some(record.group);
-            if let Some(job) = before.job(&record.job) {
-                on_end(seen, before, job, record);
+            let Change::Put(execution) = change else { continue };
+            ended = Some(execution.group);
+            if let Some(job) = before.job(&execution.job) {
+                on_end(seen, before, job, execution);
             }
         }
         self.racing.truncate(RACING_MAX);
@@ -164,24 +164,25 @@ impl PastBugs {
 }
 
 /// An execution of `job` gets its record in the history.
-fn on_end(seen: &mut Coverage, before: &State, job: &Job, record: &Execution) {
-    let was_lost = before.awaits_end(record.id) && before.open_execution(record.id).is_none();
-    if let Some(run) = job.last_group.filter(|run| was_lost && run.id == record.group) {
+fn on_end(seen: &mut Coverage, before: &State, job: &Job, execution: &Execution) {
+    let was_lost = before.awaits_end(execution.id) && before.open_execution(execution.id).is_none();
+    if let Some(run) = job.last_group.filter(|run| was_lost && run.id == execution.group) {
         seen.note_if(LateResultOfEphemeral, job.spec.ephemeral && job.status == JobStatus::Success);
-        let is_news = record.outcome == Outcome::Succeeded && before.outlets().next().is_some();
+        let is_news = execution.outcome == Outcome::Succeeded && before.outlets().next().is_some();
         seen.note_if(OneOfTwoLostSucceeded, is_news && run.failed > 1);
     }
     let mut parents = job.spec.rules().parents.iter().filter_map(|it| before.job(it)?.last_group);
-    let is_older = record.trigger != Trigger::Parent && parents.any(|run| run.id > record.group);
+    let is_older =
+        execution.trigger != Trigger::Parent && parents.any(|run| run.id > execution.group);
     seen.note_if(
         EndedBehindNewParent,
-        is_older && before.children_of(&record.job).next().is_some(),
+        is_older && before.children_of(&execution.job).next().is_some(),
     );
     let is_overtaken = || {
-        before.open_of(job).any(|it| it.time() > record.time())
-            || job.last_success > Some(record.time())
+        before.open_of(job).any(|it| it.time() > execution.time())
+            || job.last_success > Some(execution.time())
     };
-    seen.note_if(OvertakenRunGivenUp, record.reason.contains("runs behind") && is_overtaken());
+    seen.note_if(OvertakenRunGivenUp, execution.reason.contains("runs behind") && is_overtaken());
 }
 
 /// A job is saved.

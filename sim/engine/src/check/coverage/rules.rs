@@ -38,7 +38,7 @@ impl RuleSituations {
         let is_correction = |step: &Step| matches!(step, Step::Closed { is_corrected: true, .. });
         let is_child = |step: &Step| {
             let Step::Opened(id) = step else { return false };
-            model.executions.get(*id).is_some_and(|row| row.trigger == Trigger::Parent)
+            model.executions.get(*id).is_some_and(|expected| expected.trigger == Trigger::Parent)
         };
         if steps.iter().any(is_correction) && steps.iter().any(is_child) {
             coverage.note(Situation::ChildAfterLateSuccess);
@@ -54,7 +54,7 @@ impl RuleSituations {
                     self.on_placed(coverage, model, term, placed)
                 }
                 Step::RuleEffect(RuleEffect::Cancelled(id)) => {
-                    let node = model.executions.get(*id).and_then(|row| row.node);
+                    let node = model.executions.get(*id).and_then(|expected| expected.node);
                     if node.is_some_and(|node| availability.unwell_since(node).is_some()) {
                         coverage.note(Situation::CancelledWhileCutOff);
                     }
@@ -92,17 +92,18 @@ impl RuleSituations {
     }
 
     fn on_opened(&mut self, coverage: &mut Coverage, model: &Model, term: Term, id: ExecutionId) {
-        let Some(row) = model.executions.get(id).filter(|row| row.outcome == Outcome::Waiting)
+        let Some(expected) =
+            model.executions.get(id).filter(|expected| expected.outcome == Outcome::Waiting)
         else {
             return;
         };
-        if row.trigger == Trigger::Parent {
+        if expected.trigger == Trigger::Parent {
             self.chained.insert(id, term);
         }
-        if model.blocker_of(row) == Some(Blocker::Limited) {
+        if model.blocker_of(expected) == Some(Blocker::Limited) {
             coverage.note(Situation::LimitReached);
         }
-        let of_job = model.executions.all_waiting().filter(|other| other.job == row.job);
+        let of_job = model.executions.all_waiting().filter(|other| other.job == expected.job);
         if of_job.count() == QUEUE {
             coverage.note(Situation::QueueOfThree);
         }

@@ -44,11 +44,11 @@ impl WorkloadSituations {
                     self.on_instant(coverage, model, job, *span);
                 }
                 Step::Opened(id) => {
-                    let Some(row) = model.executions.get(*id) else { continue };
-                    if row.trigger != Trigger::Retry && row.group != row.id {
+                    let Some(expected) = model.executions.get(*id) else { continue };
+                    if expected.trigger != Trigger::Retry && expected.group != expected.id {
                         coverage.note(Situation::RanOnSeveral);
                     }
-                    if row.attempt == THIRD {
+                    if expected.attempt == THIRD {
                         coverage.note(Situation::RunRetriedAgain);
                     }
                 }

@@ -21,14 +21,14 @@ pub(super) struct Choice {
 
 impl Choice {
     pub(super) fn on_entry(&mut self, entry: &Entry<'_>) {
-        for record in entry.ended.iter().filter(|it| it.outcome == Outcome::Succeeded) {
+        for execution in entry.ended.iter().filter(|it| it.outcome == Outcome::Succeeded) {
             // A result that comes after its execution was given up may count or not.
-            let is_plain = entry.before.open_execution(record.id).is_some();
-            match record.node.as_ref().filter(|_| is_plain) {
-                Some(it) => {
-                    self.succeeded.insert(record.job.clone(), (record.revision, it.name.clone()))
-                }
-                None => self.succeeded.remove(&record.job),
+            let is_plain = entry.before.open_execution(execution.id).is_some();
+            match execution.node.as_ref().filter(|_| is_plain) {
+                Some(it) => self
+                    .succeeded
+                    .insert(execution.job.clone(), (execution.revision, it.name.clone())),
+                None => self.succeeded.remove(&execution.job),
             };
         }
     }
@@ -37,19 +37,19 @@ impl Choice {
 impl Fleet {
     /// Checks the node of a run that has started alone, by a decision on the state before it.
     pub(super) fn check_choice(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
-        let (before, [record]) = (entry.before, &entry.started[..]) else { return };
+        let (before, [execution]) = (entry.before, &entry.started[..]) else { return };
         let is_alone = entry.model.actual.records.len() == 1
-            && before.open().all(|it| it.id == record.id || slots_at(it).is_some())
-            && before.open_execution(record.id).is_none_or(|it| it.node.is_none());
-        let job = before.job(&record.job).filter(|job| is_for_one_node(job));
-        let chosen = before.known_nodes().find(|node| is_on(record, node));
+            && before.open().all(|it| it.id == execution.id || slots_at(it).is_some())
+            && before.open_execution(execution.id).is_none_or(|it| it.node.is_none());
+        let job = before.job(&execution.job).filter(|job| is_for_one_node(job));
+        let chosen = before.known_nodes().find(|node| is_on(execution, node));
         let Some((job, chosen)) = job
             .zip(chosen)
-            .filter(|_| is_alone && record.attempt == 1 && record.course.step.is_none())
+            .filter(|_| is_alone && execution.attempt == 1 && execution.course.step.is_none())
         else {
             return;
         };
-        let last = self.choice.succeeded.get(&record.job).filter(|(it, _)| *it == job.revision);
+        let last = self.choice.succeeded.get(&execution.job).filter(|(it, _)| *it == job.revision);
         let last = match (job.spec.rules().sticky, last) {
             (true, None) => return,
             (is_sticky, last) => last.map(|(_, node)| node).filter(|_| is_sticky),
@@ -57,14 +57,14 @@ impl Fleet {
         let others = before.known_nodes().filter(|node| {
             self.serving.contains(&node.profile.id)
                 && suits(before, node, job)
-                && record.slots() <= free(before, node)
+                && execution.slots() <= free(before, node)
         });
         for other in others {
             let why = advantage(before, (job, last), other, chosen);
             self.count.check(judge, why.is_none(), || {
                 let (chosen, other) = (&chosen.profile.name, &other.profile.name);
                 let why = why.unwrap_or_default();
-                format!("{} of {} gets {chosen}, though {other} {why}", record.id, record.job)
+                format!("{} of {} gets {chosen}, though {other} {why}", execution.id, execution.job)
             });
         }
     }

@@ -52,18 +52,18 @@ impl Fleet {
         }
         let asks =
             |job| before.job(job).is_some_and(|it| it.spec.rules().pause_after_failures.is_some());
-        for record in entry.ended.iter().filter(|it| asks(&it.job) && it.course.step.is_none()) {
-            let streak = self.failures.streaks.entry(record.job.clone()).or_default();
-            *streak = match plain_outcome(entry, record) {
+        for execution in entry.ended.iter().filter(|it| asks(&it.job) && it.course.step.is_none()) {
+            let streak = self.failures.streaks.entry(execution.job.clone()).or_default();
+            *streak = match plain_outcome(entry, execution) {
                 Some(Outcome::Succeeded) => Streak::default(),
                 Some(_) => Streak { least: streak.least + 1, most: streak.most + 1 },
                 None => Streak { least: 0, most: streak.most + 1 },
             };
             // A change that skips a job may also pause it.
-            if (record.outcome, &record.node) == (Outcome::Skipped, &None) {
+            if (execution.outcome, &execution.node) == (Outcome::Skipped, &None) {
                 continue;
             }
-            let longest = longest.entry(&record.job).or_default();
+            let longest = longest.entry(&execution.job).or_default();
             *longest = streak.most.max(*longest);
         }
         for (name, streak) in &mut self.failures.streaks {
@@ -87,8 +87,9 @@ impl Fleet {
 
     fn count_failed_starts(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
         let (before, state) = (entry.before, entry.applied.state);
-        for (record, node) in entry.started.iter().filter_map(|it| Some((it, it.node.as_ref()?))) {
-            let team = owner(state.teams(), record.job.as_str()).map(str::to_owned);
+        for (execution, node) in entry.started.iter().filter_map(|it| Some((it, it.node.as_ref()?)))
+        {
+            let team = owner(state.teams(), execution.job.as_str()).map(str::to_owned);
             self.failures.users.entry(node.name.clone()).or_default().insert(team);
         }
         if before.teams() != state.teams()
@@ -97,17 +98,17 @@ impl Fleet {
             self.failures.users.values_mut().for_each(|users| users.extend([None]));
         }
         let failed = &mut self.failures.failed_starts;
-        for record in entry.ended.iter().filter(|_| self.calm.is_some()) {
-            let Some(node) = &record.node else { continue };
-            if record.reason != NO_PROGRAM || record.course.cancelled.is_some() {
+        for execution in entry.ended.iter().filter(|_| self.calm.is_some()) {
+            let Some(node) = &execution.node else { continue };
+            if execution.reason != NO_PROGRAM || execution.course.cancelled.is_some() {
                 failed.remove(&node.name);
                 continue;
             }
             let (jobs, since) = failed.entry(node.name.clone()).or_default();
             // It takes more jobs if some of them have the same team, and others do not.
             let team = |job: &JobName| owner(state.teams(), job.as_str());
-            jobs.retain(|it| team(it) == team(&record.job));
-            if jobs.len() < JOBS && jobs.insert(record.job.clone()) {
+            jobs.retain(|it| team(it) == team(&execution.job));
+            if jobs.len() < JOBS && jobs.insert(execution.job.clone()) {
                 *since = judge.at;
             }
         }
@@ -160,22 +161,23 @@ fn is_paused(state: &State, job: &JobName) -> bool {
     state.pauses().get(&Scope::Job(job.clone())).is_some()
 }
 
-/// Returns success or failure if `record` has clearly ended its run so, and nothing was lost.
-fn plain_outcome(entry: &Entry<'_>, record: &Execution) -> Option<Outcome> {
+/// Returns success or failure if `execution` has clearly ended its run so, and nothing was lost.
+fn plain_outcome(entry: &Entry<'_>, execution: &Execution) -> Option<Outcome> {
     let state = entry.applied.state;
-    let job = state.job(&record.job)?;
-    let is_plain = job.created == record.job_created
+    let job = state.job(&execution.job)?;
+    let is_plain = job.created == execution.job_created
         && job.last_group.is_some_and(|run| {
             run.failed == 0
                 || (run.succeeded + run.failed == 1
                     && is_for_one_node(job)
-                    && job.revision == record.revision)
+                    && job.revision == execution.revision)
         })
-        && record.node.is_some()
-        && record.backfill().is_none()
-        && job.last_group.is_some_and(|run| run.id == record.group)
-        && record.course.recovery.is_none()
-        && entry.before.open_execution(record.id).is_some()
-        && state.open_of(job).all(|other| other.group != record.group);
-    Some(record.outcome).filter(|it| is_plain && matches!(it, Outcome::Succeeded | Outcome::Failed))
+        && execution.node.is_some()
+        && execution.backfill().is_none()
+        && job.last_group.is_some_and(|run| run.id == execution.group)
+        && execution.course.recovery.is_none()
+        && entry.before.open_execution(execution.id).is_some()
+        && state.open_of(job).all(|other| other.group != execution.group);
+    Some(execution.outcome)
+        .filter(|it| is_plain && matches!(it, Outcome::Succeeded | Outcome::Failed))
 }

@@ -97,7 +97,7 @@ impl Fleet {
         let open = model.actual.records.values().map(Arc::as_ref);
         let started = open.filter(|it| slots_at(it).is_some()).filter(is_new).collect();
         let ended = applied.changes.iter().filter_map(|change| match change {
-            Change::Put(record) => Some(&**record),
+            Change::Put(execution) => Some(&**execution),
             Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => None,
         });
         let entry = Entry { model, before, applied, started, ended: ended.collect() };
@@ -170,11 +170,11 @@ impl Fleet {
 
     /// Checks that no node gets more than it can hold, and that users are shown what it holds.
     fn check_slots(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
-        for record in &entry.ended {
-            match record.node.as_ref().filter(|_| record.outcome == Outcome::Lost) {
-                Some(node) => self.lost.insert(record.id, (node.id, record.slots())),
-                None if record.outcome.is_open() => None,
-                None => self.lost.remove(&record.id),
+        for execution in &entry.ended {
+            match execution.node.as_ref().filter(|_| execution.outcome == Outcome::Lost) {
+                Some(node) => self.lost.insert(execution.id, (node.id, execution.slots())),
+                None if execution.outcome.is_open() => None,
+                None => self.lost.remove(&execution.id),
             };
         }
         // An execution of a deleted job is lost without a record.
@@ -202,9 +202,9 @@ impl Fleet {
                 format!("{name} is shown with {shown} slots in use, but its runs take {used}")
             });
             let started = entry.started.iter().find(|it| is_on(it, node));
-            if let Some((record, max)) = started.zip(node.profile.max_runs) {
+            if let Some((execution, max)) = started.zip(node.profile.max_runs) {
                 self.count.check(judge, used <= max, || {
-                    format!("with {}, runs take {used} slots of the {max} of {name}", record.id)
+                    format!("with {}, runs take {used} slots of the {max} of {name}", execution.id)
                 });
             }
         }
@@ -215,24 +215,30 @@ impl Fleet {
         let (before, state) = (entry.before, entry.applied.state);
         let had_no_node = |id| before.open_execution(id).is_none_or(|it| it.node.is_none());
         let open = entry.model.actual.records.values().filter(|it| it.outcome.is_open());
-        for record in open.filter(|it| had_no_node(it.id)) {
-            let Some((node, job)) = record.node.as_ref().zip(state.job(&record.job)) else {
+        for execution in open.filter(|it| had_no_node(it.id)) {
+            let Some((node, job)) = execution.node.as_ref().zip(state.job(&execution.job)) else {
                 continue;
             };
-            self.count.check(judge, record.slots() == job.spec.slots(), || {
-                format!("{} takes {} slots, not those of its job", record.id, record.slots())
+            self.count.check(judge, execution.slots() == job.spec.slots(), || {
+                format!("{} takes {} slots, not those of its job", execution.id, execution.slots())
             });
             let drains =
                 |it: &State| it.known_node(&node.name).is_some_and(|it| it.drain.is_some());
             let since = state.known_node(&node.name).and_then(|it| Some(it.drain.as_ref()?.since));
-            let run = record.course.step.as_ref().and_then(|it| state.open_execution(it.run));
+            let run = execution.course.step.as_ref().and_then(|it| state.open_execution(it.run));
             let caller = |it: &Execution| state.open_execution(it.caller()?.run);
-            let mut runs = std::iter::successors(run.or_else(|| caller(record)), |it| caller(it));
+            let mut runs =
+                std::iter::successors(run.or_else(|| caller(execution)), |it| caller(it));
             let has_begun = runs.any(|it| it.started_at <= since);
             self.count.check(
                 judge,
-                record.attempt > 1 || has_begun || !(drains(before) && drains(state)),
-                || format!("{} is drained, but gets {} of {}", node.name, record.id, record.job),
+                execution.attempt > 1 || has_begun || !(drains(before) && drains(state)),
+                || {
+                    format!(
+                        "{} is drained, but gets {} of {}",
+                        node.name, execution.id, execution.job
+                    )
+                },
             );
         }
     }
@@ -243,13 +249,13 @@ impl Fleet {
 }
 
 /// Returns the node of an open execution and the slots that it takes there, once it has them.
-fn slots_at(record: &Execution) -> Option<(NodeId, u32)> {
-    let node = record.node.as_ref().filter(|_| !record.course.awaits_slots)?;
-    Some((node.id, record.slots()))
+fn slots_at(execution: &Execution) -> Option<(NodeId, u32)> {
+    let node = execution.node.as_ref().filter(|_| !execution.course.awaits_slots)?;
+    Some((node.id, execution.slots()))
 }
 
-fn is_on(record: &Execution, node: &KnownNode) -> bool {
-    record.node.as_ref().is_some_and(|it| it.id == node.profile.id)
+fn is_on(execution: &Execution, node: &KnownNode) -> bool {
+    execution.node.as_ref().is_some_and(|it| it.id == node.profile.id)
 }
 
 /// Returns whether a job has no steps, and runs on any one of its nodes.

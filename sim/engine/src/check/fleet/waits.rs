@@ -42,30 +42,30 @@ impl Fleet {
         let bound = self.calm.map_or(BOOKED_MAX, |(_, bound)| bound);
         let waiting: Vec<(&Execution, &Job)> = waiting(state).collect();
         for node in state.known_nodes().filter(|it| self.serving.contains(&it.profile.id)) {
-            let wants_it = |(record, job): &&(&Execution, &Job)| match record.node {
-                Some(_) => is_on(record, node),
+            let wants_it = |(execution, job): &&(&Execution, &Job)| match execution.node {
+                Some(_) => is_on(execution, node),
                 None => job.spec.is_workflow() || suits(state, node, job),
             };
-            let fits_alone = |(record, job): &(&Execution, &Job)| {
-                (record.node.is_some() || is_for_one_node(job))
-                    && needs(record, job) <= free(state, node)
+            let fits_alone = |(execution, job): &(&Execution, &Job)| {
+                (execution.node.is_some() || is_for_one_node(job))
+                    && needs(execution, job) <= free(state, node)
             };
             let mut wanting = waiting.iter().filter(wants_it);
             // The node may be reserved for a run that needs more slots, or other nodes too.
             if !wanting.clone().all(fits_alone) {
                 continue;
             }
-            let Some((record, _)) =
+            let Some((execution, _)) =
                 wanting.find(|it| may_start(state, **it, node) && is_unlimited(model, it.1))
             else {
                 continue;
             };
-            let known = before.get(&node.profile.id).filter(|it| it.1 == record.id);
+            let known = before.get(&node.profile.id).filter(|it| it.1 == execution.id);
             let since = known.map_or(judge.at, |it| it.0);
-            self.waits.idle.insert(node.profile.id, (since, record.id));
+            self.waits.idle.insert(node.profile.id, (since, execution.id));
             let is_in_time = judge.at <= since + bound;
             self.count.check(judge, is_in_time, || {
-                let (id, job, name) = (record.id, &record.job, &node.profile.name);
+                let (id, job, name) = (execution.id, &execution.job, &node.profile.name);
                 format!("{id} of {job} waits, though {name} has had room since {since}")
             });
         }
@@ -97,30 +97,30 @@ impl Fleet {
             let node = state.known_nodes().find(|node| is_on(other, node));
             let node = node.filter(|node| node.profile.max_runs.is_some());
             let Some((node, of_other)) = node.zip(state.job(&other.job)) else { continue };
-            let loses_by_it = |(record, job): &(&Execution, &Job)| {
-                before.open_execution(record.id).is_some()
-                    && may_start(state, (record, job), node)
-                    && may_start(before, (record, job), node)
-                    && (record.node.is_some()
+            let loses_by_it = |(execution, job): &(&Execution, &Job)| {
+                before.open_execution(execution.id).is_some()
+                    && may_start(state, (execution, job), node)
+                    && may_start(before, (execution, job), node)
+                    && (execution.node.is_some()
                         || is_for_one_node(job)
                         || state.known_nodes().all(|it| self.serving.contains(&it.profile.id)))
                     && is_unlimited(entry.model, job)
-                    && owner(state.teams(), record.job.as_str())
+                    && owner(state.teams(), execution.job.as_str())
                         == owner(state.teams(), other.job.as_str())
-                    && comes_before(state, (record, job), (other, of_other))
-                    && (needs(record, job) <= other.slots()
-                        || record.node.is_some()
+                    && comes_before(state, (execution, job), (other, of_other))
+                    && (needs(execution, job) <= other.slots()
+                        || execution.node.is_some()
                         || needs_all(state, job))
             };
-            let Some((record, job)) = waiting(state).find(loses_by_it) else { continue };
-            let (revision, times) = self.waits.overtaken.entry(record.id).or_default();
+            let Some((execution, job)) = waiting(state).find(loses_by_it) else { continue };
+            let (revision, times) = self.waits.overtaken.entry(execution.id).or_default();
             (*revision, *times) =
                 (job.revision, if *revision == job.revision { *times + 1 } else { 1 });
             let (times, name) = (*times, &node.profile.name);
             self.count.check(judge, times <= OVERTAKEN_MAX, || {
                 format!(
                     "{} of {} is overtaken {times} times, now by {} of {} on {name}",
-                    record.id, record.job, other.id, other.job
+                    execution.id, execution.job, other.id, other.job
                 )
             });
             return;
@@ -131,12 +131,12 @@ impl Fleet {
 /// Returns the executions that have no slots yet, each with its job.
 fn waiting(state: &State) -> impl Iterator<Item = (&Execution, &Job)> {
     let records = state.open().filter(|it| slots_at(it).is_none() && it.course.workflow.is_none());
-    records.filter_map(|record| Some((&**record, &**state.job(&record.job)?)))
+    records.filter_map(|execution| Some((&**execution, &**state.job(&execution.job)?)))
 }
 
 /// Returns the slots that a waiting execution needs. Once it has a node, their number is fixed.
-fn needs(record: &Execution, job: &Job) -> u32 {
-    if record.node.is_some() { record.slots() } else { job.spec.slots() }
+fn needs(execution: &Execution, job: &Job) -> u32 {
+    if execution.node.is_some() { execution.slots() } else { job.spec.slots() }
 }
 
 fn is_unlimited(model: &Model, job: &Job) -> bool {
@@ -150,9 +150,11 @@ fn needs_all(state: &State, job: &Job) -> bool {
 }
 
 /// Returns whether nothing but slots keeps a waiting execution from starting on a node.
-fn may_start(state: &State, (record, job): (&Execution, &Job), node: &KnownNode) -> bool {
-    let has_way = match record.node {
-        Some(_) => is_on(record, node) && record.course.in_turn.is_none() && !record.awaits_node(),
+fn may_start(state: &State, (execution, job): (&Execution, &Job), node: &KnownNode) -> bool {
+    let has_way = match execution.node {
+        Some(_) => {
+            is_on(execution, node) && execution.course.in_turn.is_none() && !execution.awaits_node()
+        }
         None => {
             (is_for_one_node(job) || needs_all(state, job))
                 && job.spec.concurrency == Concurrency::Allow
@@ -161,11 +163,11 @@ fn may_start(state: &State, (record, job): (&Execution, &Job), node: &KnownNode)
     has_way
         && suits(state, node, job)
         && node.avoided.is_none()
-        && (record.attempt, record.job_created) == (1, job.created)
-        && record.course.cancelled.is_none()
-        && record.course.step.is_none()
-        && record.backfill().is_none()
-        && record.not_before <= state.last_stamp()
+        && (execution.attempt, execution.job_created) == (1, job.created)
+        && execution.course.cancelled.is_none()
+        && execution.course.step.is_none()
+        && execution.backfill().is_none()
+        && execution.not_before <= state.last_stamp()
         && !is_paused(state, &job.spec)
 }
 

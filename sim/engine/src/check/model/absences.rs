@@ -33,10 +33,13 @@ impl Model {
 
     /// Returns whether all that is left of one run of a job, or of all, waits for absent nodes.
     pub(super) fn only_awaits_nodes(&self, job: &Job, run: Option<ExecutionId>) -> bool {
-        let open = self.executions.open_of(job).filter(|row| !row.runs_steps());
+        let open = self.executions.open_of(job).filter(|expected| !expected.runs_steps());
         let mut open = open
-            .filter_map(|row| {
-                self.actual.before.open_execution(row.id).or(self.actual.records.get(&row.id))
+            .filter_map(|expected| {
+                self.actual
+                    .before
+                    .open_execution(expected.id)
+                    .or(self.actual.records.get(&expected.id))
             })
             .filter(|it| run.is_none_or(|run| it.run() == run))
             .peekable();
@@ -45,12 +48,12 @@ impl Model {
 
     /// Returns the runs and steps that count for limits because of a found execution.
     pub(super) fn shares_of(&self, found: &Execution) -> Vec<(ExecutionId, Arc<JobSpec>)> {
-        let Some(row) = self.executions.get(found.id) else { return Vec::new() };
-        let Some(Job { spec, .. }) = self.job_of(row) else { return Vec::new() };
+        let Some(expected) = self.executions.get(found.id) else { return Vec::new() };
+        let Some(Job { spec, .. }) = self.job_of(expected) else { return Vec::new() };
         let step = found.course.step.as_ref().and_then(|own| {
             let run = self.actual.before.workflow_run(own.run);
             if run.is_some_and(|run| run.round == own.round) {
-                return row.step.clone();
+                return expected.step.clone();
             }
             let step = spec.rules().steps.all().iter().find(|it| it.name == own.name)?;
             Some(Arc::new(spec.of_step(step)))
@@ -92,10 +95,10 @@ impl Model {
             let is_late =
                 |id: &ExecutionId| before.live_execution(*id).is_none_or(|it| it.awaits_node());
             let late = placements.iter().map(|it| it.execution).filter(is_late);
-            for record in
+            for execution in
                 late.filter_map(|id| after.live_execution(id)).filter(|it| !it.awaits_node())
             {
-                self.executions.start_late(record, context.stamp);
+                self.executions.start_late(execution, context.stamp);
             }
         }
     }

@@ -56,8 +56,8 @@ impl Actual {
         let (answer, changes) = result;
         let (mut records, mut closed) = (BTreeMap::new(), Vec::new());
         for change in &changes {
-            if let Change::Put(record) = change {
-                records.insert(record.id, Arc::clone(record));
+            if let Change::Put(execution) = change {
+                records.insert(execution.id, Arc::clone(execution));
             }
         }
         let mut old = before.open().peekable();
@@ -111,9 +111,9 @@ impl Model {
     /// Returns whether the product has not started an execution on `targets`, and there is a quota,
     /// a drain, a number of slots or an order of turns that can be the cause.
     pub(super) fn is_held(&self, id: ExecutionId, spec: &JobSpec, targets: &[Target]) -> bool {
-        let record = self.actual.records.get(&id).or(self.actual.after.open_execution(id));
+        let execution = self.actual.records.get(&id).or(self.actual.after.open_execution(id));
         let mut nodes = targets.iter().filter_map(|it| self.actual.before.known_node(&it.name));
-        record.is_some_and(|it| it.node.is_none() && it.started_at.is_none())
+        execution.is_some_and(|it| it.node.is_none() && it.started_at.is_none())
             && (self.has_quota(&spec.name)
                 || nodes.any(|it| it.drain.is_some() || it.profile.max_runs.is_some())
                 || (self.rules.is_limited(spec) && !self.knows_queue_of(spec))
@@ -125,7 +125,8 @@ impl Model {
         let teams = &self.rules.teams;
         let mut own = self.rules.limits.iter().filter(|(label, _)| is_under(teams, spec, label));
         own.any(|(label, limit)| {
-            let waiting = self.executions.all_waiting().filter_map(|row| self.spec_of(row));
+            let waiting =
+                self.executions.all_waiting().filter_map(|expected| self.spec_of(expected));
             let waiting = waiting.filter(|it| is_under(teams, it, label)).count();
             let yielded =
                 self.actual.before.limits().yielded().values().filter(|it| it.contains(label));
@@ -134,11 +135,11 @@ impl Model {
     }
 
     /// Returns whether a workflow would hold one limit, and need another that workflows hold.
-    pub(crate) fn may_deadlock(&self, row: &ExpectedExecution) -> bool {
-        let Some(spec) = self.spec_of(row).filter(|it| self.rules.is_limited(it)) else {
+    pub(crate) fn may_deadlock(&self, expected: &ExpectedExecution) -> bool {
+        let Some(spec) = self.spec_of(expected).filter(|it| self.rules.is_limited(it)) else {
             return false;
         };
-        let rerun = row.copy.as_ref().and_then(|it| it.course.workflow.as_ref());
+        let rerun = expected.copy.as_ref().and_then(|it| it.course.workflow.as_ref());
         let steps = rerun.map_or(&spec.rules().steps, |it| &it.definition).all();
         self.rules.limits.iter().any(|(label, limit)| {
             let mut holders = limit.runs.iter().filter_map(|id| self.executions.get(*id));
@@ -170,10 +171,11 @@ impl Model {
 
     /// Returns whether this failure is too early for a pause, and another run of its job ends later
     /// in the same entry.
-    pub(super) fn is_paused_later(&self, row: &ExpectedExecution) -> bool {
-        let Some(job) = self.actual.before.job(&row.job) else { return false };
+    pub(super) fn is_paused_later(&self, expected: &ExpectedExecution) -> bool {
+        let Some(job) = self.actual.before.job(&expected.job) else { return false };
         let closed = self.actual.closed.iter().filter_map(|id| self.executions.get(*id));
-        let others = closed.filter(|it| it.job == row.job && !it.is_step() && it.id != row.id);
+        let others =
+            closed.filter(|it| it.job == expected.job && !it.is_step() && it.id != expected.id);
         let (later, earlier): (Vec<_>, Vec<_>) = others.partition(|it| it.outcome.is_open());
         let failures = job.recent.failures + earlier.len() as u32 + 1;
         !later.is_empty() && Some(failures) < job.spec.rules().pause_after_failures

@@ -337,12 +337,16 @@ impl Model {
         self.relate(name, &job.spec.rules().parents, &[]);
         self.rules.forget(name);
 
-        for row in self.executions.drop_waiting(&job, context.index) {
-            self.executions.leave_group(row.group, row.outcome);
-            if !self.executions.has_open(row.group) {
-                self.rules.end_run(row.group);
+        for expected in self.executions.drop_waiting(&job, context.index) {
+            self.executions.leave_group(expected.group, expected.outcome);
+            if !self.executions.has_open(expected.group) {
+                self.rules.end_run(expected.group);
             }
-            context.steps.push(Step::Closed { id: row.id, has_row: false, is_corrected: false });
+            context.steps.push(Step::Closed {
+                id: expected.id,
+                has_row: false,
+                is_corrected: false,
+            });
         }
         true
     }

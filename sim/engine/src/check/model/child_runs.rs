@@ -16,8 +16,9 @@ use super::steps::{EntryContext, Step};
 
 /// Returns the part of a child's reason which says that the jobs before it have kept it from
 /// running.
-pub(crate) fn blamed_job(record: &Execution) -> Option<&'static str> {
-    let blames = |words: &&str| record.outcome == Outcome::Skipped && record.reason.contains(words);
+pub(crate) fn blamed_job(execution: &Execution) -> Option<&'static str> {
+    let blames =
+        |words: &&str| execution.outcome == Outcome::Skipped && execution.reason.contains(words);
     ["its parent", "its first job"].into_iter().find(blames)
 }
 
@@ -39,24 +40,25 @@ impl Model {
         run: Option<ExecutionId>,
     ) -> bool {
         let (actual, mut has_followed) = (Arc::clone(&self.actual), false);
-        for record in actual.records.range(context.next_id()..).map(|it| it.1) {
-            if self.declined.covers(record) || record.id < context.next_id() {
+        for execution in actual.records.range(context.next_id()..).map(|it| it.1) {
+            if self.declined.covers(execution) || execution.id < context.next_id() {
                 continue;
             }
-            let Some(after) = record.course.after else { break };
+            let Some(after) = execution.course.after else { break };
             let is_early = has_followed && self.executions.has_open(after);
-            let is_new_child = record.trigger == Trigger::Parent && record.id == record.group;
+            let is_new_child =
+                execution.trigger == Trigger::Parent && execution.id == execution.group;
             if !is_new_child
                 || is_early
                 || run.is_some_and(|run| run != after)
-                || !self.jobs.contains_key(&record.job)
+                || !self.jobs.contains_key(&execution.job)
             {
                 break;
             }
-            context.slot = record.id.slot;
-            match blamed_job(record) {
-                Some(reason) => self.pass_child(context, &record.job, after, reason),
-                None => self.start_child(context, &record.job, after),
+            context.slot = execution.id.slot;
+            match blamed_job(execution) {
+                Some(reason) => self.pass_child(context, &execution.job, after, reason),
+                None => self.start_child(context, &execution.job, after),
             }
             has_followed = true;
         }

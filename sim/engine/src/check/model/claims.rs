@@ -127,10 +127,10 @@ impl Model {
         let (first, outcome, reason) = if self.declined.has(&claim.job) {
             let key = (context.index, &claim.job, claim.due, claim.trigger);
             let mut records = actual.records.values();
-            let record = records.find(|it| (it.id.claim, &it.job, it.due, it.trigger) == key);
+            let execution = records.find(|it| (it.id.claim, &it.job, it.due, it.trigger) == key);
             // Without a record, the ledger reports a missed time without a reason.
             let none = (ExecutionId::default(), Outcome::Missed, "");
-            record.map_or(none, |it| (it.id, it.outcome, &it.reason))
+            execution.map_or(none, |it| (it.id, it.outcome, &it.reason))
         } else {
             let (outcome, reason) = self.outcome_of(context, claim);
             (self.open_run(context, claim, outcome, reason), outcome, reason)

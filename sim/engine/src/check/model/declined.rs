@@ -34,8 +34,8 @@ impl Declined {
         self.jobs.contains(job)
     }
 
-    pub(super) fn covers(&self, record: &Execution) -> bool {
-        record.course.step.is_some() || self.has(&record.job)
+    pub(super) fn covers(&self, execution: &Execution) -> bool {
+        execution.course.step.is_some() || self.has(&execution.job)
     }
 }
 
@@ -50,7 +50,9 @@ fn is_for_older_time(before: &State, new: &Execution) -> bool {
 impl Model {
     /// Returns whether an execution is copied from the product.
     pub(crate) fn is_copied(&self, id: ExecutionId) -> bool {
-        self.executions.get(id).is_some_and(|row| row.copy.is_some() || self.declined.has(&row.job))
+        self.executions
+            .get(id)
+            .is_some_and(|expected| expected.copy.is_some() || self.declined.has(&expected.job))
     }
 
     /// Decides which jobs are declined in an entry. Returns the ids of the copies that it changes.
@@ -111,71 +113,71 @@ impl Model {
             }
         }
         for &id in &actual.closed {
-            let row = self.executions.get(id).filter(|_| self.is_copied(id));
-            let Some(row) = row.cloned() else { continue };
+            let expected = self.executions.get(id).filter(|_| self.is_copied(id));
+            let Some(expected) = expected.cloned() else { continue };
             // Its job is deleted, so it has no record.
-            if self.executions.is_open(&row) {
-                let outcome = if let Command::Finished { execution, result } = command
-                    && *execution == id
+            if self.executions.is_open(&expected) {
+                let outcome = if let Command::Finished { execution: execution_id, result } = command
+                    && *execution_id == id
                 {
                     result.outcome
                 } else {
                     Outcome::Cancelled
                 };
                 let result = RunResult::new(outcome, String::new());
-                self.executions.close(&row, &result, (context.index, context.stamp), false);
+                self.executions.close(&expected, &result, (context.index, context.stamp), false);
                 context.steps.push(Step::Closed { id, has_row: false, is_corrected: false });
             }
-            if !self.executions.has_open(row.group) {
-                self.rules.end_run(row.group);
+            if !self.executions.has_open(expected.group) {
+                self.rules.end_run(expected.group);
             }
         }
     }
 
-    fn copy(&mut self, context: &mut EntryContext<'_>, record: &Arc<Execution>) {
-        let (id, old) = (record.id, self.executions.get(record.id));
-        let (was, is_open) = (old.map(|it| it.outcome), record.outcome.is_open());
+    fn copy(&mut self, context: &mut EntryContext<'_>, execution: &Arc<Execution>) {
+        let (id, old) = (execution.id, self.executions.get(execution.id));
+        let (was, is_open) = (old.map(|it| it.outcome), execution.outcome.is_open());
         let was_open = was.is_some_and(Outcome::is_open);
         if is_open && !was_open {
             context.steps.push(Step::Opened(id));
-            self.rules.lent.retain(|(run, _)| *run != record.group);
+            self.rules.lent.retain(|(run, _)| *run != execution.group);
             self.rules
                 .lent
-                .extend(record.lent_labels().iter().map(|it| (record.group, it.clone())));
-        } else if !is_open && was.is_some_and(|it| it != record.outcome) {
+                .extend(execution.lent_labels().iter().map(|it| (execution.group, it.clone())));
+        } else if !is_open && was.is_some_and(|it| it != execution.outcome) {
             context.steps.push(Step::Closed { id, has_row: true, is_corrected: !was_open });
         }
         if is_open
-            && record.course.cancelled.is_some()
+            && execution.course.cancelled.is_some()
             && old.is_some_and(|it| it.cancelled.is_none())
         {
             context.steps.push(Step::RuleEffect(RuleEffect::Cancelled(id)));
         }
-        let mut row = ExpectedExecution::copy_of(record, old, context.index);
-        if row.is_step() && row.step.is_none() {
-            row.step = self.actual.after.job_of(record).map(|job| Arc::clone(&job.spec));
+        let mut expected = ExpectedExecution::copy_of(execution, old, context.index);
+        if expected.is_step() && expected.step.is_none() {
+            expected.step = self.actual.after.job_of(execution).map(|job| Arc::clone(&job.spec));
         }
-        let has_waited = was.map_or(row.attempt == 1, |it| it == Outcome::Waiting);
-        let begins = is_open && row.outcome != Outcome::Waiting && has_waited;
-        if let Some(spec) = self.spec_of(&row).filter(|_| begins).cloned() {
+        let has_waited = was.map_or(expected.attempt == 1, |it| it == Outcome::Waiting);
+        let begins = is_open && expected.outcome != Outcome::Waiting && has_waited;
+        if let Some(spec) = self.spec_of(&expected).filter(|_| begins).cloned() {
             // The checker `steps` judges how many called runs share a place.
             let after = &self.actual.after;
             self.rules
                 .lent
-                .retain(|(run, label)| *run != row.group || !after.has_own_place(*run, label));
-            self.rules.begin_run(&spec, row.group);
+                .retain(|(run, label)| *run != expected.group || !after.has_own_place(*run, label));
+            self.rules.begin_run(&spec, expected.group);
         }
-        self.executions.replace(row);
+        self.executions.replace(expected);
     }
 
     /// Takes the counters of the declined jobs whose executions have ended in this entry.
     pub(super) fn copy_counts(&mut self, context: &mut EntryContext<'_>) {
         let actual = Arc::clone(&self.actual);
         let records = context.copies.iter().map(|id| &actual.records[id]);
-        for record in records.filter(|it| it.course.step.is_none() && !it.outcome.is_open()) {
+        for execution in records.filter(|it| it.course.step.is_none() && !it.outcome.is_open()) {
             (self.ends, self.days) = (Ends::of(actual.after.totals()), Days::of(&actual.after));
-            self.pause_if_failing(context, &record.job);
-            match (self.jobs.get_mut(&record.job), actual.after.job(&record.job)) {
+            self.pause_if_failing(context, &execution.job);
+            match (self.jobs.get_mut(&execution.job), actual.after.job(&execution.job)) {
                 (Some(job), Some(shown)) => {
                     job.counts = RunCounts::of(shown);
                     if let Some(last) = shown.last_group {
@@ -183,7 +185,9 @@ impl Model {
                         job.last_group = Some((last.id, Group { open: 0, succeeded, failed }));
                     }
                 }
-                (Some(job), None) if job.spec.ephemeral => drop(self.remove(context, &record.job)),
+                (Some(job), None) if job.spec.ephemeral => {
+                    self.remove(context, &execution.job);
+                }
                 (_, _) => {}
             }
         }
@@ -192,13 +196,16 @@ impl Model {
     /// Ends the runs whose steps have ended. One that this entry cancels is cancelled first.
     pub(super) fn end_workflows(&mut self, context: &mut EntryContext<'_>) {
         let actual = Arc::clone(&self.actual);
-        for record in actual.closed.iter().filter_map(|id| actual.records.get(id)) {
-            let is_over = |row: &&ExpectedExecution| {
-                row.runs_steps() && row.cancelled.is_some() == record.course.cancelled.is_some()
+        for execution in actual.closed.iter().filter_map(|id| actual.records.get(id)) {
+            let is_over = |expected: &&ExpectedExecution| {
+                expected.runs_steps()
+                    && expected.cancelled.is_some() == execution.course.cancelled.is_some()
             };
-            let row = self.executions.get(record.id).filter(is_over);
-            if let Some(row) = row.filter(|row| !self.is_copied(row.id)).cloned() {
-                self.end(context, &row, &result_of(record));
+            let expected = self.executions.get(execution.id).filter(is_over);
+            if let Some(expected) =
+                expected.filter(|expected| !self.is_copied(expected.id)).cloned()
+            {
+                self.end(context, &expected, &result_of(execution));
             }
         }
     }
@@ -206,25 +213,28 @@ impl Model {
     /// Corrects the ended runs for which the result of a lost step has arrived.
     pub(super) fn correct_workflows(&mut self, context: &mut EntryContext<'_>) {
         let actual = Arc::clone(&self.actual);
-        for record in actual.records.values().filter(|it| it.course.workflow.is_some()) {
-            let has_ended =
-                |row: &&ExpectedExecution| !row.outcome.is_open() && !self.is_copied(row.id);
-            let Some(mut row) = self.executions.get(record.id).filter(has_ended).cloned() else {
+        for execution in actual.records.values().filter(|it| it.course.workflow.is_some()) {
+            let has_ended = |expected: &&ExpectedExecution| {
+                !expected.outcome.is_open() && !self.is_copied(expected.id)
+            };
+            let Some(mut expected) = self.executions.get(execution.id).filter(has_ended).cloned()
+            else {
                 continue;
             };
-            if row.outcome != record.outcome {
-                self.correct(context, &row, &result_of(record));
+            if expected.outcome != execution.outcome {
+                self.correct(context, &expected, &result_of(execution));
             } else {
-                (row.reason, row.exit_code) = (record.reason.clone(), record.exit_code);
-                self.executions.replace(row);
+                (expected.reason, expected.exit_code) =
+                    (execution.reason.clone(), execution.exit_code);
+                self.executions.replace(expected);
             }
         }
     }
 }
 
-fn result_of(record: &Execution) -> RunResult {
+fn result_of(execution: &Execution) -> RunResult {
     RunResult {
-        exit_code: record.exit_code,
-        ..RunResult::new(record.outcome, record.reason.clone())
+        exit_code: execution.exit_code,
+        ..RunResult::new(execution.outcome, execution.reason.clone())
     }
 }

@@ -101,35 +101,36 @@ pub(crate) struct ExpectedExecution {
 
 impl ExpectedExecution {
     /// Copies the product's record after the entry at `index`. `old` is the execution before it.
-    pub(super) fn copy_of(record: &Arc<Execution>, old: Option<&Self>, index: LogIndex) -> Self {
-        let Execution { id, group, job_created, revision, due, claimed_at, trigger, .. } = **record;
-        let Execution { attempt, not_before, started_at, finished_at, outcome, .. } = **record;
-        let (course, job) = (&record.course, (record.job.clone(), job_created, revision));
+    pub(super) fn copy_of(execution: &Arc<Execution>, old: Option<&Self>, index: LogIndex) -> Self {
+        let Execution { id, group, job_created, revision, due, claimed_at, trigger, .. } =
+            **execution;
+        let Execution { attempt, not_before, started_at, finished_at, outcome, .. } = **execution;
+        let (course, job) = (&execution.course, (execution.job.clone(), job_created, revision));
         let new = || blank_row((id, group), job, (trigger, due), claimed_at);
-        let mut row = old.cloned().unwrap_or_else(new);
-        row.become_at(index, outcome);
+        let mut expected = old.cloned().unwrap_or_else(new);
+        expected.become_at(index, outcome);
         Self {
             revision,
             attempt,
             not_before,
             started_at,
             finished_at,
-            node: record.node.as_ref().map(|it| it.id),
+            node: execution.node.as_ref().map(|it| it.id),
             closed_by: (!outcome.is_open()).then_some(index),
             has_row: !outcome.is_open(),
-            span: record.span,
-            exit_code: record.exit_code,
-            reason: record.reason.clone(),
+            span: execution.span,
+            exit_code: execution.exit_code,
+            reason: execution.reason.clone(),
             cause: course.after,
             lost_first: course.recovery.as_ref().map(|it| it.first),
-            wants: record.node_of_lost().map(|it| it.id),
+            wants: execution.node_of_lost().map(|it| it.id),
             cancelled: course.cancelled.clone(),
             is_forced: course.is_forced,
             with: course.with.clone(),
             expect: course.expect,
             marks: course.marks,
-            copy: Some(Arc::clone(record)),
-            ..row
+            copy: Some(Arc::clone(execution)),
+            ..expected
         }
     }
 
@@ -278,7 +279,7 @@ impl ExpectedExecutions {
     /// Returns the executions that the entry at `index` created.
     pub(crate) fn made_by(&self, index: LogIndex) -> impl Iterator<Item = &ExpectedExecution> {
         let id = |slot| ExecutionId { claim: index, slot };
-        self.all.range(id(0)..=id(u32::MAX)).map(|(_, row)| row)
+        self.all.range(id(0)..=id(u32::MAX)).map(|(_, expected)| expected)
     }
 
     /// Returns the open executions of this job, oldest first, without those of a deleted job of the
@@ -286,7 +287,7 @@ impl ExpectedExecutions {
     pub(crate) fn open_of(&self, job: &Job) -> impl Iterator<Item = &ExpectedExecution> {
         let ids = self.open.get(&job.spec.name).into_iter().flatten();
         let (rows, created) = (ids.filter_map(|id| self.all.get(id)), job.created);
-        rows.filter(move |row| row.job_created == created)
+        rows.filter(move |expected| expected.job_created == created)
     }
 
     /// Returns all open executions.
@@ -294,8 +295,8 @@ impl ExpectedExecutions {
         self.open.values().flatten().filter_map(|id| self.all.get(id))
     }
 
-    pub(crate) fn is_open(&self, row: &ExpectedExecution) -> bool {
-        self.open.get(&row.job).is_some_and(|open| open.contains(&row.id))
+    pub(crate) fn is_open(&self, expected: &ExpectedExecution) -> bool {
+        self.open.get(&expected.job).is_some_and(|open| open.contains(&expected.id))
     }
 
     /// Returns this execution if it has no node yet.
@@ -324,15 +325,15 @@ impl ExpectedExecutions {
 
     pub(crate) fn not_run(&mut self, id: ExecutionId, job: &Job, passed: NotRun<'_>, stamp: Wall) {
         let NotRun { trigger, span, outcome, reason } = passed;
-        let mut row = new_row(id, id, job, (trigger, span.first), stamp);
-        row.span = Some(span).filter(|span| span.count > 1);
-        row.begin_as(outcome);
-        row.closed_by = Some(id.claim);
-        row.has_row = true;
-        row.finished_at = Some(stamp);
-        reason.clone_into(&mut row.reason);
+        let mut expected = new_row(id, id, job, (trigger, span.first), stamp);
+        expected.span = Some(span).filter(|span| span.count > 1);
+        expected.begin_as(outcome);
+        expected.closed_by = Some(id.claim);
+        expected.has_row = true;
+        expected.finished_at = Some(stamp);
+        reason.clone_into(&mut expected.reason);
 
-        self.insert(row);
+        self.insert(expected);
     }
 
     /// Returns a copy without the ended executions.
@@ -366,47 +367,49 @@ impl ExpectedExecutions {
     }
 
     fn open_in(&self, run: ExecutionId) -> impl Iterator<Item = &ExpectedExecution> {
-        let open = self.get(run).and_then(|row| self.open.get(&row.job));
+        let open = self.get(run).and_then(|expected| self.open.get(&expected.job));
         let ids = open.into_iter().flat_map(move |ids| ids.range(run..));
-        ids.filter_map(|id| self.get(*id)).filter(move |row| row.group == run)
+        ids.filter_map(|id| self.get(*id)).filter(move |expected| expected.group == run)
     }
 
     /// Returns whether an execution may have to wait on its node: for slots, or for its turn.
-    pub(crate) fn waits_on_node(&self, row: &ExpectedExecution) -> bool {
+    pub(crate) fn waits_on_node(&self, expected: &ExpectedExecution) -> bool {
         let is_ahead = |other: &ExpectedExecution| {
-            other.id != row.id
-                && (other.id < row.id || other.attempt > 1 || other.started_at.is_some())
+            other.id != expected.id
+                && (other.id < expected.id || other.attempt > 1 || other.started_at.is_some())
         };
-        row.awaits_slots || (row.is_in_turn && self.open_in(row.group).any(is_ahead))
+        expected.awaits_slots || (expected.is_in_turn && self.open_in(expected.group).any(is_ahead))
     }
 
     /// Notes what the product lets an execution wait for on its node, or a workflow for its steps.
-    pub(super) fn note_waits(&mut self, record: &Execution, stamp: Wall) {
-        let Some(row) = self.all.get_mut(&record.id) else { return };
-        row.marks.is_late |= record.course.workflow.is_some() && record.course.marks.is_late;
-        if row.awaits_slots && !record.course.awaits_slots {
-            row.not_before = row.not_before.max(stamp);
+    pub(super) fn note_waits(&mut self, execution: &Execution, stamp: Wall) {
+        let Some(expected) = self.all.get_mut(&execution.id) else { return };
+        expected.marks.is_late |=
+            execution.course.workflow.is_some() && execution.course.marks.is_late;
+        if expected.awaits_slots && !execution.course.awaits_slots {
+            expected.not_before = expected.not_before.max(stamp);
         }
-        (row.awaits_slots, row.is_in_turn) =
-            (record.course.awaits_slots, record.course.in_turn.is_some());
+        (expected.awaits_slots, expected.is_in_turn) =
+            (execution.course.awaits_slots, execution.course.in_turn.is_some());
     }
 
     /// The waiting run of a workflow begins.
     pub(super) fn begin_steps(
         &mut self,
-        mut row: ExpectedExecution,
+        mut expected: ExpectedExecution,
         job: &Job,
         (index, stamp): (LogIndex, Wall),
     ) {
-        (row.revision, row.started_at, row.has_steps) = (job.revision, Some(stamp), true);
-        row.become_at(index, Outcome::Running);
-        row.note_misses(stamp);
-        self.replace(row);
+        (expected.revision, expected.started_at, expected.has_steps) =
+            (job.revision, Some(stamp), true);
+        expected.become_at(index, Outcome::Running);
+        expected.note_misses(stamp);
+        self.replace(expected);
     }
 
-    pub(super) fn replace(&mut self, row: ExpectedExecution) {
-        self.take_open(&row);
-        if row.outcome.is_open() { self.insert_open(row) } else { self.insert(row) }
+    pub(super) fn replace(&mut self, expected: ExpectedExecution) {
+        self.take_open(&expected);
+        if expected.outcome.is_open() { self.insert_open(expected) } else { self.insert(expected) }
     }
 
     pub(crate) fn open(
@@ -419,8 +422,9 @@ impl ExpectedExecutions {
         let mut group = None;
         for (id, node) in targets {
             let first = *group.get_or_insert(id);
-            let row = ExpectedExecution { node: Some(node), ..new_row(id, first, job, why, stamp) };
-            self.insert_open(row);
+            let expected =
+                ExpectedExecution { node: Some(node), ..new_row(id, first, job, why, stamp) };
+            self.insert_open(expected);
             self.groups.entry(first).or_default().open += 1;
         }
     }
@@ -429,12 +433,12 @@ impl ExpectedExecutions {
     /// their length.
     pub(crate) fn move_open(&mut self, moved: impl Fn(Wall) -> Wall) {
         for id in self.open.values().flatten() {
-            if let Some(row) = self.all.get_mut(id) {
-                row.not_before = moved(row.not_before);
-                row.started_at = row.started_at.map(&moved);
+            if let Some(expected) = self.all.get_mut(id) {
+                expected.not_before = moved(expected.not_before);
+                expected.started_at = expected.started_at.map(&moved);
                 // The first start of its steps does not move, and decides whether it is late.
-                let has_steps = row.runs_steps();
-                row.expect.start_within.take_if(|_| has_steps);
+                let has_steps = expected.runs_steps();
+                expected.expect.start_within.take_if(|_| has_steps);
             }
         }
     }
@@ -462,7 +466,7 @@ impl ExpectedExecutions {
         let (is_same, is_other) = (rule.on == RetryOn::Same, rule.on == RetryOn::Other);
         let has_count = job.spec.tags.iter().any(|(_, value)| value.split_once(':').is_some());
         let stays = is_same && !is_lost && !(has_count && level >= Level::MOVABLE_RETRIES);
-        let mut row = ExpectedExecution {
+        let mut expected = ExpectedExecution {
             node: before.node.filter(|_| stays),
             lost_first: if is_lost { Some(before.bond()) } else { before.lost_first },
             wants: before.node.filter(|_| is_same && is_lost),
@@ -475,46 +479,49 @@ impl ExpectedExecutions {
             ..new_row(id, before.group, job, (Trigger::Retry, before.due), stamp)
         };
         if level >= STEP_DETAILS {
-            row.is_forced = before.is_forced;
+            expected.is_forced = before.is_forced;
             let was_late = self.get(before.id).is_some_and(|it| it.marks.is_late);
             let is_first_start =
                 before.started_at.is_none() && before.expect.start_within.is_some();
             if !is_first_start {
-                row.expect.start_within = None;
+                expected.expect.start_within = None;
             }
-            row.marks.is_late = row.expect.start_within.is_some() && was_late;
+            expected.marks.is_late = expected.expect.start_within.is_some() && was_late;
         }
         if !stays {
-            row.begin_as(Outcome::Waiting);
+            expected.begin_as(Outcome::Waiting);
         }
-        self.insert_open(row);
+        self.insert_open(expected);
     }
 
     /// Notes whether a lost execution is known to be running still.
     pub(crate) fn find(&mut self, id: ExecutionId, goes_on: bool) {
-        if let Some(row) = self.all.get_mut(&id)
-            && row.outcome == Outcome::Lost
-            && (row.has_row || row.is_awaited)
+        if let Some(expected) = self.all.get_mut(&id)
+            && expected.outcome == Outcome::Lost
+            && (expected.has_row || expected.is_awaited)
         {
-            row.is_found = goes_on;
+            expected.is_found = goes_on;
         }
     }
 
     pub(super) fn note_start(&mut self, id: ExecutionId, at: Wall, stamp: Wall) {
-        if let Some(row) = self.all.get_mut(&id).filter(|row| row.outcome == Outcome::Lost) {
-            row.late_start.get_or_insert(at.max(row.not_before).min(stamp));
+        if let Some(expected) =
+            self.all.get_mut(&id).filter(|expected| expected.outcome == Outcome::Lost)
+        {
+            expected.late_start.get_or_insert(at.max(expected.not_before).min(stamp));
         }
     }
 
-    pub(super) fn start_late(&mut self, record: &Execution, stamp: Wall) {
-        if let Some(row) = self.all.get_mut(&record.id) {
-            (row.node, row.not_before) = (record.node.as_ref().map(|it| it.id), stamp);
+    pub(super) fn start_late(&mut self, execution: &Execution, stamp: Wall) {
+        if let Some(expected) = self.all.get_mut(&execution.id) {
+            (expected.node, expected.not_before) = (execution.node.as_ref().map(|it| it.id), stamp);
         }
     }
 
     /// Returns the lost attempt before this one, if its node reports that it still runs.
-    pub(crate) fn found_before(&self, row: &ExpectedExecution) -> Option<&ExpectedExecution> {
-        let before = self.all.get(&row.cause.filter(|_| row.trigger == Trigger::Retry)?)?;
+    pub(crate) fn found_before(&self, expected: &ExpectedExecution) -> Option<&ExpectedExecution> {
+        let before =
+            self.all.get(&expected.cause.filter(|_| expected.trigger == Trigger::Retry)?)?;
         let is_known = before.has_row || before.is_awaited;
         let goes_on = before.outcome == Outcome::Lost && before.is_found && is_known;
         goes_on.then_some(before)
@@ -523,24 +530,25 @@ impl ExpectedExecutions {
     /// One of the linked attempts has succeeded, so that no other one is needed.
     pub(crate) fn spare(&mut self, job: &JobName, bond: ExecutionId) {
         for id in self.by_job.get(job).into_iter().flatten() {
-            if let Some(row) = self.all.get_mut(id).filter(|row| row.bond() == bond) {
-                row.is_spare = true;
+            if let Some(expected) = self.all.get_mut(id).filter(|expected| expected.bond() == bond)
+            {
+                expected.is_spare = true;
             }
         }
     }
 
     /// An execution gets its own executor settings.
     pub(crate) fn give(&mut self, id: ExecutionId, settings: Option<&Arc<StringMap>>) {
-        if let Some(row) = self.all.get_mut(&id) {
-            row.with = settings.cloned();
+        if let Some(expected) = self.all.get_mut(&id) {
+            expected.with = settings.cloned();
         }
     }
 
     /// Creates a run that has no node yet.
     pub(crate) fn wait(&mut self, id: ExecutionId, job: &Job, why: (Trigger, Wall), stamp: Wall) {
-        let mut row = new_row(id, id, job, why, stamp);
-        row.begin_as(Outcome::Waiting);
-        self.insert_open(row);
+        let mut expected = new_row(id, id, job, why, stamp);
+        expected.begin_as(Outcome::Waiting);
+        self.insert_open(expected);
         self.groups.entry(id).or_default().open += 1;
     }
 
@@ -548,20 +556,20 @@ impl ExpectedExecutions {
     /// created.
     pub(crate) fn place(
         &mut self,
-        row: &ExpectedExecution,
+        expected: &ExpectedExecution,
         nodes: impl Iterator<Item = (ExecutionId, NodeId)>,
         (index, stamp): (LogIndex, Wall),
     ) {
-        self.waiting.remove(&row.id);
+        self.waiting.remove(&expected.id);
         for (id, node) in nodes {
-            let mut placed = ExpectedExecution { id, node: Some(node), ..row.clone() };
-            placed.not_before = row.not_before.max(stamp);
-            if id == row.id {
+            let mut placed = ExpectedExecution { id, node: Some(node), ..expected.clone() };
+            placed.not_before = expected.not_before.max(stamp);
+            if id == expected.id {
                 placed.become_at(index, Outcome::Claimed);
             } else {
                 placed.past = vec![(index, Outcome::Claimed)];
                 placed.outcome = Outcome::Claimed;
-                self.groups.entry(row.group).or_default().open += 1;
+                self.groups.entry(expected.group).or_default().open += 1;
             }
             self.insert_open(placed);
         }
@@ -569,12 +577,12 @@ impl ExpectedExecutions {
 
     /// Removes the waiting executions of a deleted job, and returns them.
     pub(crate) fn drop_waiting(&mut self, job: &Job, index: LogIndex) -> Vec<ExpectedExecution> {
-        let waits = |row: &&ExpectedExecution| row.outcome == Outcome::Waiting;
+        let waits = |expected: &&ExpectedExecution| expected.outcome == Outcome::Waiting;
         let rows: Vec<ExpectedExecution> = self.open_of(job).filter(waits).cloned().collect();
-        for row in &rows {
-            self.take_open(row);
-            if let Some(row) = self.all.get_mut(&row.id) {
-                row.closed_by = Some(index);
+        for expected in &rows {
+            self.take_open(expected);
+            if let Some(expected) = self.all.get_mut(&expected.id) {
+                expected.closed_by = Some(index);
             }
         }
         rows
@@ -582,106 +590,107 @@ impl ExpectedExecutions {
 
     /// Cancels an execution. The first reason counts.
     pub(crate) fn cancel(&mut self, id: ExecutionId, reason: &str) {
-        if let Some(row) = self.all.get_mut(&id) {
-            row.cancelled.get_or_insert_with(|| reason.to_owned());
+        if let Some(expected) = self.all.get_mut(&id) {
+            expected.cancelled.get_or_insert_with(|| reason.to_owned());
         }
     }
 
     pub(crate) fn set_cause(&mut self, id: ExecutionId, cause: ExecutionId) {
-        if let Some(row) = self.all.get_mut(&id) {
-            row.cause = Some(cause);
+        if let Some(expected) = self.all.get_mut(&id) {
+            expected.cause = Some(cause);
         }
     }
 
     pub(crate) fn force(&mut self, id: ExecutionId) {
-        if let Some(row) = self.all.get_mut(&id) {
-            row.is_forced = true;
+        if let Some(expected) = self.all.get_mut(&id) {
+            expected.is_forced = true;
         }
     }
 
     /// The leader has reported an open execution as late or overdue.
     pub(crate) fn mark(&mut self, id: ExecutionId, now: Wall) {
-        if let Some(row) = self.all.get_mut(&id).filter(|row| row.outcome.is_open()) {
-            row.note_misses(now);
+        if let Some(expected) = self.all.get_mut(&id).filter(|expected| expected.outcome.is_open())
+        {
+            expected.note_misses(now);
         }
     }
 
     /// The lost executions of a job hold up their retries even without their records.
     pub(crate) fn await_lost(&mut self, job: &JobName) {
         for id in self.by_job.get(job).into_iter().flatten() {
-            if let Some(row) = self.all.get_mut(id).filter(|row| row.has_row) {
-                row.is_awaited = row.outcome == Outcome::Lost;
+            if let Some(expected) = self.all.get_mut(id).filter(|expected| expected.has_row) {
+                expected.is_awaited = expected.outcome == Outcome::Lost;
             }
         }
     }
 
     /// The real result of a lost execution has arrived.
     pub(crate) fn stop_awaiting(&mut self, id: ExecutionId) {
-        if let Some(row) = self.all.get_mut(&id) {
-            row.is_awaited = false;
+        if let Some(expected) = self.all.get_mut(&id) {
+            expected.is_awaited = false;
         }
     }
 
     /// Deletes the ended executions of a job from the history.
     pub(crate) fn forget_ended(&mut self, job: &JobName, index: LogIndex) {
         for id in self.by_job.get(job).into_iter().flatten() {
-            if let Some(row) = self.all.get_mut(id).filter(|row| row.has_row) {
-                (row.has_row, row.forgotten_by) = (false, Some(index));
+            if let Some(expected) = self.all.get_mut(id).filter(|expected| expected.has_row) {
+                (expected.has_row, expected.forgotten_by) = (false, Some(index));
             }
         }
     }
 
-    fn take_open(&mut self, row: &ExpectedExecution) {
-        if let Some(open) = self.open.get_mut(&row.job) {
-            open.remove(&row.id);
+    fn take_open(&mut self, expected: &ExpectedExecution) {
+        if let Some(open) = self.open.get_mut(&expected.job) {
+            open.remove(&expected.id);
         }
-        self.waiting.remove(&row.id);
+        self.waiting.remove(&expected.id);
     }
 
-    fn insert_open(&mut self, row: ExpectedExecution) {
-        if row.outcome == Outcome::Waiting {
-            self.waiting.insert(row.id);
+    fn insert_open(&mut self, expected: ExpectedExecution) {
+        if expected.outcome == Outcome::Waiting {
+            self.waiting.insert(expected.id);
         }
-        self.open.entry(row.job.clone()).or_default().insert(row.id);
-        self.insert(row);
+        self.open.entry(expected.job.clone()).or_default().insert(expected.id);
+        self.insert(expected);
     }
 
-    fn insert(&mut self, row: ExpectedExecution) {
-        self.by_job.entry(row.job.clone()).or_default().insert(row.id);
-        self.all.insert(row.id, row);
+    fn insert(&mut self, expected: ExpectedExecution) {
+        self.by_job.entry(expected.job.clone()).or_default().insert(expected.id);
+        self.all.insert(expected.id, expected);
     }
 
     /// A node reports that it started the execution at `at`. The cluster's clock shows `stamp`.
     pub(crate) fn start(&mut self, id: ExecutionId, at: Wall, (index, stamp): (LogIndex, Wall)) {
-        if let Some(row) = self.all.get_mut(&id)
-            && row.outcome == Outcome::Claimed
+        if let Some(expected) = self.all.get_mut(&id)
+            && expected.outcome == Outcome::Claimed
         {
-            row.become_at(index, Outcome::Running);
-            row.started_at = Some(at.max(row.not_before).min(stamp));
-            row.note_misses(stamp);
+            expected.become_at(index, Outcome::Running);
+            expected.started_at = Some(at.max(expected.not_before).min(stamp));
+            expected.note_misses(stamp);
         }
     }
 
     pub(crate) fn close(
         &mut self,
-        row: &ExpectedExecution,
+        expected: &ExpectedExecution,
         result: &RunResult,
         (index, stamp): (LogIndex, Wall),
         has_row: bool,
     ) {
-        self.take_open(row);
-        if let Some(row) = self.all.get_mut(&row.id) {
-            row.become_at(index, result.outcome);
-            row.closed_by = Some(index);
-            row.has_row = has_row;
-            row.finished_at = Some(stamp);
-            row.exit_code = result.exit_code;
-            row.started_at = row.started_at.or(row.late_start);
-            row.reason.clone_from(&result.reason);
+        self.take_open(expected);
+        if let Some(expected) = self.all.get_mut(&expected.id) {
+            expected.become_at(index, result.outcome);
+            expected.closed_by = Some(index);
+            expected.has_row = has_row;
+            expected.finished_at = Some(stamp);
+            expected.exit_code = result.exit_code;
+            expected.started_at = expected.started_at.or(expected.late_start);
+            expected.reason.clone_from(&result.reason);
             if result.outcome == Outcome::Succeeded {
-                row.started_at = row.started_at.or(Some(stamp));
+                expected.started_at = expected.started_at.or(Some(stamp));
             }
-            row.note_misses(stamp);
+            expected.note_misses(stamp);
         }
     }
 
@@ -733,9 +742,9 @@ fn new_row(
     why: (Trigger, Wall),
     stamp: Wall,
 ) -> ExpectedExecution {
-    let row =
+    let expected =
         blank_row((id, group), (job.spec.name.clone(), job.created, job.revision), why, stamp);
-    ExpectedExecution { expect: job.spec.rules().expect, ..row }
+    ExpectedExecution { expect: job.spec.rules().expect, ..expected }
 }
 
 fn blank_row(

@@ -54,7 +54,7 @@ impl KeptRecords {
         let mut reached = Vec::new();
         for change in changes {
             match change {
-                Change::Put(row) => self.put(limits, index, row, &mut reached),
+                Change::Put(expected) => self.put(limits, index, expected, &mut reached),
                 Change::Forget(job) => {
                     let ids: BTreeSet<_> = self
                         .by_job
@@ -85,28 +85,35 @@ impl KeptRecords {
         self.by_job.insert(to.clone(), own);
     }
 
-    fn put(&mut self, limits: Limits, index: LogIndex, row: &Execution, reached: &mut Vec<Bound>) {
-        self.remove(&row.job, row.id);
-        let node = row.node.as_ref().map_or(0, |node| node.name.as_str().len());
+    fn put(
+        &mut self,
+        limits: Limits,
+        index: LogIndex,
+        execution: &Execution,
+        reached: &mut Vec<Bound>,
+    ) {
+        self.remove(&execution.job, execution.id);
+        let node = execution.node.as_ref().map_or(0, |node| node.name.as_str().len());
         let size = OVERHEAD
-            + (row.output.len()
-                + row.reason.len()
-                + row.job.as_str().len()
+            + (execution.output.len()
+                + execution.reason.len()
+                + execution.job.as_str().len()
                 + node
-                + row.values_len()) as u64;
-        let end = row.finished_at.unwrap_or(row.claimed_at);
-        self.by_job.entry(row.job.clone()).or_default().insert(row.id, end);
-        self.by_end.insert((end, row.id), (row.job.clone(), size));
+                + execution.values_len()) as u64;
+        let end = execution.finished_at.unwrap_or(execution.claimed_at);
+        self.by_job.entry(execution.job.clone()).or_default().insert(execution.id, end);
+        self.by_end.insert((end, execution.id), (execution.job.clone(), size));
         self.bytes += size;
-        self.runs.extend(row.course.step.as_ref().map(|step| (row.id, step.run)));
-        if row.course.is_kept_as_rerun {
-            self.reruns.insert(row.id, row.time());
+        self.runs.extend(execution.course.step.as_ref().map(|step| (execution.id, step.run)));
+        if execution.course.is_kept_as_rerun {
+            self.reruns.insert(execution.id, execution.time());
         }
-        if let Some(deletions) = self.deletions.get_mut(&row.id) {
+        if let Some(deletions) = self.deletions.get_mut(&execution.id) {
             deletions.push((index, false));
         }
         for _ in 0..DELETED_MAX + size.div_ceil(OVERHEAD) {
-            let Some((job, id, bound)) = self.excess(limits, (&row.job, row.id), end) else {
+            let Some((job, id, bound)) = self.excess(limits, (&execution.job, execution.id), end)
+            else {
                 break;
             };
             let own = &self.by_job[&job];

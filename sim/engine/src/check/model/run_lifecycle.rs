@@ -184,10 +184,10 @@ impl Model {
 
     fn replace(&mut self, context: &mut EntryContext<'_>, name: &JobName) {
         let Some(job) = self.jobs.get(name) else { return };
-        let earlier = self.executions.open_of(job).filter(|row| !row.is_step());
-        let earlier: Vec<ExecutionId> = earlier.map(|row| row.id).collect();
+        let earlier = self.executions.open_of(job).filter(|expected| !expected.is_step());
+        let earlier: Vec<ExecutionId> = earlier.map(|expected| expected.id).collect();
         context.steps.push(Step::RuleEffect(RuleEffect::Replaced));
-        let run_of = |id: &ExecutionId| self.executions.get(*id).map(|row| row.group);
+        let run_of = |id: &ExecutionId| self.executions.get(*id).map(|expected| expected.group);
         let is_active = |id: &&ExecutionId| earlier.iter().any(|it| run_of(it) == run_of(id));
         let absent = self.unreported.iter().filter(is_active).copied();
         for id in self.found_of(job).map(|it| it.id).chain(absent).collect::<Vec<_>>() {
@@ -199,27 +199,31 @@ impl Model {
     }
 
     /// Returns why a waiting execution cannot start; `None` if it can.
-    pub(crate) fn blocker_of(&self, row: &ExpectedExecution) -> Option<Blocker> {
-        let (job, spec) = self.job_of(row).zip(self.spec_of(row))?;
-        if row.attempt == 1 && !row.is_forced && !row.is_step() && self.rules.is_paused(spec) {
+    pub(crate) fn blocker_of(&self, expected: &ExpectedExecution) -> Option<Blocker> {
+        let (job, spec) = self.job_of(expected).zip(self.spec_of(expected))?;
+        if expected.attempt == 1
+            && !expected.is_forced
+            && !expected.is_step()
+            && self.rules.is_paused(spec)
+        {
             return Some(Blocker::Paused);
         }
-        let run = row.copy.as_ref().and_then(|it| self.actual.after.open_execution(it.run()));
-        let may_be_held = row.is_step() && row.attempt == 1 && self.level >= Level(10);
+        let run = expected.copy.as_ref().and_then(|it| self.actual.after.open_execution(it.run()));
+        let may_be_held = expected.is_step() && expected.attempt == 1 && self.level >= Level(10);
         if may_be_held && self.rules.holds_step(spec) && run.is_none_or(|it| !it.course.is_forced) {
             return Some(Blocker::Paused);
         }
         let state = &self.actual.after;
-        let copy = state.open_execution(row.id).filter(|_| self.is_copied(row.id));
-        if self.executions.found_before(row).is_some()
+        let copy = state.open_execution(expected.id).filter(|_| self.is_copied(expected.id));
+        if self.executions.found_before(expected).is_some()
             || copy.is_some_and(|it| state.found_before(it).is_some())
         {
             return Some(Blocker::Busy);
         }
-        if row.is_forced {
+        if expected.is_forced {
             return None;
         }
-        let run = copy.map_or(row.group, |it| it.run());
+        let run = copy.map_or(expected.group, |it| it.run());
         if job.spec.concurrency != Concurrency::Allow
             && self.found_of(job).any(|it| it.run() != run || copy.is_some())
         {
@@ -228,11 +232,14 @@ impl Model {
         // All attempts of a run belong together.
         let comes_first = |other: &ExpectedExecution| {
             // A forced run is in progress during its retries, and holds up no retry of another.
-            if other.is_forced && self.level >= STEP_DETAILS && row.attempt.max(other.attempt) > 1 {
-                return row.attempt == 1;
+            if other.is_forced
+                && self.level >= STEP_DETAILS
+                && expected.attempt.max(other.attempt) > 1
+            {
+                return expected.attempt == 1;
             }
             let has_begun = other.outcome != Outcome::Waiting;
-            other.group < row.group || (other.group != row.group && has_begun)
+            other.group < expected.group || (other.group != expected.group && has_begun)
         };
         let is_alone = spec.concurrency != Concurrency::Allow;
         if is_alone && self.executions.open_of(job).any(comes_first) {
@@ -244,79 +251,92 @@ impl Model {
                 job.revision != it.revision || self.rules.is_full(&job.spec, Some(it.id))
             })
         });
-        (lacks_place || self.rules.is_full(spec, Some(row.group))).then_some(Blocker::Limited)
+        (lacks_place || self.rules.is_full(spec, Some(expected.group))).then_some(Blocker::Limited)
     }
 
     /// Returns the job of an execution, unless it was deleted.
-    pub(crate) fn job_of(&self, row: &ExpectedExecution) -> Option<&Job> {
-        self.jobs.get(&row.job).filter(|job| job.created == row.job_created)
+    pub(crate) fn job_of(&self, expected: &ExpectedExecution) -> Option<&Job> {
+        self.jobs.get(&expected.job).filter(|job| job.created == expected.job_created)
     }
 
     /// Returns the options of an execution: those of its step, or else of its job.
-    pub(crate) fn spec_of<'a>(&'a self, row: &'a ExpectedExecution) -> Option<&'a Arc<JobSpec>> {
-        self.job_of(row).map(|job| row.step.as_ref().unwrap_or(&job.spec))
+    pub(crate) fn spec_of<'a>(
+        &'a self,
+        expected: &'a ExpectedExecution,
+    ) -> Option<&'a Arc<JobSpec>> {
+        self.job_of(expected).map(|job| expected.step.as_ref().unwrap_or(&job.spec))
     }
 
     /// The leader has chosen nodes for a waiting execution, or gives it up.
     pub(crate) fn place(&mut self, context: &mut EntryContext<'_>, placement: &Placement) {
-        let Some(row) = self.executions.waiting(placement.execution).cloned() else { return };
-        let spec = self.spec_of(&row).filter(|_| !self.is_copied(row.id));
+        let Some(expected) = self.executions.waiting(placement.execution).cloned() else { return };
+        let spec = self.spec_of(&expected).filter(|_| !self.is_copied(expected.id));
         let Some(spec) = spec.cloned() else { return };
         if placement.targets.is_empty() && placement.begins.is_none() {
-            let before =
-                row.cause.filter(|_| row.attempt > 1).and_then(|id| self.executions.get(id));
-            let is_scheduled = row.trigger == Trigger::Schedule
+            let before = expected
+                .cause
+                .filter(|_| expected.attempt > 1)
+                .and_then(|id| self.executions.get(id));
+            let is_scheduled = expected.trigger == Trigger::Schedule
                 && self.level >= ONE_DEADLINE
                 && spec.concurrency != Concurrency::Replace;
-            let from = if is_scheduled { row.due } else { row.not_before.max(row.due) };
+            let from =
+                if is_scheduled { expected.due } else { expected.not_before.max(expected.due) };
             let given_up = GivenUp {
                 deadline: from + self.rules.patience(&spec, is_scheduled, context.stamp),
                 is_limited: self.rules.is_limited(&spec),
-                row: row.clone(),
+                row: expected.clone(),
                 spec,
                 reason: placement.reason.clone(),
                 stamp: context.stamp,
-                is_unclear: self.rules.waited_across_jump.contains(&row.id),
-                lost_on: before.filter(|_| row.lost_first.is_some()).and_then(|before| before.node),
-                next: self.job_of(&row).and_then(|job| job.next),
+                is_unclear: self.rules.waited_across_jump.contains(&expected.id),
+                lost_on: before
+                    .filter(|_| expected.lost_first.is_some())
+                    .and_then(|before| before.node),
+                next: self.job_of(&expected).and_then(|job| job.next),
             };
             context.steps.push(Step::RuleEffect(RuleEffect::GivenUp(Box::new(given_up))));
-            return self.give_up(context, &row, &placement.reason);
+            return self.give_up(context, &expected, &placement.reason);
         }
         let (job, is_unchanged) =
-            (&self.jobs[&row.job], !self.actual.records.contains_key(&row.id));
-        let waits = match self.blocker_of(&row) {
+            (&self.jobs[&expected.job], !self.actual.records.contains_key(&expected.id));
+        let waits = match self.blocker_of(&expected) {
             // A retry does not wait for nodes whose turn has not come.
             Some(Blocker::Busy) if self.executions.open_of(job).any(|it| it.is_in_turn) => {
                 is_unchanged
             }
             Some(Blocker::Limited) if self.declined.is_in_entry => is_unchanged,
             Some(_) => true,
-            None if self.may_deadlock(&row) => is_unchanged,
-            None => self.is_held(row.id, &spec, &placement.targets),
+            None if self.may_deadlock(&expected) => is_unchanged,
+            None => self.is_held(expected.id, &spec, &placement.targets),
         };
         // The job may have got or lost its steps since the leader has decided.
-        if waits || placement.begins.is_some() != (spec.is_workflow() && row.attempt == 1) {
+        if waits || placement.begins.is_some() != (spec.is_workflow() && expected.attempt == 1) {
             return;
         }
-        self.rules.begin_run(&spec, row.group);
+        self.rules.begin_run(&spec, expected.group);
         if placement.begins.is_some() {
-            return self.executions.begin_steps(row, job, (context.index, context.stamp));
+            return self.executions.begin_steps(expected, job, (context.index, context.stamp));
         }
-        let nodes = self.nodes_of(row.group, &placement.targets);
+        let nodes = self.nodes_of(expected.group, &placement.targets);
         let new: Vec<ExecutionId> = nodes.iter().skip(1).map(|_| context.draw()).collect();
-        let ids = std::iter::once(row.id).chain(new.iter().copied());
-        self.executions.place(&row, ids.zip(nodes), (context.index, context.stamp));
+        let ids = std::iter::once(expected.id).chain(new.iter().copied());
+        self.executions.place(&expected, ids.zip(nodes), (context.index, context.stamp));
         context.steps.extend(new.into_iter().map(Step::Opened));
-        let placed = Placed { row, spec, targets: placement.targets.clone() };
+        let placed = Placed { row: expected, spec, targets: placement.targets.clone() };
         context.steps.push(Step::RuleEffect(RuleEffect::Placed(Box::new(placed))));
     }
 
     /// Gives up an execution without a node. A first attempt is missed; a retry has failed.
-    fn give_up(&mut self, context: &mut EntryContext<'_>, row: &ExpectedExecution, reason: &str) {
-        match row.attempt {
-            0 | 1 => self.end_unbegun(context, row, Outcome::Missed, reason),
-            _ => self.end(context, row, &not_run(Outcome::Failed, reason)),
+    fn give_up(
+        &mut self,
+        context: &mut EntryContext<'_>,
+        expected: &ExpectedExecution,
+        reason: &str,
+    ) {
+        match expected.attempt {
+            0 | 1 => self.end_unbegun(context, expected, Outcome::Missed, reason),
+            _ => self.end(context, expected, &not_run(Outcome::Failed, reason)),
         }
     }
 
@@ -324,14 +344,19 @@ impl Model {
     fn end_unbegun(
         &mut self,
         context: &mut EntryContext<'_>,
-        row: &ExpectedExecution,
+        expected: &ExpectedExecution,
         outcome: Outcome,
         reason: &str,
     ) {
-        self.executions.close(row, &not_run(outcome, reason), (context.index, context.stamp), true);
-        self.leave_group(row.group, outcome);
-        context.steps.push(Step::Closed { id: row.id, has_row: true, is_corrected: false });
-        self.count_end(&row.job, outcome);
+        self.executions.close(
+            expected,
+            &not_run(outcome, reason),
+            (context.index, context.stamp),
+            true,
+        );
+        self.leave_group(expected.group, outcome);
+        context.steps.push(Step::Closed { id: expected.id, has_row: true, is_corrected: false });
+        self.count_end(&expected.job, outcome);
     }
 }
 
@@ -344,7 +369,8 @@ impl Model {
         id: ExecutionId,
         reason: &str,
     ) -> bool {
-        let is_open = self.executions.get(id).is_some_and(|row| self.executions.is_open(row));
+        let is_open =
+            self.executions.get(id).is_some_and(|expected| self.executions.is_open(expected));
         if is_open && id.claim < context.index {
             self.cancel_row(context, id, reason);
             return true;
@@ -363,20 +389,20 @@ impl Model {
     /// An execution with a node ends when the node reports it. Any other ends at once.
     fn cancel_row(&mut self, context: &mut EntryContext<'_>, id: ExecutionId, reason: &str) {
         self.executions.cancel(id, reason);
-        let Some(row) = self.executions.get(id).cloned() else { return };
+        let Some(expected) = self.executions.get(id).cloned() else { return };
         context.steps.push(Step::RuleEffect(RuleEffect::Cancelled(id)));
-        if row.outcome == Outcome::Waiting {
-            match row.attempt {
+        if expected.outcome == Outcome::Waiting {
+            match expected.attempt {
                 0 | 1 => {
-                    self.end_unbegun(context, &row, Outcome::Cancelled, reason);
+                    self.end_unbegun(context, &expected, Outcome::Cancelled, reason);
                     if self.level >= Level::EACH_RUN
-                        && let Some(job) = self.jobs.get_mut(&row.job)
+                        && let Some(job) = self.jobs.get_mut(&expected.job)
                     {
                         job.counts.on_end(Outcome::Cancelled, context.stamp, false);
                         self.days.on_end(Outcome::Cancelled, context.stamp, None);
                     }
                 }
-                _ => self.end(context, &row, &not_run(Outcome::Failed, reason)),
+                _ => self.end(context, &expected, &not_run(Outcome::Failed, reason)),
             }
         }
     }
@@ -391,61 +417,61 @@ impl Model {
         let is_end = matches!(result.outcome, Outcome::Succeeded | Outcome::Failed | Outcome::Lost)
 // The ledger checks that one that is missed or skipped has not started.
 || (!result.outcome.is_open() && self.actual.refusal().is_none());
-        let Some(row) =
+        let Some(expected) =
             self.executions.get(id).filter(|_| is_end && id.claim < context.index).cloned()
         else {
             return;
         };
-        if self.executions.is_open(&row) {
-            return self.end(context, &row, result);
+        if self.executions.is_open(&expected) {
+            return self.end(context, &expected, result);
         }
         if result.outcome == Outcome::Lost {
             return self.executions.find(id, false);
         }
         self.executions.stop_awaiting(id);
-        let is_correction = row.outcome == Outcome::Lost;
-        if is_correction && row.has_row && self.job_of(&row).is_some() {
-            self.correct(context, &row, result);
+        let is_correction = expected.outcome == Outcome::Lost;
+        if is_correction && expected.has_row && self.job_of(&expected).is_some() {
+            self.correct(context, &expected, result);
         }
     }
 
     pub(super) fn end(
         &mut self,
         context: &mut EntryContext<'_>,
-        row: &ExpectedExecution,
+        expected: &ExpectedExecution,
         result: &RunResult,
     ) {
-        let result = &row.cancelled_as(result);
-        let has_job = self.job_of(row).is_some();
-        self.executions.close(row, result, (context.index, context.stamp), has_job);
-        context.steps.push(Step::Closed { id: row.id, has_row: has_job, is_corrected: false });
-        let Some(job) = self.jobs.get_mut(&row.job).filter(|_| has_job) else {
-            self.leave_group(row.group, result.outcome);
+        let result = &expected.cancelled_as(result);
+        let has_job = self.job_of(expected).is_some();
+        self.executions.close(expected, result, (context.index, context.stamp), has_job);
+        context.steps.push(Step::Closed { id: expected.id, has_row: has_job, is_corrected: false });
+        let Some(job) = self.jobs.get_mut(&expected.job).filter(|_| has_job) else {
+            self.leave_group(expected.group, result.outcome);
             return;
         };
         job.counts.on_end(result.outcome, context.stamp, false);
         if self.level >= Level::RULES {
             self.days.on_end(result.outcome, context.stamp, None);
         }
-        self.count_end(&row.job, result.outcome);
-        let Some(job) = self.jobs.get_mut(&row.job) else { return };
+        self.count_end(&expected.job, result.outcome);
+        let Some(job) = self.jobs.get_mut(&expected.job) else { return };
         let is_lost = result.outcome == Outcome::Lost;
         let is_held =
-            self.rules.is_paused(&job.spec) && waits_to_begin(&self.actual.before, row.id);
-        if row.attempt <= job.spec.retries
+            self.rules.is_paused(&job.spec) && waits_to_begin(&self.actual.before, expected.id);
+        if expected.attempt <= job.spec.retries
             && !is_held
-            && may_try_again(self.level, &job.spec, row, result)
+            && may_try_again(self.level, &job.spec, expected, result)
         {
             let retry = context.draw();
-            self.executions.retry(retry, job, (row, is_lost), (context.stamp, self.level));
+            self.executions.retry(retry, job, (expected, is_lost), (context.stamp, self.level));
             context.steps.push(Step::Opened(retry));
             return;
         }
-        if result.outcome == Outcome::Succeeded && row.lost_first.is_some() {
-            self.executions.spare(&row.job, row.bond());
+        if result.outcome == Outcome::Succeeded && expected.lost_first.is_some() {
+            self.executions.spare(&expected.job, expected.bond());
         }
-        let counts_as = if row.is_spare { Outcome::Succeeded } else { result.outcome };
-        self.end_run(context, row, counts_as);
+        let counts_as = if expected.is_spare { Outcome::Succeeded } else { result.outcome };
+        self.end_run(context, expected, counts_as);
     }
 
     /// An execution has ended and is not retried. If it was the last one of its run, the run has
@@ -453,21 +479,22 @@ impl Model {
     fn end_run(
         &mut self,
         context: &mut EntryContext<'_>,
-        row: &ExpectedExecution,
+        expected: &ExpectedExecution,
         counts_as: Outcome,
     ) {
-        let Some(group) = self.leave_group(row.group, counts_as) else { return };
+        let Some(group) = self.leave_group(expected.group, counts_as) else { return };
         // The last node may be cancelled after another one has failed.
         let has_failed = group.failed > u32::from(counts_as == Outcome::Cancelled);
-        let is_paused =
-            has_failed && !self.is_paused_later(row) && self.pause_if_failing(context, &row.job);
-        self.ended_runs.insert(row.id, (group, is_paused));
+        let is_paused = has_failed
+            && !self.is_paused_later(expected)
+            && self.pause_if_failing(context, &expected.job);
+        self.ended_runs.insert(expected.id, (group, is_paused));
 
-        if let Some(job) = self.jobs.get_mut(&row.job) {
-            job.last_group = Some((row.group, group));
+        if let Some(job) = self.jobs.get_mut(&expected.job) {
+            job.last_group = Some((expected.group, group));
         }
-        self.settle(context, &row.job);
-        self.follow_at_once(context, row.group);
+        self.settle(context, &expected.job);
+        self.follow_at_once(context, expected.group);
     }
 
     /// Counts a result in the totals, which exist from one level on.
@@ -484,24 +511,25 @@ impl Model {
     pub(super) fn correct(
         &mut self,
         context: &mut EntryContext<'_>,
-        row: &ExpectedExecution,
+        expected: &ExpectedExecution,
         result: &RunResult,
     ) {
-        let result = &row.cancelled_as(result);
-        self.executions.close(row, result, (context.index, context.stamp), true);
-        context.steps.push(Step::Closed { id: row.id, has_row: true, is_corrected: true });
-        let Some(job) = self.jobs.get_mut(&row.job) else { return };
+        let result = &expected.cancelled_as(result);
+        self.executions.close(expected, result, (context.index, context.stamp), true);
+        context.steps.push(Step::Closed { id: expected.id, has_row: true, is_corrected: true });
+        let Some(job) = self.jobs.get_mut(&expected.job) else { return };
         job.counts.on_end(result.outcome, context.stamp, true);
         if self.level >= Level::RULES {
-            self.days.on_end(result.outcome, context.stamp, row.finished_at);
+            self.days.on_end(result.outcome, context.stamp, expected.finished_at);
         }
-        self.count_end(&row.job, result.outcome);
-        let is_news = result.outcome == Outcome::Succeeded && !row.is_spare;
+        self.count_end(&expected.job, result.outcome);
+        let is_news = result.outcome == Outcome::Succeeded && !expected.is_spare;
         if is_news {
-            self.executions.spare(&row.job, row.bond());
+            self.executions.spare(&expected.job, expected.bond());
         }
-        let Some(job) = self.jobs.get_mut(&row.job) else { return };
-        let later = self.executions.open_of(job).find(|later| later.bond() == row.bond()).cloned();
+        let Some(job) = self.jobs.get_mut(&expected.job) else { return };
+        let later =
+            self.executions.open_of(job).find(|later| later.bond() == expected.bond()).cloned();
         if let Some(later) = later {
             // The run continues, unless this attempt has already done the work of the retry that
             // still waits.
@@ -513,22 +541,22 @@ impl Model {
                     has_row: true,
                     is_corrected: false,
                 });
-                self.count_end(&row.job, Outcome::Cancelled);
-                self.end_run(context, row, Outcome::Succeeded);
+                self.count_end(&expected.job, Outcome::Cancelled);
+                self.end_run(context, expected, Outcome::Succeeded);
             }
             return;
         }
         let was_well = job.is_well();
-        let last = job.last_group.as_mut().filter(|last| last.0 == row.group);
+        let last = job.last_group.as_mut().filter(|last| last.0 == expected.group);
         let is_last = last.is_some();
         if is_news {
-            self.executions.correct_group(row.group, last.map(|last| &mut last.1), result);
+            self.executions.correct_group(expected.group, last.map(|last| &mut last.1), result);
         }
         let succeeds = job.is_well() && !was_well;
         if succeeds || (is_last && self.level < Level::QUIET_CORRECTIONS) {
-            self.settle(context, &row.job);
+            self.settle(context, &expected.job);
         }
-        self.follow_at_once(context, row.group);
+        self.follow_at_once(context, expected.group);
     }
 
     /// Below level 9, children are decided with the end of a run, and not after the command.
@@ -584,16 +612,17 @@ impl ExpectedExecution {
 fn may_try_again(
     level: Level,
     spec: &JobSpec,
-    row: &ExpectedExecution,
+    expected: &ExpectedExecution,
     result: &RunResult,
 ) -> bool {
     let has_failed = result.outcome == Outcome::Failed;
     if level < Level::LOST {
         return has_failed;
     }
-    let was_lost = result.outcome == Outcome::Lost && row.cancelled.is_none();
-    let may = (has_failed && row.node.is_some()) || (was_lost && !spec.rules().retry.never_lost);
-    may && !row.is_spare && !row.has_steps
+    let was_lost = result.outcome == Outcome::Lost && expected.cancelled.is_none();
+    let may =
+        (has_failed && expected.node.is_some()) || (was_lost && !spec.rules().retry.never_lost);
+    may && !expected.is_spare && !expected.has_steps
 }
 
 fn not_run(outcome: Outcome, reason: &str) -> RunResult {

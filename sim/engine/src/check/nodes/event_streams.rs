@@ -52,8 +52,8 @@ impl EventStreams {
 
     pub(crate) fn on_event(&mut self, host: usize, event: &Event) {
         let Some(Some(reported)) = self.hosts.get_mut(&host) else { return };
-        if let Event::RunStarted(row) | Event::RunEnded(row) = event {
-            reported.runs.push((row.id, row.outcome));
+        if let Event::RunStarted(execution) | Event::RunEnded(execution) = event {
+            reported.runs.push((execution.id, execution.outcome));
         } else if let Event::JobDeleted(name) = event {
             reported.deleted.insert(name.clone());
         }
@@ -71,8 +71,8 @@ impl EventStreams {
             self.runs.push((applied.index, (*execution, Outcome::Running)));
         }
         for change in applied.changes {
-            if let Change::Put(row) = change {
-                self.runs.push((applied.index, (row.id, row.outcome)));
+            if let Change::Put(execution) = change {
+                self.runs.push((applied.index, (execution.id, execution.outcome)));
             }
         }
         for step in steps {

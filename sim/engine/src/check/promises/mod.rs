@@ -333,7 +333,7 @@ fn ended<'a>(entry: &AppliedEntry<'a>) -> impl Iterator<Item = &'a Arc<Execution
     entry
         .changes
         .iter()
-        .filter_map(|it| if let Change::Put(record) = it { Some(record) } else { None })
+        .filter_map(|it| if let Change::Put(execution) = it { Some(execution) } else { None })
 }
 
 /// Returns whether a job is meant to run on a node: by its tags, team and slots, and no drain.

@@ -130,7 +130,7 @@ impl Runs {
             }
             _ => {}
         }
-        ended(after).for_each(|record| case.on_end(record));
+        ended(after).for_each(|execution| case.on_end(execution));
         if ended(after).next().is_some() {
             let children =
                 after.created().filter(|it| it.trigger == Trigger::Parent && it.begins_run());
@@ -156,8 +156,8 @@ impl Runs {
 }
 
 impl Case<'_> {
-    fn never(&mut self, is_so: bool, record: &Execution, what: &str) {
-        let (Execution { id, job, .. }, index) = (record, self.after.index);
+    fn never(&mut self, is_so: bool, execution: &Execution, what: &str) {
+        let (Execution { id, job, .. }, index) = (execution, self.after.index);
         self.runs
             .count
             .check(self.judge, !is_so, || format!("with entry {index}, {id} of {job} {what}"));
@@ -170,18 +170,18 @@ impl Case<'_> {
 
     /// Returns the record of a live process, unless it is lost and its node is still away.
     fn reachable(&self, id: ExecutionId) -> Option<Arc<Execution>> {
-        let record = self.before.open_execution(id).or(self.runs.ended.get(&id))?;
+        let execution = self.before.open_execution(id).or(self.runs.ended.get(&id))?;
         let is_back = *self.runs.live.get(&id)?
-            || self.nodes.is_surely_there(self.judge.at, record.node.as_ref()?.id);
-        (record.outcome != Outcome::Lost || (is_back && self.before.level() >= ABSENCES))
-            .then(|| Arc::clone(record))
+            || self.nodes.is_surely_there(self.judge.at, execution.node.as_ref()?.id);
+        (execution.outcome != Outcome::Lost || (is_back && self.before.level() >= ABSENCES))
+            .then(|| Arc::clone(execution))
     }
 
     /// A live process can be cancelled.
     fn on_cancel(&mut self, id: ExecutionId) {
-        let Some(record) = self.reachable(id) else { return };
+        let Some(execution) = self.reachable(id) else { return };
         let is_refused = self.before.cancellable(id).is_none();
-        self.never(is_refused, &record, "still runs, but counts as ended");
+        self.never(is_refused, &execution, "still runs, but counts as ended");
     }
 
     /// A run for an old time cancels no run for a later one.
@@ -219,7 +219,7 @@ impl Case<'_> {
     }
 
     /// A rerun keeps no step whose input it replaces, and no approval of another command.
-    fn on_rerun(&mut self, run: &Execution, earlier: &WorkflowRun, next: &WorkflowRun) {
+    fn on_rerun(&mut self, execution: &Execution, earlier: &WorkflowRun, next: &WorkflowRun) {
         use StepStatus::{Pending, Succeeded};
         for (step, progress) in next.iter() {
             let old = earlier.iter().find(|(it, _)| it.name == step.name);
@@ -230,11 +230,11 @@ impl Case<'_> {
                     && step.parents.len() == 1
                     && !parent.results.is_empty()
                     && next.marks().all(|it| it.step != step.name);
-                self.never(is_stale, run, "keeps a step whose input it replaces");
+                self.never(is_stale, execution, "keeps a step whose input it replaces");
                 let is_approved = statuses == (Succeeded, Pending) && parent.approval().is_some();
                 self.never(
                     is_approved && is_changed,
-                    run,
+                    execution,
                     "runs another command than was approved",
                 );
             }
@@ -243,42 +243,43 @@ impl Case<'_> {
 
     /// Only with `concurrency: allow` does a run begin beside a live process of its job. A pause of
     /// a label holds back the steps with it.
-    fn on_placed(&mut self, record: &Execution) {
-        let Some(job) = self.before.job_of(record) else { return };
-        let run = self.after.state.open_execution(record.run());
+    fn on_placed(&mut self, execution: &Execution) {
+        let Some(job) = self.before.job_of(execution) else { return };
+        let run = self.after.state.open_execution(execution.run());
         let is_forced = run.is_none_or(|it| it.course.is_forced);
-        if is_forced || record.outcome == Outcome::Waiting || record.attempt > 1 {
+        if is_forced || execution.outcome == Outcome::Waiting || execution.attempt > 1 {
             return;
         }
-        if record.course.step.is_some() {
+        if execution.course.step.is_some() {
             let mut pauses = self.before.pauses().open();
             let is_paused =
                 pauses.any(|it| matches!(&it.scope, Scope::Label(it) if has_label(&job.spec, it)));
             return self.never(
                 is_paused && !Exemption::OlderLevel.allows(self.before.level() < Level(10)),
-                record,
+                execution,
                 "starts while its label is paused",
             );
         }
         if job.spec.concurrency != Concurrency::Allow {
             let live = self.runs.live.keys().filter_map(|id| self.reachable(*id));
-            let mut own = live.filter(|it| (it.job_created, &it.job) == (job.created, &record.job));
+            let mut own =
+                live.filter(|it| (it.job_created, &it.job) == (job.created, &execution.job));
             let other = own.next();
-            self.never(other.is_some(), record, "begins beside a live process of its job");
+            self.never(other.is_some(), execution, "begins beside a live process of its job");
         }
-        if record.node.is_some()
-            && record.required_nodes().is_empty()
+        if execution.node.is_some()
+            && execution.required_nodes().is_empty()
             && Wants::of(&job.spec).is_some_and(|it| it.most.is_none())
         {
-            self.on_run_for_all(record, &job.spec);
+            self.on_run_for_all(execution, &job.spec);
         }
     }
 
     /// Teams take turns at the slots of a node.
-    fn on_slots(&mut self, record: &Execution) {
+    fn on_slots(&mut self, execution: &Execution) {
         let (state, teams) = (self.after.state, self.after.state.teams());
-        let node = record.node.as_ref().and_then(|it| state.known_node(&it.name));
-        let Some((node, served)) = node.zip(owner(teams, record.job.as_str())) else { return };
+        let node = execution.node.as_ref().and_then(|it| state.known_node(&it.name));
+        let Some((node, served)) = node.zip(owner(teams, execution.job.as_str())) else { return };
         let could_start = |it: &&Arc<Execution>| {
             let Some((job, (name, team))) = state.job_of(it).zip(team_of(teams, it.job.as_str()))
             else {
@@ -297,7 +298,10 @@ impl Case<'_> {
             state.waiting().filter(could_start).filter_map(|it| owner(teams, it.job.as_str()));
         let waiting: BTreeSet<&str> = waiting.collect();
         self.runs.overtaken.retain(|(team, _), _| waiting.contains(&**team));
-        if node.profile.max_runs.is_none() || node.avoided.is_some() || record.course.awaits_slots {
+        if node.profile.max_runs.is_none()
+            || node.avoided.is_some()
+            || execution.course.awaits_slots
+        {
             return;
         }
         for team in waiting {
@@ -305,13 +309,13 @@ impl Case<'_> {
                 self.runs.overtaken.entry((team.to_owned(), served.to_owned())).or_default();
             *times += 1;
             let starves = *times > TURNS_MAX;
-            self.never(starves, record, &format!("gets slots again while {team} waits"));
+            self.never(starves, execution, &format!("gets slots again while {team} waits"));
         }
     }
 
     /// A run for all nodes has a record for each one that is there, or only briefly away. It names
     /// those that are gone, and waits for none that has left.
-    fn on_run_for_all(&mut self, record: &Execution, spec: &JobSpec) {
+    fn on_run_for_all(&mut self, execution: &Execution, spec: &JobSpec) {
         let (after, nodes, at) = (self.after, self.nodes, self.judge.at);
         let state = after.state;
         if at < self.runs.nodes_changed + DECIDED_WITHIN
@@ -319,58 +323,62 @@ impl Case<'_> {
         {
             return;
         }
-        let own = state.job(&record.job).into_iter().flat_map(|job| state.open_of(job));
-        let own: Vec<_> = own.filter(|it| it.group == record.group).collect();
+        let own = state.job(&execution.job).into_iter().flat_map(|job| state.open_of(job));
+        let own: Vec<_> = own.filter(|it| it.group == execution.group).collect();
         let mut awaited = own.iter().filter(|it| it.awaits_node()).flat_map(|it| &it.node);
         let has_left = awaited.any(|it| {
             state.known_node(&it.name).is_none_or(|it| {
                 it.profile.has_left || it.gone_since.is_some() || it.drain.is_some()
             })
         });
-        self.never(has_left, record, "waits for a node that has left");
+        self.never(has_left, execution, "waits for a node that has left");
         // A run that has waited counts once more, for the record that it had until now.
         let open =
-            state.open_count() + usize::from(self.before.open_execution(record.id).is_some());
+            state.open_count() + usize::from(self.before.open_execution(execution.id).is_some());
         let is_crowded = 2 * open >= limit(Limit::OpenPerJob, usize::MAX) - 1;
         let own: Vec<_> = own.iter().flat_map(|it| &it.node).collect();
         for node in state.known_nodes().filter(|it| own.iter().all(|on| on.name != it.profile.name))
         {
             let id = node.profile.id;
             let is_brief = node.gone_since.is_none() && nodes.was_up_within(at, id, BRIEFLY);
-            let is_named = record.left_out().any(|name| *name == node.profile.name);
+            let is_named = execution.left_out().any(|name| *name == node.profile.name);
             let is_expected =
                 suits(state, nodes, node, spec) && (!is_named || (is_brief && !is_crowded));
             let is_away =
                 !(nodes.is_surely_there(at, id) && nodes.has_steady_leader(at, after.term));
             self.never(
                 is_expected && !Exemption::OlderLevel.allows(is_away && state.level() < ABSENCES),
-                record,
+                execution,
                 "leaves out a node without a record",
             );
         }
     }
 
     /// Nothing erases a result, and a late success counts. A cancelled execution is not retried.
-    fn on_end(&mut self, record: &Arc<Execution>) {
+    fn on_end(&mut self, execution: &Arc<Execution>) {
         let (before, after) = (self.before, self.after);
-        let earlier = self.runs.ended.insert(record.id, Arc::clone(record)).map(|it| it.outcome);
-        let kept = record.earlier_rounds().last().map_or(record.outcome, |it| it.outcome);
-        let erases = earlier.is_some_and(|it| ![Outcome::Lost, record.outcome, kept].contains(&it));
-        let is_rerun = record.course.workflow.as_ref().is_some_and(|it| it.round > 1);
-        let is_old = self.runs.upgraded.contains(&record.id) || !self.has_verdicts();
+        let earlier =
+            self.runs.ended.insert(execution.id, Arc::clone(execution)).map(|it| it.outcome);
+        let kept = execution.earlier_rounds().last().map_or(execution.outcome, |it| it.outcome);
+        let erases =
+            earlier.is_some_and(|it| ![Outcome::Lost, execution.outcome, kept].contains(&it));
+        let is_rerun = execution.course.workflow.as_ref().is_some_and(|it| it.round > 1);
+        let is_old = self.runs.upgraded.contains(&execution.id) || !self.has_verdicts();
         // What has failed or was cancelled is then only the retry of work that was done.
-        let mut steps = ended(after).filter(|it| it.course.step.is_some() && it.run() == record.id);
+        let mut steps =
+            ended(after).filter(|it| it.course.step.is_some() && it.run() == execution.id);
         let is_late_success = earlier != Some(Outcome::Succeeded)
             && steps.any(|it| it.outcome == Outcome::Succeeded)
-            && before.open_execution(record.id).is_none();
+            && before.open_execution(execution.id).is_none();
         self.never(
             erases
                 && !Exemption::LateResult.allows(is_late_success)
                 && !Exemption::OlderLevel.allows(is_rerun && is_old),
-            record,
+            execution,
             "loses its earlier result",
         );
-        if let Some(run) = record.course.workflow.as_ref().filter(|_| record.work_start().is_some())
+        if let Some(run) =
+            execution.course.workflow.as_ref().filter(|_| execution.work_start().is_some())
         {
             let loses = run.iter().enumerate().any(|(at, (step, it))| {
                 let mut good = it.parts.iter().filter(|it| it.status == StepStatus::Succeeded);
@@ -379,57 +387,60 @@ impl Case<'_> {
                     && good.any(|it| it.results.iter().any(|it| !it.1.is_empty()))
                     && run.results_of(at).is_empty()
             });
-            self.never(loses, record, "loses the results of its good items");
+            self.never(loses, execution, "loses the results of its good items");
         }
-        if record.course.cancelled.is_some() {
+        if execution.course.cancelled.is_some() {
             let is_retried =
-                after.created().any(|it| it.attempt > 1 && it.course.after == Some(record.id));
-            self.never(is_retried, record, "is retried after its cancel");
+                after.created().any(|it| it.attempt > 1 && it.course.after == Some(execution.id));
+            self.never(is_retried, execution, "is retried after its cancel");
         }
-        if let Some(step) = &record.course.step {
-            if (earlier, record.outcome) == (Some(Outcome::Lost), Outcome::Succeeded) {
+        if let Some(step) = &execution.course.step {
+            if (earlier, execution.outcome) == (Some(Outcome::Lost), Outcome::Succeeded) {
                 let run = after.find(step.run).or(self.runs.ended.get(&step.run));
                 let run = run
                     .and_then(|it| it.course.workflow.as_ref())
                     .filter(|it| it.round == step.round && it.start.is_some());
                 let part = run.and_then(|it| it.step(step.position)?.1.parts.get(step.part));
-                let mut others =
-                    self.runs.ended.range(record.group..).filter(|it| it.1.group == record.group);
+                let mut others = self
+                    .runs
+                    .ended
+                    .range(execution.group..)
+                    .filter(|it| it.1.group == execution.group);
                 let is_ignored = part.is_some_and(|it| it.status == StepStatus::Failed)
-                    && others.all(|it| it.1.node == record.node);
-                self.never(is_ignored, record, "has succeeded, but its step has failed");
-            } else if record.outcome == Outcome::Missed && before.level() >= STEP_DETAILS {
-                self.on_missed_step(record);
+                    && others.all(|it| it.1.node == execution.node);
+                self.never(is_ignored, execution, "has succeeded, but its step has failed");
+            } else if execution.outcome == Outcome::Missed && before.level() >= STEP_DETAILS {
+                self.on_missed_step(execution);
             }
         } else {
-            self.on_end_beside_backfill(record);
-            if record.outcome == Outcome::Skipped && record.id.claim == after.index {
-                self.on_skipped(record);
+            self.on_end_beside_backfill(execution);
+            if execution.outcome == Outcome::Skipped && execution.id.claim == after.index {
+                self.on_skipped(execution);
             }
         }
     }
 
     /// `concurrency: replace` cancels a run only for another one that can do the work.
-    fn on_skipped(&mut self, record: &Execution) {
+    fn on_skipped(&mut self, execution: &Execution) {
         let (before, state) = (self.before, self.after.state);
-        let Some(job) = state.job(&record.job).filter(|_| self.has_verdicts()) else { return };
+        let Some(job) = state.job(&execution.job).filter(|_| self.has_verdicts()) else { return };
         let is_replaced = |it: &&Arc<Execution>| {
             it.course.cancelled.as_ref().is_some_and(|reason| reason.starts_with("a later run"))
                 && before.open_execution(it.id).is_some_and(|it| it.course.cancelled.is_none())
         };
         let has_successor = self.after.created().any(|it| {
-            it.job == record.job && it.course.step.is_none() && it.outcome != Outcome::Skipped
+            it.job == execution.job && it.course.step.is_none() && it.outcome != Outcome::Skipped
         });
         let replaces = state.open_of(job).any(|it| is_replaced(&it));
-        self.never(replaces && !has_successor, record, "cancels a run, and is skipped");
+        self.never(replaces && !has_successor, execution, "cancels a run, and is skipped");
     }
 
     /// A backfill does not count for `pause_after_failures`, and leaves out no child.
-    fn on_end_beside_backfill(&mut self, record: &Execution) {
+    fn on_end_beside_backfill(&mut self, execution: &Execution) {
         let (before, after) = (self.before, self.after);
-        if record.backfill().is_some() && ended(after).all(|it| it.backfill().is_some()) {
+        if execution.backfill().is_some() && ended(after).all(|it| it.backfill().is_some()) {
             let failures = |it: &State| {
-                it.job(&record.job).and_then(|it| {
+                it.job(&execution.job).and_then(|it| {
                     it.spec.rules().pause_after_failures.and(Some(it.recent.failures))
                 })
             };
@@ -437,11 +448,11 @@ impl Case<'_> {
                 failures(before).zip(failures(after.state)).filter(|(old, new)| old != new);
             self.never(
                 counts.is_some_and(|(_, new)| new > 0 || self.has_verdicts()),
-                record,
+                execution,
                 "is a backfill, but changes the failures in a row",
             );
-        } else if record.trigger == Trigger::Parent && record.outcome == Outcome::Skipped {
-            let parent = record.course.after.and_then(|it| self.runs.ended.get(&it));
+        } else if execution.trigger == Trigger::Parent && execution.outcome == Outcome::Skipped {
+            let parent = execution.course.after.and_then(|it| self.runs.ended.get(&it));
             // A result that arrives after the backfill has counted its run is no part of it.
             let parent = parent.filter(|it| before.open().any(|open| open.group == it.group));
             let mut active = before.backfills().filter(|it| !it.status.has_ended());
@@ -455,11 +466,11 @@ impl Case<'_> {
                 active.any(|it| {
                     it.id == id
                         && it.plan.options.has_children
-                        && roots_of(before, &record.job).contains(&&it.plan.job)
+                        && roots_of(before, &execution.job).contains(&&it.plan.job)
                 }) && !is_cancelled(id)
             }) && before.level() >= Level::RERUNS
-                && record.reason.starts_with("concurrency");
-            self.never(is_dropped, record, "is skipped in a backfill with children");
+                && execution.reason.starts_with("concurrency");
+            self.never(is_dropped, execution, "is skipped in a backfill with children");
         }
     }
 
@@ -480,11 +491,12 @@ impl Case<'_> {
             .find(|it| it.trigger == Trigger::Parent && it.node.is_some())
             .map(|it| it.due);
         // A run that makes up for the last time of its job is what the child has waited for.
-        let is_outdated = |run: &Execution| {
-            let earlier = newest(run.job.clone()).filter(|it| it.finished_at < run.finished_at);
+        let is_outdated = |execution: &Execution| {
+            let earlier =
+                newest(execution.job.clone()).filter(|it| it.finished_at < execution.finished_at);
             let last =
                 earlier.filter(|it| it.trigger == Trigger::Schedule && it.started_at.is_some());
-            last.max_by_key(|it| it.finished_at).is_some_and(|it| it.due > run.time())
+            last.max_by_key(|it| it.finished_at).is_some_and(|it| it.due > execution.time())
         };
         let is_early = job.spec.rules().parents.iter().any(|parent| {
             let mut runs = newest(parent.clone()).filter(|it| it.finished_at >= since).peekable();
@@ -506,33 +518,33 @@ impl Case<'_> {
     }
 
     /// A run that has begun can finish: in spite of a drain, of its own items, and of other runs.
-    fn on_missed_step(&mut self, record: &Execution) {
+    fn on_missed_step(&mut self, execution: &Execution) {
         let state = self.before;
         let began = |it: &Execution| state.open_execution(it.run()).and_then(|it| it.started_at);
         let (nodes, at) = (self.nodes, self.judge.at);
-        let required = || record.required_nodes().iter().filter_map(|it| state.known_node(it));
+        let required = || execution.required_nodes().iter().filter_map(|it| state.known_node(it));
         let drained = required().filter_map(|it| Some(it.drain.as_ref()?.since)).min();
-        let is_stranded = drained > began(record)
-            && record.reason.contains("not available")
-            && state.workflow_run(record.run()).is_some_and(|it| it.steps.len() > 1)
+        let is_stranded = drained > began(execution)
+            && execution.reason.contains("not available")
+            && state.workflow_run(execution.run()).is_some_and(|it| it.steps.len() > 1)
             && nodes.has_steady_leader(at, self.after.term)
             && required().all(|it| nodes.is_surely_there(at, it.profile.id));
-        self.never(is_stranded, record, "is missed because the node of its run is drained");
-        let holders = holders_for(state, record);
+        self.never(is_stranded, execution, "is missed because the node of its run is drained");
+        let holders = holders_for(state, execution);
         // The labels that a job has got since say nothing about the places that its run holds.
         let is_holder = |it: &Execution| {
             it.course.step.is_some()
                 || state.job(&it.job).is_some_and(|job| job.revision == it.revision)
         };
         let is_own = !holders.is_empty()
-            && record.reason.contains("limit")
-            && holders.iter().all(|it| it.run() == record.run() && is_holder(it));
-        self.never(is_own, record, "is missed behind its own run");
+            && execution.reason.contains("limit")
+            && holders.iter().all(|it| it.run() == execution.run() && is_holder(it));
+        self.never(is_own, execution, "is missed behind its own run");
         let waits_for_it = |holder: &&Arc<Execution>| {
             let steps = state.waiting().filter(|it| it.run() == holder.id && it.attempt == 1);
             steps
                 .map(|it| holders_for(state, it))
-                .any(|all| matches!(all[..], [only] if only.id == record.run()))
+                .any(|all| matches!(all[..], [only] if only.id == execution.run()))
         };
         let is_cycle = !holders.is_empty() && holders.iter().all(waits_for_it);
         // No limit is exceeded for runs that began under other limits or labels.
@@ -545,19 +557,19 @@ impl Case<'_> {
         self.never(
             is_cycle
                 && !Exemption::DeadlockAfterChange
-                    .allows(!was_admitted(record) || holders.iter().any(|it| !was_admitted(it))),
-            record,
+                    .allows(!was_admitted(execution) || holders.iter().any(|it| !was_admitted(it))),
+            execution,
             "waits for a run that waits for its own",
         );
     }
 }
 
-/// Returns the executions that fill the limits for which `record` waits.
-fn holders_for<'a>(state: &'a State, record: &Execution) -> Vec<&'a Arc<Execution>> {
+/// Returns the executions that fill the limits for which `execution` waits.
+fn holders_for<'a>(state: &'a State, execution: &Execution) -> Vec<&'a Arc<Execution>> {
     let has =
         |it: &Execution, label| state.job_of(it).is_some_and(|job| has_label(&job.spec, label));
     let full =
-        || state.limits().iter().filter(|(label, max, used)| used >= max && has(record, label));
+        || state.limits().iter().filter(|(label, max, used)| used >= max && has(execution, label));
     state
         .open()
         .filter(|it| it.outcome != Outcome::Waiting || it.attempt > 1)

@@ -63,9 +63,9 @@ struct Night {
 }
 
 /// Returns whether a record is one of a run for a chosen time, or of a further round.
-fn is_again(record: &Execution) -> bool {
-    record.course.request.as_ref().is_some_and(|it| it.time.is_some())
-        || record.course.workflow.as_ref().is_some_and(|it| it.round > 1)
+fn is_again(execution: &Execution) -> bool {
+    execution.course.request.as_ref().is_some_and(|it| it.time.is_some())
+        || execution.course.workflow.as_ref().is_some_and(|it| it.round > 1)
 }
 
 /// Returns whether a rerun has the command and the parameters of the regular run.
@@ -110,8 +110,8 @@ impl Verdicts {
         }
         for change in after.changes {
             match change {
-                Change::Put(record) if record.course.step.is_none() => {
-                    self.note(after.state, record)
+                Change::Put(execution) if execution.course.step.is_none() => {
+                    self.note(after.state, execution)
                 }
                 Change::Forget(job) | Change::Rename { from: job, .. } => {
                     drop(self.jobs.remove(job))
@@ -119,13 +119,13 @@ impl Verdicts {
                 Change::Put(_) | Change::Did(_) => {}
             }
         }
-        for record in ended(after).filter(|it| it.course.step.is_none()) {
-            let Some(job) = after.state.job(&record.job) else { continue };
-            self.check_tonight(judge, (before, after), job, record);
-            if is_again(record) {
-                self.check_night(judge, after, job, record.time());
-            } else if record.trigger == Trigger::Manual
-                && let Some(time) = self.jobs.get(&record.job).and_then(|it| it.last_bad)
+        for execution in ended(after).filter(|it| it.course.step.is_none()) {
+            let Some(job) = after.state.job(&execution.job) else { continue };
+            self.check_tonight(judge, (before, after), job, execution);
+            if is_again(execution) {
+                self.check_night(judge, after, job, execution.time());
+            } else if execution.trigger == Trigger::Manual
+                && let Some(time) = self.jobs.get(&execution.job).and_then(|it| it.last_bad)
             {
                 self.check_night(judge, after, job, time);
             }
@@ -136,11 +136,11 @@ impl Verdicts {
         self.periods.on_launch((judge, &mut self.count), spec);
     }
 
-    fn begin(&mut self, record: &Arc<Execution>) {
-        if record.span.is_none() && record.id == record.group {
+    fn begin(&mut self, execution: &Arc<Execution>) {
+        if execution.span.is_none() && execution.id == execution.group {
             let (records, has_own_success, has_later_success, is_overtaken, is_done) =
                 Default::default();
-            let regular = Arc::clone(record);
+            let regular = Arc::clone(execution);
             let night = Night {
                 regular,
                 records,
@@ -149,27 +149,28 @@ impl Verdicts {
                 is_overtaken,
                 is_done,
             };
-            self.jobs.entry(record.job.clone()).or_default().all.insert(record.due, night);
+            self.jobs.entry(execution.job.clone()).or_default().all.insert(execution.due, night);
         }
     }
 
-    fn note(&mut self, state: &State, record: &Arc<Execution>) {
-        let Some(nights) = self.jobs.get_mut(&record.job) else { return };
-        let Some(night) = nights.all.get_mut(&record.time()) else { return };
-        night.records.insert(record.id, Arc::clone(record));
-        let (is_good, regular) = (record.outcome == Outcome::Succeeded, night.regular.id);
-        if is_again(record) || record.group != regular {
-            night.has_later_success |= is_good && is_like(record, &night.regular);
-            let mut open = state.job(&record.job).into_iter().flat_map(|job| state.open_of(job));
+    fn note(&mut self, state: &State, execution: &Arc<Execution>) {
+        let Some(nights) = self.jobs.get_mut(&execution.job) else { return };
+        let Some(night) = nights.all.get_mut(&execution.time()) else { return };
+        night.records.insert(execution.id, Arc::clone(execution));
+        let (is_good, regular) = (execution.outcome == Outcome::Succeeded, night.regular.id);
+        if is_again(execution) || execution.group != regular {
+            night.has_later_success |= is_good && is_like(execution, &night.regular);
+            let mut open = state.job(&execution.job).into_iter().flat_map(|job| state.open_of(job));
             night.is_overtaken |= open.any(|it| it.group == regular);
             return;
         }
         night.has_own_success |= is_good;
         if !is_good {
-            nights.last_bad = Some(record.due);
+            nights.last_bad = Some(execution.due);
         }
-        if state.job(&record.job).and_then(|it| it.last_group).is_some_and(|it| it.id == regular) {
-            nights.tonight = Some((regular, record.due));
+        if state.job(&execution.job).and_then(|it| it.last_group).is_some_and(|it| it.id == regular)
+        {
+            nights.tonight = Some((regular, execution.due));
         }
     }
 
@@ -180,16 +181,16 @@ impl Verdicts {
         judge: &mut Judge,
         (before, after): (&State, &AppliedEntry<'_>),
         job: &Job,
-        record: &Execution,
+        execution: &Execution,
     ) {
-        let tonight = self.jobs.get(&record.job).and_then(|it| it.tonight);
-        let Some((old, (run, time))) = before.job(&record.job).zip(tonight) else { return };
-        let mut own = ended(after).filter(|it| it.job == record.job && it.course.step.is_none());
+        let tonight = self.jobs.get(&execution.job).and_then(|it| it.tonight);
+        let Some((old, (run, time))) = before.job(&execution.job).zip(tonight) else { return };
+        let mut own = ended(after).filter(|it| it.job == execution.job && it.course.step.is_none());
         let is_old = |it: &Execution| is_again(it) && it.time() < time;
         // A round that began below level 10 has no earlier ones, and ends by the rules of then.
-        let is_upgraded = record.course.workflow.as_ref().is_some_and(|it| it.round > 1)
-            && record.earlier_rounds().is_empty();
-        if !is_old(record)
+        let is_upgraded = execution.course.workflow.as_ref().is_some_and(|it| it.round > 1)
+            && execution.earlier_rounds().is_empty();
+        if !is_old(execution)
             || is_upgraded
             || old.last_group.is_none_or(|it| it.id != run)
             || !own.all(|it| is_old(it))
@@ -198,12 +199,12 @@ impl Verdicts {
         }
         let shown = |state: &State, job: &Job| {
             let mut open =
-                state.problems_of(&record.job).iter().filter(|it| it.recovered_at.is_none());
+                state.problems_of(&execution.job).iter().filter(|it| it.recovered_at.is_none());
             (job.status, job.recent.failures, open.any(|it| it.execution == Some(run)))
         };
         let (was, is) = (shown(before, old), shown(after.state, job));
         self.count.check(judge, was == is, || {
-            let (id, job) = (record.id, &record.job);
+            let (id, job) = (execution.id, &execution.job);
             format!("{id} of {job} is for an old time, but changes tonight's {was:?} to {is:?}")
         });
     }
@@ -222,11 +223,11 @@ impl Verdicts {
         let is_done = matches!(verdict, OnTime | Late | MadeUp);
         let mut runs =
             night.records.values().filter(|it| is_again(it) && is_like(it, &night.regular));
-        let has_whole_success = runs.any(|run| {
+        let has_whole_success = runs.any(|execution| {
             let mut all = night.records.values().chain(state.open_of(job));
-            run.course.request.as_ref().is_none_or(|it| it.nodes.is_empty())
-                && night.records.contains_key(&run.group)
-                && all.all(|it| it.group != run.group || it.outcome == Outcome::Succeeded)
+            execution.course.request.as_ref().is_none_or(|it| it.nodes.is_empty())
+                && night.records.contains_key(&execution.group)
+                && all.all(|it| it.group != execution.group || it.outcome == Outcome::Succeeded)
         });
         let is_recent = state.last_stamp().saturating_since(time) < LISTED_FOR;
         let is_settled = !night.is_overtaken && state.open_of(job).all(|it| it.time() != time);

@@ -603,16 +603,17 @@ impl<'a> Promise<'a> {
                     let run = after
                         .find(id)
                         .filter(|it| it.job == *name && it.trigger == Trigger::Manual);
-                    let Some(run) = run else { return false };
-                    let param =
-                        |name| run.course.request.as_ref()?.params.get(name).map(|it| it.text());
-                    let is_as_asked = run.course.with == asked.settings
-                        && run.chosen_time().is_some() != asked.time.is_empty()
+                    let Some(execution) = run else { return false };
+                    let param = |name| {
+                        execution.course.request.as_ref()?.params.get(name).map(|it| it.text())
+                    };
+                    let is_as_asked = execution.course.with == asked.settings
+                        && execution.chosen_time().is_some() != asked.time.is_empty()
                         && asked.params.iter().all(|(name, it)| param(name) == Some(it.text()));
-                    if run.outcome.is_open() {
+                    if execution.outcome.is_open() {
                         return !is_skipped
                             && is_as_asked
-                            && run.course.is_forced == asked.is_forced;
+                            && execution.course.is_forced == asked.is_forced;
                     }
                     rows.fate == Fate::Ends
                         && (is_skipped || is_full)
@@ -639,10 +640,10 @@ impl<'a> Promise<'a> {
     }
 
     fn cancel(&mut self, id: ExecutionId) {
-        let record = self.state.cancellable(id);
+        let execution = self.state.cancellable(id);
         self.rank = Rank::Operator;
-        self.job = record.and_then(|it| self.state.job(&it.job)).map(Arc::as_ref);
-        self.refuse(Reject::Ended, record.is_none());
+        self.job = execution.and_then(|it| self.state.job(&it.job)).map(Arc::as_ref);
+        self.refuse(Reject::Ended, execution.is_none());
         self.may_refuse(Reject::ExecutionNotFound, Some(id.claim) > self.state.applied());
         self.then("the execution is cancelled", move |after, _| {
             after

@@ -265,9 +265,9 @@ fn difference(one: &State, two: &State) -> String {
     if one.job_count() != two.job_count() {
         return format!("{} jobs are {} in the other", one.job_count(), two.job_count());
     }
-    let open = one.open().find(|row| two.open_execution(row.id) != Some(row));
-    if let Some(row) = open {
-        return format!("{row:?} is {:?} in the other", two.open_execution(row.id));
+    let open = one.open().find(|execution| two.open_execution(execution.id) != Some(execution));
+    if let Some(execution) = open {
+        return format!("{execution:?} is {:?} in the other", two.open_execution(execution.id));
     }
     let brief = |state: &State| (state.last_stamp(), state.cluster(), state.open_count());
     format!(

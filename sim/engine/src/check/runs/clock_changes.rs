@@ -26,15 +26,17 @@ impl ClockChanges {
         (before, after): (&State, &State),
         (from, to): (Wall, Wall),
     ) {
-        let left = |row: &Execution, now: Wall| row.not_before.saturating_since(now);
-        for row in before.open() {
-            let (was, is) =
-                (left(row, from), after.open_execution(row.id).map(|row| left(row, to)));
-            if to < from && row.attempt > 1 && row.started_at.is_none() {
+        let left = |execution: &Execution, now: Wall| execution.not_before.saturating_since(now);
+        for execution in before.open() {
+            let (was, is) = (
+                left(execution, from),
+                after.open_execution(execution.id).map(|execution| left(execution, to)),
+            );
+            if to < from && execution.attempt > 1 && execution.started_at.is_none() {
                 coverage.note(Situation::ClockBackBeforeRetry);
             }
             self.count.check(judge, is == Some(was), || {
-                let (id, job) = (row.id, &row.job);
+                let (id, job) = (execution.id, &execution.job);
                 format!("{id} of {job} had {was:?} to wait, and {is:?} after the clock was set")
             });
         }

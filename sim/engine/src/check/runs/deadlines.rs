@@ -31,20 +31,24 @@ impl Deadlines {
     /// An entry that the leader has decided at `stamp` has led to `state`.
     pub(crate) fn on_entry(&mut self, judge: &mut Judge, state: &State, stamp: Wall) {
         let before = std::mem::take(&mut self.waiting);
-        for run in state.open().filter(|run| run.trigger == Trigger::Schedule) {
-            let known = before.get(&run.id).copied();
-            if run.outcome == Outcome::Waiting || run.course.awaits_slots {
+        for execution in state.open().filter(|run| run.trigger == Trigger::Schedule) {
+            let known = before.get(&execution.id).copied();
+            if execution.outcome == Outcome::Waiting || execution.course.awaits_slots {
                 // The rerun of a workflow keeps its trigger, but its time is long past.
-                let job = state.job(&run.job).filter(|_| run.course.workflow.is_none());
+                let job = state.job(&execution.job).filter(|_| execution.course.workflow.is_none());
                 // Further nodes and the steps of a run have waited as a part of it.
                 let (grace, exemption) =
-                    known.or(before.get(&run.run()).copied()).unwrap_or_default();
+                    known.or(before.get(&execution.run()).copied()).unwrap_or_default();
                 self.waiting.extend(job.map(|job| {
                     let grace = grace.max(lateness_by(state.misfire(), &job.spec).grace);
-                    (run.id, (grace, exemption.or_else(|| exemption_of(state, job, run))))
+                    (
+                        execution.id,
+                        (grace, exemption.or_else(|| exemption_of(state, job, execution))),
+                    )
                 }));
             } else if let Some((grace, exemption)) = known {
-                let (late, Execution { id, job, .. }) = (stamp.saturating_since(run.due), &**run);
+                let (late, Execution { id, job, .. }) =
+                    (stamp.saturating_since(execution.due), &**execution);
                 self.count.check(
                     judge,
                     late <= grace || exemption.is_some_and(|it| it.allows(true)),
@@ -65,14 +69,17 @@ impl Deadlines {
 }
 
 /// Returns why a waiting run may start after its grace, if it may.
-fn exemption_of(state: &State, job: &Job, run: &Execution) -> Option<Exemption> {
+fn exemption_of(state: &State, job: &Job, execution: &Execution) -> Option<Exemption> {
     let is_behind_rerun =
         job.spec.concurrency != Concurrency::Allow && state.open_of(job).any(|it| it.is_rerun());
     let all = [
         (state.level() < ONE_DEADLINE, Exemption::OlderLevel),
-        (run.course.in_turn.is_some(), Exemption::LateByTurns),
+        (execution.course.in_turn.is_some(), Exemption::LateByTurns),
         (job.spec.concurrency == Concurrency::Replace, Exemption::LateReplacement),
-        (is_behind_rerun || state.backfill_of(&run.job).is_some(), Exemption::LateBesideRerun),
+        (
+            is_behind_rerun || state.backfill_of(&execution.job).is_some(),
+            Exemption::LateBesideRerun,
+        ),
     ];
     all.into_iter().find(|it| it.0).map(|it| it.1)
 }

@@ -48,8 +48,8 @@ impl Happenings {
         }
         let mut all = self.ends(before, model, steps);
         let job_of = |id| {
-            let row = model.executions.get(id).filter(|row| row.is_of(&model.jobs));
-            row.map(|row| row.job.clone())
+            let expected = model.executions.get(id).filter(|expected| expected.is_of(&model.jobs));
+            expected.map(|execution| execution.job.clone())
         };
         let mut add = |execution, occasions| {
             all.push(Happening { execution, job: job_of(execution), occasions });
@@ -86,16 +86,20 @@ impl Happenings {
             }
         }
         for change in applied.changes {
-            if let Change::Put(row) = change
-                && row.outcome == Outcome::Missed
+            if let Change::Put(execution) = change
+                && execution.outcome == Outcome::Missed
             {
-                let job = model.jobs.contains_key(&row.job).then(|| row.job.clone());
-                all.push(Happening { execution: row.id, job, occasions: &[Occasion::Missed] });
+                let job = model.jobs.contains_key(&execution.job).then(|| execution.job.clone());
+                all.push(Happening {
+                    execution: execution.id,
+                    job,
+                    occasions: &[Occasion::Missed],
+                });
             }
         }
         // A workflow reports for its steps. Which events a declined job has is not checked.
         for it in &mut all {
-            if model.executions.get(it.execution).is_some_and(|row| row.is_step())
+            if model.executions.get(it.execution).is_some_and(|expected| expected.is_step())
                 && !matches!(it.occasions, [Occasion::Approval | Occasion::Overdue])
             {
                 it.occasions = &[];
@@ -107,22 +111,27 @@ impl Happenings {
 
     fn note_failures(&mut self, applied: &AppliedEntry<'_>) {
         for change in applied.changes {
-            let Change::Put(row) = change else { continue };
-            let is_good =
-                matches!(row.outcome, Outcome::Succeeded | Outcome::Skipped) || row.is_spare();
-            let run = self.failures.entry(row.group).or_default();
-            let known = run.get(&row.first_lost()).copied();
-            let is_unplaced =
-                row.node.is_none() && row.attempt > 1 && row.outcome == Outcome::Failed;
+            let Change::Put(execution) = change else { continue };
+            let is_good = matches!(execution.outcome, Outcome::Succeeded | Outcome::Skipped)
+                || execution.is_spare();
+            let run = self.failures.entry(execution.group).or_default();
+            let known = run.get(&execution.first_lost()).copied();
+            let is_unplaced = execution.node.is_none()
+                && execution.attempt > 1
+                && execution.outcome == Outcome::Failed;
             // Neither an older attempt nor a retry without a node says what has become of the work.
             if is_good
-                || !known
-                    .is_some_and(|(id, it)| id > row.id || (it == Outcome::Lost && is_unplaced))
+                || !known.is_some_and(|(id, it)| {
+                    id > execution.id || (it == Outcome::Lost && is_unplaced)
+                })
             {
                 run.retain(|first, (id, _)| {
-                    *first != row.first_lost() && Some(*id) != row.course.after
+                    *first != execution.first_lost() && Some(*id) != execution.course.after
                 });
-                run.extend((!is_good).then_some((row.first_lost(), (row.id, row.outcome))));
+                run.extend(
+                    (!is_good)
+                        .then_some((execution.first_lost(), (execution.id, execution.outcome))),
+                );
             }
         }
     }
@@ -149,32 +158,32 @@ impl Happenings {
                 self.over.extend(last.map(|last| (to.clone(), last)));
             }
             let Step::Closed { id, has_row: true, is_corrected } = step else { continue };
-            let Some(row) = model.executions.get(*id) else { continue };
-            let Some(job) = model.jobs.get(&row.job) else {
+            let Some(expected) = model.executions.get(*id) else { continue };
+            let Some(job) = model.jobs.get(&expected.job) else {
                 // Its end has deleted its job, and the reference model does not know the result.
                 let occasions = &[Recovery, Success, Lost, Failure];
                 all.push(Happening { execution: *id, job: None, occasions });
                 continue;
             };
             let corrected =
-                job.last_group.filter(|(group, _)| *is_corrected && *group == row.group);
+                job.last_group.filter(|(group, _)| *is_corrected && *group == expected.group);
             let ended = model.ended_runs.get(id).copied();
             let Some((ends, is_paused)) = ended.or(corrected.map(|(_, ends)| (ends, false))) else {
                 continue;
             };
             let is_good = ends.succeeded > 0 && ends.failed == 0;
-            let was_bad = has_failed.insert(&row.job, !is_good).unwrap_or_else(|| {
-                let status = before.job(&row.job).map(|job| job.status);
+            let was_bad = has_failed.insert(&expected.job, !is_good).unwrap_or_else(|| {
+                let status = before.job(&expected.job).map(|job| job.status);
                 matches!(status, Some(JobStatus::Failed | JobStatus::PartiallyFailed))
             });
             // A corrected result is only news if it changes the result of the run.
-            let now = (row.group, is_good);
-            let is_known = self.over.insert(row.job.clone(), now) == Some(now);
+            let now = (expected.group, is_good);
+            let is_known = self.over.insert(expected.job.clone(), now) == Some(now);
             if is_known && before.level() < Level(9) {
                 // An older cluster announces the failure again.
                 all.push(Happening { execution: *id, job: None, occasions: &[Failure] });
             }
-            let outcome = self.outcome_of(row.group).unwrap_or(row.outcome);
+            let outcome = self.outcome_of(expected.group).unwrap_or(expected.outcome);
             if is_known || (outcome == Outcome::Cancelled && !is_paused) {
                 continue;
             }
@@ -186,7 +195,7 @@ impl Happenings {
                 (false, _) if outcome == Outcome::Lost => &[Lost, Failure],
                 (false, _) => &[Failure],
             };
-            all.push(Happening { execution: *id, job: Some(row.job.clone()), occasions });
+            all.push(Happening { execution: *id, job: Some(expected.job.clone()), occasions });
         }
         all
     }
@@ -196,8 +205,9 @@ impl Happenings {
 /// attempts do, so they can turn out to be late. One that a late success replaces does not count.
 fn unplaced_retries<'a>(applied: &AppliedEntry<'a>) -> impl Iterator<Item = ExecutionId> + use<'a> {
     applied.changes.iter().filter_map(|change| {
-        let Change::Put(row) = change else { return None };
-        let is_given_up = row.outcome == Outcome::Failed || row.course.cancelled.is_some();
-        (row.attempt > 1 && row.node.is_none() && is_given_up).then_some(row.id)
+        let Change::Put(execution) = change else { return None };
+        let is_given_up =
+            execution.outcome == Outcome::Failed || execution.course.cancelled.is_some();
+        (execution.attempt > 1 && execution.node.is_none() && is_given_up).then_some(execution.id)
     })
 }

@@ -49,7 +49,7 @@ impl JobCounters {
                 self.compare_problems(judge, state, model, steps, *id);
             }
             let touched = match step {
-                Step::Closed { id, .. } => model.executions.get(*id).map(|row| &row.job),
+                Step::Closed { id, .. } => model.executions.get(*id).map(|expected| &expected.job),
                 Step::Defined { job, .. } => Some(job),
                 Step::Write { .. }
                 | Step::Timed { .. }
@@ -77,27 +77,33 @@ impl JobCounters {
         steps: &[Step],
         id: ExecutionId,
     ) {
-        let row = model.executions.get(id).filter(|row| row.is_of(&model.jobs) && !row.is_step());
-        let Some(row) = row.filter(|_| state.level() >= Level::PROBLEMS) else { return };
-        let is_last = |job: &&Job| job.last_group.is_some_and(|(group, _)| group == row.group);
-        let Some(job) = model.jobs.get(&row.job).filter(is_last) else { return };
-        let problems = state.problems_of(&row.job);
+        let expected = model
+            .executions
+            .get(id)
+            .filter(|expected| expected.is_of(&model.jobs) && !expected.is_step());
+        let Some(execution) = expected.filter(|_| state.level() >= Level::PROBLEMS) else { return };
+        let is_last =
+            |job: &&Job| job.last_group.is_some_and(|(group, _)| group == execution.group);
+        let Some(job) = model.jobs.get(&execution.job).filter(is_last) else { return };
+        let problems = state.problems_of(&execution.job);
         // One entry can end several executions of a job, and the problem names one of them.
         let ended_alike = |named: ExecutionId| {
             let other = model.executions.get(named);
-            other.is_some_and(|other| other.job == row.job && other.outcome == row.outcome)
-                && steps.iter().any(|step| matches!(step, Step::Closed { id, .. } if *id == named))
+            other.is_some_and(|other| {
+                other.job == execution.job && other.outcome == execution.outcome
+            }) && steps.iter().any(|step| matches!(step, Step::Closed { id, .. } if *id == named))
         };
         for (kind, outcome) in [(Kind::Failed, Outcome::Failed), (Kind::Lost, Outcome::Lost)] {
             let open = problems.iter().find(|it| it.kind == kind && it.recovered_at.is_none());
             let holds = match status_of(job) {
                 JobStatus::Success => open.is_none(),
-                JobStatus::Failed if row.outcome == outcome => open.is_some_and(|it| {
+                JobStatus::Failed if execution.outcome == outcome => open.is_some_and(|it| {
                     it.execution.is_some_and(ended_alike) && it.last_at == model.last_stamp
                 }),
                 JobStatus::Failed | JobStatus::PartiallyFailed | JobStatus::Untriggered => continue,
             };
-            self.count.check(judge, holds, || format!("after {row:?}, its job has {problems:?}"));
+            self.count
+                .check(judge, holds, || format!("after {execution:?}, its job has {problems:?}"));
         }
     }
 

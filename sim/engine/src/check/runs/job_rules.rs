@@ -92,24 +92,32 @@ impl JobRules {
             Some(job)
         });
         self.workflows.on_entry(judge, (&model.actual, applied), defined);
-        for row in model.executions.made_by(applied.index).filter(|row| row.copy.is_none()) {
-            let theirs = applied.find(row.id);
-            let has_time = |it: &Execution| it.trigger != Trigger::Schedule || it.time() == row.due;
-            let holds = theirs.is_some_and(|theirs| row.is_like(theirs) && has_time(theirs));
-            if let Some(rule) = rule_of(model, row).or((!holds).then_some(Rule::Queue)) {
+        for execution in
+            model.executions.made_by(applied.index).filter(|execution| execution.copy.is_none())
+        {
+            let theirs = applied.find(execution.id);
+            let has_time =
+                |it: &Execution| it.trigger != Trigger::Schedule || it.time() == execution.due;
+            let holds = theirs.is_some_and(|theirs| execution.is_like(theirs) && has_time(theirs));
+            if let Some(rule) = rule_of(model, execution).or((!holds).then_some(Rule::Queue)) {
                 self.check(judge, rule, holds, || {
                     let index = applied.index;
-                    format!("entry {index} created {theirs:?}, but the rules say {row:?}")
+                    format!("entry {index} created {theirs:?}, but the rules say {execution:?}")
                 });
             }
         }
         if applied.state.open_count() != model.executions.open_count()
             || !applied.changes.is_empty()
         {
-            for row in applied.created().filter(|row| model.executions.get(row.id).is_none()) {
-                let rule = rule_of_other(model, row);
+            for execution in
+                applied.created().filter(|execution| model.executions.get(execution.id).is_none())
+            {
+                let rule = rule_of_other(model, execution);
                 self.check(judge, rule, false, || {
-                    format!("entry {} created {row:?}, which the rules do not allow", applied.index)
+                    format!(
+                        "entry {} created {execution:?}, which the rules do not allow",
+                        applied.index
+                    )
                 });
             }
         }
@@ -123,18 +131,23 @@ impl JobRules {
 
     /// Compares which executions wait.
     fn compare_waiting(&mut self, judge: &mut Judge, applied: &AppliedEntry<'_>, model: &Model) {
-        let theirs = applied.state.waiting().map(|row| row.id);
-        if theirs.eq(model.executions.all_waiting().map(|row| row.id)) {
+        let theirs = applied.state.waiting().map(|execution| execution.id);
+        if theirs.eq(model.executions.all_waiting().map(|execution| execution.id)) {
             return;
         }
-        let ours = model.executions.all_waiting().find(|row| {
-            let theirs = applied.state.open_execution(row.id);
-            theirs.is_none_or(|row| row.outcome != Outcome::Waiting)
+        let ours = model.executions.all_waiting().find(|expected| {
+            let theirs = applied.state.open_execution(expected.id);
+            theirs.is_none_or(|execution| execution.outcome != Outcome::Waiting)
         });
-        let theirs = applied.state.waiting().find(|row| model.executions.waiting(row.id).is_none());
+        let theirs = applied
+            .state
+            .waiting()
+            .find(|execution| model.executions.waiting(execution.id).is_none());
         let rule = match (ours, theirs) {
-            (Some(row), _) => rule_of(model, row).unwrap_or(Rule::Queue),
-            (None, theirs) => theirs.map_or(Rule::Queue, |row| rule_of_other(model, row)),
+            (Some(expected), _) => rule_of(model, expected).unwrap_or(Rule::Queue),
+            (None, theirs) => {
+                theirs.map_or(Rule::Queue, |execution| rule_of_other(model, execution))
+            }
         };
         self.check(judge, rule, false, || {
             let index = applied.index;
@@ -225,22 +238,17 @@ impl JobRules {
             }
             Step::Closed { id, .. } => {
                 self.cancelled.remove(id);
-                let row =
-                    model.executions.get(*id).filter(|row| row.cancelled.is_some() && row.has_row);
-                if let Some(row) = row {
+                let recorded = model.executions.get(*id).filter(|it| it.has_row);
+                if let Some(expected) = recorded.filter(|it| it.cancelled.is_some()) {
                     let theirs = applied.find(*id);
-                    let holds = theirs.is_some_and(|theirs| row.is_like(theirs));
+                    let holds = theirs.is_some_and(|theirs| expected.is_like(theirs));
                     self.check(judge, Rule::Cancel, holds, || {
-                        format!("{theirs:?} was cancelled, and the rules say {row:?}")
+                        format!("{theirs:?} was cancelled, and the rules say {expected:?}")
                     });
                 }
-                let shown =
-                    model.executions.get(*id).filter(|row| row.has_row).zip(applied.find(*id));
-                if let Some((row, theirs)) = shown {
-                    self.marks.check(judge, row.is_marked_as(theirs), || {
-                        format!(
-                            "{theirs:?} has wrong marks for late or overdue; the log says {row:?}"
-                        )
+                if let Some((expected, theirs)) = recorded.zip(applied.find(*id)) {
+                    self.marks.check(judge, expected.is_marked_as(theirs), || {
+                        format!("{theirs:?} has wrong marks for late or overdue, not {expected:?}")
                     });
                 }
             }
@@ -305,26 +313,28 @@ impl JobRules {
             return;
         }
         self.free.retain(|id, _| model.executions.waiting(*id).is_some());
-        for row in model.executions.all_waiting() {
-            if row.not_before <= model.last_stamp
-                && model.blocker_of(row).is_none()
-                && !model.is_at_quota(&row.job)
+        for expected in model.executions.all_waiting() {
+            if expected.not_before <= model.last_stamp
+                && model.blocker_of(expected).is_none()
+                && !model.is_at_quota(&expected.job)
             {
-                self.free.entry(row.id).or_insert(at);
+                self.free.entry(expected.id).or_insert(at);
             } else {
-                self.free.remove(&row.id);
+                self.free.remove(&expected.id);
             }
         }
     }
 
     /// A process starts.
     pub(crate) fn on_start(&mut self, judge: &mut Judge, model: &Model, id: ExecutionId) {
-        let Some(row) = model.executions.get(id).filter(|row| row.cancelled.is_some()) else {
+        let Some(expected) =
+            model.executions.get(id).filter(|expected| expected.cancelled.is_some())
+        else {
             return;
         };
-        let is_over = row.outcome == Outcome::Cancelled;
+        let is_over = expected.outcome == Outcome::Cancelled;
         self.check(judge, Rule::Cancel, !is_over, || {
-            format!("{id} starts, but was cancelled before: {row:?}")
+            format!("{id} starts, but was cancelled before: {expected:?}")
         });
     }
 
@@ -346,7 +356,8 @@ impl JobRules {
         is_well: impl Fn(NodeId) -> bool + Copy,
     ) -> impl Iterator<Item = ExecutionId> {
         let rows = self.free.keys().filter_map(|id| model.executions.get(*id));
-        rows.filter(move |row| has_node(model, availability, row, is_well)).map(|row| row.id)
+        rows.filter(move |expected| has_node(model, availability, expected, is_well))
+            .map(|expected| expected.id)
     }
 
     fn stuck(
@@ -362,20 +373,25 @@ impl JobRules {
         }
         let is_well = |id| availability.is_well_for(PLACED_MAX, now, id);
         let waiting = self.free.iter().find(|(id, since)| {
-            let row = model.executions.get(**id);
+            let expected = model.executions.get(**id);
             **since + PLACED_MAX < now
-                && row.is_some_and(|row| has_node(model, availability, row, is_well))
+                && expected.is_some_and(|expected| has_node(model, availability, expected, is_well))
         });
         if let Some((id, since)) = waiting {
-            let row = model.executions.get(*id);
-            let rule = row.and_then(|row| rule_of(model, row)).unwrap_or(Rule::Queue);
-            return Some((rule, format!("{id} can start since {since}, but still waits: {row:?}")));
+            let expected = model.executions.get(*id);
+            let rule =
+                expected.and_then(|expected| rule_of(model, expected)).unwrap_or(Rule::Queue);
+            return Some((
+                rule,
+                format!("{id} can start since {since}, but still waits: {expected:?}"),
+            ));
         }
         self.cancelled.iter().find_map(|(id, since)| {
-            let row = model.executions.get(*id).filter(|row| row.is_of(&model.jobs))?;
-            let up = availability.up_since(row.node?)?;
+            let expected =
+                model.executions.get(*id).filter(|expected| expected.is_of(&model.jobs))?;
+            let up = availability.up_since(expected.node?)?;
             let is_late = up.max(*since) + BOOKED_MAX < now;
-            let text = || format!("{id} was cancelled at {since}, but has not ended: {row:?}");
+            let text = || format!("{id} was cancelled at {since}, but has not ended: {expected:?}");
             is_late.then(|| (Rule::Cancel, text()))
         })
     }
@@ -397,15 +413,15 @@ impl JobRules {
 pub(crate) fn has_node(
     model: &Model,
     availability: &Availability,
-    row: &ExpectedExecution,
+    expected: &ExpectedExecution,
     is_well: impl Fn(NodeId) -> bool,
 ) -> bool {
-    let Some(spec) = model.spec_of(row) else { return false };
-    if model.may_deadlock(row) {
+    let Some(spec) = model.spec_of(expected) else { return false };
+    if model.may_deadlock(expected) {
         return false;
     }
-    let spec = &*placed_as(spec, row.attempt);
-    if let Some(copy) = &row.copy
+    let spec = &*placed_as(spec, expected.attempt);
+    if let Some(copy) = &expected.copy
         && let Some(link) = copy.link()
     {
         // It waits for a run, and the leader only has to stop that at the timeout.
@@ -415,39 +431,40 @@ pub(crate) fn has_node(
             .and_then(|it| state.workflow_run(it.run)?.steps[it.position].parts[it.part].called);
         let has_timeout = spec.executor_config.contains_key("timeout");
         if (link.called.is_some() || run.is_some_and(|it| state.open_execution(it).is_some()))
-            && (!has_timeout || link.is_timed_out || row.cancelled.is_some())
+            && (!has_timeout || link.is_timed_out || expected.cancelled.is_some())
         {
             return false;
         }
     }
-    let needs_no_node = row.copy.as_ref().is_some_and(|it| it.is_nodeless_step());
-    if needs_no_node || row.is_rerun() || (spec.is_workflow() && row.attempt == 1) {
+    let needs_no_node = expected.copy.as_ref().is_some_and(|it| it.is_nodeless_step());
+    if needs_no_node || expected.is_rerun() || (spec.is_workflow() && expected.attempt == 1) {
         // The leader alone ends this wait.
         return availability.up().any(|(id, _)| is_well(id));
     }
     let Some(wants) = Wants::of(spec) else { return false };
-    if row.attempt > 1 && may_lack_slots((model, availability), (row, spec), &is_well) {
+    if expected.attempt > 1 && may_lack_slots((model, availability), (expected, spec), &is_well) {
         return false;
     }
     let name = |id| availability.profile_of(id).map(|node| &node.name);
-    let may_run = |id| wants.most.is_some() || row.wants.is_none_or(|own| name(own) == name(id));
+    let may_run =
+        |id| wants.most.is_some() || expected.wants.is_none_or(|own| name(own) == name(id));
     let nodes = || {
         availability
             .up()
             .filter(|(id, node)| wants.can_have(model, node) && may_run(*id) && is_well(*id))
     };
-    let mut required = row.copy.iter().flat_map(|it| it.required_nodes());
+    let mut required = expected.copy.iter().flat_map(|it| it.required_nodes());
     nodes().next().is_some() && required.all(|name| nodes().any(|(_, node)| node.name == *name))
 }
 
 /// Returns whether `retry_on` can bind a retry to nodes with `max-runs`, although another has room.
 fn may_lack_slots(
     (model, availability): (&Model, &Availability),
-    (row, spec): (&ExpectedExecution, &JobSpec),
+    (expected, spec): (&ExpectedExecution, &JobSpec),
     is_well: impl Fn(NodeId) -> bool,
 ) -> bool {
     let state = &model.actual.after;
-    let Some(retry) = state.open_execution(row.id) else { return false };
+    let Some(retry) = state.open_execution(expected.id) else { return false };
     let nodes = state.known_nodes().filter(|it| suits(state, availability, it, spec));
     let nodes = nodes.map(|it| &it.profile);
     let (limited, others): (Vec<_>, Vec<_>) = nodes.partition(|it| it.max_runs.is_some());
@@ -455,7 +472,7 @@ fn may_lack_slots(
     let is_passed_over =
         |id| retry.course.avoids == Some(id) || !is_well(id) || siblings().any(|it| it.id == id);
     let has_other = others.iter().any(|it| !is_passed_over(it.id));
-    limited.iter().any(|it| !has_other || retry.course.prefers.or(row.wants) == Some(it.id))
+    limited.iter().any(|it| !has_other || retry.course.prefers.or(expected.wants) == Some(it.id))
 }
 
 /// Returns the rule that applies to a run of this job; `None` if there is none.
@@ -475,26 +492,26 @@ fn rule_for(model: &Model, job: &JobName, trigger: Trigger) -> Option<Rule> {
     }
 }
 
-fn rule_of(model: &Model, row: &ExpectedExecution) -> Option<Rule> {
-    if row.cancelled.is_some() {
+fn rule_of(model: &Model, expected: &ExpectedExecution) -> Option<Rule> {
+    if expected.cancelled.is_some() {
         Some(Rule::Cancel)
-    } else if row.lost_first.is_some() {
+    } else if expected.lost_first.is_some() {
         Some(Rule::Lost)
     } else {
-        rule_for(model, &row.job, row.trigger)
+        rule_for(model, &expected.job, expected.trigger)
     }
 }
 
 /// Returns the rule for an execution that the reference model does not have, or has in another
 /// form.
-fn rule_of_other(model: &Model, row: &Execution) -> Rule {
-    let before = row.course.after.and_then(|id| model.executions.get(id));
+fn rule_of_other(model: &Model, execution: &Execution) -> Rule {
+    let before = execution.course.after.and_then(|id| model.executions.get(id));
     let follows_cancelled = before.is_some_and(|before| before.cancelled.is_some());
-    if row.trigger == Trigger::Retry && follows_cancelled {
+    if execution.trigger == Trigger::Retry && follows_cancelled {
         return Rule::Cancel;
     }
-    if row.trigger == Trigger::Retry && before.is_some_and(|it| it.outcome == Outcome::Lost) {
+    if execution.trigger == Trigger::Retry && before.is_some_and(|it| it.outcome == Outcome::Lost) {
         return Rule::Lost;
     }
-    rule_for(model, &row.job, row.trigger).unwrap_or(Rule::Queue)
+    rule_for(model, &execution.job, execution.trigger).unwrap_or(Rule::Queue)
 }

@@ -212,21 +212,24 @@ impl Ledger {
         }) {
             return;
         }
-        let row = model.executions.get(id);
-        let fits = row.is_some_and(|row| {
-            row.node == Some(start.node)
-                && (row.job == start.job || row.earlier_names.contains(&start.job))
-                && row.due == start.due
-                && !self.wrong_clock.is_early(setup, start.wall, row.not_before)
+        let expected = model.executions.get(id);
+        let fits = expected.is_some_and(|expected| {
+            expected.node == Some(start.node)
+                && (expected.job == start.job || expected.earlier_names.contains(&start.job))
+                && expected.due == start.due
+                && !self.wrong_clock.is_early(setup, start.wall, expected.not_before)
         });
-        self.count.check(judge, fits, || format!("{start:?} differs from its claim {row:?}"));
-        let end = row.filter(|row| !row.outcome.is_open() && row.outcome != Outcome::Lost);
+        self.count.check(judge, fits, || format!("{start:?} differs from its claim {expected:?}"));
+        let end = expected
+            .filter(|expected| !expected.outcome.is_open() && expected.outcome != Outcome::Lost);
         self.count.check(
             judge,
             end.is_none() || Exemption::OlderLevel.allows(model.level < ABSENCES),
             || format!("{id} starts after its end was recorded: {end:?}"),
         );
-        let before = row.filter(|row| row.trigger == Trigger::Retry).and_then(|row| row.cause);
+        let before = expected
+            .filter(|expected| expected.trigger == Trigger::Retry)
+            .and_then(|expected| expected.cause);
         let beside = before.filter(|before| self.goes_on(*before, start, availability));
         self.count.check(judge, beside.is_none(), || {
             format!("{id} starts on n{} while the attempt {beside:?} still runs", start.host + 1)
@@ -431,21 +434,25 @@ impl Ledger {
         id: ExecutionId,
     ) {
         let opened = self.opened.remove(&id);
-        let (Some(row), Some(opened)) = (model.executions.get(id), opened) else { return };
+        let (Some(expected), Some(opened)) = (model.executions.get(id), opened) else { return };
         // The checker `steps` judges the run of a workflow.
-        if row.outcome != Outcome::Lost || row.node.is_none() {
+        if expected.outcome != Outcome::Lost || expected.node.is_none() {
             return;
         }
-        let excused = row.node.is_some_and(|node| availability.may_be_given_up(node, opened));
+        let excused = expected.node.is_some_and(|node| availability.may_be_given_up(node, opened));
         self.count.check(judge, excused, || {
-            format!("{row:?} is given up as lost, but no fault affected its node")
+            format!("{expected:?} is given up as lost, but no fault affected its node")
         });
         // The checker `leases` judges the time of a loss that is put down to a lease.
-        let blames_silence = row.reason.contains("did not answer") && !row.reason.contains("lease");
-        if let Some(node) = row.node.filter(|_| blames_silence) {
+        let blames_silence =
+            expected.reason.contains("did not answer") && !expected.reason.contains("lease");
+        if let Some(node) = expected.node.filter(|_| blames_silence) {
             let was_silent = availability.was_silent(node, opened, judge.at);
             self.count.check(judge, was_silent, || {
-                format!("{id} is lost because {}, but it was never away for so long", row.reason)
+                format!(
+                    "{id} is lost because {}, but it was never away for so long",
+                    expected.reason
+                )
             });
         }
     }

@@ -81,8 +81,8 @@ impl Ledger {
     /// No started execution is recorded as one that did not start.
     fn check_starts(&mut self, judge: &mut Judge, model: &Model) {
         for id in self.starts.keys() {
-            let row = model.executions.get(*id);
-            let denied = row.is_none_or(|row| match row.outcome {
+            let expected = model.executions.get(*id);
+            let denied = expected.is_none_or(|expected| match expected.outcome {
                 Outcome::Skipped | Outcome::Missed | Outcome::Waiting => true,
                 Outcome::Claimed
                 | Outcome::Running
@@ -91,8 +91,9 @@ impl Ledger {
                 | Outcome::Lost
                 | Outcome::Cancelled => false,
             });
-            self.count
-                .check(judge, !denied, || format!("{id} has started, but is recorded as {row:?}"));
+            self.count.check(judge, !denied, || {
+                format!("{id} has started, but is recorded as {expected:?}")
+            });
         }
     }
 
@@ -108,45 +109,50 @@ impl Ledger {
             .keys()
             .chain(self.opened.keys())
             .filter_map(|id| model.executions.get(*id))
-            .find_map(|row| {
+            .find_map(|expected| {
                 // Its node gets the time to connect again, before `check_ends` wants the result.
                 let is_returning = |node| availability.is_returning(BOOKED_MAX, now.0, node);
                 let is_given_up =
-                    row.outcome == Outcome::Lost && model.unreported.contains(&row.id);
-                if (is_given_up || row.outcome.is_open())
-                    && self.ends.get(&row.id).is_some_and(|it| it.at + BOOKED_MAX <= now.0)
-                    && row.node.is_some_and(is_returning)
+                    expected.outcome == Outcome::Lost && model.unreported.contains(&expected.id);
+                if (is_given_up || expected.outcome.is_open())
+                    && self.ends.get(&expected.id).is_some_and(|it| it.at + BOOKED_MAX <= now.0)
+                    && expected.node.is_some_and(is_returning)
                 {
-                    return Some(format!("the node of {} has not reported its end", row.id));
+                    return Some(format!("the node of {} has not reported its end", expected.id));
                 }
-                Some(format!("{}, and is recorded as {row:?}", self.is_overdue(world, row, now)?))
+                Some(format!(
+                    "{}, and is recorded as {expected:?}",
+                    self.is_overdue(world, expected, now)?
+                ))
             })
     }
 
     fn is_overdue(
         &self,
         (model, availability): (&Model, &Availability),
-        row: &ExpectedExecution,
+        expected: &ExpectedExecution,
         (now, wall): (Mono, Wall),
     ) -> Option<String> {
-        let is_open = matches!(row.outcome, Outcome::Claimed | Outcome::Running);
-        if !is_open || !row.is_of(&model.jobs) {
+        let is_open = matches!(expected.outcome, Outcome::Claimed | Outcome::Running);
+        if !is_open || !expected.is_of(&model.jobs) {
             return None;
         }
         let is_old = |at: Mono| at + BOOKED_MAX < now;
-        let id = row.id;
+        let id = expected.id;
         // If its node does not run, the leader waits a while, and then records it as lost.
-        let booted = row.node.and_then(|node| availability.up_since(node));
+        let booted = expected.node.and_then(|node| availability.up_since(node));
         match self.ends.get(&id) {
             Some(end) => {
                 let is_late = is_old(end.at) && booted.is_some_and(is_old);
                 let heard = if end.is_heard { "seen by its node" } else { "not seen by its node" };
                 is_late.then(|| format!("{id} ended at {}, {heard}", end.at))
             }
-            None if self.starts.contains_key(&id) || model.executions.waits_on_node(row) => None,
+            None if self.starts.contains_key(&id) || model.executions.waits_on_node(expected) => {
+                None
+            }
             None => {
                 let opened = *self.opened.get(&id)?;
-                let is_due = row.not_before + BOOKED_MAX < wall;
+                let is_due = expected.not_before + BOOKED_MAX < wall;
                 let is_late = is_due && is_old(opened) && booted.is_some_and(is_old);
                 is_late.then(|| format!("{id} was claimed at {opened}, but has not started"))
             }
@@ -165,14 +171,18 @@ impl Ledger {
         for (id, end) in &self.ends {
             let End { host, at, outcome, is_heard, is_synced, .. } = *end;
             let is_wiped = availability.was_wiped_since(host, at);
-            let Some(row) = model.executions.get(*id).filter(|row| row.is_of(&model.jobs)) else {
+            let Some(expected) =
+                model.executions.get(*id).filter(|expected| expected.is_of(&model.jobs))
+            else {
                 continue;
             };
             // It has no record: another job of the same entry has taken its deleted job's name.
-            if !row.outcome.is_open() && row.copy.as_ref().is_some_and(|it| it.outcome.is_open()) {
+            if !expected.outcome.is_open()
+                && expected.copy.as_ref().is_some_and(|it| it.outcome.is_open())
+            {
                 continue;
             }
-            let back = row.node.and_then(|node| availability.up_since(node));
+            let back = expected.node.and_then(|node| availability.up_since(node));
             let started = self.starts.get(id).map_or(at, |(_, at)| *at);
             let is_kept = setup.takes_over
                 && back.is_some_and(|back| back + BOOKED_MAX <= ending.at)
@@ -184,22 +194,22 @@ impl Ledger {
             let fell =
                 !is_kept && !can_report && availability.fell_between(host, at, at + JOURNALED_MAX);
             // The leader waits a while for a node that has gone for good with the result.
-            let is_awaited = row.outcome.is_open() && back.is_none();
-            let is_unknown = row.outcome == Outcome::Lost || is_awaited;
-            let was_ended = row.outcome == Outcome::Cancelled && outcome == Outcome::Failed;
-            let was_ended = was_ended && row.cancelled.is_some();
+            let is_awaited = expected.outcome.is_open() && back.is_none();
+            let is_unknown = expected.outcome == Outcome::Lost || is_awaited;
+            let was_ended = expected.outcome == Outcome::Cancelled && outcome == Outcome::Failed;
+            let was_ended = was_ended && expected.cancelled.is_some();
             // A step fails without the results that it has declared.
-            let lacks_results = row.is_step() && row.exit_code == Some(0);
-            let kept = row.outcome == outcome
+            let lacks_results = expected.is_step() && expected.exit_code == Some(0);
+            let kept = expected.outcome == outcome
                 || was_ended
                 || Exemption::ResultMissing.allows(lacks_results)
                 || Exemption::ResultLostWithDisk.allows(is_wiped)
                 || Exemption::ResultNotSynced.allows(is_unknown && fell)
                 || Exemption::ResultOfDeletedHistory
-                    .allows(is_unknown && row.forgotten_by.is_some());
+                    .allows(is_unknown && expected.forgotten_by.is_some());
             self.count.check(judge, kept, || {
                 format!(
-                    "{id} ended on n{} as {}, but is recorded as {row:?}",
+                    "{id} ended on n{} as {}, but is recorded as {expected:?}",
                     host + 1,
                     outcome.as_str()
                 )
@@ -214,11 +224,11 @@ impl Ledger {
         (model, availability): (&Model, &Availability),
         ending: &FinalState,
     ) {
-        for row in model.executions.all() {
-            let (start, end) = (self.starts.get(&row.id), self.ends.get(&row.id));
-            let holds = match row.outcome {
+        for expected in model.executions.all() {
+            let (start, end) = (self.starts.get(&expected.id), self.ends.get(&expected.id));
+            let holds = match expected.outcome {
                 // The run of a workflow, or a step that needs no process.
-                _ if row.node.is_none() => true,
+                _ if expected.node.is_none() => true,
                 Outcome::Succeeded => {
                     start.is_some() && end.is_some_and(|end| end.outcome == Outcome::Succeeded)
                 }
@@ -231,11 +241,13 @@ impl Ledger {
                 | Outcome::Cancelled
                 | Outcome::Waiting => true,
             };
-            self.count
-                .check(judge, holds, || format!("{row:?} started {start:?} and ended {end:?}"));
-            let overdue = self.is_overdue((model, availability), row, (ending.at, ending.wall));
+            self.count.check(judge, holds, || {
+                format!("{expected:?} started {start:?} and ended {end:?}")
+            });
+            let overdue =
+                self.is_overdue((model, availability), expected, (ending.at, ending.wall));
             self.count.check(judge, overdue.is_none(), || {
-                format!("{}, and is recorded as {row:?}", overdue.unwrap_or_default())
+                format!("{}, and is recorded as {expected:?}", overdue.unwrap_or_default())
             });
         }
     }
@@ -249,42 +261,42 @@ impl Ledger {
         (upto, rows): (Option<LogIndex>, &[Arc<Execution>]),
     ) {
         let mut shown: BTreeMap<ExecutionId, &Execution> = BTreeMap::new();
-        for row in rows {
-            let again = shown.insert(row.id, row);
+        for expected in rows {
+            let again = shown.insert(expected.id, expected);
             self.count.check(judge, again.is_none(), || {
-                format!("n{} has two records of {}", host + 1, row.id)
+                format!("n{} has two records of {}", host + 1, expected.id)
             });
-            self.check_reason(judge, host, row);
+            self.check_reason(judge, host, expected);
         }
         let mut jobs: BTreeMap<&JobName, Vec<&ExpectedExecution>> = BTreeMap::new();
-        let is_due = |row: &&ExpectedExecution| {
-            row.has_row && row.closed_by <= upto && row.is_of(&model.jobs)
+        let is_due = |expected: &&ExpectedExecution| {
+            expected.has_row && expected.closed_by <= upto && expected.is_of(&model.jobs)
         };
-        for row in model.executions.all().filter(is_due) {
-            jobs.entry(&row.job).or_default().push(row);
+        for expected in model.executions.all().filter(is_due) {
+            jobs.entry(&expected.job).or_default().push(expected);
         }
         for rows in jobs.values() {
-            for row in rows {
-                let found = shown.remove(&row.id);
-                if model.history.is_deleted(row.id, upto.unwrap_or_default()) {
+            for expected in rows {
+                let found = shown.remove(&expected.id);
+                if model.history.is_deleted(expected.id, upto.unwrap_or_default()) {
                     self.count.check(judge, found.is_none(), || {
                         format!("n{} keeps {found:?} beyond the limits of the history", host + 1)
                     });
                     continue;
                 }
-                let fits = found.is_some_and(|found| row.is_shown_by(found));
+                let fits = found.is_some_and(|found| expected.is_shown_by(found));
                 self.count.check(judge, fits, || {
-                    format!("n{} shows {found:?}, but the log says {row:?}", host + 1)
+                    format!("n{} shows {found:?}, but the log says {expected:?}", host + 1)
                 });
             }
         }
         // Executions that were changed later, or whose job was, may still be there.
         for (id, found) in shown {
             let known = model.executions.get(id);
-            let later = known.is_some_and(|row| {
-                row.closed_by.max(row.forgotten_by) > upto
-                    || !row.is_of(&model.jobs)
-                    || row.is_rerun()
+            let later = known.is_some_and(|expected| {
+                expected.closed_by.max(expected.forgotten_by) > upto
+                    || !expected.is_of(&model.jobs)
+                    || expected.is_rerun()
             });
             self.count.check(judge, later, || {
                 format!("n{} shows {found:?}, but the log says {known:?}", host + 1)
@@ -292,10 +304,15 @@ impl Ledger {
         }
     }
 
-    fn check_reason(&mut self, judge: &mut Judge, host: usize, row: &Execution) {
-        let needs = matches!(row.outcome, Outcome::Skipped | Outcome::Missed | Outcome::Lost);
-        self.count.check(judge, !needs || !row.reason.is_empty(), || {
-            format!("n{}: {} is {} without a reason", host + 1, row.id, row.outcome.as_str())
+    fn check_reason(&mut self, judge: &mut Judge, host: usize, execution: &Execution) {
+        let needs = matches!(execution.outcome, Outcome::Skipped | Outcome::Missed | Outcome::Lost);
+        self.count.check(judge, !needs || !execution.reason.is_empty(), || {
+            format!(
+                "n{}: {} is {} without a reason",
+                host + 1,
+                execution.id,
+                execution.outcome.as_str()
+            )
         });
     }
 }

@@ -47,16 +47,16 @@ impl OpenAlerts {
         };
         let mut resolving = Vec::new();
         for &notice in added.iter().rev() {
-            let (job, record) = (&notice.job, after.find(notice.execution));
+            let (job, execution) = (&notice.job, after.find(notice.execution));
             if notice.occasion.is_bad() {
-                let time = record.filter(|it| it.trigger == Trigger::Schedule).map(|it| it.due);
+                let time = execution.filter(|it| it.trigger == Trigger::Schedule).map(|it| it.due);
                 self.0.insert(job.clone(), (notice.execution, time));
             } else if notice.occasion == Occasion::Recovery
                 && let Some((_, time)) = self.0.remove(job).or(is_full.then(Default::default))
             {
-                let is_old = record.is_some_and(|it| it.is_rerun() && Some(it.time()) < time);
+                let is_old = execution.is_some_and(|it| it.is_rerun() && Some(it.time()) < time);
                 let has_cause =
-                    record.is_some() || after.changes.iter().any(|it| loses_name(it, job));
+                    execution.is_some() || after.changes.iter().any(|it| loses_name(it, job));
                 count.check(judge, has_cause && !is_old, || {
                     format!("entry {} resolves the alert of {job} too early", after.index)
                 });
@@ -69,16 +69,18 @@ impl OpenAlerts {
         }
         for change in after.changes {
             let left = match change {
-                Change::Put(run) if run.outcome == Outcome::Succeeded && !run.is_rerun() => {
+                Change::Put(execution)
+                    if execution.outcome == Outcome::Succeeded && !execution.is_rerun() =>
+                {
                     let good = |state: &State| {
-                        let job = state.job(&run.job).filter(|it| it.status == JobStatus::Success);
-                        job.and_then(|it| it.last_group).is_some_and(|it| it.id == run.group)
+                        let job =
+                            state.job(&execution.job).filter(|it| it.status == JobStatus::Success);
+                        job.and_then(|it| it.last_group).is_some_and(|it| it.id == execution.group)
                     };
-                    let is_anew = added.iter().any(|it| it.job == run.job && it.occasion.is_bad());
-                    self.0
-                        .get(&run.job)
-                        .copied()
-                        .filter(|_| good(after.state) && !good(before) && !is_anew)
+                    let is_anew =
+                        added.iter().any(|it| it.job == execution.job && it.occasion.is_bad());
+                    let alert = self.0.get(&execution.job).copied();
+                    alert.filter(|_| good(after.state) && !good(before) && !is_anew)
                 }
                 Change::Rename { from, to } if !is_pager => {
                     let alert = self.0.remove(from).filter(|_| queue.alerts.contains_key(to));

@@ -36,20 +36,20 @@ impl Promises {
         applied: &AppliedEntry<'_>,
     ) {
         if !before.pauses().is_empty() {
-            let had_node = |row: &Execution| {
-                before.open_execution(row.id).is_some_and(|old| old.node.is_some())
+            let had_node = |execution: &Execution| {
+                before.open_execution(execution.id).is_some_and(|old| old.node.is_some())
             };
-            for row in applied.state.assigned().filter(|row| !had_node(row)) {
-                let job = before.job(&row.job);
+            for execution in applied.state.assigned().filter(|execution| !had_node(execution)) {
+                let job = before.job(&execution.job);
                 let pauses = job.into_iter().flat_map(|job| pauses_of(before, &job.spec));
                 for pause in pauses.filter(|it| applied.state.pauses().get(&it.scope).is_some()) {
-                    self.check_pause(judge, (before, applied), row, pause);
+                    self.check_pause(judge, (before, applied), execution, pause);
                 }
             }
         }
         for change in applied.changes {
-            if let Change::Put(row) = change {
-                self.check_retry(judge, (before, applied), row);
+            if let Change::Put(execution) = change {
+                self.check_retry(judge, (before, applied), execution);
             }
         }
     }
@@ -59,20 +59,22 @@ impl Promises {
         &mut self,
         judge: &mut Judge,
         (before, applied): (&State, &AppliedEntry<'_>),
-        row: &Execution,
+        execution: &Execution,
         pause: &Pause,
     ) {
-        let is_outside = row.due < pause.from || pause.until.is_some_and(|until| until <= row.due);
-        let has_waited = row.id.claim < applied.index;
-        let is_on_time = row.trigger == Trigger::Schedule && is_outside && !has_waited;
-        let is_called =
-            row.caller().is_some() && before.pauses().get(&Scope::Job(row.job.clone())).is_none();
-        let is_allowed = Exemption::Forced.allows(row.course.is_forced)
-            || Exemption::BegunBeforePause.allows(row.attempt > 1 || row.course.step.is_some())
+        let is_outside =
+            execution.due < pause.from || pause.until.is_some_and(|until| until <= execution.due);
+        let has_waited = execution.id.claim < applied.index;
+        let is_on_time = execution.trigger == Trigger::Schedule && is_outside && !has_waited;
+        let is_called = execution.caller().is_some()
+            && before.pauses().get(&Scope::Job(execution.job.clone())).is_none();
+        let is_allowed = Exemption::Forced.allows(execution.course.is_forced)
+            || Exemption::BegunBeforePause
+                .allows(execution.attempt > 1 || execution.course.step.is_some())
             || Exemption::DueOutsidePause.allows(is_on_time)
             || Exemption::CalledInPause.allows(is_called);
         self.pauses.check(judge, is_allowed, || {
-            format!("entry {} starts {row:?} during {pause:?}", applied.index)
+            format!("entry {} starts {execution:?} during {pause:?}", applied.index)
         });
     }
 
@@ -81,32 +83,40 @@ impl Promises {
         &mut self,
         judge: &mut Judge,
         (before, applied): (&State, &AppliedEntry<'_>),
-        row: &Execution,
+        execution: &Execution,
     ) {
-        let had_run = before.open_execution(row.id).is_some() && row.node.is_some();
-        let job = before.job_of(row).filter(|_| had_run && row.outcome == Outcome::Failed);
-        let Some(job) = job.filter(|_| !row.is_spare()) else { return };
+        let had_run = before.open_execution(execution.id).is_some() && execution.node.is_some();
+        let job =
+            before.job_of(execution).filter(|_| had_run && execution.outcome == Outcome::Failed);
+        let Some(job) = job.filter(|_| !execution.is_spare()) else { return };
         // The checker `steps` judges what follows the timeout of a workflow.
-        let timeout = before.open_execution(row.run()).and_then(|it| it.times_out_at());
+        let timeout = before.open_execution(execution.run()).and_then(|it| it.times_out_at());
         if timeout.is_some_and(|at| at <= applied.state.last_stamp()) {
             return;
         }
         let is_next = |next: &Execution| {
             (next.course.after, next.group, next.attempt)
-                == (Some(row.id), row.group, row.attempt + 1)
+                == (Some(execution.id), execution.group, execution.attempt + 1)
         };
         let retries = applied.created().filter(|next| is_next(next)).count();
-        let mut jobs = before.job(&row.job).into_iter().chain([&job]);
-        if waits_to_begin(before, row.id) && jobs.any(|it| is_paused(before, &it.spec)) {
+        let mut jobs = before.job(&execution.job).into_iter().chain([&job]);
+        if waits_to_begin(before, execution.id) && jobs.any(|it| is_paused(before, &it.spec)) {
             // A later step goes on. `same job` compares a first one with a job without steps.
-            self.pauses.check(judge, retries == 0 || row.course.step.is_some(), || {
-                format!("{row:?} has not begun, and its retry passes the pause")
+            self.pauses.check(judge, retries == 0 || execution.course.step.is_some(), || {
+                format!("{execution:?} has not begun, and its retry passes the pause")
             });
             return;
         }
-        self.retries.check(judge, retries == usize::from(row.attempt <= job.spec.retries), || {
-            format!("{retries} attempts follow {row:?}, whose job has {} retries", job.spec.retries)
-        });
+        self.retries.check(
+            judge,
+            retries == usize::from(execution.attempt <= job.spec.retries),
+            || {
+                format!(
+                    "{retries} attempts follow {execution:?}, whose job has {} retries",
+                    job.spec.retries
+                )
+            },
+        );
     }
 
     pub(crate) fn verdicts(&self, judge: &Judge) -> [Verdict; 2] {

@@ -165,20 +165,24 @@ pub(crate) fn duties(
         let is_on = || model.jobs.get(name).is_some_and(|job| !model.rules.is_paused(&job.spec));
         (due <= wall && is_on()).then(|| Duty::Claim(name.clone(), due))
     });
-    let open = model.executions.open_rows().filter(|row| row.is_of(&model.jobs));
-    let open = open.filter(|row| matches!(row.outcome, Outcome::Claimed | Outcome::Running));
-    let executions = open.filter(|row| row.not_before <= wall).filter_map(|row| {
-        let (id, node) = (row.id, row.node?);
+    let open = model.executions.open_rows().filter(|expected| expected.is_of(&model.jobs));
+    let open =
+        open.filter(|expected| matches!(expected.outcome, Outcome::Claimed | Outcome::Running));
+    let executions = open.filter(|expected| expected.not_before <= wall).filter_map(|expected| {
+        let (id, node) = (expected.id, expected.node?);
         match (ledger.starts.contains_key(&id), ledger.ends.contains_key(&id)) {
             _ if !runs(node) => Some(Duty::GiveUp(id)),
             _ if !is_well(node) => None,
             (_, true) => Some(Duty::Record(id)),
-            (false, false) => (!model.executions.waits_on_node(row)).then_some(Duty::Start(id)),
+            (false, false) => {
+                (!model.executions.waits_on_node(expected)).then_some(Duty::Start(id))
+            }
             (true, false) => None,
         }
     });
     let placements = rules.placeable(model, availability, is_well).map(|id| {
-        let is_after_loss = model.executions.get(id).is_some_and(|row| row.lost_first.is_some());
+        let is_after_loss =
+            model.executions.get(id).is_some_and(|expected| expected.lost_first.is_some());
         if is_after_loss { Duty::Recover(id) } else { Duty::Place(id) }
     });
     claims
@@ -193,38 +197,40 @@ fn after_absence(model: &Model, ledger: &Ledger, is_well: impl Fn(NodeId) -> boo
     let state = &model.actual.after;
     let awaited = state.assigned().filter(|it| it.awaits_node()).map(|it| it.id);
     let rows = model.unreported.iter().copied().chain(awaited);
-    let rows =
-        rows.filter_map(|id| model.executions.get(id)).filter(|row| row.node.is_some_and(&is_well));
+    let rows = rows
+        .filter_map(|id| model.executions.get(id))
+        .filter(|expected| expected.node.is_some_and(&is_well));
     // Of the executions of a job that have not started on a node, the oldest goes first.
     let mut lines = BTreeSet::new();
     let mut rows: Vec<_> = rows.collect();
-    rows.sort_by_key(|row| row.id);
-    let duties = rows.into_iter().filter_map(|row| {
-        let id = row.id;
+    rows.sort_by_key(|expected| expected.id);
+    let duties = rows.into_iter().filter_map(|expected| {
+        let id = expected.id;
         if ledger.starts.contains_key(&id) {
             return match ledger.ends.contains_key(&id) {
                 true => Some(Duty::Record(id)),
                 false => state.live_execution(id).is_none().then_some(Duty::List(id)),
             };
         }
-        let may_wait = model.job_of(row).is_some_and(|job| {
+        let may_wait = model.job_of(expected).is_some_and(|job| {
             let is_slot_free = state
                 .known_nodes()
-                .all(|it| Some(it.profile.id) != row.node || it.profile.max_runs.is_none());
-            let is_lost = row.outcome == Outcome::Lost;
+                .all(|it| Some(it.profile.id) != expected.node || it.profile.max_runs.is_none());
+            let is_lost = expected.outcome == Outcome::Lost;
             let is_alone = job.spec.concurrency != Concurrency::Allow
                 || job.spec.is_workflow()
                 || job.spec.rules().at_once.is_some();
-            let mut others =
-                state.live().filter(|it| it.job == row.job && it.id != id && !it.awaits_node());
+            let mut others = state
+                .live()
+                .filter(|it| it.job == expected.job && it.id != id && !it.awaits_node());
             model.rules.is_paused(&job.spec)
                 || others.any(|it| it.course.absence.is_some() || (is_lost && is_alone))
                 || (is_lost
                     && (model.rules.is_limited(&job.spec)
-                        || model.has_quota(&row.job)
+                        || model.has_quota(&expected.job)
                         || !is_slot_free))
         });
-        (lines.insert((&row.job, row.node)) && !may_wait).then_some(Duty::Settle(id))
+        (lines.insert((&expected.job, expected.node)) && !may_wait).then_some(Duty::Settle(id))
     });
     duties.collect()
 }

@@ -78,36 +78,37 @@ impl StartedCommands {
 
     /// A process starts. The run ledger checks executions that the log does not know.
     pub(crate) fn on_start(&mut self, judge: &mut Judge, model: &Model, start: &Start) {
-        let Some(row) = model.executions.get(start.execution) else { return };
+        let Some(expected) = model.executions.get(start.execution) else { return };
         self.check_secrets(judge, model, start);
         // The checker `steps` knows the version that a step has to run.
-        if row.is_step() {
+        if expected.is_step() {
             return;
         }
-        let names: BTreeSet<&JobName> = row.earlier_names.iter().chain([&row.job]).collect();
+        let names: BTreeSet<&JobName> =
+            expected.earlier_names.iter().chain([&expected.job]).collect();
         let all = names.into_iter().filter_map(|name| self.defined.get(name)).flatten();
-        let is_renamed = !row.earlier_names.is_empty();
+        let is_renamed = !expected.earlier_names.is_empty();
         let mut all: Vec<&Defined> =
-            all.filter(|it| !is_renamed || it.created == row.job_created).collect();
+            all.filter(|it| !is_renamed || it.created == expected.job_created).collect();
         all.sort_by_key(|defined| defined.from);
         let claimed = all.partition_point(|defined| defined.from <= start.execution.claim);
         let since = &all[claimed.saturating_sub(1)..];
         // Settings for one run have keys that no job has.
         let mut config = start.config.clone();
-        for (key, value) in row.with.iter().flat_map(|settings| settings.iter()) {
+        for (key, value) in expected.with.iter().flat_map(|settings| settings.iter()) {
             let given = config.remove(key);
             self.count.check(judge, given.as_deref() == Some(value), || {
                 format!("{start:?} should have the setting {key:?} with the value {value:?}")
             });
         }
         let hash = hash_of(&start.executor, &config);
-        let is_it = |of: &&Defined| (of.created, of.hash) == (row.job_created, hash);
+        let is_it = |of: &&Defined| (of.created, of.hash) == (expected.job_created, hash);
         self.count.check(judge, since.iter().any(is_it), || {
             let known = all.iter().rfind(|of| is_it(of)).map(|of| of.from);
             format!("{start:?} has the settings of none of {since:?}, but those of {known:?}")
         });
-        self.count.check(judge, row.attempt == start.attempt, || {
-            format!("{start:?} is attempt {} according to the log", row.attempt)
+        self.count.check(judge, expected.attempt == start.attempt, || {
+            format!("{start:?} is attempt {} according to the log", expected.attempt)
         });
     }
 

@@ -86,40 +86,46 @@ impl WorkflowRuns {
             return;
         }
         for change in applied.changes {
-            if let Change::Put(row) = change
-                && row.course.step.is_none()
+            if let Change::Put(execution) = change
+                && execution.course.step.is_none()
             {
-                self.on_record(state, row);
+                self.on_record(state, execution);
             }
         }
-        for row in state.waiting().filter(|row| row.id.claim == applied.index) {
-            if row.trigger == Trigger::Parent && row.course.step.is_none() {
-                self.check_start(judge, state, row);
+        for execution in state.waiting().filter(|execution| execution.id.claim == applied.index) {
+            if execution.trigger == Trigger::Parent && execution.course.step.is_none() {
+                self.check_start(judge, state, execution);
             }
         }
-        for row in actual.records.values().filter(|it| blamed_job(it).is_some()) {
-            self.check_skip(judge, state, row);
+        for execution in actual.records.values().filter(|it| blamed_job(it).is_some()) {
+            self.check_skip(judge, state, execution);
         }
         if !applied.changes.is_empty() {
             self.check_records(judge, state);
         }
     }
 
-    fn on_record(&mut self, state: &State, row: &Execution) {
-        if self.children_of(&row.job).next().is_none() && parents_of(state, &row.job).is_empty() {
+    fn on_record(&mut self, state: &State, execution: &Execution) {
+        if self.children_of(&execution.job).next().is_none()
+            && parents_of(state, &execution.job).is_empty()
+        {
             return;
         }
-        let key = (row.job.clone(), row.span.map_or(row.time(), |span| span.last));
-        *self.ended.entry(key.clone()).or_default() |= row.outcome == Outcome::Succeeded;
-        self.troubled.extend((row.outcome != Outcome::Succeeded).then(|| key.clone()));
+        let key =
+            (execution.job.clone(), execution.span.map_or(execution.time(), |span| span.last));
+        *self.ended.entry(key.clone()).or_default() |= execution.outcome == Outcome::Succeeded;
+        self.troubled.extend((execution.outcome != Outcome::Succeeded).then(|| key.clone()));
         // A run by hand that is refused is an answer to its client, and no run of the workflow.
-        let is_refused = row.trigger == Trigger::Manual && row.node.is_none();
+        let is_refused = execution.trigger == Trigger::Manual && execution.node.is_none();
         // A rerun continues the run of its time, which owes nothing to children that came later.
-        let request = row.course.request.as_ref();
+        let request = execution.course.request.as_ref();
         let is_refused =
             is_refused || request.is_some_and(|it| it.is_without_children || it.rerun.is_some());
-        if parents_of(state, &row.job).is_empty() && !is_refused && !self.begun.contains_key(&key) {
-            self.begun.insert(key.clone(), row.group.claim);
+        if parents_of(state, &execution.job).is_empty()
+            && !is_refused
+            && !self.begun.contains_key(&key)
+        {
+            self.begun.insert(key.clone(), execution.group.claim);
             self.unchecked.insert(key);
         }
     }
@@ -159,8 +165,8 @@ impl WorkflowRuns {
         })
     }
 
-    fn check_start(&mut self, judge: &mut Judge, state: &State, row: &Execution) {
-        let (job, time) = (&row.job, row.time());
+    fn check_start(&mut self, judge: &mut Judge, state: &State, execution: &Execution) {
+        let (job, time) = (&execution.job, execution.time());
         let Some(spec) = state.job(job).map(|job| &job.spec) else { return };
         if !self.covers(state, job, time) {
             return;
@@ -176,11 +182,11 @@ impl WorkflowRuns {
         }
     }
 
-    fn check_skip(&mut self, judge: &mut Judge, state: &State, row: &Execution) {
-        let (job, time) = (&row.job, row.time());
+    fn check_skip(&mut self, judge: &mut Judge, state: &State, execution: &Execution) {
+        let (job, time) = (&execution.job, execution.time());
         let Some(rules) = state.job(job).map(|job| job.spec.rules()) else { return };
         if rules.run_on == RunOn::Success
-            && row.course.step.is_none()
+            && execution.course.step.is_none()
             && self.covers(state, job, time)
         {
             let mut all = rules.parents.iter().map(|parent| (parent.clone(), time));
@@ -196,7 +202,7 @@ impl WorkflowRuns {
         for (first, time) in self.unchecked.clone() {
             let jobs = reached(&first, |job| self.children_of(job));
             let open = jobs.iter().filter_map(|job| state.job(job)).map(|job| state.open_of(job));
-            if open.flatten().any(|row| row.time() == time) {
+            if open.flatten().any(|execution| execution.time() == time) {
                 continue;
             }
             for job in &Vec::from_iter(jobs.into_iter().filter(|job| **job != first).cloned()) {

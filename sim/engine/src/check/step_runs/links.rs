@@ -32,30 +32,30 @@ fn broken<const N: usize>(rules: [(bool, &str); N]) -> Option<String> {
 }
 
 /// Returns whether an execution has succeeded, in any round.
-fn has_succeeded(record: &Execution) -> bool {
-    record
+fn has_succeeded(execution: &Execution) -> bool {
+    execution
         .earlier_rounds()
         .iter()
         .map(|it| it.outcome)
-        .chain([record.outcome])
+        .chain([execution.outcome])
         .any(|it| it == Outcome::Succeeded)
 }
 
 /// Returns a limit that the called runs of one job and caller exceed when one of them begins.
-fn exceeded_limit(Actual { before, after, .. }: &Actual, record: &Execution) -> Option<String> {
+fn exceeded_limit(Actual { before, after, .. }: &Actual, execution: &Execution) -> Option<String> {
     let has_begun = |it: &Execution| it.outcome != Outcome::Waiting && it.course.step.is_none();
     if after.level() < Level(11)
-        || record.is_retry()
-        || !has_begun(record)
-        || has_begun(before.open_execution(record.id)?)
+        || execution.is_retry()
+        || !has_begun(execution)
+        || has_begun(before.open_execution(execution.id)?)
     {
         return None;
     }
-    let (job, caller) = (after.job(&record.job)?, record.caller()?.run);
+    let (job, caller) = (after.job(&execution.job)?, execution.caller()?.run);
     let beside = after.open_of(job).filter(|it| has_begun(it) && it.revision == job.revision);
     let beside = beside.filter(|it| it.caller().is_some_and(|it| it.run == caller));
     let runs = BTreeSet::from_iter(beside.map(|it| it.group));
-    let mut own = labels(&job.spec).filter(|it| reaches(after.teams(), it, &record.job));
+    let mut own = labels(&job.spec).filter(|it| reaches(after.teams(), it, &execution.job));
     let label =
         own.find(|it| after.limits().max_of(it).is_some_and(|max| runs.len() > max as usize))?;
     Some(format!("makes {runs:?} exceed the limit of {label}"))
@@ -88,19 +88,19 @@ impl StepRuns {
             }
         }
         let keeps_all = history == Limits::default();
-        for record in actual.records.values() {
-            let wrong = if record.link().is_some() {
-                self.wrong_link(actual, record, keeps_all)
-            } else if record.caller().is_some() && record.course.step.is_none() {
-                self.wrong_called(actual, record, keeps_all)
-            } else if let Some(job) = actual.before.job(&record.job)
+        for execution in actual.records.values() {
+            let wrong = if execution.link().is_some() {
+                self.wrong_link(actual, execution, keeps_all)
+            } else if execution.caller().is_some() && execution.course.step.is_none() {
+                self.wrong_called(actual, execution, keeps_all)
+            } else if let Some(job) = actual.before.job(&execution.job)
                 && job.spec.rules().depends_on_past
             {
-                self.wrong_after_past(actual, job, record, keeps_all)
+                self.wrong_after_past(actual, job, execution, keeps_all)
             } else {
                 continue;
             };
-            self.report(judge, record, wrong);
+            self.report(judge, execution, wrong);
         }
     }
 
@@ -134,23 +134,28 @@ impl StepRuns {
     /// A called run has the time and the parameters of its step, which waits for it. It gives its
     /// caller no rights, shares only the places of its callers, and never waits for those. A rerun
     /// continues a called workflow.
-    fn wrong_called(&self, actual: &Actual, record: &Execution, keeps_all: bool) -> Option<String> {
-        let (before, after, caller) = (&actual.before, &actual.after, record.caller()?);
+    fn wrong_called(
+        &self,
+        actual: &Actual,
+        execution: &Execution,
+        keeps_all: bool,
+    ) -> Option<String> {
+        let (before, after, caller) = (&actual.before, &actual.after, execution.caller()?);
         let step = after
             .open_execution(caller.step)
-            .filter(|it| it.link().and_then(|it| it.called) == Some(record.group));
-        if !record.outcome.is_open() {
+            .filter(|it| it.link().and_then(|it| it.called) == Some(execution.group));
+        if !execution.outcome.is_open() {
             let (run, own) = before
                 .open_execution(caller.run)
                 .and_then(|it| Some((it, before.job(&it.job)?)))?;
-            let is_own = |label| record.reason.contains(&format!("label {label} is reached"));
-            let is_behind = record.outcome == Outcome::Missed
+            let is_own = |label| execution.reason.contains(&format!("label {label} is reached"));
+            let is_behind = execution.outcome == Outcome::Missed
                 && run.revision == own.revision
                 && labels(&own.spec).any(is_own);
             let mut drains = before.known_nodes().filter_map(|it| Some(it.drain.as_ref()?.since));
-            let is_stranded = record.outcome == Outcome::Missed
-                && record.reason.contains("drained")
-                && before.job(&record.job).is_some_and(|job| {
+            let is_stranded = execution.outcome == Outcome::Missed
+                && execution.reason.contains("drained")
+                && before.job(&execution.job).is_some_and(|job| {
                     let mut nodes =
                         before.known_nodes().filter(|it| fits(&job.spec.tags, &it.profile.tags));
                     nodes.next().is_some_and(|it| it.drain.is_some() && it.gone_since.is_none())
@@ -158,7 +163,7 @@ impl StepRuns {
                 })
                 && drains.all(|since| Some(since) > run.started_at);
             let pause = before.pauses().of_cluster().filter(|_| before.level() >= Level(11));
-            let is_paused = pause.is_some_and(|it| record.reason.ends_with(&it.explain()));
+            let is_paused = pause.is_some_and(|it| execution.reason.ends_with(&it.explain()));
             return broken([
                 (is_paused, "is given up in a pause that lets its caller go on"),
                 (is_behind, "is missed at a limit that its caller holds"),
@@ -166,13 +171,13 @@ impl StepRuns {
             ]);
         }
         let Some(step) = step else { return Some("runs, but no step waits for it".to_owned()) };
-        if record.id != record.group || before.open_execution(record.id).is_some() {
-            return exceeded_limit(actual, record);
+        if execution.id != execution.group || before.open_execution(execution.id).is_some() {
+            return exceeded_limit(actual, execution);
         }
-        let (own, job) = after.job(&step.job).zip(after.job(&record.job))?;
+        let (own, job) = after.job(&step.job).zip(after.job(&execution.job))?;
         let (place, run) = (step.course.step.as_ref()?, before.workflow_run(caller.run)?);
         let link = after.step_of(step)?.link()?;
-        let params = &record.course.request.as_ref()?.params;
+        let params = &execution.course.request.as_ref()?.params;
         let has_mode = link.params()?.is_empty() || params.get("mode") == run.params.get("mode");
         let team = |job: &Job| owner(after.teams(), job.spec.name.as_str());
         let is_held = |it: &String| {
@@ -184,14 +189,14 @@ impl StepRuns {
         let earlier =
             run.steps[place.position].parts[place.part].called.and_then(|it| self.records.get(&it));
         let starts_anew = earlier.is_some_and(|it| {
-            (&it.job, it.revision) == (&record.job, record.revision)
-                && it.id != record.id
-                && record.earlier_rounds().is_empty()
+            (&it.job, it.revision) == (&execution.job, execution.revision)
+                && it.id != execution.id
+                && execution.earlier_rounds().is_empty()
                 && it.course.workflow.as_ref().is_some_and(|it| it.params == *params)
         });
         broken([
-            (link.job != record.job || !link.is_call, "is not the job that its step runs"),
-            (record.time() != step.time() || !has_mode, "lacks the time or a value of its step"),
+            (link.job != execution.job || !link.is_call, "is not the job that its step runs"),
+            (execution.time() != step.time() || !has_mode, "lacks the time or a value of its step"),
             (team(own) != team(job), "is called by another team"),
             (
                 is_confined(after, &own.spec) && !is_confined(after, &job.spec),
@@ -209,27 +214,32 @@ impl StepRuns {
     /// Such a step takes no node, and does not time out early. A call ends with its run and like
     /// it, has its results, and passes on a cancel or a timeout. A wait succeeds only after a
     /// success on that day, and does not time out after one.
-    fn wrong_link(&self, actual: &Actual, record: &Execution, keeps_all: bool) -> Option<String> {
-        let (state, progress) = (&actual.before, record.link()?);
-        let link = state.step_of(state.open_execution(record.id)?)?.link()?;
+    fn wrong_link(
+        &self,
+        actual: &Actual,
+        execution: &Execution,
+        keeps_all: bool,
+    ) -> Option<String> {
+        let (state, progress) = (&actual.before, execution.link()?);
+        let link = state.step_of(state.open_execution(execution.id)?)?.link()?;
         let (is_good, is_over) =
-            (record.outcome == Outcome::Succeeded, record.reason.starts_with("timeout"));
-        let waited = actual.after.last_stamp().saturating_since(record.due);
+            (execution.outcome == Outcome::Succeeded, execution.reason.starts_with("timeout"));
+        let waited = actual.after.last_stamp().saturating_since(execution.due);
         let is_early = is_over
             && link.timeout.is_none_or(|it| waited < it)
-            && !self.moved.contains(&record.run());
-        if is_early || record.node.is_some() {
+            && !self.moved.contains(&execution.run());
+        if is_early || execution.node.is_some() {
             return Some("times out early, or has a node".to_owned());
         }
         if let Some(run) = progress.called {
             let mut open = actual.after.open().filter(|it| it.group == run).peekable();
-            let is_stopped = is_over || record.course.cancelled.is_some();
+            let is_stopped = is_over || execution.course.cancelled.is_some();
             let mut good = self.of_run(run).map(|it| it.outcome == Outcome::Succeeded);
-            let id = record.course.results.as_ref().and_then(|it| it.get("id"));
+            let id = execution.course.results.as_ref().and_then(|it| it.get("id"));
             let plain = self.of_run(run).filter(|it| it.node.is_some());
             let mut given = plain.map(|it| self.processes.given.get(&it.id)?.get("id")).peekable();
             return broken([
-                (open.peek().is_some() != record.outcome.is_open(), "does not end with its run"),
+                (open.peek().is_some() != execution.outcome.is_open(), "does not end with its run"),
                 (
                     is_stopped && open.any(|it| it.course.cancelled.is_none()),
                     "is stopped, but its run is not",
@@ -239,7 +249,7 @@ impl StepRuns {
                     !is_good
                         && !is_stopped
                         && good.all(|it| it)
-                        && !self.may_fail_after_success(actual, record, run),
+                        && !self.may_fail_after_success(actual, execution, run),
                     "fails although its run has succeeded",
                 ),
                 (
@@ -248,14 +258,14 @@ impl StepRuns {
                 ),
             ]);
         }
-        let (job, time) = (state.job(&link.job).filter(|_| !link.is_call)?, record.time());
+        let (job, time) = (state.job(&link.job).filter(|_| !link.is_call)?, execution.time());
         // Two time zones can be a day apart.
         let near =
             if link.date == "${run:time}" { time..=time } else { time - DAY * 2..=time + DAY * 2 };
         let mut all = self.of_job(state, job).filter(|it| it.times().any(|it| near.contains(&it)));
         let has_success = all.any(|it| has_succeeded(it));
         let team = |name: &str| owner(state.teams(), name);
-        let is_foreign = team(record.job.as_str()).is_some_and(|own| {
+        let is_foreign = team(execution.job.as_str()).is_some_and(|own| {
             team(link.job.as_str()) != Some(own)
                 && job.spec.rules().shared_with.iter().all(|it| it != own)
         });
@@ -298,28 +308,28 @@ impl StepRuns {
         &self,
         actual: &Actual,
         job: &Job,
-        record: &Execution,
+        execution: &Execution,
         keeps_all: bool,
     ) -> Option<String> {
         let state = &actual.before;
-        let is_new = Some(record.group.claim) == actual.after.applied();
-        let is_regular = is_new && record.trigger == Trigger::Schedule;
+        let is_new = Some(execution.group.claim) == actual.after.applied();
+        let is_regular = is_new && execution.trigger == Trigger::Schedule;
         let has_waited =
-            state.open_execution(record.id).map_or(is_new, |it| it.outcome == Outcome::Waiting);
+            state.open_execution(execution.id).map_or(is_new, |it| it.outcome == Outcome::Waiting);
         let begins_rerun = state.level() >= Level(11)
-            && record.is_rerun()
-            && record.begins_run()
-            && !record.is_for_now()
-            && !record.course.is_forced
-            && record.revision == job.revision
+            && execution.is_rerun()
+            && execution.begins_run()
+            && !execution.is_for_now()
+            && !execution.course.is_forced
+            && execution.revision == job.revision
             && has_waited
-            && matches!(record.outcome, Outcome::Claimed | Outcome::Running);
+            && matches!(execution.outcome, Outcome::Claimed | Outcome::Running);
         if !(is_regular || begins_rerun) || self.forgotten.contains(&job.created) {
             return None;
         }
         if state.level() >= Level(11)
-            && record.outcome == Outcome::Skipped
-            && record.reason.contains("concurrency")
+            && execution.outcome == Outcome::Skipped
+            && execution.reason.contains("concurrency")
         {
             return Some("is dropped, although later times depend on it".to_owned());
         }
@@ -336,7 +346,7 @@ impl StepRuns {
             (it.outcome != Outcome::Skipped || has_run(time)).then_some((time, &it.job))
         });
         let (last, _) =
-            times.filter(|it| it.0 < record.time()).max().filter(|it| *it.1 == record.job)?;
+            times.filter(|it| it.0 < execution.time()).max().filter(|it| *it.1 == execution.job)?;
         let mut own = own.filter(|it| it.times().any(|it| it == last));
         // The job was a child then, and may have followed a manual run.
         if own.clone().all(|it| it.trigger != Trigger::Schedule) {
@@ -344,10 +354,10 @@ impl StepRuns {
         }
         let is_known = keeps_all || own.clone().any(|it| it.outcome.is_open() && !it.is_rerun());
         let has_success = own.any(|it| has_succeeded(it));
-        let is_held = keeps_all && record.reason.contains("depends_on_past");
+        let is_held = keeps_all && execution.reason.contains("depends_on_past");
         broken([
             (
-                record.outcome.is_open() && is_known && !has_success,
+                execution.outcome.is_open() && is_known && !has_success,
                 "begins before its previous time has succeeded",
             ),
             (

@@ -121,21 +121,21 @@ impl StepRuns {
             self.moved.extend(&self.active);
         }
         self.follow_renames(actual);
-        for record in &runs {
-            self.on_run(judge, actual, record);
+        for execution in &runs {
+            self.on_run(judge, actual, execution);
         }
-        for record in steps.iter().filter(|it| actual.records.contains_key(&it.run())) {
-            self.count_late_success(record);
+        for execution in steps.iter().filter(|it| actual.records.contains_key(&it.run())) {
+            self.count_late_success(execution);
         }
         self.on_steps(judge, &steps, &entry.command);
         self.follow_work(actual);
         self.check_prohibitions(judge, actual);
         self.check_places(judge, actual);
         self.check_timeouts(judge, actual, entry);
-        runs.iter().for_each(|record| self.check_start(judge, record));
-        for record in runs.iter().filter(|it| !it.outcome.is_open()) {
-            if self.active.remove(&record.id) {
-                self.check_end(judge, record);
+        runs.iter().for_each(|execution| self.check_start(judge, execution));
+        for execution in runs.iter().filter(|it| !it.outcome.is_open()) {
+            if self.active.remove(&execution.id) {
+                self.check_end(judge, execution);
             }
         }
         let touched: BTreeSet<ExecutionId> = actual.records.values().map(|it| it.run()).collect();
@@ -176,19 +176,21 @@ impl StepRuns {
         if let Command::Cancel { execution, .. } = command {
             self.cancelled.extend(before.cancellable(*execution).map(|it| it.id));
         }
-        for record in before.open().filter(is_cancelled) {
-            self.cancelled.insert(record.id);
-            let round = self.runs.get_mut(&record.id).and_then(|it| it.rounds.values_mut().last());
+        for execution in before.open().filter(is_cancelled) {
+            self.cancelled.insert(execution.id);
+            let round =
+                self.runs.get_mut(&execution.id).and_then(|it| it.rounds.values_mut().last());
             if let Some(round) = round {
                 round.is_cancelled_twice = round.is_cancelled;
             }
         }
         // A second cancel reaches the called runs, which are younger than their callers.
-        for record in before.open().filter(|it| it.course.step.is_none()) {
-            let caller = record.caller().and_then(|it| self.runs.get(&it.run));
+        for execution in before.open().filter(|it| it.course.step.is_none()) {
+            let caller = execution.caller().and_then(|it| self.runs.get(&it.run));
             let of_caller = caller.and_then(|it| it.rounds.values().last());
             let is_second = of_caller.is_some_and(|it| it.is_cancelled_twice);
-            let round = self.runs.get_mut(&record.id).and_then(|it| it.rounds.values_mut().last());
+            let round =
+                self.runs.get_mut(&execution.id).and_then(|it| it.rounds.values_mut().last());
             if let Some(round) = round {
                 round.is_cancelled_twice |= is_second && round.is_cancelled;
             }
@@ -196,24 +198,30 @@ impl StepRuns {
     }
 
     /// The record of a run, or of an execution of a job without steps, is new or has changed.
-    fn on_run(&mut self, judge: &mut Judge, actual: &Actual, record: &Arc<Execution>) {
+    fn on_run(&mut self, judge: &mut Judge, actual: &Actual, execution: &Arc<Execution>) {
         let state = &actual.after;
-        self.records.insert(record.id, Arc::clone(record));
-        self.check_result(judge, record);
-        let (id, job) = (record.run(), state.job(&record.job).or(actual.before.job(&record.job)));
+        self.records.insert(execution.id, Arc::clone(execution));
+        self.check_result(judge, execution);
+        let (id, job) =
+            (execution.run(), state.job(&execution.job).or(actual.before.job(&execution.job)));
         let run = self.runs.entry(id).or_insert_with(|| Run {
-            time: record.time(),
-            params: record.course.request.as_ref().map(|it| it.params.clone()).unwrap_or_default(),
+            time: execution.time(),
+            params: execution
+                .course
+                .request
+                .as_ref()
+                .map(|it| it.params.clone())
+                .unwrap_or_default(),
             at_once: None,
             rounds: BTreeMap::new(),
         });
-        self.count.check(judge, record.time() == run.time, || {
-            format!("{} is for {}, but its run for {}", record.id, record.time(), run.time)
+        self.count.check(judge, execution.time() == run.time, || {
+            format!("{} is for {}, but its run for {}", execution.id, execution.time(), run.time)
         });
-        if record.node.is_some() && run.at_once.is_none() {
+        if execution.node.is_some() && run.at_once.is_none() {
             run.at_once = Some(job.and_then(|job| job.spec.rules().at_once).unwrap_or(u32::MAX));
         }
-        let (Some(progress), Some(job)) = (&record.course.workflow, job) else { return };
+        let (Some(progress), Some(job)) = (&execution.course.workflow, job) else { return };
         if !run.rounds.contains_key(&progress.round) {
             // The job may have got more parameters since the run was created.
             run.params = job.spec.rules().params.with_defaults(std::mem::take(&mut run.params));
@@ -236,11 +244,12 @@ impl StepRuns {
         let is_corrected = round.has_ended && actual.records.keys().any(was_lost);
         let is_same = progress.definition == round.definition && progress.params == run.params;
         self.count.check(judge, is_last && is_same && (!round.has_ended || is_corrected), || {
-            format!("round {} of {id} has changed, or was over: {record:?}", progress.round)
+            format!("round {} of {id} has changed, or was over: {execution:?}", progress.round)
         });
-        round.on_progress(record, progress);
-        if record.started_at.is_some() && self.active.insert(id) && !is_corrected {
-            let is_alone = job.spec.concurrency != Concurrency::Allow && !record.course.is_forced;
+        round.on_progress(execution, progress);
+        if execution.started_at.is_some() && self.active.insert(id) && !is_corrected {
+            let is_alone =
+                job.spec.concurrency != Concurrency::Allow && !execution.course.is_forced;
             let runs = |it: &&Arc<Execution>| it.run() != id && it.outcome != Outcome::Waiting;
             // Of two that begin with one entry, a forced one may be the second.
             let is_older = |it: &&Arc<Execution>| {
@@ -251,7 +260,7 @@ impl StepRuns {
             self.count.check(judge, other.is_none(), || {
                 format!(
                     "{id} of {} begins in spite of its concurrency beside {other:?}",
-                    record.job
+                    execution.job
                 )
             });
         }

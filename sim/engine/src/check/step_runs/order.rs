@@ -34,15 +34,15 @@ impl StepRuns {
     ) {
         let all = || records.iter().filter_map(|it| Some((*it, it.course.step.as_deref()?)));
         let mut new = Vec::new();
-        for (record, place) in all() {
-            let is_new = self.records.insert(record.id, Arc::clone(record)).is_none();
-            let wrong = self.add(record, place, is_new).err();
+        for (execution, place) in all() {
+            let is_new = self.records.insert(execution.id, Arc::clone(execution)).is_none();
+            let wrong = self.add(execution, place, is_new).err();
             let round = self.runs.get(&place.run).and_then(|it| it.rounds.get(&place.round));
             let step = round.and_then(|it| it.steps.get(&place.name));
             let unapproved =
-                unapproved(record, command).filter(|_| !step.is_some_and(|it| it.was_marked));
-            self.report(judge, record, wrong.or(unapproved));
-            self.check_result(judge, record);
+                unapproved(execution, command).filter(|_| !step.is_some_and(|it| it.was_marked));
+            self.report(judge, execution, wrong.or(unapproved));
+            self.check_result(judge, execution);
             new.push(is_new);
         }
         for (_, place) in all() {
@@ -53,7 +53,7 @@ impl StepRuns {
                 part.has_ended = part.open.is_empty();
             }
         }
-        for ((record, place), is_new) in all().zip(new) {
+        for ((execution, place), is_new) in all().zip(new) {
             let Some(run) = self.runs.get(&place.run) else { continue };
             let Some(round) = run.rounds.get(&place.round) else { continue };
             let Some((step, records)) = round.named(&place.name) else { continue };
@@ -62,10 +62,12 @@ impl StepRuns {
             }
             let is_spared = step.run_on == StepRunOn::Always
                 && run.rounds.range(place.round..).all(|(_, it)| !it.is_cancelled_twice)
-                && !self.cancelled.contains(&record.id);
-            let wrong = if is_spared && record.course.cancelled.is_some() {
+                && !self.cancelled.contains(&execution.id);
+            let wrong = if is_spared && execution.course.cancelled.is_some() {
                 Some("is cancelled, though it always runs".to_owned())
-            } else if is_new && (record.id == record.group || record.course.cancelled.is_none()) {
+            } else if is_new
+                && (execution.id == execution.group || execution.course.cancelled.is_none())
+            {
                 // One entry can give a step its further nodes, and then cancel it.
                 wrong_decision(round, step, records)
                     .or_else(|| wrong_element(round, (step, records), place, &run.params))
@@ -73,16 +75,21 @@ impl StepRuns {
             } else {
                 None
             };
-            let wrong = wrong.or_else(|| wrong_node(round, step, record));
-            self.report(judge, record, wrong);
+            let wrong = wrong.or_else(|| wrong_node(round, step, execution));
+            self.report(judge, execution, wrong);
         }
     }
 
     /// Counts a comparison for an execution, and reports what is wrong with it.
-    pub(super) fn report(&mut self, judge: &mut Judge, record: &Execution, wrong: Option<String>) {
+    pub(super) fn report(
+        &mut self,
+        judge: &mut Judge,
+        execution: &Execution,
+        wrong: Option<String>,
+    ) {
         self.count.check(judge, wrong.is_none(), || {
-            let (id, run, job) = (record.id, record.run(), &record.job);
-            let step = record.course.step.as_ref();
+            let (id, run, job) = (execution.id, execution.run(), &execution.job);
+            let step = execution.course.step.as_ref();
             let step = step.map(|it| format!(", round {}, step {}", it.round, it.name));
             let (step, wrong) = (step.unwrap_or_default(), wrong.unwrap_or_default());
             format!("{id} (run {run} of {job}{step}) {wrong}")
@@ -95,42 +102,45 @@ impl StepRuns {
     /// If the step has no place for it.
     fn add(
         &mut self,
-        record: &Arc<Execution>,
+        execution: &Arc<Execution>,
         place: &StepExecution,
         is_new: bool,
     ) -> Result<(), String> {
         let run = self.runs.get_mut(&place.run).ok_or("has no run")?;
         let round = run.rounds.get_mut(&place.round).ok_or("has no round")?;
         let step = round.steps.get_mut(&place.name).ok_or("has no step")?;
-        if (record.time(), record.revision) != (run.time, round.revision) {
-            return Err(format!("has another time or version than its round: {record:?}"));
+        if (execution.time(), execution.revision) != (run.time, round.revision) {
+            return Err(format!("has another time or version than its round: {execution:?}"));
         }
-        if step.is_marked && record.node.is_none() && record.outcome == Outcome::Succeeded {
+        if step.is_marked && execution.node.is_none() && execution.outcome == Outcome::Succeeded {
             return Ok(());
         }
         if is_new {
             let part = step.parts.get(&place.part);
-            if step.is_kept || part.is_some_and(|part| part.is_kept && record.outcome.is_open()) {
+            if step.is_kept || part.is_some_and(|part| part.is_kept && execution.outcome.is_open())
+            {
                 return Err("repeats what the round keeps".to_owned());
             }
             if !self.active.contains(&place.run) || step.has_ended() {
                 return Err("is created after the end of its step or run".to_owned());
             }
-            if !record.outcome.is_open() {
-                step.passed = Some(Arc::clone(record));
+            if !execution.outcome.is_open() {
+                step.passed = Some(Arc::clone(execution));
                 let has_run = step.parts.values().any(|part| !part.is_kept);
                 return if has_run { Err("is a second decision".to_owned()) } else { Ok(()) };
             }
-            if part.is_some_and(|part| part.has_ended || !part.firsts.contains_key(&record.group)) {
+            if part
+                .is_some_and(|part| part.has_ended || !part.firsts.contains_key(&execution.group))
+            {
                 return Err("runs its step or element a second time".to_owned());
             }
         }
         let earlier = step.unfinished.remove(&place.part);
         let part = step.parts.entry(place.part).or_insert_with(|| PartRecords::after(earlier));
-        part.add(record);
-        let node = record.node.as_ref().filter(|it| part.done_on.contains(&it.name));
+        part.add(execution);
+        let node = execution.node.as_ref().filter(|it| part.done_on.contains(&it.name));
         match node {
-            Some(node) if record.attempt == 1 => {
+            Some(node) if execution.attempt == 1 => {
                 Err(format!("repeats its success on {}", node.name))
             }
             Some(_) | None => Ok(()),
@@ -138,32 +148,33 @@ impl StepRuns {
     }
 
     /// Counts the success of a lost execution for the newest round of its run.
-    pub(super) fn count_late_success(&mut self, record: &Arc<Execution>) -> Option<()> {
-        let (place, before) = (record.course.step.as_ref()?, self.records.get(&record.id)?);
-        if (before.outcome, record.outcome) == (Outcome::Lost, Outcome::Succeeded) {
+    pub(super) fn count_late_success(&mut self, execution: &Arc<Execution>) -> Option<()> {
+        let (place, before) = (execution.course.step.as_ref()?, self.records.get(&execution.id)?);
+        if (before.outcome, execution.outcome) == (Outcome::Lost, Outcome::Succeeded) {
             let round = self.runs.get_mut(&place.run)?.rounds.values_mut().last()?;
-            round.steps.get_mut(&place.name)?.correct(place.part, record);
+            round.steps.get_mut(&place.name)?.correct(place.part, execution);
         }
         Some(())
     }
 
     /// Checks that a run is at least as late as its first process or approval.
-    pub(super) fn check_start(&mut self, judge: &mut Judge, record: &Execution) {
-        let round = self.runs.get(&record.id).and_then(|run| run.rounds.values().last());
+    pub(super) fn check_start(&mut self, judge: &mut Judge, execution: &Execution) {
+        let round = self.runs.get(&execution.id).and_then(|run| run.rounds.values().last());
         let Some(round) = round.filter(|it| it.has_details && it.has_ended) else { return };
         let parts = round.steps.values().flat_map(|it| it.parts.values()).filter(|it| !it.is_kept);
         let all = parts.flat_map(|it| it.firsts.keys()).filter_map(|id| self.records.get(id));
         let first = all.filter_map(|it| it.started_at).min();
-        let (delay, shown) = (first.map(|at| at.saturating_since(record.due)), record.lateness());
-        let wrong = (shown < delay && !self.moved.contains(&record.id))
+        let (delay, shown) =
+            (first.map(|at| at.saturating_since(execution.due)), execution.lateness());
+        let wrong = (shown < delay && !self.moved.contains(&execution.id))
             .then(|| format!("is {shown:?} late, but its steps {delay:?}"));
-        self.report(judge, record, wrong);
+        self.report(judge, execution, wrong);
     }
 
     /// A run that had begun has ended.
-    pub(super) fn check_end(&mut self, judge: &mut Judge, record: &Execution) {
-        let round = self.runs.get(&record.id).and_then(|run| run.rounds.values().last());
-        let (Some(round), Some(progress)) = (round, &record.course.workflow) else { return };
+    pub(super) fn check_end(&mut self, judge: &mut Judge, execution: &Execution) {
+        let round = self.runs.get(&execution.id).and_then(|run| run.rounds.values().last());
+        let (Some(round), Some(progress)) = (round, &execution.course.workflow) else { return };
         let wrong = round.iter().zip(progress.iter()).find_map(|((step, records), (_, shown))| {
             let (name, status) = (&step.name, shown.status);
             let is_true = (status == StepStatus::Succeeded) == records.has_succeeded()
@@ -180,7 +191,7 @@ impl StepRuns {
             })
         });
         let bad = round.iter().find(|it| holds_back(*it)).map(|(step, _)| &step.name);
-        let outcome = record.outcome;
+        let outcome = execution.outcome;
         // A step that may fail has failed: the cancel may have ended it.
         let is_cut = round.is_cancelled
             && (!round.has_details
@@ -189,7 +200,8 @@ impl StepRuns {
             && outcome == Outcome::Failed
             && round.iter().any(|it| it.1.has_failed());
         let is_unknown = outcome == Outcome::Lost && (round.is_cancelled || round.has_timed_out);
-        let mut own = self.records.range(record.id..).filter(|it| it.1.run() == record.id).skip(1);
+        let mut own =
+            self.records.range(execution.id..).filter(|it| it.1.run() == execution.id).skip(1);
         // A run whose work was stopped is no success, whatever else its step tolerates.
         let has_victim = (round.is_cancelled || round.has_timed_out)
             && own.clone().any(|(_, it)| {
@@ -206,7 +218,7 @@ impl StepRuns {
                 format!("ends as {outcome:?}, and the step that failed or was blocked is {bad:?}")
             })
         });
-        self.report(judge, record, wrong);
+        self.report(judge, execution, wrong);
     }
 }
 
@@ -292,9 +304,9 @@ fn wrong_element(
     })
 }
 
-fn wrong_node(round: &Round, step: &Step, record: &Execution) -> Option<String> {
+fn wrong_node(round: &Round, step: &Step, execution: &Execution) -> Option<String> {
     let (other, records) = round.at(step.same_node_as?).filter(|it| !it.1.is_marked)?;
-    let node = &record.node.as_ref()?.name;
+    let node = &execution.node.as_ref()?.name;
     let mut nodes = records.successes().into_iter().filter_map(|it| it.node.as_ref());
     (!nodes.any(|it| it.name == *node))
         .then(|| format!("is on {node}, where {} has not succeeded", other.name))

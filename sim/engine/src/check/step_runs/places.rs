@@ -25,18 +25,18 @@ impl StepRuns {
             let holders = self.active.iter().filter(|run| after.has_own_place(**run, &label));
             self.places.extend(holders.map(|run| (*run, label.clone())));
         }
-        for record in actual.records.values() {
-            let runs = [Some(record.run()), record.caller().map(|it| it.run)];
+        for execution in actual.records.values() {
+            let runs = [Some(execution.run()), execution.caller().map(|it| it.run)];
             let mut own = self.places.iter().filter(|(run, _)| runs.contains(&Some(*run)));
-            let wrong = if record.outcome == Outcome::Claimed {
+            let wrong = if execution.outcome == Outcome::Claimed {
                 own.find(|(run, label)| !after.has_own_place(*run, label))
                     .map(|it| format!("gets a node without the place {it:?}"))
             } else {
-                withheld_label(before, record).map(|it| {
+                withheld_label(before, execution).map(|it| {
                     format!("fails while its idle run keeps the job out of the limit {it}")
                 })
             };
-            self.report(judge, record, wrong);
+            self.report(judge, execution, wrong);
         }
     }
 }

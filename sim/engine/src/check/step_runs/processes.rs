@@ -40,16 +40,17 @@ pub(super) struct Processes {
 impl StepRuns {
     /// A process starts.
     pub(crate) fn on_launch(&mut self, judge: &mut Judge, spec: &LaunchSpec) {
-        let record = self.records.get(&spec.execution).cloned();
-        let known = record.and_then(|record| Some((self.runs.get(&record.run())?, record)));
+        let execution = self.records.get(&spec.execution).cloned();
+        let known =
+            execution.and_then(|execution| Some((self.runs.get(&execution.run())?, execution)));
         self.count.check(judge, known.is_some(), || {
             format!("{} of {} starts without a committed record", spec.execution, spec.job)
         });
-        let Some((run, record)) = known else { return };
-        self.processes.running.insert(record.id);
-        let mut wrong = wrong_request(run, &record, spec);
+        let Some((run, execution)) = known else { return };
+        self.processes.running.insert(execution.id);
+        let mut wrong = wrong_request(run, &execution, spec);
         let mut most = run.at_once;
-        if let Some(place) = &record.course.step
+        if let Some(place) = &execution.course.step
             && let Some(round) = run.rounds.get(&place.round)
         {
             let previous = spec.run.variables.get("CRONCLAVE_PREVIOUS_TIME").cloned();
@@ -67,12 +68,12 @@ impl StepRuns {
         let step = |it: &Execution| it.course.step.as_ref().map(|it| (it.round, it.name.clone()));
         let running = self.processes.running.iter().filter_map(|id| self.records.get(id));
         let beside = running.filter(|it| {
-            it.outcome.is_open() && it.run() == record.run() && step(it) == step(&record)
+            it.outcome.is_open() && it.run() == execution.run() && step(it) == step(&execution)
         });
         let beside: Vec<String> = beside.map(|it| it.id.to_string()).collect();
         let exceeded = most.filter(|most| beside.len() > *most as usize);
         let exceeded = exceeded.map(|most| format!("makes {beside:?} run, with at_once {most}"));
-        self.report(judge, &record, wrong.or(exceeded));
+        self.report(judge, &execution, wrong.or(exceeded));
     }
 
     /// The cleanup of a stopped run is not told of a success if work was cancelled or is lost.
@@ -107,24 +108,24 @@ impl StepRuns {
     }
 
     /// Checks that a recorded success on a node has the results of its process.
-    pub(super) fn check_result(&mut self, judge: &mut Judge, record: &Execution) {
-        if record.outcome == Outcome::Succeeded
-            && let Some(given) = self.processes.given.get(&record.id)
+    pub(super) fn check_result(&mut self, judge: &mut Judge, execution: &Execution) {
+        if execution.outcome == Outcome::Succeeded
+            && let Some(given) = self.processes.given.get(&execution.id)
         {
-            let kept = record.course.results.as_deref().cloned().unwrap_or_default();
+            let kept = execution.course.results.as_deref().cloned().unwrap_or_default();
             let wrong = (*given != kept)
                 .then(|| format!("has succeeded with {kept:?}, but its process with {given:?}"));
-            self.report(judge, record, wrong);
+            self.report(judge, execution, wrong);
         }
     }
 }
 
 /// Checks the time, the id and the parameters of the run.
-fn wrong_request(run: &Run, record: &Execution, spec: &LaunchSpec) -> Option<String> {
+fn wrong_request(run: &Run, execution: &Execution, spec: &LaunchSpec) -> Option<String> {
     let variables = &spec.run.variables;
     let time = chrono::DateTime::parse_from_rfc3339(&spec.time).ok();
     let is_right = time.map(|it| Wall::from_utc(&it).as_secs()) == Some(run.time.as_secs())
-        && variables.get("CRONCLAVE_RUN") == Some(&record.run().to_string())
+        && variables.get("CRONCLAVE_RUN") == Some(&execution.run().to_string())
         && run.params.iter().all(|(name, datum)| {
             let variable = format!("CRONCLAVE_PARAM_{}", name.to_ascii_uppercase());
             let inserted = spec.run.values.get(&format!("${{param:{name}}}"));

@@ -71,42 +71,43 @@ impl StepRuns {
                 self.repairs.pieces.retain(|(_, places), _| places.iter().all(|it| it.0 != *job));
             }
         }
-        for record in actual.records.values() {
+        for execution in actual.records.values() {
             let is_new =
-                record.outcome.is_open() && actual.before.open_execution(record.id).is_none();
-            if is_new && record.id == record.run() && record.is_rerun() {
-                self.repairs.requested.insert(record.id, index);
+                execution.outcome.is_open() && actual.before.open_execution(execution.id).is_none();
+            if is_new && execution.id == execution.run() && execution.is_rerun() {
+                self.repairs.requested.insert(execution.id, index);
             }
-            self.repairs.callers.extend(record.caller().map(|it| (record.run(), it.step)));
-            let before = record.course.after.filter(|_| record.is_retry());
-            if let Some(known) = self.repairs.attempts.get(&before.unwrap_or(record.id)).cloned() {
+            self.repairs.callers.extend(execution.caller().map(|it| (execution.run(), it.step)));
+            let before = execution.course.after.filter(|_| execution.is_retry());
+            if let Some(known) = self.repairs.attempts.get(&before.unwrap_or(execution.id)).cloned()
+            {
                 let tries = self.repairs.pieces.get_mut(&known.0);
                 if let Some(it) = tries.and_then(|it| it.get_mut(&known.1))
                     && it.outcome != Outcome::Succeeded
                 {
-                    (it.outcome, it.since) = (record.outcome, index);
+                    (it.outcome, it.since) = (execution.outcome, index);
                 }
-                self.repairs.attempts.insert(record.id, known);
+                self.repairs.attempts.insert(execution.id, known);
             } else if before.is_none() && state.level() >= Level(11) {
-                self.add_try(state, record, index);
+                self.add_try(state, execution, index);
             }
         }
     }
 
-    fn add_try(&mut self, state: &State, record: &Execution, since: LogIndex) -> Option<()> {
-        let node = record.node.as_ref().map(|it| it.name.clone());
-        if node.is_none() && (record.mark().is_none() || record.course.workflow.is_some()) {
+    fn add_try(&mut self, state: &State, execution: &Execution, since: LogIndex) -> Option<()> {
+        let node = execution.node.as_ref().map(|it| it.name.clone());
+        if node.is_none() && (execution.mark().is_none() || execution.course.workflow.is_some()) {
             return None;
         }
-        let (mut places, mut own) = (Vec::new(), record);
+        let (mut places, mut own) = (Vec::new(), execution);
         let root = loop {
-            let (run, step) = (self.records.get(&own.run())?, own.course.step.as_ref());
-            if let Some((step, round)) = step.zip(run.course.workflow.as_ref()) {
+            let (execution, step) = (self.records.get(&own.run())?, own.course.step.as_ref());
+            if let Some((step, round)) = step.zip(execution.course.workflow.as_ref()) {
                 stays_done(&round.definition, round.definition.find(&step.name).ok()?)
                     .then_some(())?;
             }
             places.push((own.job.clone(), own.revision, step.map(|it| (it.name.clone(), it.part))));
-            let Some(caller) = self.repairs.callers.get(&run.id) else { break run };
+            let Some(caller) = self.repairs.callers.get(&execution.id) else { break execution };
             own = self.records.get(caller)?;
         };
         let rules = state.job(&root.job)?.spec.rules();
@@ -120,11 +121,11 @@ impl StepRuns {
         let (key, requested) =
             ((root.time(), places), self.repairs.requested.get(&root.id).copied());
         let follows_parent = root.trigger == Trigger::Parent && root.earlier_rounds().is_empty();
-        let (group, outcome) = (record.group, record.outcome);
-        let is_whole = record.required_nodes().is_empty();
+        let (group, outcome) = (execution.group, execution.outcome);
+        let is_whole = execution.required_nodes().is_empty();
         let new = Try { group, node, outcome, since, requested, follows_parent, is_whole };
-        self.repairs.pieces.entry(key.clone()).or_default().insert(record.id, new);
-        self.repairs.attempts.insert(record.id, (key, record.id));
+        self.repairs.pieces.entry(key.clone()).or_default().insert(execution.id, new);
+        self.repairs.attempts.insert(execution.id, (key, execution.id));
         Some(())
     }
 

@@ -103,23 +103,25 @@ impl StepRuns {
             true => it.id.claim == applied.index && is_first(it),
             false => it.outcome.is_open() && actual.before.open_execution(it.id).is_none(),
         };
-        for record in actual.records.values().filter(|it| !it.outcome.is_open()) {
+        for execution in actual.records.values().filter(|it| !it.outcome.is_open()) {
             // A mark, or the late result of a lost run.
             let own = applied
                 .state
-                .backfill_of(&record.job)
+                .backfill_of(&execution.job)
                 .and_then(|it| self.requests.backfills.get_mut(&it.id));
-            own.into_iter().for_each(|times| times.taken.extend([record.time()]));
+            own.into_iter().for_each(|times| times.taken.extend([execution.time()]));
         }
-        for record in actual.records.values().filter(is_new) {
-            let wrong = match record.backfill() {
-                Some(_) if record.course.request.as_ref().is_some_and(|it| it.rerun.is_some()) => {
+        for execution in actual.records.values().filter(is_new) {
+            let wrong = match execution.backfill() {
+                Some(_)
+                    if execution.course.request.as_ref().is_some_and(|it| it.rerun.is_some()) =>
+                {
                     None
                 }
-                Some(backfill) => self.requests.on_backfill_run(backfill, record),
-                None => self.requests.on_run_by_hand(record, &entry.command),
+                Some(backfill) => self.requests.on_backfill_run(backfill, execution),
+                None => self.requests.on_run_by_hand(execution, &entry.command),
             };
-            self.report(judge, record, wrong);
+            self.report(judge, execution, wrong);
         }
         let known = self.requests.answered.extract_if(.., |it| it.2.first.claim <= applied.index);
         for (op, asked, rows) in known.collect::<Vec<_>>() {
@@ -157,19 +159,19 @@ impl StepRuns {
 }
 
 impl Requests {
-    fn on_run_by_hand(&mut self, record: &Execution, command: &Command) -> Option<String> {
+    fn on_run_by_hand(&mut self, execution: &Execution, command: &Command) -> Option<String> {
         let Command::Claim(claims) = command else { return None };
         let Plan::Asked(asked) = &claims.first()?.plan else { return None };
         // A request whose run was skipped can be sent again.
-        if asked.id.is_empty() || !record.outcome.is_open() {
+        if asked.id.is_empty() || !execution.outcome.is_open() {
             return None;
         }
-        let first = self.ids.insert((record.job_created, asked.id.clone()), record.id)?;
+        let first = self.ids.insert((execution.job_created, asked.id.clone()), execution.id)?;
         Some(format!("is created for the request {}, which has the run {first}", asked.id))
     }
 
-    fn on_backfill_run(&mut self, backfill: ExecutionId, record: &Execution) -> Option<String> {
-        let time = record.time();
+    fn on_backfill_run(&mut self, backfill: ExecutionId, execution: &Execution) -> Option<String> {
+        let time = execution.time();
         let times = self.backfills.get_mut(&backfill).filter(|it| it.planned.contains(&time));
         match times.map(|times| times.created.insert(time)) {
             Some(true) => None,

@@ -73,10 +73,10 @@ impl StepRuns {
         {
             return None;
         }
-        let is_named = |record: &Execution| {
+        let is_named = |execution: &Execution| {
             lines(plan, job, time).any(|it| {
                 it.nodes.is_empty()
-                    || record
+                    || execution
                         .node
                         .as_ref()
                         .is_some_and(|node| it.nodes.contains(&node.name.to_string()))

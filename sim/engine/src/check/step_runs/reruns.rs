@@ -36,8 +36,8 @@ pub(super) struct Reruns {
     owed: BTreeSet<(ExecutionId, JobName, Wall)>,
 }
 
-fn rerun_of(record: &Execution) -> Option<ExecutionId> {
-    record.course.request.as_ref()?.rerun
+fn rerun_of(execution: &Execution) -> Option<ExecutionId> {
+    execution.course.request.as_ref()?.rerun
 }
 
 /// Returns whether two runs have the same value for each parameter that both have.
@@ -92,22 +92,22 @@ impl StepRuns {
             );
         }
         self.check_owed(judge, actual);
-        for record in
+        for execution in
             actual.records.values().filter(|it| it.outcome.is_open() && rerun_of(it).is_some())
         {
-            let nodes = record.course.request.as_ref().map_or(&[][..], |it| &it.nodes);
-            let wrong = match &record.node {
+            let nodes = execution.course.request.as_ref().map_or(&[][..], |it| &it.nodes);
+            let wrong = match &execution.node {
                 Some(node) if !nodes.is_empty() && !nodes.contains(&node.name) => {
                     Some(format!("runs on {}, but is for {nodes:?}", node.name))
                 }
-                _ if record.id != record.group
-                    || actual.before.open_execution(record.id).is_some() =>
+                _ if execution.id != execution.group
+                    || actual.before.open_execution(execution.id).is_some() =>
                 {
                     None
                 }
-                _ => self.reruns.wrong_start(state, record, history),
+                _ => self.reruns.wrong_start(state, execution, history),
             };
-            self.report(judge, record, wrong);
+            self.report(judge, execution, wrong);
         }
         self.reruns.active.retain(|id, at_once| {
             let wrong = wrong_progress(state, *id, *at_once);
@@ -144,9 +144,10 @@ impl Reruns {
     }
 
     /// Returns what is wrong with a new run of a rerun.
-    fn wrong_start(&self, state: &State, run: &Execution, history: Limits) -> Option<String> {
-        let (spec, time) = (&state.job(&run.job)?.spec, run.time());
-        let (earlier, nodes) = (self.ended(&run.job, time), &run.course.request.as_ref()?.nodes);
+    fn wrong_start(&self, state: &State, execution: &Execution, history: Limits) -> Option<String> {
+        let (spec, time) = (&state.job(&execution.job)?.spec, execution.time());
+        let (earlier, nodes) =
+            (self.ended(&execution.job, time), &execution.course.request.as_ref()?.nodes);
         let has_done_it = |it: &&Arc<Execution>| {
             // A retry does the work of the node of its first attempt.
             let before = |it: &&Arc<Execution>| {
@@ -159,7 +160,7 @@ impl Reruns {
             });
             it.outcome == Outcome::Succeeded
                 && it.course.with.is_none()
-                && have_same_params(it, run)
+                && have_same_params(it, execution)
                 && is_same_work
         };
         if let Some(done) = earlier.iter().find(has_done_it) {
@@ -170,16 +171,16 @@ impl Reruns {
             .rfind(|it| it.trigger == Trigger::Schedule && it.earlier_rounds().is_empty());
         let has_defaults = || {
             let defaults = spec.rules().params.with_defaults(Default::default());
-            run.course.request.as_ref().is_some_and(|it| it.params == defaults)
+            execution.course.request.as_ref().is_some_and(|it| it.params == defaults)
         };
-        if let Some(regular) = regular.filter(|it| !have_same_params(it, run))
+        if let Some(regular) = regular.filter(|it| !have_same_params(it, execution))
             && !Exemption::ParametersForgotten
                 .allows(history != Limits::default() && has_defaults())
         {
             return Some(format!("has other parameters than {}", regular.id));
         }
         let parents = spec.rules().parents.iter().filter_map(|it| state.job(it));
-        let children = children_of(state, &run.job).filter_map(|it| state.job(it));
+        let children = children_of(state, &execution.job).filter_map(|it| state.job(it));
         let children = children.flat_map(|it| {
             state
                 .open_of(it)
@@ -187,7 +188,7 @@ impl Reruns {
                 .filter(|run| run.revision == it.revision)
         });
         let mut others = parents.flat_map(|it| state.open_of(it)).chain(children);
-        let other = others.find(|it| rerun_of(it) == rerun_of(run) && it.time() == time)?;
+        let other = others.find(|it| rerun_of(it) == rerun_of(execution) && it.time() == time)?;
         Some(format!("and {} of {} do not run parent first", other.id, other.job))
     }
 }

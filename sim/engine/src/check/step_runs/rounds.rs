@@ -122,10 +122,10 @@ impl Round {
     }
 
     /// The record of the run has changed.
-    pub(super) fn on_progress(&mut self, record: &Execution, progress: &WorkflowRun) {
-        self.is_cancelled = record.course.cancelled.is_some();
+    pub(super) fn on_progress(&mut self, execution: &Execution, progress: &WorkflowRun) {
+        self.is_cancelled = execution.course.cancelled.is_some();
         self.has_timed_out = progress.has_timed_out;
-        self.has_ended = !record.outcome.is_open();
+        self.has_ended = !execution.outcome.is_open();
         self.has_details = progress.start.is_some();
         for (step, progress) in progress.iter() {
             let Some(records) = self.steps.get_mut(&step.name) else { continue };
@@ -155,10 +155,12 @@ impl Round {
 
 impl StepRecords {
     /// A lost execution of the part `at` has succeeded.
-    pub(super) fn correct(&mut self, at: usize, record: &Arc<Execution>) -> Option<()> {
+    pub(super) fn correct(&mut self, at: usize, execution: &Arc<Execution>) -> Option<()> {
         let part =
             self.parts.get_mut(&at).or(self.unfinished.get_mut(&at)).filter(|it| it.has_ended)?;
-        part.successes.entry(*part.firsts.get(&record.id)?).or_insert_with(|| Arc::clone(record));
+        part.successes
+            .entry(*part.firsts.get(&execution.id)?)
+            .or_insert_with(|| Arc::clone(execution));
         self.is_corrected = true;
         if part.has_succeeded() {
             self.parts.extend(self.unfinished.remove_entry(&at));
@@ -177,13 +179,13 @@ impl StepRecords {
         let is_good = |at| self.parts.get(&at).is_some_and(PartRecords::has_succeeded);
         match &self.passed {
             _ if self.is_marked => true,
-            Some(record) => record.outcome == Outcome::Succeeded,
+            Some(execution) => execution.outcome == Outcome::Succeeded,
             None => self.has_ended() && (0..self.part_count).all(is_good),
         }
     }
 
     pub(super) fn is_skipped(&self) -> bool {
-        self.passed.as_ref().is_some_and(|record| record.outcome == Outcome::Skipped)
+        self.passed.as_ref().is_some_and(|execution| execution.outcome == Outcome::Skipped)
     }
 
     /// Returns whether its record says that a failure or a cancel has kept it from running.
@@ -231,22 +233,22 @@ impl PartRecords {
     }
 
     /// One of its records is new or has changed.
-    pub(super) fn add(&mut self, record: &Arc<Execution>) {
+    pub(super) fn add(&mut self, execution: &Arc<Execution>) {
         if self.has_ended {
             return;
         }
-        let before = record.course.after.filter(|_| record.attempt > 1);
-        let first = before.and_then(|it| self.firsts.get(&it).copied()).unwrap_or(record.id);
-        self.firsts.insert(record.id, first);
-        match record.outcome.is_open() {
-            true => self.open.insert(record.id),
-            false => self.open.remove(&record.id),
+        let before = execution.course.after.filter(|_| execution.attempt > 1);
+        let first = before.and_then(|it| self.firsts.get(&it).copied()).unwrap_or(execution.id);
+        self.firsts.insert(execution.id, first);
+        match execution.outcome.is_open() {
+            true => self.open.insert(execution.id),
+            false => self.open.remove(&execution.id),
         };
-        if record.outcome == Outcome::Succeeded {
-            self.successes.entry(first).or_insert_with(|| Arc::clone(record));
-        } else if record.is_left_out() {
+        if execution.outcome == Outcome::Succeeded {
+            self.successes.entry(first).or_insert_with(|| Arc::clone(execution));
+        } else if execution.is_left_out() {
             // Its node was away, so the other nodes decide.
-            self.firsts.remove(&record.id);
+            self.firsts.remove(&execution.id);
         }
     }
 

@@ -32,9 +32,9 @@ impl StepRuns {
     /// Checks the runs that are active, or end with this entry.
     pub(super) fn check_timeouts(&mut self, judge: &mut Judge, actual: &Actual, entry: &Stamped) {
         let active = self.active.iter().filter_map(|id| self.records.get(id).cloned());
-        for record in Vec::from_iter(active) {
-            let wrong = self.wrong_timeout(actual, entry, &record);
-            self.report(judge, &record, wrong);
+        for execution in Vec::from_iter(active) {
+            let wrong = self.wrong_timeout(actual, entry, &execution);
+            self.report(judge, &execution, wrong);
         }
     }
 
@@ -42,24 +42,25 @@ impl StepRuns {
         &mut self,
         actual: &Actual,
         entry: &Stamped,
-        run: &Execution,
+        execution: &Execution,
     ) -> Option<String> {
         let Actual { before, after, .. } = actual;
-        let round = self.runs.get_mut(&run.id)?.rounds.values_mut().last()?;
-        let (job, timeout) = (after.job(&run.job)?, &mut round.timeout);
+        let round = self.runs.get_mut(&execution.id)?.rounds.values_mut().last()?;
+        let (job, timeout) = (after.job(&execution.job)?, &mut round.timeout);
         if !std::mem::replace(&mut timeout.has_begun, true) {
             timeout.limit = job.spec.rules().timeout;
         }
-        let start = after.open_execution(run.id).map_or(run.started_at, |it| it.started_at)?;
+        let start =
+            after.open_execution(execution.id).map_or(execution.started_at, |it| it.started_at)?;
         let end = timeout.limit.map(|limit| start + limit).filter(|end| *end <= after.last_stamp());
         timeout.was_over |= end.is_some();
-        if round.has_timed_out && (!timeout.was_over || run.outcome == Outcome::Cancelled) {
-            return Some(format!("has timed out as {:?}, with {timeout:?}", run.outcome));
+        if round.has_timed_out && (!timeout.was_over || execution.outcome == Outcome::Cancelled) {
+            return Some(format!("has timed out as {:?}, with {timeout:?}", execution.outcome));
         }
         let end = end?;
         let is_claim = matches!(&entry.command, Command::Claim(_)) && entry.id.is_none();
         timeout.late_claims += u32::from(is_claim && entry.stamp > end + SLACK);
-        after.open_of(job).filter(|it| it.run() == run.id).find_map(|it| {
+        after.open_of(job).filter(|it| it.run() == execution.id).find_map(|it| {
             let step = round.definition.all().get(it.course.step.as_ref()?.position)?;
             let begins = it.id == it.group && before.open_execution(it.id).is_none();
             let goes_on = timeout.late_claims > CLAIMS_MAX && it.course.cancelled.is_none();

@@ -224,11 +224,11 @@ impl Bench {
         self.is_paused_at_claim |=
             self.state.pauses().len() > pauses && self.state.open().any(|it| it.claimed_at == now);
         for change in changes {
-            if let Change::Put(record) = change {
-                if record.reason.contains("node_wait") && self.now > self.lacked {
-                    self.given_up.push(record.id);
+            if let Change::Put(execution) = change {
+                if execution.reason.contains("node_wait") && self.now > self.lacked {
+                    self.given_up.push(execution.id);
                 }
-                self.history.insert(record.id, record);
+                self.history.insert(execution.id, execution);
             }
         }
         answer
@@ -394,8 +394,8 @@ impl Bench {
 
     /// Returns the fact that an open execution starts.
     fn start_of(&self, id: ExecutionId, node: NodeId) -> Option<String> {
-        let record = self.state.open_execution(id)?;
-        let (time, attempt) = (record.time().saturating_since(BEGIN), record.attempt);
+        let execution = self.state.open_execution(id)?;
+        let (time, attempt) = (execution.time().saturating_since(BEGIN), execution.attempt);
         Some(format!("attempt {attempt} for {time:?} starts on n{}", node.0))
     }
 
@@ -424,8 +424,8 @@ impl Bench {
             may_repeat |= matches!(notice.occasion, Occasion::Success | Occasion::Recovery)
                 && notices().any(|it| it.at == notice.at && it.occasion.is_bad());
             let id = notice.execution;
-            let record = self.history.get(&id).or(self.state.open_execution(id));
-            let time = record.map_or(notice.due, |it| it.time()).saturating_since(BEGIN);
+            let execution = self.history.get(&id).or(self.state.open_execution(id));
+            let time = execution.map_or(notice.due, |it| it.time()).saturating_since(BEGIN);
             may_repeat |= notice.occasion == Occasion::Overdue
                 || (notice.occasion == Occasion::Late && self.state.known_nodes().count() > 1);
             let is_success = notice.occasion == Occasion::Recovery && may_repeat;

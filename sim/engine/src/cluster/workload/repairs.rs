@@ -65,10 +65,10 @@ impl Client<'_> {
                 self.used.push("run-as");
                 return Some(self.signed(Write::RunAs(name.clone(), Arc::new(options))));
             }
-            Repair::Run(record, mut terms) => {
-                let work = past.of_run(&record, &terms).ok().or_else(|| {
+            Repair::Run(execution, mut terms) => {
+                let work = past.of_run(&execution, &terms).ok().or_else(|| {
                     terms.from = RepeatFrom::Start;
-                    past.of_run(&record, &terms).ok().filter(|_| !self.is_careful())
+                    past.of_run(&execution, &terms).ok().filter(|_| !self.is_careful())
                 });
                 ("rerun", RunCommand::Repeat(work?.complete().ok()?.rest.round?))
             }

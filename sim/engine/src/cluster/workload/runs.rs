@@ -87,8 +87,8 @@ impl Client<'_> {
     }
 
     pub(super) fn approve(&mut self) -> Option<Write> {
-        let record = self.one_of(self.state.waiting().filter(|it| it.is_approval()))?;
-        let (job, execution, is_approved) = (record.job.clone(), record.id, self.happens(80));
+        let execution = self.one_of(self.state.waiting().filter(|it| it.is_approval()))?;
+        let (job, execution, is_approved) = (execution.job.clone(), execution.id, self.happens(80));
         let reason = String::new();
         Some(Write::Run(Box::new(RunCommand::Approve { job, execution, is_approved, reason })))
     }
@@ -149,12 +149,17 @@ impl Client<'_> {
             self.pick(&[RepeatFrom::Failures, RepeatFrom::Failures, RepeatFrom::Start, step]);
         let is_careful = self.is_careful();
         let from = if is_careful { RepeatFrom::Failures } else { from };
-        let (run, version) =
+        let (execution, version) =
             (page.rows.first()?, self.one_of([Version::Current, Version::Original]));
-        let from = run.course.workflow.as_ref().and_then(|it| self.mark_step(it)).unwrap_or(from);
+        let from =
+            execution.course.workflow.as_ref().and_then(|it| self.mark_step(it)).unwrap_or(from);
         let mut terms = Terms::new(!is_careful);
         (terms.from, terms.version) = (from, version);
-        self.begin_repair(&run.job, (run.time(), run.time()), Repair::Run(Arc::clone(run), terms))
+        self.begin_repair(
+            &execution.job,
+            (execution.time(), execution.time()),
+            Repair::Run(Arc::clone(execution), terms),
+        )
     }
 
     /// Prepares a backfill, or changes the one that the job has.

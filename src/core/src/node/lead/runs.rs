@@ -117,7 +117,7 @@ impl Lead {
             // by the old definition.
             let row_of = |placement: &Placement| state.cancellable(placement.execution);
             step.placements.retain(|placement| {
-                row_of(placement).is_some_and(|record| !pending.is_changing(&record.job))
+                row_of(placement).is_some_and(|execution| !pending.is_changing(&execution.job))
             });
             if step.placements.is_empty() {
                 leader.on_placed();
@@ -250,7 +250,7 @@ impl Lead {
             self.send_dispatch(from, Dispatch::Cancel { term, execution, reason });
         }
         // Nodes repeat all starts every few seconds.
-        if !has_ended && live.is_some_and(|record| record.outcome == Outcome::Running) {
+        if !has_ended && live.is_some_and(|execution| execution.outcome == Outcome::Running) {
             if let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading {
                 leader.on_running(execution);
             }

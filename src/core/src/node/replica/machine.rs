@@ -59,14 +59,14 @@ impl Outcome {
         let mut forgotten = Vec::new();
         for change in &self.changes {
             match change {
-                Change::Put(record) => events.push(Event::RunEnded(Arc::clone(record))),
+                Change::Put(execution) => events.push(Event::RunEnded(Arc::clone(execution))),
                 Change::Forget(name) | Change::Rename { from: name, .. } => forgotten.push(name),
                 Change::Did(_) => {}
             }
         }
         match &self.applied {
             Ok(Applied::Marked(rows)) => {
-                events.extend(rows.iter().map(|record| Event::RunMarked(Arc::clone(record))));
+                events.extend(rows.iter().map(|execution| Event::RunMarked(Arc::clone(execution))));
             }
             // A job that was saved without a change has not changed.
             Ok(Applied::Put { job, .. } | Applied::Toggled(job))
@@ -116,8 +116,8 @@ impl Replicated {
     fn starts(&self, command: &Command) -> Option<ExecutionId> {
         let Command::Started { execution, .. } = command else { return None };
         let is_claimed =
-            |record: &&Arc<Execution>| record.outcome == jobs::execution::Outcome::Claimed;
-        self.0.open_execution(*execution).filter(is_claimed).map(|record| record.id)
+            |execution: &&Arc<Execution>| execution.outcome == jobs::execution::Outcome::Claimed;
+        self.0.open_execution(*execution).filter(is_claimed).map(|execution| execution.id)
     }
 }
 

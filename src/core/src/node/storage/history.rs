@@ -203,15 +203,15 @@ enum Must {
 
 fn weight(change: &Change) -> u64 {
     match change {
-        Change::Put(record) => CHANGE_OVERHEAD + texts(record),
+        Change::Put(execution) => CHANGE_OVERHEAD + texts(execution),
         Change::Forget(_) | Change::Rename { .. } => CHANGE_OVERHEAD,
         // Contains two definitions of a job, most of which are far smaller.
         Change::Did(_) => 4 * CHANGE_OVERHEAD,
     }
 }
 
-fn texts(record: &Execution) -> u64 {
-    (record.output.len() + record.reason.len() + record.values_len()) as u64
+fn texts(execution: &Execution) -> u64 {
+    (execution.output.len() + execution.reason.len() + execution.values_len()) as u64
 }
 
 /// Returns the size that a result will have in the history.

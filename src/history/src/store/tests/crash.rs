@@ -50,7 +50,7 @@ fn expected(changes: &[(LogIndex, Change)], upto: Option<LogIndex>) -> Vec<Execu
             model.carry_out(NARROW, change);
         }
     }
-    model.rows.values().map(|row| (**row).clone()).collect()
+    model.rows.values().map(|execution| (**execution).clone()).collect()
 }
 
 proptest! {

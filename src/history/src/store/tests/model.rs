@@ -28,12 +28,13 @@ pub(super) struct Model {
 impl Model {
     pub(super) fn carry_out(&mut self, limits: Limits, change: &Change) {
         match change {
-            Change::Put(row) => {
-                self.rows.insert((row.job.clone(), row.id), Arc::clone(row));
-                self.newest = row.finished_at;
-                let added = weight(row, row.output.len()).div_ceil(ROW_OVERHEAD);
+            Change::Put(execution) => {
+                self.rows.insert((execution.job.clone(), execution.id), Arc::clone(execution));
+                self.newest = execution.finished_at;
+                let added = weight(execution, execution.output.len()).div_ceil(ROW_OVERHEAD);
                 for _ in 0..DROPS_MAX + added {
-                    let victim = self.of_job(limits, &row.job).or_else(|| self.of_all(limits));
+                    let victim =
+                        self.of_job(limits, &execution.job).or_else(|| self.of_all(limits));
                     let Some(victim) = victim else { break };
                     self.rows.remove(&victim);
                 }
@@ -42,9 +43,9 @@ impl Model {
             Change::Rename { from, to } => {
                 self.rows.retain(|(job, _), _| job != to);
                 let moved: Vec<_> = self.rows.extract_if(.., |(job, _), _| job == from).collect();
-                for ((_, id), mut record) in moved {
-                    Arc::make_mut(&mut record).job = to.clone();
-                    self.rows.insert((to.clone(), id), record);
+                for ((_, id), mut execution) in moved {
+                    Arc::make_mut(&mut execution).job = to.clone();
+                    self.rows.insert((to.clone(), id), execution);
                 }
             }
             Change::Did(entry) => self.deeds.push(Arc::clone(entry)),
@@ -58,24 +59,30 @@ impl Model {
     }
 
     fn of_all(&self, limits: Limits) -> Option<(JobName, ExecutionId)> {
-        let first = self.rows.values().min_by_key(|row| (row.finished_at, row.id))?;
-        let bytes: u64 = self.rows.values().map(|row| weight(row, row.output.len())).sum();
+        let first =
+            self.rows.values().min_by_key(|execution| (execution.finished_at, execution.id))?;
+        let bytes: u64 =
+            self.rows.values().map(|execution| weight(execution, execution.output.len())).sum();
         let aged = first.finished_at? < self.newest? - limits.age;
         (aged || bytes > limits.bytes).then(|| (first.job.clone(), first.id))
     }
 
     /// Returns the executions of all jobs by their end, without output.
     fn by_end(&self) -> Vec<Arc<Execution>> {
-        let bare = |row: &Arc<Execution>| Execution { output: "".into(), ..Execution::clone(row) };
+        let bare = |execution: &Arc<Execution>| Execution {
+            output: "".into(),
+            ..Execution::clone(execution)
+        };
         let mut rows: Vec<_> = self.rows.values().map(bare).map(Arc::new).collect();
-        rows.sort_by_key(|row| row.finished_at);
+        rows.sort_by_key(|execution| execution.finished_at);
         rows
     }
 
     fn during(&self, Period { from, to, has_later_ends }: Period, limit: u64) -> Page {
         let mut rows = self.by_end();
-        rows.retain(|row| {
-            let (start, end) = (row.started_at.unwrap_or(row.due), row.finished_at.unwrap());
+        rows.retain(|execution| {
+            let (start, end) =
+                (execution.started_at.unwrap_or(execution.due), execution.finished_at.unwrap());
             end >= from && (end < to || (has_later_ends && start < to))
         });
         let total = rows.len() as u64;
@@ -85,9 +92,9 @@ impl Model {
 
     fn page(&self, query: &Query) -> Page {
         let mut rows: BTreeMap<ExecutionId, Arc<Execution>> =
-            query.open.iter().map(|row| (row.id, Arc::clone(row))).collect();
-        let ended = self.rows.values().filter(|row| row.job == query.job);
-        rows.extend(ended.map(|row| (row.id, Arc::clone(row))));
+            query.open.iter().map(|execution| (execution.id, Arc::clone(execution))).collect();
+        let ended = self.rows.values().filter(|execution| execution.job == query.job);
+        rows.extend(ended.map(|execution| (execution.id, Arc::clone(execution))));
         let total = rows.len() as u64;
         let rows = match query.select {
             Select::Deeds { of, before, limit } => {
@@ -101,14 +108,17 @@ impl Model {
             }
             Select::Ended { after } => {
                 let first = (query.job.clone(), after);
-                let behind = |row: &&Arc<Execution>| (row.job.clone(), Some(row.id)) > first;
+                let behind = |execution: &&Arc<Execution>| {
+                    (execution.job.clone(), Some(execution.id)) > first
+                };
                 let rows = self.rows.values().filter(behind).cloned().collect();
                 return Page { rows, ..Page::default() };
             }
             Select::During { period, limit } => return self.during(period, limit),
             Select::OnNode { node, limit } => {
                 let rows = self.by_end().into_iter().rev();
-                let rows = rows.filter(|row| row.node.as_ref().is_some_and(|it| it.id == node));
+                let rows = rows
+                    .filter(|execution| execution.node.as_ref().is_some_and(|it| it.id == node));
                 return Page { rows: rows.take(limit as usize).collect(), ..Page::default() };
             }
             Select::DuringByPrefix { .. }
@@ -123,37 +133,37 @@ impl Model {
             Select::One(id) => rows.remove(&id).into_iter().collect(),
             Select::Part { sort, order, skip, limit, output_len_max } => {
                 let mut rows: Vec<_> = rows.into_values().collect();
-                rows.sort_by_key(|row| (key(row, sort), row.id));
+                rows.sort_by_key(|execution| (key(execution, sort), execution.id));
                 if order == Order::Descending {
                     rows.reverse();
                 }
                 let limit = usize::try_from(limit.min(PAGE_ROWS_MAX)).unwrap();
                 let rows = rows.into_iter().skip(usize::try_from(skip).unwrap()).take(limit);
-                rows.map(|row| shorten(&row, output_len_max)).collect()
+                rows.map(|execution| shorten(&execution, output_len_max)).collect()
             }
         };
         Page { rows, total, ..Page::default() }
     }
 }
 
-fn key(row: &Execution, sort: Sort) -> Option<i64> {
+fn key(execution: &Execution, sort: Sort) -> Option<i64> {
     match sort {
         Sort::Id => None,
-        Sort::Due => Some(row.due.as_micros()),
-        Sort::StartedAt => row.started_at.map(Wall::as_micros),
-        Sort::FinishedAt => row.finished_at.map(Wall::as_micros),
-        Sort::Attempt => Some(row.attempt.into()),
+        Sort::Due => Some(execution.due.as_micros()),
+        Sort::StartedAt => execution.started_at.map(Wall::as_micros),
+        Sort::FinishedAt => execution.finished_at.map(Wall::as_micros),
+        Sort::Attempt => Some(execution.attempt.into()),
     }
 }
 
 /// Shortens an output, which is always ASCII in these tests.
-fn shorten(row: &Arc<Execution>, len_max: u64) -> Arc<Execution> {
-    let cut = row.output.len().saturating_sub(usize::try_from(len_max).unwrap());
+fn shorten(execution: &Arc<Execution>, len_max: u64) -> Arc<Execution> {
+    let cut = execution.output.len().saturating_sub(usize::try_from(len_max).unwrap());
     if cut == 0 {
-        return Arc::clone(row);
+        return Arc::clone(execution);
     }
-    let output = Arc::from(&row.output[cut..]);
-    Arc::new(Execution { output, output_truncated: true, ..Execution::clone(row) })
+    let output = Arc::from(&execution.output[cut..]);
+    Arc::new(Execution { output, output_truncated: true, ..Execution::clone(execution) })
 }
 
 const NAMES: [&str; 4] = ["a", "a-b", "ab", "b"];
@@ -165,12 +175,12 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
     let put = put.prop_map(|(name, claim, len, (started, attempt, lag))| {
         let output: String = (0..len).map(|at| char::from(b'a' + (at % 26) as u8)).collect();
         // The id depends on the job, so that two jobs never share one.
-        let mut row = row(NAMES[name], claim * 4 + name as u64, &output);
-        row.started_at = started.then_some(row.claimed_at);
-        row.finished_at = Some(Wall::from_micros(-i64::from(lag) * 100_000));
-        row.due = Wall::from_micros(-i64::from(lag) * 150_000);
-        row.attempt = attempt;
-        Change::Put(Arc::new(row))
+        let mut execution = row(NAMES[name], claim * 4 + name as u64, &output);
+        execution.started_at = started.then_some(execution.claimed_at);
+        execution.finished_at = Some(Wall::from_micros(-i64::from(lag) * 100_000));
+        execution.due = Wall::from_micros(-i64::from(lag) * 150_000);
+        execution.attempt = attempt;
+        Change::Put(Arc::new(execution))
     });
     let forget = (0..NAMES.len()).prop_map(|name| Change::Forget(job(NAMES[name])));
     let did = (0..NAMES.len() + 1, 0_usize..300).prop_map(|(name, len)| {
@@ -201,11 +211,11 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
 /// Makes the change unique: its end time or its id depends on its position `at`.
 fn place(change: Change, at: usize) -> Change {
     match change {
-        Change::Put(mut row) => {
+        Change::Put(mut execution) => {
             let since = Duration::from_micros(at as u64 * 1_001);
-            let end = &mut Arc::make_mut(&mut row).finished_at;
+            let end = &mut Arc::make_mut(&mut execution).finished_at;
             *end = end.map(|end| end + since);
-            Change::Put(row)
+            Change::Put(execution)
         }
         Change::Forget(_) | Change::Rename { .. } => change,
         Change::Did(mut entry) => {
@@ -261,10 +271,10 @@ fn query() -> impl Strategy<Value = Query> {
             open.sort_unstable();
             open.dedup();
             let open = open.into_iter().map(|claim| {
-                let mut row = row(NAMES[name], claim, "half");
-                row.outcome = Outcome::Running;
-                row.finished_at = None;
-                Arc::new(row)
+                let mut execution = row(NAMES[name], claim, "half");
+                execution.outcome = Outcome::Running;
+                execution.finished_at = None;
+                Arc::new(execution)
             });
             Query { job: job(NAMES[name]), open: open.collect(), select }
         },
@@ -300,10 +310,10 @@ proptest! {
             for (_, change) in part {
                 model.carry_out(limits, change);
             }
-            let expected: Vec<Execution> = model.rows.values().map(|row| (**row).clone()).collect();
+            let expected: Vec<Execution> = model.rows.values().map(|execution| (**execution).clone()).collect();
             prop_assert_eq!(all(&store), expected);
         }
-        let bytes = model.rows.values().map(|row| weight(row, row.output.len())).sum::<u64>();
+        let bytes = model.rows.values().map(|execution| weight(execution, execution.output.len())).sum::<u64>();
         prop_assert_eq!((store.rows(), store.bytes()), (model.rows.len() as u64, bytes));
         for query in &queries {
             prop_assert_eq!(store.page(query).unwrap(), model.page(query));

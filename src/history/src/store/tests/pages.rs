@@ -13,7 +13,7 @@ fn query(select: Select, open: Vec<Arc<Execution>>) -> Query {
 }
 
 fn claims(page: &Page) -> Vec<u64> {
-    page.rows.iter().map(|row| row.id.claim.0).collect()
+    page.rows.iter().map(|execution| execution.id.claim.0).collect()
 }
 
 #[test]
@@ -23,8 +23,8 @@ fn open_rows_are_listed_among_the_ended_ones() {
         apply(&mut store, claim, put(row("a", claim, "")));
     }
     let running = |claim| {
-        let row = row("a", claim, "so far");
-        Arc::new(Execution { outcome: Outcome::Running, finished_at: None, ..row })
+        let execution = row("a", claim, "so far");
+        Arc::new(Execution { outcome: Outcome::Running, finished_at: None, ..execution })
     };
     let open = vec![running(2), running(3), running(9)];
     let page = store.page(&query(part(10, 100), open.clone())).unwrap();
@@ -63,10 +63,14 @@ fn a_page_is_bounded_in_rows_and_in_bytes() {
     }
     let page = store.page(&query(part(u64::MAX, u64::MAX), Vec::new())).unwrap();
     assert_eq!((page.rows.len() as u64, page.total), (PAGE_ROWS_MAX, count));
-    let bytes: usize = page.rows.iter().map(|row| row.output.len()).sum();
+    let bytes: usize = page.rows.iter().map(|execution| execution.output.len()).sum();
     assert!(bytes <= PAGE_OUTPUT_LEN_MAX, "{bytes}");
     assert!(bytes > PAGE_OUTPUT_LEN_MAX / 2, "{bytes}");
-    assert!(page.rows.iter().all(|row| row.output_truncated && row.output.ends_with("789")));
+    assert!(
+        page.rows
+            .iter()
+            .all(|execution| execution.output_truncated && execution.output.ends_with("789"))
+    );
     let page = store.page(&query(Select::One(id(3)), Vec::new())).unwrap();
     assert_eq!(*page.rows[0].output, *output, "a single one has all of it");
 }

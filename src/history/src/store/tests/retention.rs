@@ -7,7 +7,7 @@ use crate::store::tables::{OUTPUTS, ROWS};
 use crate::store::{DROPS_MAX, ROW_OVERHEAD};
 
 fn claims(store: &Store) -> Vec<u64> {
-    all(store).iter().map(|row| row.id.claim.0).collect()
+    all(store).iter().map(|execution| execution.id.claim.0).collect()
 }
 
 #[test]
@@ -58,9 +58,9 @@ fn rows_past_their_age_go_when_another_execution_ends() {
 fn rows_are_kept_after_a_clock_that_was_years_ahead() {
     let mut store = empty(Limits { age: Duration::from_secs(10), ..WIDE });
     for (at, end) in (1..).zip([1_000_000, 5, 6, 7]) {
-        let mut row = Execution::clone(&row("a", at, ""));
-        row.finished_at = Some(Wall::from_secs(end));
-        apply(&mut store, at, put(row));
+        let mut execution = Execution::clone(&row("a", at, ""));
+        execution.finished_at = Some(Wall::from_secs(end));
+        apply(&mut store, at, put(execution));
     }
     assert_eq!(claims(&store), [1, 2, 3, 4]);
 }
@@ -115,7 +115,7 @@ fn a_forgotten_job_takes_no_row_of_another_with_it() {
     }
     apply(&mut store, 30, Change::Forget(job("a")));
     apply(&mut store, 31, Change::Forget(job("nobody")));
-    let left: Vec<String> = all(&store).iter().map(|row| row.job.to_string()).collect();
+    let left: Vec<String> = all(&store).iter().map(|execution| execution.job.to_string()).collect();
     assert_eq!(left, [["a-b"; 5], ["ab"; 5], ["b"; 5]].concat());
     apply(&mut store, 32, put(row("a", 32, "")));
     assert_eq!(store.rows(), 16);
@@ -131,7 +131,8 @@ fn what_is_known_is_skipped() {
         [(LogIndex(5), Change::Forget(job("a"))), (LogIndex(6), put(row("a", 6, "second")))];
     store.apply(LogIndex(7), &mixed).unwrap();
     assert_eq!(store.upto(), Some(LogIndex(7)));
-    let outputs: Vec<String> = all(&store).iter().map(|row| row.output.to_string()).collect();
+    let outputs: Vec<String> =
+        all(&store).iter().map(|execution| execution.output.to_string()).collect();
     assert_eq!(outputs, ["first", "second"]);
 }
 
@@ -175,9 +176,9 @@ fn a_large_group_of_changes_deletes_what_single_changes_delete() {
     let change = |at: u64| {
         // Some records replace old ones, which may just have been deleted. Ten end together.
         let claim = if at.is_multiple_of(7) { at.saturating_sub(690).max(1) } else { at };
-        let row = row(&format!("job-{}", claim % 150), claim, ["", "text"][at as usize % 2]);
+        let execution = row(&format!("job-{}", claim % 150), claim, ["", "text"][at as usize % 2]);
         let finished_at = Some(Wall::from_secs(at.cast_signed() / 10));
-        (LogIndex(at), put(Execution { finished_at, ..row }))
+        (LogIndex(at), put(Execution { finished_at, ..execution }))
     };
     let changes: Vec<_> = (1..=2_000).map(change).collect();
     let contents = [1, 900].map(|group| {
@@ -190,7 +191,7 @@ fn a_large_group_of_changes_deletes_what_single_changes_delete() {
             }
         }
         let (rows, view) = (all(&store), store.view().unwrap());
-        let with_output = rows.iter().filter(|row| !row.output.is_empty()).count();
+        let with_output = rows.iter().filter(|execution| !execution.output.is_empty()).count();
         let stored = [ROWS, OUTPUTS].map(|it| view.txn.open_table(it).unwrap().len().unwrap());
         assert_eq!(stored, [store.rows(), with_output as u64], "nothing is left in the tables");
         assert!((600..700).contains(&rows.len()), "{}", rows.len());

@@ -63,7 +63,7 @@ impl Api {
             Reply::Members(members) => members.retain_mut(|member| show_member(role, member)),
             Reply::Status(status) => show_status(role, status, &self.local_state().await),
             Reply::Executions(page) => {
-                page.rows.retain(|row| is_own(role, &row.job));
+                page.rows.retain(|execution| is_own(role, &execution.job));
                 if !page.deeds.is_empty() {
                     show_entries(role, &mut page.deeds, &self.local_state().await);
                 }
@@ -136,8 +136,9 @@ fn show_member(role: &Role, member: &mut Member) -> bool {
 }
 
 fn show_status(role: &Role, status: &mut NodeStatus, state: &State) {
-    let runs_here = |row: &&Arc<Execution>| {
-        row.outcome == Outcome::Running && row.node.as_ref().is_some_and(|it| it.id == status.id)
+    let runs_here = |execution: &&Arc<Execution>| {
+        execution.outcome == Outcome::Running
+            && execution.node.as_ref().is_some_and(|it| it.id == status.id)
     };
     status.running = state.live().filter(runs_here).filter(|it| is_own(role, &it.job)).count();
     status.observed.waiting_agents = 0;

@@ -449,10 +449,10 @@ async fn write_executions(
         let rows = page(asked, &job, Select::Ended { after }).await?.rows;
         let Some(last) = rows.last() else { break };
         (job, after) = (last.job.clone(), Some(last.id));
-        for row in &rows {
-            let known = view.state.job(&row.job);
-            if known.is_some_and(|known| known.created == row.job_created) {
-                to.line(&Line::Execution(Box::new((&**row).into()))).await?;
+        for execution in &rows {
+            let known = view.state.job(&execution.job);
+            if known.is_some_and(|known| known.created == execution.job_created) {
+                to.line(&Line::Execution(Box::new((&**execution).into()))).await?;
             }
         }
     }

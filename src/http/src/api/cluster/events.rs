@@ -153,12 +153,14 @@ fn sent(life: u64, told: &Arc<FeedEvent>, wanted: &Wanted) -> Option<Sent> {
 /// Returns the name and the fields of an event; `None` for events that are internal.
 fn shown(event: &Event) -> Option<(&'static str, Value)> {
     Some(match event {
-        Event::RunEnded(row) => ("run", run(row)),
-        Event::RunStarted(row) => ("started", run(row)),
+        Event::RunEnded(execution) => ("run", run(execution)),
+        Event::RunStarted(execution) => ("started", run(execution)),
         Event::JobStored(job) => changed(&job.spec.name, "stored"),
         Event::JobDeleted(name) => changed(name, "deleted"),
-        Event::RunMarked(row) if row.course.marks.is_overdue => ("overdue", run(row)),
-        Event::RunMarked(row) => ("late", run(row)),
+        Event::RunMarked(execution) if execution.course.marks.is_overdue => {
+            ("overdue", run(execution))
+        }
+        Event::RunMarked(execution) => ("late", run(execution)),
         Event::LeaderKnown { leader, term } => {
             ("leader", json!({ "leader": leader.as_str(), "term": term.0 }))
         }
@@ -200,8 +202,8 @@ fn member(name: &str, status: &str) -> (&'static str, Value) {
 
 /// Returns an execution without its output, which may be long. Clients can request the execution
 /// for it.
-fn run(row: &Execution) -> Value {
-    let silent = Execution { output: Arc::from(""), output_truncated: true, ..row.clone() };
+fn run(execution: &Execution) -> Value {
+    let silent = Execution { output: Arc::from(""), output_truncated: true, ..execution.clone() };
     let mut view = serde_json::to_value(ExecutionView::from(&silent)).unwrap_or_default();
     if let Value::Object(fields) = &mut view {
         fields.remove("output");

@@ -153,8 +153,9 @@ pub(crate) async fn drain(Path(name): Path<String>, asked: ApiCall) -> Result<Re
         }
     }
     let work = compute(move || {
-        let (state, is_here) =
-            (&view.state, |row: &&Arc<Execution>| is_on(&view.state, row, name.as_str()));
+        let (state, is_here) = (&view.state, |execution: &&Arc<Execution>| {
+            is_on(&view.state, execution, name.as_str())
+        });
         let stranded = stranded_by(state, &members, &name);
         let mut rows: Vec<_> = state.live().filter(is_here).take(LISTED_MAX).cloned().collect();
         waits::add_reasons(state, &mut rows, now);
@@ -164,7 +165,7 @@ pub(crate) async fn drain(Path(name): Path<String>, asked: ApiCall) -> Result<Re
             until: until.map(|time| time.to_string()),
             stranded: stranded.iter().take(LISTED_MAX).map(|job| job.as_str()).collect(),
             stranded_total: stranded.len(),
-            executions: rows.iter().map(|row| ExecutionView::from(&**row)).collect(),
+            executions: rows.iter().map(|execution| ExecutionView::from(&**execution)).collect(),
             executions_total: state.live().filter(is_here).count(),
         };
         asked.answer(StatusCode::OK, &answer)
@@ -173,10 +174,10 @@ pub(crate) async fn drain(Path(name): Path<String>, asked: ApiCall) -> Result<Re
 }
 
 /// Returns whether an execution has the node with this name, or is a workflow that needs it.
-pub(crate) fn is_on(state: &State, row: &Execution, node: &str) -> bool {
-    row.node.as_ref().is_some_and(|it| it.name.as_str() == node)
-        || (row.course.workflow.is_some()
-            && NodeName::new(node).is_ok_and(|node| state.run_needs_node(row, &node)))
+pub(crate) fn is_on(state: &State, execution: &Execution, node: &str) -> bool {
+    execution.node.as_ref().is_some_and(|it| it.name.as_str() == node)
+        || (execution.course.workflow.is_some()
+            && NodeName::new(node).is_ok_and(|node| state.run_needs_node(execution, &node)))
 }
 
 /// `POST /v1/members/:member/resume`: ends the drain of a node, and its avoidance.

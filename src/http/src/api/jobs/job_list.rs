@@ -308,7 +308,9 @@ impl Wanted {
             && self.narrow.as_ref().is_none_or(|narrow| narrow.admits(state, job))
             && self.text.as_ref().is_none_or(says)
             && self.status.is_none_or(|status| match status {
-                Standing::Runs => state.live_of(job).any(|row| row.outcome == Outcome::Running),
+                Standing::Runs => {
+                    state.live_of(job).any(|execution| execution.outcome == Outcome::Running)
+                }
                 Standing::Ended(status) => status == job.status,
             })
             && self.disabled.is_none_or(|disabled| disabled == spec.disabled)

@@ -298,9 +298,12 @@ async fn durations(asked: &ApiCall, jobs: Vec<(JobName, JobName)>) -> (Durations
     };
     let mut pages = stream::iter(jobs).take(TIMED_MAX).map(read).buffered(READS_MAX);
     while let Some((job, Ok(Reply::Executions(page)))) = pages.next().await {
-        let succeeded = page.rows.iter().filter(|row| row.outcome == Outcome::Succeeded);
+        let succeeded =
+            page.rows.iter().filter(|execution| execution.outcome == Outcome::Succeeded);
         let mut times: Vec<Duration> = succeeded
-            .filter_map(|row| Some(row.finished_at?.saturating_since(row.started_at?)))
+            .filter_map(|execution| {
+                Some(execution.finished_at?.saturating_since(execution.started_at?))
+            })
             .collect();
         times.sort_unstable();
         usual.extend(times.get(times.len() / 2).map(|median| (job, *median)));

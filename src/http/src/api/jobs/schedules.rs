@@ -82,7 +82,7 @@ pub(crate) async fn explain(
     };
     let mut page = asked.executions(until, &name, select).await?;
     // The record of a run has the outcome of a workflow, and its steps have the same time.
-    if page.rows.iter().any(|row| row.course.step.is_some()) {
+    if page.rows.iter().any(|execution| execution.course.step.is_some()) {
         let select = Select::WithoutSteps { skip: 0, limit: ROWS_MAX };
         page = asked.executions(until, &name, select).await?;
     }
@@ -106,7 +106,11 @@ pub(crate) async fn explain(
         due: explained.is_due,
         answer: explained.answer,
         next: next.map(|next| next.to_string()),
-        executions: explained.rows.iter().map(|row| ExecutionView::from(&**row)).collect(),
+        executions: explained
+            .rows
+            .iter()
+            .map(|execution| ExecutionView::from(&**execution))
+            .collect(),
     }))
 }
 

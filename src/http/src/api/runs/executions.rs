@@ -48,7 +48,8 @@ pub(crate) async fn list(
     // messages.
     let work = compute(move || {
         waits::add_reasons(&view.state, &mut page.rows, asked.api.now());
-        let views: Vec<_> = page.rows.iter().map(|row| ExecutionView::from(&**row)).collect();
+        let views: Vec<_> =
+            page.rows.iter().map(|execution| ExecutionView::from(&**execution)).collect();
         let total = usize::try_from(page.total).unwrap_or(usize::MAX);
         with_total(asked.answer_read(&views), total)
     });
@@ -67,11 +68,13 @@ pub(crate) async fn one(
     let id = execution.parse().unwrap_or_default();
     let page = asked.executions(ApiCall::deadline(), &name, Select::One(id)).await?;
     let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
-    let mut row = page.rows.into_iter().next().ok_or_else(missing)?;
-    if row.outcome == Outcome::Lost || (row.outcome.is_open() && row.started_at.is_none()) {
-        waits::add_reasons(&asked.api.local_state().await, [&mut row], asked.api.now());
+    let mut execution = page.rows.into_iter().next().ok_or_else(missing)?;
+    if execution.outcome == Outcome::Lost
+        || (execution.outcome.is_open() && execution.started_at.is_none())
+    {
+        waits::add_reasons(&asked.api.local_state().await, [&mut execution], asked.api.now());
     }
-    Ok(asked.answer_read(&ExecutionView::from(&*row)))
+    Ok(asked.answer_read(&ExecutionView::from(&*execution)))
 }
 
 /// `DELETE /v1/jobs/:job/executions`: deletes the execution history of a job and resets its
@@ -106,7 +109,8 @@ pub(crate) async fn cancel(
     let view = asked.view(until).await?;
     let ended = || ApiError::Conflict(format!("execution {id} has already ended"));
     // The state also has the executions of deleted jobs and histories.
-    let Some(row) = view.state.cancellable(id).filter(|row| row.job == name) else {
+    let Some(execution) = view.state.cancellable(id).filter(|execution| execution.job == name)
+    else {
         let page = asked.executions(until, &name, Select::One(id)).await?;
         return Err(match page.rows.is_empty() {
             true => ApiError::NoExecution { job: name.to_string(), execution },
@@ -125,9 +129,9 @@ pub(crate) async fn cancel(
             false => rejected(&name, reject),
         });
     }
-    let mut row = Execution::clone(row);
-    row.course.cancelled = Some(String::new());
-    Ok(asked.answer(StatusCode::ACCEPTED, &ExecutionView::from(&row)))
+    let mut execution = Execution::clone(execution);
+    execution.course.cancelled = Some(String::new());
+    Ok(asked.answer(StatusCode::ACCEPTED, &ExecutionView::from(&execution)))
 }
 
 /// An execution that has not ended.
@@ -154,15 +158,19 @@ pub(crate) async fn busy(mut asked: ApiCall) -> Result<Response, ApiError> {
     // Dkron measures the list of running executions under this name.
     DKRON.time("agent_run", begun.elapsed());
     let (has_waiting, node) = (asked.params.flag("waiting"), asked.params.value("node"));
-    let rows = view.state.live().filter(|row| has_waiting || row.outcome == Outcome::Running);
-    let rows = rows.filter(|row| node.is_none_or(|node| nodes::is_on(&view.state, row, node)));
+    let rows =
+        view.state.live().filter(|execution| has_waiting || execution.outcome == Outcome::Running);
+    let rows =
+        rows.filter(|execution| node.is_none_or(|node| nodes::is_on(&view.state, execution, node)));
     let mut rows: Vec<Arc<Execution>> = rows.cloned().collect();
     let work = compute(move || {
-        rows.sort_by_key(|row| (row.outcome != Outcome::Running, row.started_at, row.id));
+        rows.sort_by_key(|execution| {
+            (execution.outcome != Outcome::Running, execution.started_at, execution.id)
+        });
         waits::add_reasons(&view.state, &mut rows, asked.api.now());
-        let views = Vec::from_iter(rows.iter().map(|row| ActiveExecution {
-            execution: ExecutionView::from(&**row),
-            timezone: zone_name(&view.state, &row.job),
+        let views = Vec::from_iter(rows.iter().map(|execution| ActiveExecution {
+            execution: ExecutionView::from(&**execution),
+            timezone: zone_name(&view.state, &execution.job),
         }));
         with_total(asked.answer_read(&views), views.len())
     });

@@ -190,7 +190,7 @@ async fn reason_of(
 ) -> String {
     let page = asked.executions(until, job, Select::One(execution)).await;
     let row = page.ok().and_then(|page| page.rows.first().cloned());
-    row.map_or_else(|| format!("see execution {execution}"), |row| row.reason.clone())
+    row.map_or_else(|| format!("see execution {execution}"), |execution| execution.reason.clone())
 }
 
 /// Waits until all executions of the run that begins with `first` have ended. A run that `is_known`
@@ -212,19 +212,21 @@ async fn wait_for_end(
         };
         let reply = asked.ask(ApiCall::deadline(), Request::Read(consistency)).await?;
         let Reply::View(view) = reply else { return Err(mismatch(&reply)) };
-        if view.state.open().any(|row| row.group == first) {
+        if view.state.open().any(|execution| execution.group == first) {
             continue;
         }
         let (sort, order) = (Sort::Id, Order::Descending);
         let select =
             Select::Part { sort, order, skip: 0, limit: ROWS_MAX, output_len_max: u64::MAX };
         let page = asked.executions(ApiCall::deadline(), job, select).await?;
-        let mut rows = Vec::from_iter(page.rows.into_iter().rev().filter(|row| row.run() == first));
+        let mut rows = Vec::from_iter(
+            page.rows.into_iter().rev().filter(|execution| execution.run() == first),
+        );
         // An earlier run is beyond the page, and so is the record of a run with many steps.
-        if rows.iter().all(|row| row.course.step.is_some())
+        if rows.iter().all(|execution| execution.course.step.is_some())
             && let Ok(run) = run_records::load(asked, job, &first.to_string()).await
         {
-            let own = run.all().filter(|row| row.course.step.is_none());
+            let own = run.all().filter(|execution| execution.course.step.is_none());
             rows.splice(..0, own.cloned());
         }
         let group = view.state.job(job).and_then(|job| job.last_group).filter(|it| it.id == first);
@@ -271,14 +273,17 @@ impl Ended {
     /// `status` of the whole run counts too. It is known until a later run ends.
     fn new(first: ExecutionId, rows: &[Arc<Execution>], status: Option<JobStatus>) -> Self {
         // A step can fail in a run that succeeds.
-        let own = || rows.iter().filter(|row| row.course.step.is_none());
-        let is_last = |row: &&Arc<Execution>| !own().any(|it| it.course.after == Some(row.id));
-        let is_whole = (own().count() as u64) < ROWS_MAX && own().any(|row| row.id == first);
+        let own = || rows.iter().filter(|execution| execution.course.step.is_none());
+        let is_last =
+            |execution: &&Arc<Execution>| !own().any(|it| it.course.after == Some(execution.id));
+        let is_whole =
+            (own().count() as u64) < ROWS_MAX && own().any(|execution| execution.id == first);
         let success = status.map_or(is_whole, |status| status == JobStatus::Success)
-            && own()
-                .filter(is_last)
-                .all(|row| row.outcome == Outcome::Succeeded || row.is_left_out());
-        let views = rows.iter().map(|row| serde_json::to_value(ExecutionView::from(&**row)));
+            && own().filter(is_last).all(|execution| {
+                execution.outcome == Outcome::Succeeded || execution.is_left_out()
+            });
+        let views =
+            rows.iter().map(|execution| serde_json::to_value(ExecutionView::from(&**execution)));
         Self { success, executions: views.filter_map(Result::ok).collect() }
     }
 }

@@ -67,15 +67,17 @@ pub(crate) async fn read_time(
     Ok(past)
 }
 
-/// Returns the work that the run of `record` has left, if all of it can run.
+/// Returns the work that the run of `execution` has left, if all of it can run.
 pub(crate) async fn of_run(
     asked: &ApiCall,
     (state, job): (&State, &Job),
-    record: &Arc<Execution>,
+    execution: &Arc<Execution>,
     terms: &Terms,
 ) -> Result<Work, ApiError> {
-    let work =
-        read_time(asked, state, job, record.time()).await?.of_run(record, terms)?.complete()?;
+    let work = read_time(asked, state, job, execution.time())
+        .await?
+        .of_run(execution, terms)?
+        .complete()?;
     if !work.rest.request.nodes.is_empty() && state.level() < Level::RERUNS {
         let text = "a run on the failed nodes needs version 0.6.0 on all servers";
         return Err(ApiError::Conflict(text.to_owned()));

@@ -54,10 +54,10 @@ pub(crate) async fn output(
         None => position(&asked.params)?,
     };
     let scope = if asked.params.flag("follow") { Scope::Follow } else { Scope::Now };
-    let row = find(&asked, &name, &execution).await?;
+    let execution = find(&asked, &name, &execution).await?;
     // A client that reads events knows its position, and can resume there.
     let open = (scope == Scope::Follow).then(|| asked.api.open.begin(wants_events)).transpose()?;
-    let reader = Reader::open(asked, row, from, scope).await?;
+    let reader = Reader::open(asked, execution, from, scope).await?;
     let warning = reader.warning.as_deref().and_then(|text| HeaderValue::from_str(text).ok());
     let mut response = match wants_events {
         true => events(reader),
@@ -87,8 +87,9 @@ async fn find(asked: &ApiCall, job: &JobName, execution: &str) -> Result<Arc<Exe
     // An invalid id becomes the default id, which no execution has.
     let id: ExecutionId = execution.parse().unwrap_or_default();
     let view = asked.view(until).await?;
-    if let Some(row) = view.state.live_execution(id).filter(|row| row.job == *job) {
-        return Ok(Arc::clone(row));
+    if let Some(execution) = view.state.live_execution(id).filter(|execution| execution.job == *job)
+    {
+        return Ok(Arc::clone(execution));
     }
     let page = asked.executions(until, job, Select::One(id)).await?;
     let (job, execution) = (job.to_string(), execution.to_owned());
@@ -172,9 +173,10 @@ fn event(decoder: &mut Decoder, piece: Piece) -> (Event, Option<Piece>) {
         Piece::End(_) if decoder.waiting() > 0 => {
             (made("output", json!({ "text": decoder.finish() })), Some(piece))
         }
-        Piece::End(row) => {
-            (made("end", json!({ "outcome": row.outcome.as_str(), "text": row.reason })), None)
-        }
+        Piece::End(execution) => (
+            made("end", json!({ "outcome": execution.outcome.as_str(), "text": execution.reason })),
+            None,
+        ),
         Piece::Broken(reason) => (made("broken", json!({ "text": reason })), None),
     }
 }

@@ -165,7 +165,7 @@ pub(crate) async fn cancel(
         reason => format!("cancelled by a client: {reason}"),
     };
     let zone = zone_of(&asked.view(ApiCall::deadline()).await?.state, &name)?;
-    let record = run_records::record(&asked, &name, &id).await?;
+    let execution = run_records::record(&asked, &name, &id).await?;
     let (mut tried, mut has_cancelled) = (BTreeSet::new(), false);
     // An execution that has just ended may have left a retry, so the open ones are listed again.
     for _ in 0..ATTEMPTS_MAX {
@@ -173,8 +173,11 @@ pub(crate) async fn cancel(
         // Steps have their own groups. The record of their run cancels them.
         let open = view.state.job(&name).into_iter().flat_map(|job| view.state.open_of(job));
         let lost = view.state.job(&name).into_iter().flat_map(|job| view.state.unreported_of(job));
-        let lost = lost.filter(|row| row.run() == record.run());
-        let open = open.filter(|row| row.group == record.group).chain(lost).map(|row| row.id);
+        let lost = lost.filter(|row| row.run() == execution.run());
+        let open = open
+            .filter(|row| row.group == execution.group)
+            .chain(lost)
+            .map(|execution| execution.id);
         let (open, mut has_changed) = (open.collect::<Vec<_>>(), false);
         for execution in open.into_iter().filter(|id| tried.insert(*id)) {
             let write = Write::Cancel { execution, reason: reason.clone() };
@@ -189,9 +192,9 @@ pub(crate) async fn cancel(
         }
     }
     if !has_cancelled {
-        return Err(ApiError::Conflict(format!("run {} has already ended", record.run())));
+        return Err(ApiError::Conflict(format!("run {} has already ended", execution.run())));
     }
-    let run = after_write(&asked, &name, Run { record, others: Vec::new() }).await;
+    let run = after_write(&asked, &name, Run { record: execution, others: Vec::new() }).await;
     Ok(show(asked, StatusCode::ACCEPTED, run, zone).await)
 }
 
@@ -218,21 +221,21 @@ pub(crate) async fn begin_round(
         let view = asked.view(ApiCall::deadline()).await?;
         let job = find(&view.state, name)?;
         let steps = &job.spec.rules().steps;
-        let record = run_records::record(asked, name, id).await?;
-        if let (RepeatFrom::Step(step), Some(run)) = (&terms.from, &record.course.workflow) {
+        let execution = run_records::record(asked, name, id).await?;
+        if let (RepeatFrom::Step(step), Some(run)) = (&terms.from, &execution.course.workflow) {
             run.definition
                 .find(step)
                 .or_else(|_| steps.find(step))
                 .map_err(ApiError::BadRequest)?;
         }
-        let mut work = missing_work::of_run(asked, (&view.state, job), &record, terms).await?;
-        let mut answer = RepeatView::new(job, &record, &work, dry_run);
+        let mut work = missing_work::of_run(asked, (&view.state, job), &execution, terms).await?;
+        let mut answer = RepeatView::new(job, &execution, &work, dry_run);
         let write = match work.rest.round.take() {
             _ if dry_run => return Ok(asked.answer(StatusCode::OK, &answer)),
             Some(repeat) => Write::Run(Box::new(RunCommand::Repeat(repeat))),
             None => Write::RunAs(
                 name.clone(),
-                Arc::new(for_rest(asked, (&view.state, job), &record, work)),
+                Arc::new(for_rest(asked, (&view.state, job), &execution, work)),
             ),
         };
         let applied = asked.write(ApiCall::deadline(), write).await?;
@@ -265,11 +268,14 @@ pub(crate) async fn approve(
     let record = run_records::record(&asked, &name, &id).await?;
     let view = asked.view(ApiCall::deadline()).await?;
     let (state, caller) = (&view.state, &asked.caller);
-    let is_it = |row: &Execution| {
-        let its = row.course.step.as_ref().filter(|it| it.is_approval && it.run == record.id);
+    let is_it = |execution: &Execution| {
+        let its = execution.course.step.as_ref().filter(|it| it.is_approval && it.run == record.id);
         its.is_some_and(|it| it.name.eq_ignore_ascii_case(step.trim()))
     };
-    let waiting = state.open_of(find(state, &name)?).find(|row| is_it(row)).map(|row| row.id);
+    let waiting = state
+        .open_of(find(state, &name)?)
+        .find(|execution| is_it(execution))
+        .map(|execution| execution.id);
     let Some(execution) = waiting else {
         return Err(not_waiting(state.open_execution(record.id).unwrap_or(&record), &step));
     };
@@ -293,9 +299,9 @@ pub(crate) async fn approve(
 }
 
 /// Returns the error for a decision about a step that does not wait for one.
-fn not_waiting(record: &Execution, name: &str) -> ApiError {
-    let Some(run) = &record.course.workflow else {
-        return ApiError::Conflict(format!("no step of run {} has begun", record.run()));
+fn not_waiting(execution: &Execution, name: &str) -> ApiError {
+    let Some(run) = &execution.course.workflow else {
+        return ApiError::Conflict(format!("no step of run {} has begun", execution.run()));
     };
     let found = run.definition.find(name).map(|at| run.step(at));
     let Ok(Some((step, progress))) = found else {
@@ -333,7 +339,7 @@ impl RepeatBody {
 }
 
 impl RepeatView {
-    fn new(job: &Job, record: &Execution, work: &Work, dry_run: bool) -> Self {
+    fn new(job: &Job, execution: &Execution, work: &Work, dry_run: bool) -> Self {
         let round = work.rest.round.as_ref().map(|it| &it.round);
         let names = |is_pending: bool| {
             let steps = round
@@ -343,8 +349,8 @@ impl RepeatView {
             steps.map(|(step, _)| step.name.clone()).collect()
         };
         Self {
-            id: record.id.to_string(),
-            job: record.job.to_string(),
+            id: execution.id.to_string(),
+            job: execution.job.to_string(),
             round: round.map_or(1, |it| it.round),
             revision: round.map_or(job.revision, |it| it.revision).0,
             missing: MissingPiece::listed(work.pieces.clone()),

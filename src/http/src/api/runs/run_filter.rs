@@ -87,9 +87,9 @@ impl RunFilter {
     }
 
     /// Returns whether the filters for outcomes and the node match an execution.
-    pub(crate) fn has_execution(&self, row: &Execution) -> bool {
-        let node = row.node.as_ref().map(|node| node.name.as_str());
-        self.outcomes.contains(&row.outcome)
+    pub(crate) fn has_execution(&self, execution: &Execution) -> bool {
+        let node = execution.node.as_ref().map(|node| node.name.as_str());
+        self.outcomes.contains(&execution.outcome)
             && self.node.as_deref().is_none_or(|it| node == Some(it))
     }
 

@@ -101,7 +101,7 @@ impl Given {
             Some(id) => Some(run_records::record(asked, &job.spec.name, id).await?),
             None => None,
         };
-        let of_earlier = earlier.as_ref().and_then(|record| record.course.with.clone());
+        let of_earlier = earlier.as_ref().and_then(|execution| execution.course.with.clone());
         // The settings can contain another command, so they require the role that can change jobs.
         if options.settings.as_ref().or(of_earlier.as_ref()).is_some()
             && asked.caller.role.rank_for(&job.spec) < Some(Rank::Editor)

@@ -37,11 +37,11 @@ impl Run {
     /// Returns the run of these executions, if there are any.
     fn of(mut all: Vec<Arc<Execution>>) -> Option<Self> {
         // New executions shift the pages, so one can be read twice.
-        all.sort_by_key(|row| Reverse(row.id));
-        all.dedup_by_key(|row| row.id);
-        let record = all.pop()?;
+        all.sort_by_key(|execution| Reverse(execution.id));
+        all.dedup_by_key(|execution| execution.id);
+        let execution = all.pop()?;
         all.reverse();
-        Some(Self { record, others: all })
+        Some(Self { record: execution, others: all })
     }
 
     /// Returns all executions.
@@ -61,9 +61,9 @@ pub(crate) fn id(text: &str) -> ExecutionId {
 }
 
 /// Returns the values of the parameters of a run.
-pub(crate) fn params_of(record: &Execution) -> Option<&Values> {
-    let of_round = record.course.workflow.as_ref().map(|run| &run.params);
-    of_round.or(record.course.request.as_ref().map(|request| &request.params))
+pub(crate) fn params_of(execution: &Execution) -> Option<&Values> {
+    let of_round = execution.course.workflow.as_ref().map(|run| &run.params);
+    of_round.or(execution.course.request.as_ref().map(|request| &request.params))
 }
 
 /// Returns the execution with this id, or the record of the whole run if it belongs to a step.
@@ -84,9 +84,9 @@ pub(crate) async fn record(
 /// Returns the run of the execution with this id. Of the outputs only that of a workflow's own
 /// record is read.
 pub(crate) async fn load(asked: &ApiCall, job: &JobName, text: &str) -> Result<Run, ApiError> {
-    let record = record(asked, job, text).await?;
-    let (run, mut found, mut skip) = (record.run(), Vec::new(), 0);
-    let has_steps = record.course.workflow.is_some();
+    let execution = record(asked, job, text).await?;
+    let (run, mut found, mut skip) = (execution.run(), Vec::new(), 0);
+    let has_steps = execution.course.workflow.is_some();
     for _ in 0..=READ_MAX / PAGE_LEN {
         let select = match has_steps {
             true => Select::StepsOf { run, skip, limit: PAGE_LEN },
@@ -99,15 +99,16 @@ pub(crate) async fn load(asked: &ApiCall, job: &JobName, text: &str) -> Result<R
             continue;
         }
         skip += PAGE_LEN;
-        let is_last = skip >= page.total || page.rows.last().is_none_or(|row| row.id <= run);
-        found.extend(page.rows.into_iter().filter(|row| row.run() == run));
+        let is_last =
+            skip >= page.total || page.rows.last().is_none_or(|execution| execution.id <= run);
+        found.extend(page.rows.into_iter().filter(|execution| execution.run() == run));
         if is_last {
             break;
         }
     }
     Ok(match has_steps {
-        true => Run { record, others: found },
-        false => Run::of(found).unwrap_or(Run { record, others: Vec::new() }),
+        true => Run { record: execution, others: found },
+        false => Run::of(found).unwrap_or(Run { record: execution, others: Vec::new() }),
     })
 }
 
@@ -122,8 +123,10 @@ pub(crate) async fn newest(
     while skip < READ_MAX {
         let select = Select::WithoutSteps { skip, limit };
         let page = asked.executions(ApiCall::deadline(), job, select).await?;
-        let oldest = page.rows.last().map(|row| row.id).unwrap_or_default();
-        page.rows.into_iter().for_each(|row| runs.entry(Reverse(row.group)).or_default().push(row));
+        let oldest = page.rows.last().map(|execution| execution.id).unwrap_or_default();
+        page.rows.into_iter().for_each(|execution| {
+            runs.entry(Reverse(execution.group)).or_default().push(execution)
+        });
         (skip, limit) = (skip + limit, (limit * 2).min(PAGE_LEN));
         // A run is complete when its first execution was read.
         if skip >= page.total || runs.range(..=Reverse(oldest)).count() >= count {

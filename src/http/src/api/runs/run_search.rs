@@ -128,16 +128,20 @@ pub(crate) async fn search(
         pages += usize::from(scan.next_to.is_some());
         ends.extend(scan.next_to.map(|to| (to, prefix)));
         searched_since = ends.last().map_or(filter.since, |(to, _)| *to);
-        let has_job =
-            |row: &Execution| state.job(&row.job).is_some_and(|it| filter.has_job(&it.spec));
-        for mut row in rows.into_iter().filter(|row| filter.has_execution(row) && has_job(row)) {
+        let has_job = |execution: &Execution| {
+            state.job(&execution.job).is_some_and(|it| filter.has_job(&it.spec))
+        };
+        for mut execution in rows
+            .into_iter()
+            .filter(|execution| filter.has_execution(execution) && has_job(execution))
+        {
             // The progress of steps can be large.
-            Arc::make_mut(&mut row).course.workflow = None;
-            waiting.push(row);
+            Arc::make_mut(&mut execution).course.workflow = None;
+            waiting.push(execution);
         }
-        waiting.sort_by_key(|row| Reverse((end_of(row), row.id)));
-        let ready = waiting.partition_point(|row| end_of(row) >= searched_since);
-        waiting.drain(..ready).for_each(|row| tally.add(row));
+        waiting.sort_by_key(|execution| Reverse((end_of(execution), execution.id)));
+        let ready = waiting.partition_point(|execution| end_of(execution) >= searched_since);
+        waiting.drain(..ready).for_each(|execution| tally.add(execution));
     }
     let is_known = |node: &&String| members.iter().any(|it| it.name.as_str() == *node);
     let node = filter.node.as_ref().filter(|node| tally.records == 0 && !is_known(node));
@@ -214,7 +218,8 @@ pub(crate) async fn error_lines(
     lines
 }
 
-fn line_of(row: &Execution) -> String {
-    let line = Some(row.error_line()).filter(|line| *line != row.reason).unwrap_or_default();
+fn line_of(execution: &Execution) -> String {
+    let line =
+        Some(execution.error_line()).filter(|line| *line != execution.reason).unwrap_or_default();
     line[..line.floor_char_boundary(LINE_LEN_MAX)].to_owned()
 }

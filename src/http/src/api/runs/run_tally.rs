@@ -16,8 +16,8 @@ use super::run_filter::FAILURES;
 pub(crate) const NEWEST_MAX: usize = 1_000;
 
 /// Returns the time by which the history sorts an ended execution.
-pub(crate) fn end_of(row: &Execution) -> Wall {
-    row.finished_at.unwrap_or(row.claimed_at)
+pub(crate) fn end_of(execution: &Execution) -> Wall {
+    execution.finished_at.unwrap_or(execution.claimed_at)
 }
 
 /// Numbers of executions. A record of several missed or skipped times counts once for each.
@@ -28,9 +28,9 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    fn of(row: &Execution) -> Self {
-        let all = row.span.map_or(1, |span| span.count);
-        Self { all, failures: if FAILURES.contains(&row.outcome) { all } else { 0 } }
+    fn of(execution: &Execution) -> Self {
+        let all = execution.span.map_or(1, |span| span.count);
+        Self { all, failures: if FAILURES.contains(&execution.outcome) { all } else { 0 } }
     }
 
     fn add(&mut self, more: Self) {
@@ -61,16 +61,17 @@ pub(crate) struct Tally {
 
 impl Tally {
     /// Counts an execution that is older than all that were counted before.
-    pub(crate) fn add(&mut self, row: Arc<Execution>) {
-        let counts = Counts::of(&row);
+    pub(crate) fn add(&mut self, execution: Arc<Execution>) {
+        let counts = Counts::of(&execution);
         self.records += 1;
-        let of_outcome = self.outcomes.entry(row.outcome.as_str()).or_default();
+        let of_outcome = self.outcomes.entry(execution.outcome.as_str()).or_default();
         *of_outcome = of_outcome.saturating_add(counts.all);
-        let part = self.parts.partition_point(|(start, _)| *start <= end_of(&row)).checked_sub(1);
+        let part =
+            self.parts.partition_point(|(start, _)| *start <= end_of(&execution)).checked_sub(1);
         if let Some(part) = part {
             self.parts[part].1.add(counts);
         }
-        let new = Entry { row, counts };
+        let new = Entry { row: execution, counts };
         if self.newest.len() < NEWEST_MAX {
             self.newest.push(new.clone());
         }

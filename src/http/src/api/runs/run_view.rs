@@ -145,11 +145,14 @@ struct ApprovalView<'a> {
 impl<'a> RunView<'a> {
     /// Returns the view of a run of a job with this time zone.
     pub(crate) fn new(run: &'a Run, zone: &Zone) -> Self {
-        let record = &*run.record;
-        let own: Vec<&Execution> =
-            run.all().map(|row| &**row).filter(|row| row.course.step.is_none()).collect();
-        let decisive = decisive_execution(&own).unwrap_or(record);
-        let started_at = own.iter().filter_map(|row| row.started_at).min();
+        let execution = &*run.record;
+        let own: Vec<&Execution> = run
+            .all()
+            .map(|execution| &**execution)
+            .filter(|execution| execution.course.step.is_none())
+            .collect();
+        let decisive = decisive_execution(&own).unwrap_or(execution);
+        let started_at = own.iter().filter_map(|execution| execution.started_at).min();
         let outcome = match decisive.outcome {
             Outcome::Claimed
                 if started_at.is_none() && own.iter().all(|it| it.course.awaits_slots) =>
@@ -158,8 +161,8 @@ impl<'a> RunView<'a> {
             }
             Outcome::Claimed => Outcome::Running,
             Outcome::Running
-                if record.work_start().is_some_and(|it| it.latest.is_none())
-                    && !record.reason.is_empty() =>
+                if execution.work_start().is_some_and(|it| it.latest.is_none())
+                    && !execution.reason.is_empty() =>
             {
                 Outcome::Waiting
             }
@@ -174,24 +177,24 @@ impl<'a> RunView<'a> {
             | Outcome::Lost
             | Outcome::Cancelled => decisive.outcome,
         };
-        let finished_at = own.iter().filter_map(|row| row.finished_at).max();
-        let workflow = record.course.workflow.as_deref();
+        let finished_at = own.iter().filter_map(|execution| execution.finished_at).max();
+        let workflow = execution.course.workflow.as_deref();
         Self {
-            id: record.run().to_string(),
-            job: record.job.as_str(),
-            time: record.time().to_string(),
-            local_time: local_text(record.time(), zone),
-            due: record.due.to_string(),
-            trigger: record.trigger.as_str(),
+            id: execution.run().to_string(),
+            job: execution.job.as_str(),
+            time: execution.time().to_string(),
+            local_time: local_text(execution.time(), zone),
+            due: execution.due.to_string(),
+            trigger: execution.trigger.as_str(),
             outcome: outcome.as_str(),
             reason: if outcome == Outcome::Succeeded { "" } else { &decisive.reason },
-            cancelled: own.iter().any(|row| row.course.cancelled.is_some()),
+            cancelled: own.iter().any(|execution| execution.course.cancelled.is_some()),
             started_at: text(started_at),
             finished_at: text(finished_at.filter(|_| !outcome.is_open())),
-            params: params_of(record).map_or_else(|| json!({}), as_json),
-            revision: record.revision.0,
+            params: params_of(execution).map_or_else(|| json!({}), as_json),
+            revision: execution.revision.0,
             round: workflow.map_or(1, |it| it.round),
-            earlier_rounds: record
+            earlier_rounds: execution
                 .earlier_rounds()
                 .iter()
                 .map(|it| RoundView {
@@ -200,8 +203,8 @@ impl<'a> RunView<'a> {
                     finished_at: it.finished_at.map(|at| at.to_string()),
                 })
                 .collect(),
-            backfill: record.backfill().map(|id| id.to_string()),
-            called_by: record.caller().map(|it| it.run.to_string()),
+            backfill: execution.backfill().map(|id| id.to_string()),
+            called_by: execution.caller().map(|it| it.run.to_string()),
             steps: workflow.map(|it| steps(it, run)).unwrap_or_default(),
             executions: own.into_iter().map(ExecutionView::from).collect(),
         }
@@ -210,9 +213,9 @@ impl<'a> RunView<'a> {
 
 fn steps<'a>(workflow: &'a WorkflowRun, run: &'a Run) -> Vec<StepView<'a>> {
     let mut by_step = BTreeMap::<&str, Vec<&Execution>>::new();
-    for row in &run.others {
-        let name = row.course.step.as_ref().map_or("", |step| step.name.as_str());
-        by_step.entry(name).or_default().push(row);
+    for execution in &run.others {
+        let name = execution.course.step.as_ref().map_or("", |step| step.name.as_str());
+        by_step.entry(name).or_default().push(execution);
     }
     let view = |(at, (step, progress)): (usize, (&'a Step, &'a StepProgress))| {
         let parents = step.parents.iter().filter_map(|at| workflow.step(*at));

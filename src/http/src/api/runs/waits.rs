@@ -16,18 +16,18 @@ pub(crate) fn add_reasons<'a>(
     now: Wall,
 ) {
     let mut view = AdmissionView::new(state, now);
-    for row in rows {
-        if row.outcome == Outcome::Lost
-            && let Some(found) = state.live_execution(row.id).filter(|it| it.node.is_some())
+    for execution in rows {
+        if execution.outcome == Outcome::Lost
+            && let Some(found) = state.live_execution(execution.id).filter(|it| it.node.is_some())
         {
-            *row = Arc::clone(found);
+            *execution = Arc::clone(found);
         }
-        if let Some(reason) = view.reason(row) {
-            Arc::make_mut(row).reason = reason;
+        if let Some(reason) = view.reason(execution) {
+            Arc::make_mut(execution).reason = reason;
         }
-        if row.is_approval() && row.outcome.is_open() {
-            let deadline = state.approval_deadline(row);
-            Arc::make_mut(row).not_before = deadline;
+        if execution.is_approval() && execution.outcome.is_open() {
+            let deadline = state.approval_deadline(execution);
+            Arc::make_mut(execution).not_before = deadline;
         }
     }
 }

@@ -80,8 +80,9 @@ impl Fake {
 
     /// Starts the first waiting execution of a step.
     fn start_step(&self, name: &str) -> ExecutionId {
-        let is_it =
-            |row: &Arc<Execution>| row.course.step.as_ref().is_some_and(|it| it.name == name);
+        let is_it = |execution: &Arc<Execution>| {
+            execution.course.step.as_ref().is_some_and(|it| it.name == name)
+        };
         let execution = self.open_rows().into_iter().find(is_it).unwrap().id;
         let target = Target { id: NodeId(1), name: node_name() };
         self.apply(Command::Place(vec![Placement::on(execution, vec![target])]));

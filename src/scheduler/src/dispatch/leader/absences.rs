@@ -79,10 +79,10 @@ impl Leader {
     /// known to have started all the same.
     #[doc(hidden)]
     pub fn on_unstarted(&mut self, state: &State, id: ExecutionId) -> Option<RunResult> {
-        let record = state.cancellable(id)?;
-        if record.started_at.is_some() {
+        let execution = state.cancellable(id)?;
+        if execution.started_at.is_some() {
             // A node with an older disk may not know its own processes. It is asked again.
-            return (!self.leases.may_be_held(record))
+            return (!self.leases.may_be_held(execution))
                 .then(|| lost("its node has no record of it"));
         }
         if !self.absences.unstarted.contains(&id) && self.absences.asked.remove(&id).is_some() {
@@ -112,7 +112,7 @@ impl Leader {
         }
         let lost = self.inquire(now, state, nodes, step);
         let mut late: Vec<_> = state.delayed().map(|it| (&**it, None)).collect();
-        late.extend(lost.into_iter().map(|(record, node)| (record, Some(node))));
+        late.extend(lost.into_iter().map(|(execution, node)| (execution, Some(node))));
         self.absences.look_at = now.mono + pause_after_scan(late.len() + self.absences.asked.len());
         if late.is_empty() && self.absences.awaited_since.is_empty() {
             return;
@@ -127,21 +127,23 @@ impl Leader {
             let is_away = state.known_node(name).is_some_and(|it| it.gone_since.is_none());
             is_away && !pass.ready.contains_key(name)
         });
-        late.retain(|(record, _)| record.course.absence != Some(Absence::Late));
-        late.sort_by_key(|(record, _)| (record.run(), record.id));
+        late.retain(|(execution, _)| execution.course.absence != Some(Absence::Late));
+        late.sort_by_key(|(execution, _)| (execution.run(), execution.id));
         let mut runs: BTreeMap<_, BTreeSet<ExecutionId>> = BTreeMap::new();
-        for (record, _) in &late {
-            runs.entry(place_of(record)).or_default().insert(record.run());
+        for (execution, _) in &late {
+            runs.entry(place_of(execution)).or_default().insert(execution.run());
         }
-        for (record, lost_on) in late {
-            let newer = runs.entry(place_of(record)).or_default();
-            newer.remove(&record.run());
-            let Err(mut result) = self.try_start(record, newer.len(), pass, step) else { continue };
+        for (execution, lost_on) in late {
+            let newer = runs.entry(place_of(execution)).or_default();
+            newer.remove(&execution.run());
+            let Err(mut result) = self.try_start(execution, newer.len(), pass, step) else {
+                continue;
+            };
             if let Some(node) = lost_on {
                 result.reason.insert_str(0, "it never started: ");
-                self.withdraw(now, (node, record.id), result, step);
+                self.withdraw(now, (node, execution.id), result, step);
             } else if step.lost.len() < limit(Limit::Orders, ORDERS_MAX) {
-                self.end(record.id, left_out(record, &result.reason), step);
+                self.end(execution.id, left_out(execution, &result.reason), step);
             }
         }
     }
@@ -168,7 +170,7 @@ impl Leader {
                 }
             }
         }
-        self.absences.unstarted = unstarted.iter().map(|(record, _)| record.id).collect();
+        self.absences.unstarted = unstarted.iter().map(|(execution, _)| execution.id).collect();
         unstarted
     }
 
@@ -209,27 +211,27 @@ impl Leader {
     /// never will. `newer` runs of its job wait for the same node.
     fn try_start<'a>(
         &mut self,
-        record: &'a Execution,
+        execution: &'a Execution,
         newer: usize,
         pass: &mut Pass<'a>,
         step: &mut Step,
     ) -> Result<(), RunResult> {
         let (now, state) = (pass.now, pass.state);
-        let Some(place @ (_, name)) = place_of(record) else { return Ok(()) };
+        let Some(place @ (_, name)) = place_of(execution) else { return Ok(()) };
         let view = AdmissionView::new(state, now.wall);
-        let job = view.job_to_start_late(record, name)?;
-        let deadline = view.late_deadline((&job, record), newer, self.patience.misfire_grace)?;
+        let job = view.job_to_start_late(execution, name)?;
+        let deadline = view.late_deadline((&job, execution), newer, self.patience.misfire_grace)?;
         wake_at(step, now.mono + deadline.saturating_since(now.wall) + TICK);
         let Some(node) = pass.ready.get(name).copied().map(target) else {
-            return self.await_node((&job, record), name, pass, step);
+            return self.await_node((&job, execution), name, pass, step);
         };
-        if *pass.active.entry(place).or_insert(record.run()) == record.run()
+        if *pass.active.entry(place).or_insert(execution.run()) == execution.run()
             && !self.is_placing
             && step.placements.len() < limit(Limit::Claims, CLAIMS_MAX)
-            && !self.reporting.contains(&(record.id, true))
-            && view.late_hold(&job, record, &node).is_none()
+            && !self.reporting.contains(&(execution.id, true))
+            && view.late_hold(&job, execution, &node).is_none()
         {
-            step.placements.push(Placement::on(record.id, vec![node]));
+            step.placements.push(Placement::on(execution.id, vec![node]));
         }
         Ok(())
     }
@@ -237,12 +239,12 @@ impl Leader {
     /// Lets an execution wait for a node that cannot start it now, or fails if the wait is over.
     fn await_node(
         &mut self,
-        (job, record): (&Job, &Execution),
+        (job, execution): (&Job, &Execution),
         name: &NodeName,
         pass: &mut Pass<'_>,
         step: &mut Step,
     ) -> Result<(), RunResult> {
-        if !record.awaits_node() {
+        if !execution.awaits_node() {
             return Ok(());
         }
         let (now, state) = (pass.now, pass.state);
@@ -254,15 +256,15 @@ impl Leader {
             left.is_zero()
         };
         let left_of = |wait: Duration| (since + wait).saturating_since(now.mono);
-        let gives_way = pass.gives_way.entry(record.group);
-        let gives_way = *gives_way.or_insert_with(|| self.gives_way_after(state, job, record));
+        let gives_way = pass.gives_way.entry(execution.group);
+        let gives_way = *gives_way.or_insert_with(|| self.gives_way_after(state, job, execution));
         let is_gone = state.known_node(name).is_some_and(|it| it.gone_since.is_some());
         let reason = if is_gone || is_over(left_of(self.patience.lost_after)) {
             format!("it has not been available for {} s", self.patience.lost_after.as_secs())
         } else if gives_way.is_some_and(|wait| is_over(left_of(wait))) {
             "it is not available, and other runs wait".to_owned()
         } else if let Some(wait) = job.spec.rules().node_wait
-            && is_over((record.ready_at() + wait).saturating_since(now.wall))
+            && is_over((execution.ready_at() + wait).saturating_since(now.wall))
         {
             node_wait_expired(wait, &"it is not available")
         } else {
@@ -273,24 +275,24 @@ impl Leader {
 
     /// Returns after how long an absence a run goes on without the node, if it holds up others only
     /// by this wait: at once for runs of its own job, later for those at a limit or a quota.
-    fn gives_way_after(&self, state: &State, job: &Job, record: &Execution) -> Option<Duration> {
-        let whole = state.job(&record.job)?;
+    fn gives_way_after(&self, state: &State, job: &Job, execution: &Execution) -> Option<Duration> {
+        let whole = state.job(&execution.job)?;
         let is_alone = whole.spec.concurrency != Concurrency::Allow;
         let mut waiting = state.open_of(whole).filter(|it| it.outcome == Outcome::Waiting);
-        let run = state.open_execution(record.run()).filter(|_| record.course.step.is_some());
+        let run = state.open_execution(execution.run()).filter(|_| execution.course.step.is_some());
         // A forced run and its steps do not wait for this one.
         let is_held = |it: &Execution| it.begins_run() && !it.course.is_forced;
-        let wait = if is_alone && waiting.any(|it| it.run() != record.run() && is_held(it)) {
+        let wait = if is_alone && waiting.any(|it| it.run() != execution.run() && is_held(it)) {
             Duration::ZERO
-        } else if state.is_quota_contested(&record.job)
-            || holds_up_others(state, job, record)
-            || run.is_some_and(|run| holds_up_others(state, whole, run))
+        } else if state.is_quota_contested(&execution.job)
+            || holds_up_others(state, job, execution)
+            || run.is_some_and(|execution| holds_up_others(state, whole, execution))
         {
             self.patience.target_wait
         } else {
             return None;
         };
-        let own = state.open_of(whole).filter(|it| it.group == record.group);
+        let own = state.open_of(whole).filter(|it| it.group == execution.group);
         State::only_await_nodes(own).then_some(wait)
     }
 }
@@ -299,14 +301,14 @@ fn can_answer(node: &NodeView) -> bool {
     node.session.is_some() && old_levels::can_withdraw(node)
 }
 
-fn place_of(record: &Execution) -> Option<(&JobName, &NodeName)> {
-    Some((&record.job, &record.node.as_ref()?.name))
+fn place_of(execution: &Execution) -> Option<(&JobName, &NodeName)> {
+    Some((&execution.job, &execution.node.as_ref()?.name))
 }
 
 /// Returns the result of an execution whose run goes on without its node. A failure after a cancel
 /// is recorded as that cancel.
-fn left_out(record: &Execution, why: &str) -> RunResult {
+fn left_out(execution: &Execution, why: &str) -> RunResult {
     let outcome =
-        if record.course.cancelled.is_some() { Outcome::Failed } else { Outcome::Skipped };
+        if execution.course.cancelled.is_some() { Outcome::Failed } else { Outcome::Skipped };
     RunResult::new(outcome, format!("its node was left out: {why}"))
 }

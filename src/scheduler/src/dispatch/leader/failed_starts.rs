@@ -27,8 +27,8 @@ impl Leader {
         report: &Report,
         nodes: &[NodeView],
     ) -> Option<NodeNews> {
-        let record = state.open_execution(report.execution)?;
-        let node = record.node.as_ref().filter(|_| record.outcome == Outcome::Claimed)?;
+        let execution = state.open_execution(report.execution)?;
+        let node = execution.node.as_ref().filter(|_| execution.outcome == Outcome::Claimed)?;
         let result = match &report.progress {
             Progress::Finished(result) if result.outcome == Outcome::Failed => result,
             Progress::Unstarted | Progress::NeedsLease(_) | Progress::Leased { .. } => return None,
@@ -39,17 +39,17 @@ impl Leader {
         };
         // Only in the session of the order would the report of a start have come first.
         let view = nodes.iter().find(|it| it.id == node.id)?;
-        if self.sent.get(&record.id).map(|(to, _)| *to) != view.session
-            || self.reporting.contains(&(record.id, false))
-            || self.absences.is_withdrawn(record.id)
+        if self.sent.get(&execution.id).map(|(to, _)| *to) != view.session
+            || self.reporting.contains(&(execution.id, false))
+            || self.absences.is_withdrawn(execution.id)
             || result.exit_code.is_some()
-            || record.course.cancelled.is_some()
+            || execution.course.cancelled.is_some()
             || result.reason.starts_with(NODE_STOPPED)
         {
             return None;
         }
         let jobs = self.failed_starts.entry(node.id).or_default();
-        jobs.insert(record.job.clone());
+        jobs.insert(execution.job.clone());
         let is_shared = view.audience.team().is_none() && state.level() >= Level::NODE_RESTRICTIONS;
         let team_of = |job: &JobName| is_shared.then(|| view.audience.team_of(job)).flatten();
         let witnesses: BTreeSet<_> = jobs.iter().map(|job| team_of(job).ok_or(job)).collect();
@@ -57,11 +57,11 @@ impl Leader {
         if witnesses.len() >= JOBS {
             self.failed_starts.remove(&node.id);
         } else {
-            let team = team_of(&record.job)?;
+            let team = team_of(&execution.job)?;
             if jobs.iter().filter(|job| team_of(job) == Some(team)).count() < JOBS {
                 return None;
             }
-            jobs.retain(|job| team_of(job) != Some(team) || *job == record.job);
+            jobs.retain(|job| team_of(job) != Some(team) || *job == execution.job);
             news.avoided_by = Some(team.to_owned());
         }
         news.avoided.push((node.name.clone(), result.reason.clone()));

@@ -53,12 +53,12 @@ impl Leader {
             return wake_at(step, self.link_look_at);
         }
         let mut looks = 0;
-        for record in state.open_links().filter(|it| it.course.cancelled.is_none()) {
+        for execution in state.open_links().filter(|it| it.course.cancelled.is_none()) {
             if size.is_full(&step.placements) {
                 break;
             }
             looks += 1;
-            let placement = self.decide_link((now, state), record, step);
+            let placement = self.decide_link((now, state), execution, step);
             step.placements.extend(placement);
         }
         if looks > LOOKS_ALWAYS {
@@ -69,57 +69,57 @@ impl Leader {
     fn decide_link(
         &mut self,
         at @ (now, state): (Now, &State),
-        record: &Execution,
+        execution: &Execution,
         step: &mut Step,
     ) -> Option<Placement> {
-        let (link, progress) = (state.step_of(record)?.link()?, record.link()?);
-        let is_over = link.timeout.is_some() && now.wall >= record.not_before;
+        let (link, progress) = (state.step_of(execution)?.link()?, execution.link()?);
+        let is_over = link.timeout.is_some() && now.wall >= execution.not_before;
         if link.timeout.is_some() && !is_over {
-            wake_at(step, now.mono + record.not_before.saturating_since(now.wall));
+            wake_at(step, now.mono + execution.not_before.saturating_since(now.wall));
         }
         let decided = match progress.called {
             _ if progress.is_timed_out => return None,
-            None if !link.is_call => self.await_job(at, record, (&link, is_over), step),
-            None if !is_over => self.call_job(at, record, &link, step),
-            Some(_) | None => Ok(Some((LinkDecision::Wait, record.reason.clone()))),
+            None if !link.is_call => self.await_job(at, execution, (&link, is_over), step),
+            None if !is_over => self.call_job(at, execution, &link, step),
+            Some(_) | None => Ok(Some((LinkDecision::Wait, execution.reason.clone()))),
         };
         // A limit, a label or the level can change during the wait.
         let has_to_yield = || {
             !link.is_call
                 && state.level() >= Level::MISSING_WORK
-                && (!progress.is_blocked || !state.places_to_yield(record.run()).is_empty())
+                && (!progress.is_blocked || !state.places_to_yield(execution.run()).is_empty())
         };
         let (link, reason) = match decided.transpose()? {
             Ok((LinkDecision::Wait, why)) if is_over => {
                 (None, format!("timeout after {}: {why}", format_go_duration(link.timeout?)))
             }
-            Ok((LinkDecision::Wait, why)) if why == record.reason && !has_to_yield() => {
+            Ok((LinkDecision::Wait, why)) if why == execution.reason && !has_to_yield() => {
                 return None;
             }
             Ok((decision, reason)) => (Some(Box::new(decision)), reason),
             Err(reason) => (None, reason),
         };
-        Some(Placement { link, ..Placement::given_up(record.id, reason) })
+        Some(Placement { link, ..Placement::given_up(execution.id, reason) })
     }
 
     /// A failed run does not end the wait, because a rerun can still make up for it.
     fn await_job(
         &mut self,
         at @ (now, state): (Now, &State),
-        record: &Execution,
+        execution: &Execution,
         (link, is_over): (&Link<'_>, bool),
         step: &mut Step,
     ) -> Decided {
-        let (job, name) = (state.linked_job(record)?, &link.job);
-        let date = filled(state, record, link.date)?;
+        let (job, name) = (state.linked_job(execution)?, &link.job);
+        let date = filled(state, execution, link.date)?;
         let period = period(&date, &time_zone_of(state, &job.spec), now.wall)?;
-        let why = match self.look_up(at, job, Question::Period(period, record.time()), step) {
+        let why = match self.look_up(at, job, Question::Period(period, execution.time()), step) {
             Some((Answer::Time(it), _)) if it.verdict.is_success() => {
                 let reason = format!("job {name}: its {}", it.describe(state, job));
                 return Ok(Some((LinkDecision::Succeed(Values::new()), reason)));
             }
             // The run may have succeeded just before the timeout.
-            Some((_, false)) if is_over && now.wall < record.not_before + LAST_READ_WITHIN => {
+            Some((_, false)) if is_over && now.wall < execution.not_before + LAST_READ_WITHIN => {
                 return Ok(None);
             }
             None => return Ok(None),
@@ -137,25 +137,26 @@ impl Leader {
     fn call_job(
         &mut self,
         at @ (_, state): (Now, &State),
-        record: &Execution,
+        execution: &Execution,
         link: &Link<'_>,
         step: &mut Step,
     ) -> Decided {
-        let job = state.linked_job(record)?;
-        let params = params_of(state, record, link, job)?;
-        let earlier = record.course.step.as_ref().and_then(|it| {
+        let job = state.linked_job(execution)?;
+        let params = params_of(state, execution, link, job)?;
+        let earlier = execution.course.step.as_ref().and_then(|it| {
             state.workflow_run(it.run)?.step(it.position)?.1.parts.get(it.part)?.called
         });
         let call = Ok(Some((LinkDecision::Call(params.clone()), String::new())));
         let can_continue = job.spec.is_workflow() || state.level() >= Level::MISSING_WORK;
         let Some(id) = earlier.filter(|_| can_continue) else { return call };
-        let request = state.open_execution(record.run()).and_then(|it| it.course.request.as_ref());
+        let request =
+            state.open_execution(execution.run()).and_then(|it| it.course.request.as_ref());
         let includes_lost = request.is_none_or(|it| !it.spares_lost);
         let refusal = |why: &dyn Display| {
             format!("run {id} of job {} cannot continue: {why}; {START_ANEW}", link.job)
         };
-        let since = state.last_change_of_ended_run().max(record.id.claim);
-        let time = match self.look_up(at, job, Question::Run(id, record.time(), since), step) {
+        let since = state.last_change_of_ended_run().max(execution.id.claim);
+        let time = match self.look_up(at, job, Question::Run(id, execution.time(), since), step) {
             None => return Ok(None),
             Some((Answer::Run(it), _)) => it,
             Some((Answer::Error(why), _)) => return Err(why),
@@ -177,7 +178,7 @@ impl Leader {
             return Ok(Some((LinkDecision::Wait, reason)));
         }
         if time.account.verdict().is_success() {
-            return adopted(state, record, &time);
+            return adopted(state, execution, &time);
         }
         let work = Work::of(
             state,
@@ -214,7 +215,7 @@ fn adopted(state: &State, step: &Execution, time: &TimeRecords) -> Decided {
 /// Returns the parameters of the run of `job` that a step calls.
 fn params_of(
     state: &State,
-    record: &Execution,
+    execution: &Execution,
     link: &Link<'_>,
     job: &Job,
 ) -> Result<Values, String> {
@@ -227,7 +228,7 @@ fn params_of(
         };
         for element in elements {
             if let Value::String(text) = element {
-                *text = filled(state, record, text)?;
+                *text = filled(state, execution, text)?;
             }
         }
         given.insert(name, Datum::from(&value));
@@ -236,10 +237,10 @@ fn params_of(
 }
 
 /// Returns a setting of a step with the values of its references.
-fn filled(state: &State, record: &Execution, text: &str) -> Result<String, String> {
-    let found = state.job(&record.job).zip(state.workflow_run(record.run()));
+fn filled(state: &State, execution: &Execution, text: &str) -> Result<String, String> {
+    let found = state.job(&execution.job).zip(state.workflow_run(execution.run()));
     let (job, run) = found.ok_or("its run has ended")?;
     let mut config = BTreeMap::from([(String::new(), text.to_owned())]);
-    let values = run_context::of(state, (&job.spec, record), &run.times, &mut config)?.values;
+    let values = run_context::of(state, (&job.spec, execution), &run.times, &mut config)?.values;
     Ok(references::replace(text, Kinds::ALL, |it| values.get(it.text).cloned()))
 }

@@ -100,18 +100,18 @@ struct Pass<'a> {
 
 impl Pass<'_> {
     /// Returns the placement that gives an execution its slots on the node that it has.
-    fn give_slots(&mut self, state: &State, record: &Execution) -> Option<Placement> {
-        debug_assert_eq!(record.phase(), Phase::WaitingForSlots);
-        let id = record.node.as_ref()?.id;
+    fn give_slots(&mut self, state: &State, execution: &Execution) -> Option<Placement> {
+        debug_assert_eq!(execution.phase(), Phase::WaitingForSlots);
+        let id = execution.node.as_ref()?.id;
         let node = self.nodes.iter().find(|node| node.id == id && node.session.is_some());
         self.is_queue_blocked = node.is_none();
-        let node = node.filter(|node| node.limits.can_hold(record.slots()))?;
-        if record.course.cancelled.is_some() || self.view.hold_on_node(record).is_some() {
+        let node = node.filter(|node| node.limits.can_hold(execution.slots()))?;
+        if execution.course.cancelled.is_some() || self.view.hold_on_node(execution).is_some() {
             return None;
         }
-        let targets = self.take(state, &[node], record.slots());
+        let targets = self.take(state, &[node], execution.slots());
         self.is_queue_blocked = targets.is_none();
-        Some(Placement::on(record.id, targets?))
+        Some(Placement::on(execution.id, targets?))
     }
 
     /// Takes slots on all of these nodes. If one has no room, they are reserved instead.
@@ -155,27 +155,29 @@ impl Leader {
 
         let mut begun: BTreeSet<&JobName> = BTreeSet::new();
         let mut size = EntrySize::default();
-        while let Some(record) = next.pop_for(|it| pass.room.shared_nodes_for(state, it, nodes)) {
+        while let Some(execution) = next.pop_for(|it| pass.room.shared_nodes_for(state, it, nodes))
+        {
             if size.is_full(&step.placements) {
                 break;
             }
-            let Some(job) = &state.job_of(record) else { continue };
-            if record.not_before > now.wall {
-                wake_at(step, now.mono + record.not_before.saturating_since(now.wall));
+            let Some(job) = &state.job_of(execution) else { continue };
+            if execution.not_before > now.wall {
+                wake_at(step, now.mono + execution.not_before.saturating_since(now.wall));
                 continue;
             }
-            let is_alone = job.spec.concurrency != Concurrency::Allow && !record.course.is_forced;
-            let has_turn = !(is_alone && begun.contains(&record.job));
+            let is_alone =
+                job.spec.concurrency != Concurrency::Allow && !execution.course.is_forced;
+            let has_turn = !(is_alone && begun.contains(&execution.job));
             pass.is_queue_blocked = false;
-            let placement = match record.phase() == Phase::WaitingForSlots {
-                true if self.deadline_of(state, job, record).forbids_start(now.wall) => None,
-                true => pass.give_slots(state, record),
-                false => self.place(now, state, job, record, has_turn, &mut pass, step),
+            let placement = match execution.phase() == Phase::WaitingForSlots {
+                true if self.deadline_of(state, job, execution).forbids_start(now.wall) => None,
+                true => pass.give_slots(state, execution),
+                false => self.place(now, state, job, execution, has_turn, &mut pass, step),
             };
             if let Some(placement) = placement {
                 if !placement.targets.is_empty() || placement.begins.is_some() {
                     next.start_on(&placement.targets);
-                    begun.insert(&record.job);
+                    begun.insert(&execution.job);
                 }
                 step.placements.push(placement);
             } else if pass.is_queue_blocked {
@@ -199,8 +201,8 @@ impl Leader {
         self.is_placing = !step.placements.is_empty();
     }
 
-    fn deadline_of(&self, state: &State, job: &Job, record: &Execution) -> Deadline {
-        Deadline::of(state, job, record, self.patience.misfire_grace)
+    fn deadline_of(&self, state: &State, job: &Job, execution: &Execution) -> Deadline {
+        Deadline::of(state, job, execution, self.patience.misfire_grace)
     }
 
     /// Gives up runs that have waited too long for a limit or for an earlier run of their job. Only
@@ -212,20 +214,20 @@ impl Leader {
         }
         let placed: BTreeSet<ExecutionId> = step.placements.iter().map(|it| it.execution).collect();
         let (mut view, mut looks) = (AdmissionView::new(state, now.wall), 0);
-        for record in state.waiting().filter(|record| !record.is_retry()) {
+        for execution in state.waiting().filter(|execution| !execution.is_retry()) {
             looks += 1;
-            let Some(job) = &state.job_of(record) else { continue };
-            let deadline = self.deadline_of(state, job, record);
+            let Some(job) = &state.job_of(execution) else { continue };
+            let deadline = self.deadline_of(state, job, execution);
             // Behind a run with a later deadline, nothing else has looked at it.
             let queued = deadline.forbids_start(now.wall).then_some(Hold::QueuedBehindOthers);
             if deadline.has_passed(now, step)
                 && !size.is_full(&step.placements)
-                && !placed.contains(&record.id)
-                && !state.waits_for_backfill(job, record)
-                && !state.waits_for_own_run(record)
-                && let Some(hold) = view.rule_hold(job, record).or(queued)
+                && !placed.contains(&execution.id)
+                && !state.waits_for_backfill(job, execution)
+                && !state.waits_for_own_run(execution)
+                && let Some(hold) = view.rule_hold(job, execution).or(queued)
             {
-                step.placements.push(Placement::given_up(record.id, deadline.reason(&hold)));
+                step.placements.push(Placement::given_up(execution.id, deadline.reason(&hold)));
             }
         }
         self.late_look_at = now.mono + pause_after(looks);
@@ -318,21 +320,22 @@ impl Leader {
         &mut self,
         at @ (now, state): (Now, &State),
         job: &Job,
-        record: &Execution,
+        execution: &Execution,
         step: &mut Step,
     ) -> Option<Option<String>> {
         let applies = state.keeps_order(job)
-            && record.begins_run()
-            && record.is_rerun()
-            && !record.is_for_now()
-            && !record.course.is_forced;
-        let held = applies.then(|| self.held_by_past(at, job, (record.time(), true), step))??;
+            && execution.begins_run()
+            && execution.is_rerun()
+            && !execution.is_for_now()
+            && !execution.course.is_forced;
+        let held =
+            applies.then(|| self.held_by_past(at, job, (execution.time(), true), step))??;
         let is_over = match held {
             HeldByPast::Unread => false,
             // With another policy, the run for the previous time waits behind this one.
             HeldByPast::Open(_) => {
                 job.spec.concurrency != Concurrency::Allow
-                    || self.deadline_of(state, job, record).has_passed(now, step)
+                    || self.deadline_of(state, job, execution).has_passed(now, step)
             }
             HeldByPast::Undone(_) => true,
         };
@@ -345,18 +348,18 @@ impl Leader {
         &mut self,
         now: Now,
         state: &State,
-        (job, record): (&Job, &Execution),
+        (job, execution): (&Job, &Execution),
         nodes: &[NodeView],
         pass: &mut Pass<'_>,
         step: &mut Step,
     ) -> Option<Vec<Target>> {
-        debug_assert!(!begins_workflow(job, record), "a workflow needs no node");
-        if record.required_nodes().is_empty() && lacks_willing_node(state, &job.spec, nodes) {
+        debug_assert!(!begins_workflow(job, execution), "a workflow needs no node");
+        if execution.required_nodes().is_empty() && lacks_willing_node(state, &job.spec, nodes) {
             return Some(Vec::new());
         }
-        let (fit, slots) = (fit_for(job, record, nodes), job.spec.slots());
-        if record.is_retry() {
-            let node = self.choose_again(now, (state, &pass.room), job, record, &fit, step);
+        let (fit, slots) = (fit_for(job, execution, nodes), job.spec.slots());
+        if execution.is_retry() {
+            let node = self.choose_again(now, (state, &pass.room), job, execution, &fit, step);
             return pass.take(state, node.as_slice(), slots);
         }
         let chosen = self.choose((state, &pass.room), job, &fit);
@@ -380,21 +383,22 @@ impl Leader {
         &mut self,
         now: Now,
         state: &State,
-        (job, record): (&Job, &Execution),
+        (job, execution): (&Job, &Execution),
         step: &mut Step,
     ) {
-        debug_assert_eq!(record.phase(), Phase::WaitingForSlots);
-        let deadline = self.deadline_of(state, job, record);
+        debug_assert_eq!(execution.phase(), Phase::WaitingForSlots);
+        let deadline = self.deadline_of(state, job, execution);
         let view = AdmissionView::new(state, now.wall);
-        let cannot_start = || deadline.forbids_start(now.wall) || view.slots_hold(record).is_some();
-        if record.course.in_turn.is_none()
+        let cannot_start =
+            || deadline.forbids_start(now.wall) || view.slots_hold(execution).is_some();
+        if execution.course.in_turn.is_none()
             && deadline.has_passed(now, step)
             && cannot_start()
-            && !state.waits_for_own_run(record)
+            && !state.waits_for_own_run(execution)
         {
-            let node = record.node.as_ref().map(|node| node.name.clone());
-            let hold = view.pause_on_node(record).unwrap_or(Hold::Slots { node });
-            self.fail(record.id, deadline.reason(&hold), step);
+            let node = execution.node.as_ref().map(|node| node.name.clone());
+            let hold = view.pause_on_node(execution).unwrap_or(Hold::Slots { node });
+            self.fail(execution.id, deadline.reason(&hold), step);
         }
     }
 
@@ -404,20 +408,20 @@ impl Leader {
         &self,
         now: Now,
         state: &State,
-        (job, record): (&Job, &Execution),
+        (job, execution): (&Job, &Execution),
         since: Mono,
         nodes: &[NodeView],
         step: &mut Step,
     ) -> Option<String> {
         if let Some(wait) = job.spec.rules().node_wait {
             if now.mono >= since + wait {
-                return Some(node_wait_expired(wait, &no_node(job, record, nodes)));
+                return Some(node_wait_expired(wait, &no_node(job, execution, nodes)));
             }
             wake_at(step, since + wait);
         }
-        if let Some(at) = self.gives_way(now, state, job, record, since) {
+        if let Some(at) = self.gives_way(now, state, job, execution, since) {
             if at <= now.mono {
-                let why = no_node(job, record, nodes);
+                let why = no_node(job, execution, nodes);
                 return Some(format!("it gave way to another run: {why}"));
             }
             wake_at(step, at);
@@ -433,21 +437,22 @@ impl Leader {
         now: Now,
         state: &State,
         job: &Job,
-        record: &Execution,
+        execution: &Execution,
         since: Mono,
     ) -> Option<Mono> {
-        if !record.is_retry() {
+        if !execution.is_retry() {
             return None;
         }
         // A step holds up what its whole run does.
-        let (own, job) = (job, &**state.job(&record.job)?);
-        let is_step = record.course.step.is_some();
+        let (own, job) = (job, &**state.job(&execution.job)?);
+        let is_step = execution.course.step.is_some();
         let is_alone =
-            job.spec.concurrency != Concurrency::Allow && record.node_of_lost().is_some();
-        let holds_up_own = is_alone && state.open_of(job).any(|other| other.run() > record.run());
+            job.spec.concurrency != Concurrency::Allow && execution.node_of_lost().is_some();
+        let holds_up_own =
+            is_alone && state.open_of(job).any(|other| other.run() > execution.run());
         let others = (holds_up_own
-            || holds_up_others(state, own, record)
-            || (is_step && holds_up_others(state, job, record)))
+            || holds_up_others(state, own, execution)
+            || (is_step && holds_up_others(state, job, execution)))
         .then(|| since + self.patience.target_wait);
         let next = job.next.filter(|next| is_alone && *next > job.cursor);
         let next = next.map(|next| now.mono + (next - GIVES_WAY_BEFORE).saturating_since(now.wall));
@@ -476,34 +481,34 @@ impl Leader {
         now: Now,
         (state, room): (&State, &Room),
         job: &Job,
-        record: &Execution,
+        execution: &Execution,
         nodes: &'a [NodeView],
         step: &mut Step,
     ) -> Option<&'a NodeView> {
-        debug_assert!(record.is_retry());
-        let siblings = state.open_of(job).filter(|other| other.group == record.group);
+        debug_assert!(execution.is_retry());
+        let siblings = state.open_of(job).filter(|other| other.group == execution.group);
         let taken: BTreeSet<NodeId> =
             siblings.filter_map(|other| other.node.as_ref()).map(|node| node.id).collect();
         let (mut found, count) = matching(&job.spec, nodes);
-        if let Some(node) = state.lost_before(record).and_then(|before| before.node.as_ref())
-            && !self.is_back(now, record.id, node.id, nodes, step)
+        if let Some(node) = state.lost_before(execution).and_then(|before| before.node.as_ref())
+            && !self.is_back(now, execution.id, node.id, nodes, step)
         {
             found.retain(|other| other.id != node.id);
         }
         // The only node of a run for all nodes cannot be avoided.
         let needed = if count.is_some() { 1 } else { usize::MAX };
         keep_usable(&mut found, state, job, needed);
-        if let Some(node) = record.node_of_lost() {
+        if let Some(node) = execution.node_of_lost() {
             let is_same = |other: &&NodeView| other.name == node.name;
             if count.is_none() || found.iter().any(is_same) {
                 found.retain(is_same);
             }
         }
-        if let Some(node) = found.iter().find(|node| Some(node.id) == record.course.prefers) {
+        if let Some(node) = found.iter().find(|node| Some(node.id) == execution.course.prefers) {
             return Some(node);
         }
         let is_free = |node: &&&NodeView| !taken.contains(&node.id);
-        let is_other = |node: &&&NodeView| Some(node.id) != record.course.avoids;
+        let is_other = |node: &&&NodeView| Some(node.id) != execution.course.avoids;
         let others: Vec<&NodeView> =
             found.iter().filter(is_free).filter(is_other).copied().collect();
         let mut found = if others.is_empty() { found } else { others };
@@ -572,16 +577,16 @@ impl Leader {
             return wake_at(step, self.mark_look_at);
         }
         let mut looks = 0;
-        for record in state.expecting() {
+        for execution in state.expecting() {
             looks += 1;
-            let (expect, marked) = (&record.course.expect, record.course.marks);
-            let marks = marked.and(expect.marks(record, now.wall));
-            let timeout = record.times_out_at();
+            let (expect, marked) = (&execution.course.expect, execution.course.marks);
+            let marks = marked.and(expect.marks(execution, now.wall));
+            let timeout = execution.times_out_at();
             let is_news = marks != marked || timeout.is_some_and(|at| at <= now.wall);
             if is_news && step.marks.len() < limit(Limit::Claims, CLAIMS_MAX) {
-                step.marks.push((record.id, marks));
+                step.marks.push((execution.id, marks));
             } else if let Some(at) =
-                expect.next_look(record, now.wall).into_iter().chain(timeout).min()
+                expect.next_look(execution, now.wall).into_iter().chain(timeout).min()
             {
                 wake_at(step, now.mono + at.saturating_since(now.wall));
             }
@@ -608,20 +613,20 @@ pub(super) fn node_wait_expired(after: Duration, why: &dyn Display) -> String {
 }
 
 /// Returns one of the required nodes of an execution that cannot run it now.
-fn absent<'a>(record: &'a Execution, nodes: &[NodeView]) -> Option<&'a NodeName> {
+fn absent<'a>(execution: &'a Execution, nodes: &[NodeView]) -> Option<&'a NodeName> {
     let there = available(nodes.iter());
-    record.required_nodes().iter().find(|name| there.iter().all(|node| node.name != **name))
+    execution.required_nodes().iter().find(|name| there.iter().all(|node| node.name != **name))
 }
 
 /// Returns the nodes without the drains that do not apply to an execution.
 fn past_drains<'a>(
     state: &State,
-    record: &Execution,
+    execution: &Execution,
     nodes: &'a [NodeView],
 ) -> Cow<'a, [NodeView]> {
     let mut seen = Cow::Borrowed(nodes);
     for (at, node) in nodes.iter().enumerate() {
-        if node.limits.is_drained && state.passes_drain(record, &node.name) {
+        if node.limits.is_drained && state.passes_drain(execution, &node.name) {
             seen.to_mut()[at].limits.is_drained = false;
         }
     }
@@ -629,10 +634,10 @@ fn past_drains<'a>(
 }
 
 /// Returns the nodes among which those of a waiting execution are chosen by its tags.
-fn fit_for<'a>(job: &Job, record: &Execution, nodes: &'a [NodeView]) -> Cow<'a, [NodeView]> {
-    match record.required_nodes() {
-        [] => old_levels::able_nodes(&job.spec, record.course.step.is_some(), nodes),
-        _ if !record.is_retry() && absent(record, nodes).is_some() => Cow::Borrowed(&[]),
+fn fit_for<'a>(job: &Job, execution: &Execution, nodes: &'a [NodeView]) -> Cow<'a, [NodeView]> {
+    match execution.required_nodes() {
+        [] => old_levels::able_nodes(&job.spec, execution.course.step.is_some(), nodes),
+        _ if !execution.is_retry() && absent(execution, nodes).is_some() => Cow::Borrowed(&[]),
         required => nodes.iter().filter(|node| required.contains(&node.name)).cloned().collect(),
     }
 }
@@ -640,39 +645,39 @@ fn fit_for<'a>(job: &Job, record: &Execution, nodes: &'a [NodeView]) -> Cow<'a, 
 /// Returns whether a node can run an execution with `node_wait`, so that this wait is over. The
 /// retry of a lost execution may still have to wait for the report of that node.
 fn has_node_again(state: &State, id: ExecutionId, nodes: &[NodeView]) -> bool {
-    let record = state.open_execution(id);
-    let Some((record, job)) = record.and_then(|it| Some((it, state.job_of(it)?))) else {
+    let execution = state.open_execution(id);
+    let Some((execution, job)) = execution.and_then(|it| Some((it, state.job_of(it)?))) else {
         return false;
     };
-    let job = placed_as(state, &job, record);
+    let job = placed_as(state, &job, execution);
     let Some(job) = job.filter(|it| it.spec.rules().node_wait.is_some()) else { return false };
-    let nodes = &*past_drains(state, record, nodes);
-    let fit = fit_for(&job, record, nodes);
+    let nodes = &*past_drains(state, execution, nodes);
+    let fit = fit_for(&job, execution, nodes);
     let (mut found, count) = matching(&job.spec, &fit);
-    if let (Some(own), None) = (record.node_of_lost(), count) {
+    if let (Some(own), None) = (execution.node_of_lost(), count) {
         found.retain(|it| it.name == own.name);
     }
-    let takes_any = count.is_none() && !record.is_retry();
+    let takes_any = count.is_none() && !execution.is_retry();
     found.iter().any(|it| takes_any || it.limits.can_hold(job.spec.slots()))
-        && !(record.required_nodes().is_empty() && lacks_willing_node(state, &job.spec, nodes))
+        && !(execution.required_nodes().is_empty() && lacks_willing_node(state, &job.spec, nodes))
 }
 
 /// Returns why there is no node for a waiting execution.
-fn no_node(job: &Job, record: &Execution, nodes: &[NodeView]) -> String {
-    if let Some(name) = absent(record, nodes) {
+fn no_node(job: &Job, execution: &Execution, nodes: &[NodeView]) -> String {
+    if let Some(name) = absent(execution, nodes) {
         return Hold::NoNode { required: Some(name.clone()) }.to_string();
     }
-    match record.node_of_lost().filter(|_| !matching(&job.spec, nodes).0.is_empty()) {
+    match execution.node_of_lost().filter(|_| !matching(&job.spec, nodes).0.is_empty()) {
         Some(node) => format!("only {} can run it, which is not available", node.name),
         None => no_node_for(&job.spec, nodes),
     }
 }
 
 /// Returns whether another run waits for a limit for which the run of this execution counts.
-pub(super) fn holds_up_others(state: &State, job: &Job, record: &Execution) -> bool {
+pub(super) fn holds_up_others(state: &State, job: &Job, execution: &Execution) -> bool {
     let limits = state.limits();
     let waits_for_it = |other: &Arc<Execution>| {
-        let is_limited = other.group != record.group && !other.course.is_forced;
+        let is_limited = other.group != execution.group && !other.course.is_forced;
         let of_other = state.job_of(other).filter(|_| is_limited);
         let reached = of_other.and_then(|it| limits.reached(&it.spec, other.group));
         reached.is_some_and(|reached| job.spec.has_label(reached.label))

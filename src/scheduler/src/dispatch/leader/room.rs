@@ -69,20 +69,20 @@ impl Room {
     pub(super) fn shared_nodes_for(
         &self,
         state: &State,
-        record: &Execution,
+        execution: &Execution,
         nodes: &[NodeView],
     ) -> Vec<NodeId> {
-        let job = state.has_limited_nodes().then(|| state.job_of(record)).flatten();
-        let Some(job) = job.as_ref().and_then(|it| placed_as(state, it, record)) else {
+        let job = state.has_limited_nodes().then(|| state.job_of(execution)).flatten();
+        let Some(job) = job.as_ref().and_then(|it| placed_as(state, it, execution)) else {
             return Vec::new();
         };
-        let slots = if record.node.is_some() { record.slots() } else { job.spec.slots() };
-        let (mut found, count) = match (&record.node, record.required_nodes()) {
+        let slots = if execution.node.is_some() { execution.slots() } else { job.spec.slots() };
+        let (mut found, count) = match (&execution.node, execution.required_nodes()) {
             (Some(own), _) => (nodes.iter().filter(|it| it.id == own.id).collect(), None),
             (None, []) => matching(&job.spec, nodes),
             (None, names) => (nodes.iter().filter(|it| names.contains(&it.name)).collect(), None),
         };
-        let count = if record.is_retry() { count.map(|_| 1) } else { count };
+        let count = if execution.is_retry() { count.map(|_| 1) } else { count };
         keep_usable(&mut found, state, &job, count.unwrap_or(usize::MAX));
         let needed = count.map(|count| count.min(found.len()));
         found.retain(|node| self.has(state, node, slots));

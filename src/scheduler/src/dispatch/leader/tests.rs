@@ -96,8 +96,8 @@ impl Bench {
 
     /// Ends the execution with this scheduled time successfully.
     fn finish(&mut self, due: i64) {
-        let record = self.state.open().find(|record| record.due.as_secs() == due);
-        let execution = record.expect("it is open").id;
+        let execution = self.state.open().find(|execution| execution.due.as_secs() == due);
+        let execution = execution.expect("it is open").id;
         let result = RunResult { outcome: Outcome::Succeeded, ..lost("") };
         self.apply(Command::Finished { execution, result });
     }

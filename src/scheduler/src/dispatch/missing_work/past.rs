@@ -81,8 +81,8 @@ impl Past {
     }
 
     fn add_followers<'a>(&mut self, records: impl Iterator<Item = &'a Arc<Execution>>) {
-        for record in records.filter(|it| may_have_effect(it) && !it.follows_variant()) {
-            self.followed.entry(record.time()).or_default().insert(record.job.clone());
+        for execution in records.filter(|it| may_have_effect(it) && !it.follows_variant()) {
+            self.followed.entry(execution.time()).or_default().insert(execution.job.clone());
         }
     }
 
@@ -161,27 +161,27 @@ impl Past {
         Ok(Some(work))
     }
 
-    /// Returns the work that the run of `record` has left, as far as no later run has done it.
+    /// Returns the work that the run of `execution` has left, as far as no later run has done it.
     ///
     /// # Errors
     /// If there is none, or a run for its time has not ended.
-    pub fn of_run(&self, record: &Arc<Execution>, terms: &Terms) -> Result<Work, RepeatError> {
-        let (Self { state, job, pages, .. }, run) = (self, record.group);
+    pub fn of_run(&self, execution: &Arc<Execution>, terms: &Terms) -> Result<Work, RepeatError> {
+        let (Self { state, job, pages, .. }, run) = (self, execution.group);
         let refuse = |why: &str| Err(RepeatError::Impossible(why.to_owned()));
         let insists = matches!(terms.from, RepeatFrom::Start | RepeatFrom::Step(_));
-        let has_steps = record.course.workflow.is_some();
-        if !has_steps && (terms.from != RepeatFrom::Failures || record.span.is_some()) {
-            let (job, time) = (&record.job, record.time());
+        let has_steps = execution.course.workflow.is_some();
+        if !has_steps && (terms.from != RepeatFrom::Failures || execution.span.is_some()) {
+            let (job, time) = (&execution.job, execution.time());
             return refuse(&format!(
                 "no step has run in it: use cronclave job run {job} --for {time}"
             ));
         }
-        let is_alone = has_steps && (insists || record.outcome == Outcome::Succeeded);
+        let is_alone = has_steps && (insists || execution.outcome == Outcome::Succeeded);
         let open = state.open_of(job).filter(|it| !is_alone || it.group == run);
         let time = Accounts::since(
             run,
             if is_alone { &[] } else { pages },
-            [record].into_iter().chain(open),
+            [execution].into_iter().chain(open),
         );
         let time = time
             .filter(|it| it.account.verdict() != Verdict::Pending)
@@ -192,22 +192,22 @@ impl Past {
         if let Some(newer) = time.last_run().map(|it| it.id).filter(|it| has_steps && *it != run) {
             return refuse(&format!("run {newer} has taken its place: rerun that one"));
         }
-        if !record.is_for_now() {
-            self.check_order(record.time())?;
+        if !execution.is_for_now() {
+            self.check_order(execution.time())?;
         }
         let mut work = Work::of(state, job, &time, terms)?;
         if has_steps && work.rest.round.is_none() {
             return refuse("the job has no steps now");
         }
         let accounts = self.accounts(time.account.params);
-        let account = accounts.at(record.time());
+        let account = accounts.at(execution.time());
         // A time that was done before has run again on request, and so do its children.
         if !insists
             && (is_alone
-                || record.is_for_now()
+                || execution.is_for_now()
                 || (account.is_uniform() && !account.verdict().is_success()))
         {
-            work.request().spared = self.followers(record.time());
+            work.request().spared = self.followers(execution.time());
         }
         Ok(work)
     }

@@ -33,12 +33,12 @@ pub(super) fn lacks_node(accounts: &Accounts, time: Wall) -> bool {
 /// Returns whether a run has done the work of a node, or a person has marked it as done.
 fn has_done(run: &RecordedRun, node: &NodeName) -> bool {
     let mut good = run.records.iter().filter(|it| it.outcome == Outcome::Succeeded);
-    good.any(|record| match (&record.course.workflow, &record.node) {
+    good.any(|execution| match (&execution.course.workflow, &execution.node) {
         (Some(workflow), _) => {
-            record.left_out().all(|it| it != node)
+            execution.left_out().all(|it| it != node)
                 && workflow.steps.iter().any(|step| step.nodes().any(|it| it == node))
         }
         (None, Some(own)) => own.name == *node,
-        (None, None) => record.mark().is_some() && record.required_nodes().is_empty(),
+        (None, None) => execution.mark().is_some() && execution.required_nodes().is_empty(),
     })
 }

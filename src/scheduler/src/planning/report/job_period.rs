@@ -357,7 +357,7 @@ impl<'a> JobPeriod<'a> {
         let (mut seen, mut times) = (BTreeSet::new(), BTreeSet::new());
         while let Some(name) = open.pop() {
             if let Some(job) = self.state.job(name).filter(|_| seen.insert(name)) {
-                times.extend(self.state.open_of(job).map(|record| record.time()));
+                times.extend(self.state.open_of(job).map(|execution| execution.time()));
                 open.extend(self.state.children_of(name));
             }
         }

@@ -105,11 +105,11 @@ pub(super) fn after_reruns(
 }
 
 /// Returns the person who has marked the work of a run as done, and that decision in words.
-fn decision_in(record: &Execution) -> Option<(String, String)> {
-    if let Some(mark) = record.mark() {
+fn decision_in(execution: &Execution) -> Option<(String, String)> {
+    if let Some(mark) = execution.mark() {
         return Some((mark.by.clone(), format!("marked as done by {}: {}", mark.by, mark.note)));
     }
-    let mark = record.course.workflow.as_ref()?.marks().next()?;
+    let mark = execution.course.workflow.as_ref()?.marks().next()?;
     Some((
         mark.by.clone(),
         format!("step {} was marked as done by {}: {}", mark.step, mark.by, mark.note),
@@ -131,14 +131,14 @@ fn shortfall(account: &Account, run: &RecordedRun) -> String {
     format!("rerun {id} left out {}{more}", Vec::from_iter(names.take(NAMED_MAX)).join(", "))
 }
 
-fn reason_of(record: &Execution) -> &str {
-    match record.reason.split_once(": ") {
-        _ if record.outcome == Outcome::Running => "it is running",
-        _ if record.outcome.is_open() && record.is_retry() => "it waits for a retry",
-        _ if record.outcome.is_open() => "it waits for its start",
+fn reason_of(execution: &Execution) -> &str {
+    match execution.reason.split_once(": ") {
+        _ if execution.outcome == Outcome::Running => "it is running",
+        _ if execution.outcome.is_open() && execution.is_retry() => "it waits for a retry",
+        _ if execution.outcome.is_open() => "it waits for its start",
         // The reason of a range begins with its times, which a report may show only in part.
-        Some((_, reason)) if record.span.is_some() => reason,
-        Some(_) | None => &record.reason,
+        Some((_, reason)) if execution.span.is_some() => reason,
+        Some(_) | None => &execution.reason,
     }
 }
 

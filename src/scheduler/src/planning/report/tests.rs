@@ -157,12 +157,12 @@ impl World {
             for command in take_commands(&mut self.leader, &mut step) {
                 self.apply(command);
             }
-            for record in self.state.assigned().cloned().collect::<Vec<_>>() {
-                if record.outcome == Outcome::Claimed {
-                    self.apply(Command::Started { execution: record.id, at: self.wall });
+            for execution in self.state.assigned().cloned().collect::<Vec<_>>() {
+                if execution.outcome == Outcome::Claimed {
+                    self.apply(Command::Started { execution: execution.id, at: self.wall });
                 }
-                if let Some(outcome) = fate(&record) {
-                    self.finish(record.id, outcome);
+                if let Some(outcome) = fate(&execution) {
+                    self.finish(execution.id, outcome);
                 }
             }
             if self.index == before {

@@ -23,7 +23,7 @@ impl Entry<'_> {
     /// Returns whether some of the work has failed on a selected node.
     pub(super) fn is_on_selected_node(&self) -> bool {
         let (selection, time) = (&self.times.selection, self.records());
-        let run = time.last_run().and_then(|record| record.course.workflow.as_ref());
+        let run = time.last_run().and_then(|execution| execution.course.workflow.as_ref());
         self.time.account.missing().iter().any(|it| selection.has_node(it.node.as_ref()))
             || run.is_some_and(|run| run.failed_nodes().any(|it| selection.has_node(Some(it))))
     }

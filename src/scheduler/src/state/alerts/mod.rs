@@ -154,9 +154,9 @@ impl Alerts {
 
     /// Records the problems and recoveries that an ended execution  shows.
     pub(crate) fn record_problems(&mut self, end: Ended<'_>, now: Wall, level: Level) {
-        let Ended { job, record, .. } = end;
-        let before = self.problems.get(&record.job).map_or(&[][..], |it| it);
-        if before.is_empty() && Kind::all_of(record).next().is_none() {
+        let Ended { job, record: execution, .. } = end;
+        let before = self.problems.get(&execution.job).map_or(&[][..], |it| it);
+        if before.is_empty() && Kind::all_of(execution).next().is_none() {
             return;
         }
         let mut problems = before.to_vec();
@@ -164,16 +164,16 @@ impl Alerts {
         for problem in problems.iter_mut().filter(|it| end.ends(it.kind, it.time)) {
             problem.recovered_at.get_or_insert(now);
         }
-        for kind in Kind::all_of(record) {
-            let mut problem = JobProblem::of(record, kind, now);
+        for kind in Kind::all_of(execution) {
+            let mut problem = JobProblem::of(execution, kind, now);
             // Older servers, which apply the same log, do not keep that line.
             if level < Level::ACKNOWLEDGEMENTS {
                 problem.error_line = String::new();
             } else if level < Level::ERROR_CAUSES {
-                problem.error_line = JobProblem::error_line_of_level_9(record);
+                problem.error_line = JobProblem::error_line_of_level_9(execution);
             }
             if level >= Level::VERDICTS {
-                problem.time = job.scheduled_time_of(record);
+                problem.time = job.scheduled_time_of(execution);
             }
             let is_later = |it: &&mut JobProblem| {
                 it.kind == kind && it.recovered_at.is_none() && it.time > problem.time
@@ -185,20 +185,21 @@ impl Alerts {
             }
         }
         if problems.is_empty() {
-            self.problems.remove(&record.job);
+            self.problems.remove(&execution.job);
         } else if problems != before {
             problems.shrink_to_fit();
-            self.problems.insert(record.job.clone(), Arc::new(problems));
+            self.problems.insert(execution.job.clone(), Arc::new(problems));
         }
     }
 
     /// Adds an ended execution to the accounts of its job. Returns whether that can matter.
-    pub(crate) fn book(&mut self, job: &Job, record: &Execution, now: Wall) -> bool {
-        let known = self.accounts.get(&record.job);
-        let matters = RecentAccounts::begins_with(record)
-            || known.is_some_and(|it| it.concerns(record) || it.has_old(now));
+    pub(crate) fn book(&mut self, job: &Job, execution: &Execution, now: Wall) -> bool {
+        let known = self.accounts.get(&execution.job);
+        let matters = RecentAccounts::begins_with(execution)
+            || known.is_some_and(|it| it.concerns(execution) || it.has_old(now));
         if matters {
-            Arc::make_mut(self.accounts.entry(record.job.clone()).or_default()).add(job, record);
+            Arc::make_mut(self.accounts.entry(execution.job.clone()).or_default())
+                .add(job, execution);
         }
         matters
     }
@@ -251,7 +252,7 @@ impl Alerts {
     }
 
     /// Adds an ended execution to the totals.
-    pub(crate) fn count_end(&mut self, record: &Execution) {
-        self.totals.count(record);
+    pub(crate) fn count_end(&mut self, execution: &Execution) {
+        self.totals.count(execution);
     }
 }

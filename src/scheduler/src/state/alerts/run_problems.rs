@@ -74,15 +74,15 @@ impl Kind {
 
     /// Returns the problems that the record of an execution shows.
     #[doc(hidden)]
-    pub fn all_of(record: &Execution) -> impl Iterator<Item = Self> + use<> {
+    pub fn all_of(execution: &Execution) -> impl Iterator<Item = Self> + use<> {
         // A run that never started is reported as missed, or was not meant to run.
-        let counts = record.started_at.is_some() || record.outcome.is_open();
+        let counts = execution.started_at.is_some() || execution.outcome.is_open();
         let kinds = [
-            (Self::Failed, record.outcome == Outcome::Failed && !record.is_spare()),
-            (Self::Lost, record.outcome == Outcome::Lost && !record.is_spare()),
-            (Self::Missed, record.outcome == Outcome::Missed),
-            (Self::Late, counts && record.course.marks.is_late),
-            (Self::Overdue, counts && record.course.marks.is_overdue),
+            (Self::Failed, execution.outcome == Outcome::Failed && !execution.is_spare()),
+            (Self::Lost, execution.outcome == Outcome::Lost && !execution.is_spare()),
+            (Self::Missed, execution.outcome == Outcome::Missed),
+            (Self::Late, counts && execution.course.marks.is_late),
+            (Self::Overdue, counts && execution.course.marks.is_overdue),
         ];
         kinds.into_iter().filter_map(|(kind, is_there)| is_there.then_some(kind))
     }
@@ -191,28 +191,28 @@ impl JobProblem {
 
     /// Returns the problem of one execution.
     #[doc(hidden)]
-    pub fn of(record: &Execution, kind: Kind, at: Wall) -> Self {
-        let output = record.process_output();
+    pub fn of(execution: &Execution, kind: Kind, at: Wall) -> Self {
+        let output = execution.process_output();
         Self {
-            count: record.span.map_or(1, |span| span.count),
-            execution: Some(record.id),
-            node: record.node.as_ref().map(|node| node.name.clone()),
-            exit_code: record.exit_code,
-            reason: head(&reason(record, kind), TEXT_LEN_MAX).to_owned(),
-            last_line: Self::kept(Some(last_line(output)), record),
-            error_line: Self::kept(error_line(output), record),
-            ..Self::new(&record.job, kind, at)
+            count: execution.span.map_or(1, |span| span.count),
+            execution: Some(execution.id),
+            node: execution.node.as_ref().map(|node| node.name.clone()),
+            exit_code: execution.exit_code,
+            reason: head(&reason(execution, kind), TEXT_LEN_MAX).to_owned(),
+            last_line: Self::kept(Some(last_line(output)), execution),
+            error_line: Self::kept(error_line(output), execution),
+            ..Self::new(&execution.job, kind, at)
         }
     }
 
     /// Returns the `error_line` that servers of version 0.5.0 store for an execution.
-    pub(super) fn error_line_of_level_9(record: &Execution) -> String {
-        Self::kept(error_line_of_level_9(record.process_output()), record)
+    pub(super) fn error_line_of_level_9(execution: &Execution) -> String {
+        Self::kept(error_line_of_level_9(execution.process_output()), execution)
     }
 
     /// Returns what is stored of a line of the output: nothing if it only repeats the reason.
-    fn kept(line: Option<String>, record: &Execution) -> String {
-        let line = line.filter(|line| *line != record.reason);
+    fn kept(line: Option<String>, execution: &Execution) -> String {
+        let line = line.filter(|line| *line != execution.reason);
         head(&line.unwrap_or_default(), TEXT_LEN_MAX).to_owned()
     }
 
@@ -235,8 +235,8 @@ impl JobProblem {
     }
 }
 
-fn reason(record: &Execution, kind: Kind) -> String {
-    let expect = record.course.expect;
+fn reason(execution: &Execution, kind: Kind) -> String {
+    let expect = execution.course.expect;
     let within = |what: &str, option: &str, limit: Option<Duration>| {
         limit.map(|limit| format!("to {what} within {} ({option})", format_go_duration(limit)))
     };
@@ -247,7 +247,7 @@ fn reason(record: &Execution, kind: Kind) -> String {
             within("end", "expect_end_by", expect.end_within),
         ],
         Kind::Failed | Kind::Lost | Kind::Missed | Kind::Waiting | Kind::NodeSilent => {
-            return record.reason.clone();
+            return execution.reason.clone();
         }
     };
     format!("it is expected {}", limits.into_iter().flatten().collect::<Vec<_>>().join(" and "))

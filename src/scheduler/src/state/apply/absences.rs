@@ -32,19 +32,20 @@ use crate::time::Wall;
 /// Lost executions.
 impl State {
     /// Remembers an execution that has just ended as lost, so that its node can still report on it.
-    pub(super) fn remember_lost(&mut self, record: &Execution, is_retried: bool) {
-        let mut lost = Execution { reason: String::new(), output: Arc::from(""), ..record.clone() };
-        let is_silent = self.level >= Level::ABSENCES && Reason::is_silence(&record.reason);
-        let is_final = is_retried || record.course.is_in_doubt;
+    pub(super) fn remember_lost(&mut self, execution: &Execution, is_retried: bool) {
+        let mut lost =
+            Execution { reason: String::new(), output: Arc::from(""), ..execution.clone() };
+        let is_silent = self.level >= Level::ABSENCES && Reason::is_silence(&execution.reason);
+        let is_final = is_retried || execution.course.is_in_doubt;
         let absence = if is_final { Absence::Replaced } else { Absence::Silent };
-        lost.course.has_lease_ended = record.course.lease.is_some();
-        lost.course.absence = (is_silent && record.node.is_some()).then_some(absence);
+        lost.course.has_lease_ended = execution.course.lease.is_some();
+        lost.course.absence = (is_silent && execution.node.is_some()).then_some(absence);
         if let Some(own) = lost.course.step.as_mut().filter(|_| is_silent) {
             let step = self.workflow_run(own.run).and_then(|run| run.step(own.position));
             let is_cleanup = step.is_some_and(|(step, _)| step.run_on == StepRunOn::Always);
             Arc::make_mut(own).is_lost_cleanup = is_cleanup;
         }
-        if self.job_of(record).is_some() {
+        if self.job_of(execution).is_some() {
             self.store_lost(Arc::new(lost));
         } else if is_silent {
             self.store_lost(Arc::new(without_history(&lost)));
@@ -54,21 +55,21 @@ impl State {
     /// Notes that a lost execution runs, and has started `at` that time by its node's clock.
     pub(super) fn find_again(&mut self, turn: &Turn, id: ExecutionId, at: Wall) {
         let is_counted = self.level >= Level::ABSENCES;
-        self.edit_lost(id, |record| {
-            record.outcome = Outcome::Running;
+        self.edit_lost(id, |execution| {
+            execution.outcome = Outcome::Running;
             if is_counted {
-                record.course.absence.get_or_insert(Absence::Silent);
-                record.started_at.get_or_insert(at.max(record.not_before).min(turn.stamp));
+                execution.course.absence.get_or_insert(Absence::Silent);
+                execution.started_at.get_or_insert(at.max(execution.not_before).min(turn.stamp));
             }
         });
     }
 
     /// Notes that the node of a lost execution is silent again, or does not know its result either.
     pub(super) fn lose_again(&mut self, id: ExecutionId, result: &RunResult) {
-        self.edit_lost(id, |record| {
-            record.outcome = Outcome::Lost;
-            record.course.has_lease_ended = record.course.lease.is_some();
-            record.course.absence.take_if(|_| !Reason::is_silence(&result.reason));
+        self.edit_lost(id, |execution| {
+            execution.outcome = Outcome::Lost;
+            execution.course.has_lease_ended = execution.course.lease.is_some();
+            execution.course.absence.take_if(|_| !Reason::is_silence(&result.reason));
         });
         let is_useless =
             |it: &Arc<Execution>| it.finished_at.is_none() && it.course.absence.is_none();
@@ -80,23 +81,25 @@ impl State {
     fn edit_lost(&mut self, id: ExecutionId, edit: impl FnOnce(&mut Execution)) {
         let known = self.runs.lost().get(&id).filter(|it| it.node.is_some());
         let (Some(known), true) = (known, self.level >= Level::LOST) else { return };
-        let (mut record, was_found) = (Arc::clone(known), self.runs.found().contains_key(&id));
-        edit(Arc::make_mut(&mut record));
-        self.store_lost(Arc::clone(&record));
+        let (mut execution, was_found) = (Arc::clone(known), self.runs.found().contains_key(&id));
+        edit(Arc::make_mut(&mut execution));
+        self.store_lost(Arc::clone(&execution));
         if !self.runs.found().contains_key(&id) {
-            self.release_limits(&record);
+            self.release_limits(&execution);
         } else if !was_found {
-            for (run, spec) in self.uncounted_shares(&record) {
-                self.capacity.begin_run(&spec, run, record.lent_labels());
+            for (run, spec) in self.uncounted_shares(&execution) {
+                self.capacity.begin_run(&spec, run, execution.lent_labels());
             }
         }
     }
 
     /// Stops counting the run of an execution for limits, unless more of it is open or found.
-    pub(super) fn release_limits(&mut self, record: &Execution) {
-        for run in [record.group].into_iter().chain(record.course.step.as_ref().map(|it| it.run)) {
+    pub(super) fn release_limits(&mut self, execution: &Execution) {
+        for run in
+            [execution.group].into_iter().chain(execution.course.step.as_ref().map(|it| it.run))
+        {
             if !self.runs.groups().contains_key(&run)
-                && !self.runs.found_named(&record.job).any(|it| it.is_part_of(run))
+                && !self.runs.found_named(&execution.job).any(|it| it.is_part_of(run))
             {
                 self.capacity.end_run(run);
             }
@@ -126,16 +129,16 @@ impl State {
     }
 
     pub(super) fn mark_cancelled(&mut self, id: ExecutionId, reason: &str) {
-        self.edit_lost(id, |record| {
-            record.course.cancelled.get_or_insert_with(|| reason.to_owned());
+        self.edit_lost(id, |execution| {
+            execution.course.cancelled.get_or_insert_with(|| reason.to_owned());
         });
     }
 
     /// Forgets the lost executions of a job whose history is deleted, unless they may still run.
     pub(super) fn forget_lost(&mut self, job: &JobName) {
         for id in self.runs.lost_by_job().of(job).collect::<Vec<_>>() {
-            if let Some(record) = self.remove_lost(id).filter(|it| it.course.absence.is_some()) {
-                self.store_lost(Arc::new(without_history(&record)));
+            if let Some(execution) = self.remove_lost(id).filter(|it| it.course.absence.is_some()) {
+                self.store_lost(Arc::new(without_history(&execution)));
             }
         }
     }
@@ -151,25 +154,25 @@ impl State {
     }
 
     /// Lets an [unstarted](Self::unstarted) execution start on its node, unless it has to wait.
-    pub(super) fn start_late(&mut self, turn: &Turn, mut record: Execution, targets: &[Target]) {
-        let (Some(job), [node]) = (self.job_of(&record), targets) else { return };
-        if record.course.cancelled.is_some()
-            || AdmissionView::new(self, turn.stamp).late_hold(&job, &record, node).is_some()
+    pub(super) fn start_late(&mut self, turn: &Turn, mut execution: Execution, targets: &[Target]) {
+        let (Some(job), [node]) = (self.job_of(&execution), targets) else { return };
+        if execution.course.cancelled.is_some()
+            || AdmissionView::new(self, turn.stamp).late_hold(&job, &execution, node).is_some()
         {
             return;
         }
-        if record.awaits_node() {
+        if execution.awaits_node() {
             // The node may be back with a new disk, and so with a new id. Its slots go to the
             // waiting runs in their order.
-            self.assign(&mut record, &job.spec, node, false);
-            (record.course.absence, record.not_before) = (Some(Absence::Late), turn.stamp);
-            self.store_open(Arc::new(record));
-        } else if record.course.absence == Some(Absence::Silent) {
-            self.edit_lost(record.id, |record| {
-                (record.outcome, record.course.awaits_slots) = (Outcome::Claimed, false);
-                (record.not_before, record.course.has_lease_ended) = (turn.stamp, false);
+            self.assign(&mut execution, &job.spec, node, false);
+            (execution.course.absence, execution.not_before) = (Some(Absence::Late), turn.stamp);
+            self.store_open(Arc::new(execution));
+        } else if execution.course.absence == Some(Absence::Silent) {
+            self.edit_lost(execution.id, |execution| {
+                (execution.outcome, execution.course.awaits_slots) = (Outcome::Claimed, false);
+                (execution.not_before, execution.course.has_lease_ended) = (turn.stamp, false);
             });
-            self.runs.note_late_start(&record);
+            self.runs.note_late_start(&execution);
         }
     }
 
@@ -177,15 +180,17 @@ impl State {
     /// and those of the awaited nodes are the newest of this entry.
     pub(super) fn note_absent(&mut self, turn: &Turn, first: ExecutionId, absent: &AbsentNodes) {
         for slot in (0..turn.next_id().slot).rev().take(absent.awaited.len()) {
-            let Some(record) = self.open_execution(ExecutionId { claim: turn.index, slot }) else {
+            let Some(execution) = self.open_execution(ExecutionId { claim: turn.index, slot })
+            else {
                 continue;
             };
-            let mut record = Execution::clone(record);
-            (record.course.absence, record.course.awaits_slots) = (Some(Absence::Awaited), true);
-            self.store_open(Arc::new(record));
+            let mut execution = Execution::clone(execution);
+            (execution.course.absence, execution.course.awaits_slots) =
+                (Some(Absence::Awaited), true);
+            self.store_open(Arc::new(execution));
         }
         if !absent.left_out.is_empty() {
-            self.runs.edit(first, |record| record.leave_out(&absent.left_out));
+            self.runs.edit(first, |execution| execution.leave_out(&absent.left_out));
         }
     }
 

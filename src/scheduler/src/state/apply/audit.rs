@@ -88,7 +88,7 @@ impl State {
             }
             (AuditedAs::Runs(_), _) => {}
             (AuditedAs::Cancelled(execution, reason), _) => {
-                let job = self.cancellable(execution).map(|record| record.job.clone());
+                let job = self.cancellable(execution).map(|execution| execution.job.clone());
                 note(Act::Cancel, job.as_ref(), format!("{execution}: {reason}"), None);
             }
             (AuditedAs::ZoneRules(update, moved), _) => {

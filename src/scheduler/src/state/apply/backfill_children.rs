@@ -69,16 +69,16 @@ impl State {
     }
 
     /// Returns the backfill that waits for this execution of a child.
-    pub(super) fn backfill_awaiting(&self, record: &Execution) -> Option<&Arc<Backfill>> {
-        let (id, lineage) = (record.backfill()?, record.course.lineage.as_deref()?);
+    pub(super) fn backfill_awaiting(&self, execution: &Execution) -> Option<&Arc<Backfill>> {
+        let (id, lineage) = (execution.backfill()?, execution.course.lineage.as_deref()?);
         self.backfills_above(lineage).find(|it| it.id == id)
     }
 
     /// Counts the end of a child's run in its backfill, if it has one.
-    pub(super) fn end_child_of_backfill(&mut self, record: &Execution, has_succeeded: bool) {
-        if let Some(backfill) = self.backfill_awaiting(record) {
+    pub(super) fn end_child_of_backfill(&mut self, execution: &Execution, has_succeeded: bool) {
+        if let Some(backfill) = self.backfill_awaiting(execution) {
             let mut backfill = Backfill::clone(backfill);
-            backfill.count_child(record.group, has_succeeded);
+            backfill.count_child(execution.group, has_succeeded);
             self.flows.store_backfill(Arc::new(backfill));
         }
     }

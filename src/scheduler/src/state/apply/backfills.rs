@@ -130,9 +130,11 @@ impl State {
         turn.stirred.insert(job.clone());
         // The executions of a run have no lower ids than the run.
         let rows = cancelled.first().into_iter().flat_map(|first| self.runs.open().range(*first..));
-        let rows = rows.map(|(_, row)| row);
-        for row in rows.filter(|it| cancelled.contains(&it.group)).cloned().collect::<Vec<_>>() {
-            self.cancel_row(turn, &row, "its backfill was cancelled");
+        let rows = rows.map(|(_, execution)| execution);
+        for execution in
+            rows.filter(|it| cancelled.contains(&it.group)).cloned().collect::<Vec<_>>()
+        {
+            self.cancel_row(turn, &execution, "its backfill was cancelled");
         }
         Ok(Applied::SettingsChanged)
     }
@@ -141,36 +143,37 @@ impl State {
     pub(super) fn end_for_backfill(
         &mut self,
         turn: &mut Turn,
-        record: &Execution,
+        execution: &Execution,
         has_succeeded: bool,
     ) -> bool {
-        let is_its = |it: &&Arc<Backfill>| it.active.contains(&record.group);
-        if let Some(backfill) = self.backfill_of(&record.job).filter(is_its) {
+        let is_its = |it: &&Arc<Backfill>| it.active.contains(&execution.group);
+        if let Some(backfill) = self.backfill_of(&execution.job).filter(is_its) {
             let mut backfill = Backfill::clone(backfill);
-            backfill.active.remove(&record.group);
-            backfill.last_run = Some(record.id);
+            backfill.active.remove(&execution.group);
+            backfill.last_run = Some(execution.id);
             let waits = backfill.plan.options.has_children && !backfill.status.has_ended();
             if waits && self.level >= Level::RERUNS {
-                let children = ChildRuns::new(record.time(), BTreeSet::new(), has_succeeded);
-                backfill.followed.insert(record.group, children);
+                let children = ChildRuns::new(execution.time(), BTreeSet::new(), has_succeeded);
+                backfill.followed.insert(execution.group, children);
             } else {
-                backfill.count(record.time(), has_succeeded);
+                backfill.count(execution.time(), has_succeeded);
             }
-            let (rerun, planned) = (backfill.rerun_id(), backfill.take_planned_run(record.time()));
+            let (rerun, planned) =
+                (backfill.rerun_id(), backfill.take_planned_run(execution.time()));
             if planned.as_ref().is_some_and(|it| it.is_partial) {
                 backfill.reason = "other nodes are still missing".to_owned();
             }
             self.flows.store_backfill(Arc::new(backfill));
-            turn.stirred.insert(record.job.clone());
+            turn.stirred.insert(execution.job.clone());
             turn.reruns.extend(rerun);
             if let Some((rerun, planned)) = rerun.zip(planned) {
                 return has_succeeded
                     && !planned.is_partial
-                    && self.follow_planned(turn, rerun, &planned, record);
+                    && self.follow_planned(turn, rerun, &planned, execution);
             }
         }
-        self.end_child_of_backfill(record, has_succeeded);
-        !record
+        self.end_child_of_backfill(execution, has_succeeded);
+        !execution
             .course
             .request
             .as_ref()
@@ -300,16 +303,16 @@ impl State {
     }
 
     /// Keeps a backfill from a time for which another run has done work since its plan.
-    pub(super) fn overtake_backfill(&mut self, record: &Execution) -> Option<()> {
-        let time = record.time();
-        let backfill = self.backfill_of(&record.job).filter(|it| it.plan.read_at.is_some())?;
-        let mut params = record.course.request.iter().flat_map(|it| &it.params);
-        let is_same_work = record.course.with.is_none()
+    pub(super) fn overtake_backfill(&mut self, execution: &Execution) -> Option<()> {
+        let time = execution.time();
+        let backfill = self.backfill_of(&execution.job).filter(|it| it.plan.read_at.is_some())?;
+        let mut params = execution.course.request.iter().flat_map(|it| &it.params);
+        let is_same_work = execution.course.with.is_none()
             && params.all(|(name, it)| {
                 backfill.plan.options.params.get(name).is_none_or(|own| own == it)
             });
         let is_outdated =
-            backfill.plan.rests.contains_key(&time) || (is_same_work && may_have_effect(record));
+            backfill.plan.rests.contains_key(&time) || (is_same_work && may_have_effect(execution));
         let mut backfill =
             (is_outdated && backfill.has_remaining(time)).then(|| Backfill::clone(backfill))?;
         backfill.overtaken.insert(time);
@@ -321,22 +324,22 @@ impl State {
     fn notice_backfill(&mut self, turn: &Turn, job: &Job, backfill: &Backfill) {
         let is_done = backfill.status == BackfillStatus::Done;
         let id = backfill.last_run.unwrap_or(backfill.id);
-        let mut record = turn.new_row(job, id, Trigger::Manual, backfill.created_at);
+        let mut execution = turn.new_row(job, id, Trigger::Manual, backfill.created_at);
         let state = if is_done {
             "has ended".to_owned()
         } else {
             format!("is paused, since {}", backfill.reason)
         };
         let (kind, id) = backfill.name();
-        record.reason = format!("{kind} {id} {state}: {}", backfill.progress());
+        execution.reason = format!("{kind} {id} {state}: {}", backfill.progress());
         // Its alert is resolved when the last failed time is made up, or the job succeeds.
         let failed = backfill.failed_times.iter().max().copied();
-        Arc::make_mut(record.course.request.get_or_insert_default()).time =
+        Arc::make_mut(execution.course.request.get_or_insert_default()).time =
             failed.or(Some(backfill.plan.options.from));
         let is_good = is_done && backfill.failed == 0;
-        record.outcome = if is_good { Outcome::Succeeded } else { Outcome::Failed };
+        execution.outcome = if is_good { Outcome::Succeeded } else { Outcome::Failed };
         let occasion = if is_good { Occasion::Success } else { Occasion::Failure };
-        self.notice(turn.stamp, &job.spec, &record, &[occasion]);
+        self.notice(turn.stamp, &job.spec, &execution, &[occasion]);
     }
 }
 

@@ -31,16 +31,20 @@ use crate::time::Wall;
 
 /// Ends of runs, as commands report them.
 impl State {
-    /// Notes the end of the run `group`, of which `row` is an execution.
-    pub(super) fn follow(&mut self, turn: &mut Turn, row: &Execution, group: Group) {
+    /// Notes the end of the run `group`, of which `execution` is an execution.
+    pub(super) fn follow(&mut self, turn: &mut Turn, execution: &Execution, group: Group) {
         if self.level < Level::JOINS {
-            return self.follow_unmatched(turn, &row.job, group);
+            return self.follow_unmatched(turn, &execution.job, group);
         }
-        note_results(turn, row, group);
+        note_results(turn, execution, group);
         // A rerun for some nodes has done its part, even if the other nodes are still missing.
-        let has_done_part = (1..=group.succeeded as usize).contains(&row.required_nodes().len());
-        if !self.end_for_backfill(turn, row, has_done_part || group.status() == JobStatus::Success)
-        {
+        let has_done_part =
+            (1..=group.succeeded as usize).contains(&execution.required_nodes().len());
+        if !self.end_for_backfill(
+            turn,
+            execution,
+            has_done_part || group.status() == JobStatus::Success,
+        ) {
             return;
         }
         let ending = match group.status() {
@@ -48,47 +52,54 @@ impl State {
             JobStatus::PartiallyFailed => Ending::PartiallyFailed,
             JobStatus::Failed | JobStatus::Untriggered => Ending::Failed,
         };
-        if let Some(end) = self.end_of(turn, row, ending) {
+        if let Some(end) = self.end_of(turn, execution, ending) {
             self.pass_on(turn, &end);
         }
     }
 
-    /// Notes that the run of `row`, which had counted as failed, has succeeded. Children that
+    /// Notes that the run of `execution`, which had counted as failed, has succeeded. Children that
     /// require a success are decided again; others keep a decision that was made.
-    pub(super) fn follow_late(&mut self, turn: &mut Turn, row: &Execution, group: Group) {
+    pub(super) fn follow_late(&mut self, turn: &mut Turn, execution: &Execution, group: Group) {
         if self.level < Level::JOINS {
-            return self.follow_late_unmatched(turn, &row.job, group);
+            return self.follow_late_unmatched(turn, &execution.job, group);
         }
-        if !self.end_for_backfill(turn, row, true) {
+        if !self.end_for_backfill(turn, execution, true) {
             return;
         }
-        note_results(turn, row, group);
-        let Some(end) = self.end_of(turn, row, Ending::Succeeded) else { return };
-        let (again, others): (Vec<JobName>, Vec<JobName>) =
-            self.children_of(&row.job).cloned().partition(|it| self.run_on(it) == RunOn::Success);
+        note_results(turn, execution, group);
+        let Some(end) = self.end_of(turn, execution, Ending::Succeeded) else { return };
+        let (again, others): (Vec<JobName>, Vec<JobName>) = self
+            .children_of(&execution.job)
+            .cloned()
+            .partition(|it| self.run_on(it) == RunOn::Success);
         for child in &others {
             self.flows.edit_join(child, |join| join.amend(end.run));
         }
-        self.flows.reopen(&row.job, &again, &end.lineage.origins, &self.catalog);
+        self.flows.reopen(&execution.job, &again, &end.lineage.origins, &self.catalog);
         turn.ends.extend(again.into_iter().map(|child| (child, end.clone())));
     }
 
     /// Notes that a waiting run has ended before it got a node. For a child that is a failure,
     /// since jobs before it have run.
-    pub(super) fn follow_unstarted(&mut self, turn: &mut Turn, row: &Execution, ending: Ending) {
+    pub(super) fn follow_unstarted(
+        &mut self,
+        turn: &mut Turn,
+        execution: &Execution,
+        ending: Ending,
+    ) {
         // `follow_all` finds scheduled times that did not run by their records. The round that a
         // rerun begins keeps the trigger of its run, but has to be counted.
-        let is_scheduled = row.trigger == Trigger::Schedule && row.backfill().is_none();
+        let is_scheduled = execution.trigger == Trigger::Schedule && execution.backfill().is_none();
         if self.level < Level::JOINS || is_scheduled {
             return;
         }
         // The children of a repeat have been decided in an earlier round.
-        if !self.end_for_backfill(turn, row, false) || row.course.workflow.is_some() {
+        if !self.end_for_backfill(turn, execution, false) || execution.course.workflow.is_some() {
             return;
         }
-        if self.catalog.parents_of(&row.job).is_empty() {
-            turn.unstarted.insert(row.id);
-        } else if let Some(end) = self.end_of(turn, row, ending) {
+        if self.catalog.parents_of(&execution.job).is_empty() {
+            turn.unstarted.insert(execution.id);
+        } else if let Some(end) = self.end_of(turn, execution, ending) {
             self.pass_on(turn, &end);
         }
     }
@@ -120,39 +131,40 @@ impl State {
     }
 
     /// Returns the end of a run for the children of its job; `None` if no job ever needed it.
-    fn end_of(&mut self, turn: &Turn, row: &Execution, ending: Ending) -> Option<End> {
-        let (job, run, time) = (&row.job, row.group, row.time());
+    fn end_of(&mut self, turn: &Turn, execution: &Execution, ending: Ending) -> Option<End> {
+        let (job, run, time) = (&execution.job, execution.group, execution.time());
         if !self.flows.children().contains_key(job) && !self.flows.newest_runs().contains_key(job) {
             return None;
         }
         // The job may have got other first jobs since the run began.
-        let own = row.course.lineage.as_ref().map(|lineage| &lineage.origins);
+        let own = execution.course.lineage.as_ref().map(|lineage| &lineage.origins);
         let origin = |first: &JobName| {
             let known = own.and_then(|own| own.get(first).copied());
             // A child that is rerun for an old time belongs to no run of its first job.
-            let is_apart = self.rerun_time(row).is_some() && self.newest_run(first).1 != Some(time);
+            let is_apart =
+                self.rerun_time(execution).is_some() && self.newest_run(first).1 != Some(time);
             (
                 first.clone(),
                 known.unwrap_or_else(|| if is_apart { run } else { self.run_before(first, run) }),
             )
         };
         let mut lineage = Lineage::new(time, self.firsts_of(job).iter().map(origin).collect());
-        lineage.purpose = self.purpose_for_children(turn, row);
-        lineage.is_variant = self.is_variant(row);
-        let inherited = row.course.lineage.iter().flat_map(|it| &it.spared);
-        lineage
-            .spared
-            .extend(row.course.request.iter().flat_map(|it| &it.spared).chain(inherited).cloned());
-        lineage.also_for = row.times().skip(1).collect();
+        lineage.purpose = self.purpose_for_children(turn, execution);
+        lineage.is_variant = self.is_variant(execution);
+        let inherited = execution.course.lineage.iter().flat_map(|it| &it.spared);
+        lineage.spared.extend(
+            execution.course.request.iter().flat_map(|it| &it.spared).chain(inherited).cloned(),
+        );
+        lineage.also_for = execution.times().skip(1).collect();
         Some(self.flows.end(job, run, ending, Arc::new(lineage)))
     }
 
-    fn purpose_for_children(&self, turn: &Turn, row: &Execution) -> Purpose {
-        match (row.is_rerun(), turn.repairs.contains(&row.group)) {
+    fn purpose_for_children(&self, turn: &Turn, execution: &Execution) -> Purpose {
+        match (execution.is_rerun(), turn.repairs.contains(&execution.group)) {
             _ if self.level < Level::VERDICTS => Purpose::default(),
             (true, true) => Purpose::Repair,
             (true, false) => Purpose::Rerun,
-            (false, _) => row.purpose(),
+            (false, _) => execution.purpose(),
         }
     }
 
@@ -193,9 +205,9 @@ impl State {
 }
 
 /// Keeps the results of a run on one node for the children of its job.
-fn note_results(turn: &mut Turn, row: &Execution, group: Group) {
-    if let (Some(results), (1, 0)) = (&row.course.results, (group.succeeded, group.failed)) {
-        turn.results.insert(row.group, Arc::clone(results));
+fn note_results(turn: &mut Turn, execution: &Execution, group: Group) {
+    if let (Some(results), (1, 0)) = (&execution.course.results, (group.succeeded, group.failed)) {
+        turn.results.insert(execution.group, Arc::clone(results));
     }
 }
 
@@ -248,23 +260,32 @@ impl State {
     /// and returns how many are seen then.
     fn skip_after_unstarted(&self, turn: &mut Turn, seen: usize) -> usize {
         let unstarted = turn.changes[seen..].iter().filter_map(|change| {
-            let Change::Put(row) = change else { return None };
-            let is_scheduled = row.trigger == Trigger::Schedule
-                && row.node.is_none()
-                && row.course.workflow.is_none()
-                && matches!(row.outcome, Outcome::Skipped | Outcome::Missed | Outcome::Cancelled);
-            let counts = is_scheduled || turn.unstarted.contains(&row.id);
-            (counts && self.flows.children().contains_key(&row.job)).then(|| Arc::clone(row))
+            let Change::Put(execution) = change else { return None };
+            let is_scheduled = execution.trigger == Trigger::Schedule
+                && execution.node.is_none()
+                && execution.course.workflow.is_none()
+                && matches!(
+                    execution.outcome,
+                    Outcome::Skipped | Outcome::Missed | Outcome::Cancelled
+                );
+            let counts = is_scheduled || turn.unstarted.contains(&execution.id);
+            (counts && self.flows.children().contains_key(&execution.job))
+                .then(|| Arc::clone(execution))
         });
-        for row in unstarted.collect::<Vec<_>>() {
-            let times = row.span.map(|span| format!(" {} times", span.count)).unwrap_or_default();
-            let reason = format!("its first job {} was {}{times}", row.job, row.outcome.as_str());
-            let time = row.span.map_or(row.time(), |span| span.last);
+        for execution in unstarted.collect::<Vec<_>>() {
+            let times =
+                execution.span.map(|span| format!(" {} times", span.count)).unwrap_or_default();
+            let reason = format!(
+                "its first job {} was {}{times}",
+                execution.job,
+                execution.outcome.as_str()
+            );
+            let time = execution.span.map_or(execution.time(), |span| span.last);
             let mut lineage = Lineage::new(time, Origins::new());
-            lineage.purpose = self.purpose_for_children(turn, &row);
+            lineage.purpose = self.purpose_for_children(turn, &execution);
             let lineage = Some(Arc::new(lineage));
-            let cause = Cause { after: Some(row.id), lineage, request: None };
-            for name in self.flows.parents_first(std::iter::once(&row.job)).iter().skip(1) {
+            let cause = Cause { after: Some(execution.id), lineage, request: None };
+            for name in self.flows.parents_first(std::iter::once(&execution.job)).iter().skip(1) {
                 if let Some(job) = self.job(name) {
                     turn.pass_child(
                         self.catalog.retimed(job).as_ref().unwrap_or(job),
@@ -289,12 +310,12 @@ impl State {
             Arc::new(RunRequest::new(params, inputs))
         });
         let cause = Cause { after: Some(after), lineage: Some(Arc::clone(&lineage)), request };
-        let record = match refusal {
+        let execution = match refusal {
             Some(reason) => Some(turn.pass_child(&job, cause, &reason)),
             None => self.start_child(turn, &job, cause),
         };
-        if let Some(record) = record {
-            let end = self.flows.end(child, record, if_skipped, lineage);
+        if let Some(execution) = execution {
+            let end = self.flows.end(child, execution, if_skipped, lineage);
             self.pass_on(turn, &end);
         }
     }
@@ -340,7 +361,7 @@ impl State {
         while let Some(name) = earlier.get(next).copied().filter(|_| !keys.is_empty()) {
             next += 1;
             let rows = self.job(name).into_iter().flat_map(|job| self.open_of(job));
-            let lineages = rows.filter_map(|row| row.course.lineage.as_ref());
+            let lineages = rows.filter_map(|execution| execution.course.lineage.as_ref());
             let active: BTreeSet<ExecutionId> = lineages
                 .flat_map(|lineage| lineage.origins.values().copied())
                 .chain(self.flows.joins().get(name).into_iter().flat_map(|join| join.pending()))

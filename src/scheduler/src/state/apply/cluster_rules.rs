@@ -92,13 +92,14 @@ impl State {
         if max.is_some() && self.limits().len() >= LIMITS_MAX && !is_change {
             return Err(Reject::TooManyRules(self.limits().len() as u64));
         }
-        let has_label = |record: &Execution| {
-            let job = match record.course.step.is_some() && self.level >= Level::LIMITS_OF_STEPS {
-                true => self.job_of(record),
-                false => self.job(&record.job).cloned(),
+        let has_label = |execution: &Execution| {
+            let job = match execution.course.step.is_some() && self.level >= Level::LIMITS_OF_STEPS
+            {
+                true => self.job_of(execution),
+                false => self.job(&execution.job).cloned(),
             };
             job.is_some_and(|it| it.spec.has_label(label))
-                && !self.teams().is_foreign(label, record.job.as_str())
+                && !self.teams().is_foreign(label, execution.job.as_str())
         };
         let counts_retries = self.level >= Level::LIMITS_OF_RETRIES;
         let begun = self
@@ -107,7 +108,7 @@ impl State {
         let found = self.found().flat_map(|it| self.limit_shares(it)).filter(|(_, spec)| {
             spec.has_label(label) && !self.teams().is_foreign(label, spec.name.as_str())
         });
-        let runs = begun.filter(|record| has_label(record)).map(|it| it.group);
+        let runs = begun.filter(|execution| has_label(execution)).map(|it| it.group);
         let runs = runs.chain(found.map(|(run, _)| run)).collect();
         self.capacity.set_limit(label, max, runs);
         self.sort_queues();

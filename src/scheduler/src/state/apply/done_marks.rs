@@ -27,15 +27,15 @@ impl State {
             return Err(Reject::Changed);
         }
         let first = turn.draw_id();
-        let mut record = turn.new_row(&job, first, Trigger::Manual, turn.stamp);
+        let mut execution = turn.new_row(&job, first, Trigger::Manual, turn.stamp);
         let by = if mark.by.is_empty() { String::new() } else { format!(" by {}", mark.by) };
-        (record.outcome, record.reason) =
+        (execution.outcome, execution.reason) =
             (Outcome::Succeeded, format!("marked as done{by}: {}", mark.note));
-        record.course.request = Some(Arc::clone(&it.request));
-        record.course.results = (!it.results.is_empty()).then(|| Arc::new(it.results.clone()));
+        execution.course.request = Some(Arc::clone(&it.request));
+        execution.course.results = (!it.results.is_empty()).then(|| Arc::new(it.results.clone()));
         let ended = Some(Group { id: first, open: 0, succeeded: 1, failed: 0 });
-        self.limit_followers(turn, &record, &it.decided);
-        self.end_in(turn, job, record, ended);
+        self.limit_followers(turn, &execution, &it.decided);
+        self.end_in(turn, job, execution, ended);
         Ok(Applied::Claimed(vec![Ok(Rows { first, count: 1, fate: Fate::Ends })]))
     }
 }

@@ -30,18 +30,19 @@ impl State {
         at: Wall,
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
-        let Some(record) = self.open_execution(id) else {
+        let Some(execution) = self.open_execution(id) else {
             self.find_again(turn, id, at);
             return Ok(Applied::Started);
         };
         // No order was sent for one that waits for slots.
-        if record.outcome == Outcome::Claimed && !record.course.awaits_slots {
-            let before = record.course.marks;
-            self.runs.edit(id, |record| {
-                record.outcome = Outcome::Running;
+        if execution.outcome == Outcome::Claimed && !execution.course.awaits_slots {
+            let before = execution.course.marks;
+            self.runs.edit(id, |execution| {
+                execution.outcome = Outcome::Running;
                 // `at` is by the node's clock, which may differ from the cluster's.
-                record.started_at = Some(at.max(record.not_before).min(turn.stamp));
-                record.course.marks = before.and(record.course.expect.marks(record, turn.stamp));
+                execution.started_at = Some(at.max(execution.not_before).min(turn.stamp));
+                execution.course.marks =
+                    before.and(execution.course.expect.marks(execution, turn.stamp));
             });
             self.notice_start(turn.stamp, before, id);
             if let Some(step) = self.open_execution(id).filter(|it| it.course.step.is_some()) {
@@ -73,12 +74,13 @@ impl State {
         turn.check_claimed(id)?;
         let known = self.open_execution(id).or_else(|| self.runs.lost().get(&id));
         // Only its steps can end the run of a workflow.
-        if known.is_some_and(|record| record.course.workflow.is_some() || record.is_nodeless_step())
-        {
+        if known.is_some_and(|execution| {
+            execution.course.workflow.is_some() || execution.is_nodeless_step()
+        }) {
             return Err(Reject::NotAnEnd);
         }
         let known = known.filter(|it| it.course.step.is_some() || !result.results.is_empty());
-        let kept = known.map(|record| self.with_kept_results(record, result));
+        let kept = known.map(|execution| self.with_kept_results(execution, result));
         let result = match kept {
             // Older servers, which apply the same log, know no results.
             Some(_) if self.level < Level::STEPS => {
@@ -88,14 +90,14 @@ impl State {
             None => result,
         };
         let mut retry = None;
-        if let Some(record) = self.remove_open(turn, id) {
-            retry = self.close(turn, record, result);
+        if let Some(execution) = self.remove_open(turn, id) {
+            retry = self.close(turn, execution, result);
         } else if result.outcome == Outcome::Lost {
             self.lose_again(id, result);
-        } else if let Some(record) = self.remove_lost(id) {
-            self.note_amendment(turn, &record);
-            self.release_limits(&record);
-            self.correct(turn, record, result);
+        } else if let Some(execution) = self.remove_lost(id) {
+            self.note_amendment(turn, &execution);
+            self.release_limits(&execution);
+            self.correct(turn, execution, result);
         }
         Ok(Applied::Finished { retry })
     }
@@ -105,44 +107,44 @@ impl State {
     pub(super) fn close(
         &mut self,
         turn: &mut Turn,
-        record: Arc<Execution>,
+        execution: Arc<Execution>,
         result: &RunResult,
     ) -> Option<ExecutionId> {
-        debug_assert!(!result.outcome.is_open(), "{} ends as {:?}", record.id, result.outcome);
-        let marks = record.course.marks;
-        let mut record = book(record, result, turn.stamp);
-        self.capacity.spend_output(&mut record, turn.stamp);
-        self.notice_marks(turn.stamp, marks, &record);
-        let Some(job) = self.job_of(&record) else {
-            self.leave_group(&record);
-            if record.outcome == Outcome::Lost {
-                self.remember_lost(&record, false);
+        debug_assert!(!result.outcome.is_open(), "{} ends as {:?}", execution.id, result.outcome);
+        let marks = execution.course.marks;
+        let mut execution = book(execution, result, turn.stamp);
+        self.capacity.spend_output(&mut execution, turn.stamp);
+        self.notice_marks(turn.stamp, marks, &execution);
+        let Some(job) = self.job_of(&execution) else {
+            self.leave_group(&execution);
+            if execution.outcome == Outcome::Lost {
+                self.remember_lost(&execution, false);
             }
             return None;
         };
-        self.note_left_out(&record);
+        self.note_left_out(&execution);
         let mut job = (*job).clone();
-        count(&mut job, record.outcome, turn.stamp);
-        note_node(&mut job, &record);
+        count(&mut job, execution.outcome, turn.stamp);
+        note_node(&mut job, &execution);
         // Servers of older versions, which apply the same log, do not count.
-        if self.level >= Level::RULES && record.course.step.is_none() {
-            self.change_tally(&record.job, |tally| tally.count(record.outcome, turn.stamp));
+        if self.level >= Level::RULES && execution.course.step.is_none() {
+            self.change_tally(&execution.job, |tally| tally.count(execution.outcome, turn.stamp));
         }
         // The retry is opened by the same entry, so a change of the leader cannot lose it.
-        let again = record.attempt <= job.spec.retries && self.may_try_again(&job, &record);
-        let retry = again.then(|| self.open_retry(turn, &job, &record));
+        let again = execution.attempt <= job.spec.retries && self.may_try_again(&job, &execution);
+        let retry = again.then(|| self.open_retry(turn, &job, &execution));
         // With a retry the run goes on, so child jobs and notifications still have to wait.
-        let ended = if retry.is_none() { self.leave_group(&record) } else { None };
-        if record.course.workflow.is_some() {
-            self.await_lost_steps(&record);
-        } else if record.outcome == Outcome::Lost {
-            self.remember_lost(&record, retry.is_some());
-        } else if record.outcome == Outcome::Succeeded && record.course.recovery.is_some() {
-            self.runs.spare_others(&job, record.first_lost());
+        let ended = if retry.is_none() { self.leave_group(&execution) } else { None };
+        if execution.course.workflow.is_some() {
+            self.await_lost_steps(&execution);
+        } else if execution.outcome == Outcome::Lost {
+            self.remember_lost(&execution, retry.is_some());
+        } else if execution.outcome == Outcome::Succeeded && execution.course.recovery.is_some() {
+            self.runs.spare_others(&job, execution.first_lost());
         }
-        match record.course.step {
-            Some(_) => self.end_in_step(turn, record, retry, ended),
-            None => self.end_in(turn, job, record, ended),
+        match execution.course.step {
+            Some(_) => self.end_in_step(turn, execution, retry, ended),
+            None => self.end_in(turn, job, execution, ended),
         }
         retry
     }
@@ -161,30 +163,32 @@ impl State {
 }
 
 /// Returns the execution with its result.
-pub(super) fn book(record: Arc<Execution>, result: &RunResult, stamp: Wall) -> Execution {
+pub(super) fn book(execution: Arc<Execution>, result: &RunResult, stamp: Wall) -> Execution {
     let output = tail(&result.output, OUTPUT_LEN_MAX);
-    let mut record = Arc::unwrap_or_clone(record);
+    let mut execution = Arc::unwrap_or_clone(execution);
     // The node did not report a start before the end, so the execution had started by now at the
     // latest.
-    if result.outcome == Outcome::Succeeded && record.started_at.is_none() {
-        record.started_at = Some(stamp);
+    if result.outcome == Outcome::Succeeded && execution.started_at.is_none() {
+        execution.started_at = Some(stamp);
     }
-    record.finished_at = Some(stamp);
-    record.outcome = result.outcome;
-    record.reason = head(&result.reason, REASON_LEN_MAX).to_owned();
+    execution.finished_at = Some(stamp);
+    execution.outcome = result.outcome;
+    execution.reason = head(&result.reason, REASON_LEN_MAX).to_owned();
     // The steps of a workflow show whether the cancel has caused its failure.
-    if let (Outcome::Failed, Some(reason)) = (record.outcome, &record.course.cancelled)
-        && record.course.workflow.is_none()
+    if let (Outcome::Failed, Some(reason)) = (execution.outcome, &execution.course.cancelled)
+        && execution.course.workflow.is_none()
     {
-        record.outcome = Outcome::Cancelled;
-        record.reason = head(reason, REASON_LEN_MAX).to_owned();
+        execution.outcome = Outcome::Cancelled;
+        execution.reason = head(reason, REASON_LEN_MAX).to_owned();
     }
-    record.course.marks = record.course.marks.and(record.course.expect.marks(&record, stamp));
-    record.course.results = (!result.results.is_empty()).then(|| Arc::new(result.results.clone()));
-    record.exit_code = result.exit_code;
-    record.output = Arc::from(output);
-    record.output_truncated = result.output_truncated || output.len() < result.output.len();
-    record
+    execution.course.marks =
+        execution.course.marks.and(execution.course.expect.marks(&execution, stamp));
+    execution.course.results =
+        (!result.results.is_empty()).then(|| Arc::new(result.results.clone()));
+    execution.exit_code = result.exit_code;
+    execution.output = Arc::from(output);
+    execution.output_truncated = result.output_truncated || output.len() < result.output.len();
+    execution
 }
 
 pub(super) fn count(job: &mut Job, outcome: Outcome, stamp: Wall) {

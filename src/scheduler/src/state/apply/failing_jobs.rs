@@ -13,8 +13,8 @@ use crate::state::level::Level;
 use crate::state::reasons::Reason;
 
 /// Remembers the node on which an execution of a sticky job has succeeded.
-pub(super) fn note_node(job: &mut Job, record: &Execution) {
-    let node = record.node.as_ref().filter(|_| record.outcome == Outcome::Succeeded);
+pub(super) fn note_node(job: &mut Job, execution: &Execution) {
+    let node = execution.node.as_ref().filter(|_| execution.outcome == Outcome::Succeeded);
     let Some(node) = node.filter(|_| job.spec.rules().sticky) else { return };
     let count = node_count(&job.spec.tags).unwrap_or(0);
     job.recent.edit(|recent| {
@@ -28,15 +28,15 @@ impl State {
     /// Counts the failures in a row for notification rules, after a run has set the status of its
     /// job. A rerun can end the series, but is no further failure. The first run for a chosen time
     /// is one, such as a run that a step has called.
-    pub(super) fn count_failures(&self, job: &mut Job, record: &Execution, outcome: Outcome) {
+    pub(super) fn count_failures(&self, job: &mut Job, execution: &Execution, outcome: Outcome) {
         let before = job.recent.failed_in_row;
-        let is_first = record.time() > job.status_time
-            && record.earlier_rounds().is_empty()
-            && record.backfill().is_none();
+        let is_first = execution.time() > job.status_time
+            && execution.earlier_rounds().is_empty()
+            && execution.backfill().is_none();
         let after = match job.status {
             JobStatus::Success => 0,
             JobStatus::Untriggered => before,
-            _ if outcome == Outcome::Cancelled || (record.is_rerun() && !is_first) => before,
+            _ if outcome == Outcome::Cancelled || (execution.is_rerun() && !is_first) => before,
             JobStatus::Failed | JobStatus::PartiallyFailed => before.saturating_add(1),
         };
         if after != before && self.level >= Level::FAILURES_IN_ROW {
@@ -45,20 +45,20 @@ impl State {
     }
 
     /// Returns whether a run can change the number of failures in a row.
-    pub(super) fn counts_in_row(&self, record: &Execution) -> bool {
-        record.backfill().is_none() || self.level < Level::VERDICTS
+    pub(super) fn counts_in_row(&self, execution: &Execution) -> bool {
+        execution.backfill().is_none() || self.level < Level::VERDICTS
     }
 
-    /// Counts a run that has ended with `record`, and has set the status of its job. Returns
+    /// Counts a run that has ended with `execution`, and has set the status of its job. Returns
     /// whether the job is paused because of it. Then the notifications for that end are made too.
     pub(super) fn pause_if_failing(
         &mut self,
         turn: &Turn,
         job: &mut Job,
-        record: &Execution,
+        execution: &Execution,
         outcome: Outcome,
     ) -> bool {
-        if !self.counts_in_row(record) {
+        if !self.counts_in_row(execution) {
             return false;
         }
         let is_good = job.status == JobStatus::Success;
@@ -71,7 +71,7 @@ impl State {
         let scope = Scope::Job(job.spec.name.clone());
         if !matches!(job.status, JobStatus::Failed | JobStatus::PartiallyFailed)
             || outcome == Outcome::Cancelled
-            || record.backfill().is_some()
+            || execution.backfill().is_some()
             || self.pauses().get(&scope).is_some()
         {
             return false;
@@ -81,11 +81,16 @@ impl State {
         let is_paused = failures >= most && self.pause(turn, &scope, None, &reason, false).is_ok();
         job.recent.edit(|recent| recent.failures = if is_paused { 0 } else { failures });
         if is_paused {
-            let reason = Reason::PauseNotice(failures, &record.reason).to_string();
+            let reason = Reason::PauseNotice(failures, &execution.reason).to_string();
             let lost = (outcome == Outcome::Lost).then_some(Occasion::Lost);
             let occasions = [Some(Occasion::Paused), lost, Some(Occasion::Failure)];
             let occasions: Vec<Occasion> = occasions.into_iter().flatten().collect();
-            self.notice(turn.stamp, &job.spec, &Execution { reason, ..record.clone() }, &occasions);
+            self.notice(
+                turn.stamp,
+                &job.spec,
+                &Execution { reason, ..execution.clone() },
+                &occasions,
+            );
         }
         is_paused
     }

@@ -42,11 +42,11 @@ impl State {
         self.doubt_lost();
         let open: Vec<_> = self.runs.open().keys().copied().collect();
         for id in &open {
-            self.runs.edit(*id, |record| record.course.is_in_doubt = true);
+            self.runs.edit(*id, |execution| execution.course.is_in_doubt = true);
         }
         for id in open {
-            if let Some(record) = self.open_execution(id).cloned() {
-                self.end_in_doubt(turn, record);
+            if let Some(execution) = self.open_execution(id).cloned() {
+                self.end_in_doubt(turn, execution);
             }
         }
         self.follow_all(turn);
@@ -87,8 +87,8 @@ impl State {
 
     /// Keeps lost executions from starting late, and their late results from starting others.
     fn doubt_lost(&mut self) {
-        for mut record in self.runs.lost().values().cloned().collect::<Vec<_>>() {
-            let Execution { course, outcome, .. } = Arc::make_mut(&mut record);
+        for mut execution in self.runs.lost().values().cloned().collect::<Vec<_>>() {
+            let Execution { course, outcome, .. } = Arc::make_mut(&mut execution);
             course.is_in_doubt = true;
             if course.absence == Some(Absence::Silent) {
                 course.absence = Some(Absence::Replaced);
@@ -96,36 +96,37 @@ impl State {
             if *outcome == Outcome::Claimed {
                 (*outcome, course.has_lease_ended) = (Outcome::Lost, course.lease.is_some());
             }
-            self.store_lost(Arc::clone(&record));
-            self.release_limits(&record);
+            self.store_lost(Arc::clone(&execution));
+            self.release_limits(&execution);
         }
     }
 
     /// Ends an execution, unless it is known to have started.
-    fn end_in_doubt(&mut self, turn: &mut Turn, record: Arc<Execution>) {
-        let has_called = record.link().is_some_and(|it| it.called.is_some());
-        if record.outcome == Outcome::Running || has_called {
+    fn end_in_doubt(&mut self, turn: &mut Turn, execution: Arc<Execution>) {
+        let has_called = execution.link().is_some_and(|it| it.called.is_some());
+        if execution.outcome == Outcome::Running || has_called {
             return;
         }
-        if record.node.is_some() || record.is_retry() {
-            self.remove_open(turn, record.id);
-            self.close(turn, record, &RunResult::new(Outcome::Lost, MAY_HAVE_RUN.to_owned()));
-        } else if record.course.step.is_some() {
-            self.end_waiting_step(turn, &record, Outcome::Lost, MAY_HAVE_RUN);
+        if execution.node.is_some() || execution.is_retry() {
+            self.remove_open(turn, execution.id);
+            self.close(turn, execution, &RunResult::new(Outcome::Lost, MAY_HAVE_RUN.to_owned()));
+        } else if execution.course.step.is_some() {
+            self.end_waiting_step(turn, &execution, Outcome::Lost, MAY_HAVE_RUN);
         } else {
-            self.end_waiting(turn, &record, Outcome::Skipped, MAY_HAVE_RUN);
-            self.follow_unstarted(turn, &record, Ending::Missed);
+            self.end_waiting(turn, &execution, Outcome::Skipped, MAY_HAVE_RUN);
+            self.follow_unstarted(turn, &execution, Ending::Missed);
         }
     }
 
     /// Notes the work in doubt that this entry has ended without a success.
     pub(super) fn note_unknown_times(&mut self, turn: &Turn) {
         for change in turn.changes.iter().filter(|_| !turn.in_doubt.is_empty()) {
-            if let Change::Put(record) = change
-                && record.course.is_in_doubt
-                && record.outcome != Outcome::Succeeded
+            if let Change::Put(execution) = change
+                && execution.course.is_in_doubt
+                && execution.outcome != Outcome::Succeeded
             {
-                let own = (record.time(), record.span.map_or(record.time(), |span| span.last));
+                let own =
+                    (execution.time(), execution.span.map_or(execution.time(), |span| span.last));
                 let (first, last) = self.incidents.unknown.unwrap_or(own);
                 self.incidents.unknown = Some((first.min(own.0), last.max(own.1)));
             }

@@ -123,11 +123,11 @@ impl State {
         }
         let job = self.remove_job(turn, name)?;
         self.release_alerts(turn.stamp, name, None);
-        let waits = |record: &&Arc<Execution>| record.outcome == Outcome::Waiting;
+        let waits = |execution: &&Arc<Execution>| execution.outcome == Outcome::Waiting;
         let waiting: Vec<Arc<Execution>> = self.open_of(&job).filter(waits).cloned().collect();
-        for record in waiting {
-            self.remove_open(turn, record.id);
-            self.leave_group(&record);
+        for execution in waiting {
+            self.remove_open(turn, execution.id);
+            self.leave_group(&execution);
         }
         self.forget_ended(turn, name);
         Some(job)
@@ -166,7 +166,7 @@ impl State {
         self.store_job(turn, Arc::clone(&job));
         let awaited = self.awaited_lost(&job);
         self.forget_ended(turn, name);
-        awaited.into_iter().for_each(|record| self.store_lost(record));
+        awaited.into_iter().for_each(|execution| self.store_lost(execution));
         Ok(Applied::Put { job, created: false })
     }
 
@@ -233,10 +233,10 @@ impl State {
             let job =
                 self.replace_job(turn, &old, &spec, Timing { anchor: turn.stamp, next: None });
             let id = turn.draw_id();
-            let mut record = turn.new_row(&job, id, Trigger::Parent, turn.stamp);
-            record.outcome = Outcome::Missed;
-            record.reason = format!("its parent {parent} {why}, so the job was disabled");
-            turn.put_row(record);
+            let mut execution = turn.new_row(&job, id, Trigger::Parent, turn.stamp);
+            execution.outcome = Outcome::Missed;
+            execution.reason = format!("its parent {parent} {why}, so the job was disabled");
+            turn.put_row(execution);
             turn.edits.push(Edit::new(Arc::clone(&old.spec).into(), spec.into()));
         }
     }

@@ -37,11 +37,11 @@ impl State {
 
     /// Returns the lease for an execution of `spec`. A called job is part of its caller's run, so
     /// without a lease of its own it has that of the nearest caller.
-    pub(super) fn lease_for(&self, record: &Execution, spec: &JobSpec) -> Option<Duration> {
+    pub(super) fn lease_for(&self, execution: &Execution, spec: &JobSpec) -> Option<Duration> {
         spec.rules().lease.or_else(|| {
-            let run = record.course.step.as_ref().and_then(|it| self.open_execution(it.run));
-            let caller_of = |run: &Execution| self.open_execution(run.caller()?.run);
-            let first = caller_of(run.map_or(record, |it| it));
+            let run = execution.course.step.as_ref().and_then(|it| self.open_execution(it.run));
+            let caller_of = |execution: &Execution| self.open_execution(execution.caller()?.run);
+            let first = caller_of(run.map_or(execution, |it| it));
             let callers = successors(first, |it| caller_of(it)).take(CALL_DEPTH_MAX);
             callers.filter_map(|it| self.job(&it.job)).find_map(|it| it.spec.rules().lease)
         })

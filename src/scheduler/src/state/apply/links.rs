@@ -121,9 +121,9 @@ impl State {
     }
 
     fn edit_link(&mut self, id: ExecutionId, reason: &str, edit: impl FnOnce(&mut LinkProgress)) {
-        self.runs.edit(id, |record| {
-            reason.clone_into(&mut record.reason);
-            record.course.step.as_mut().and_then(|it| Arc::make_mut(it).link.as_mut()).map(edit)
+        self.runs.edit(id, |execution| {
+            reason.clone_into(&mut execution.reason);
+            execution.course.step.as_mut().and_then(|it| Arc::make_mut(it).link.as_mut()).map(edit)
         });
     }
 
@@ -151,7 +151,7 @@ impl State {
         if let Some(job) = rows.first().and_then(|it| self.job_of(it)) {
             self.cancel_lost_of(&job, |it| it.group == run, reason);
         }
-        rows.iter().for_each(|row| self.cancel_row(turn, row, reason));
+        rows.iter().for_each(|execution| self.cancel_row(turn, execution, reason));
     }
 
     /// Ends the steps whose called runs have ended in this entry.

@@ -171,7 +171,7 @@ impl State {
         };
         if claim.trigger == Trigger::Schedule && Some(span.last) <= self.in_doubt_until(&job) {
             let rows = turn.pass(&job, span, Outcome::Skipped, MAY_HAVE_RUN);
-            turn.edit_last_row(rows.first, |record| record.course.is_in_doubt = true);
+            turn.edit_last_row(rows.first, |execution| execution.course.is_in_doubt = true);
             return Ok(rows);
         }
         let rows = match &claim.plan {
@@ -251,9 +251,9 @@ impl State {
 
     fn mark_forced(&mut self, turn: &mut Turn, rows: Rows) -> Rows {
         for id in rows.ids() {
-            if let Some(mut record) = self.remove_open(turn, id) {
-                Arc::make_mut(&mut record).course.is_forced = true;
-                self.store_open(record);
+            if let Some(mut execution) = self.remove_open(turn, id) {
+                Arc::make_mut(&mut execution).course.is_forced = true;
+                self.store_open(execution);
             }
         }
         rows
@@ -280,15 +280,15 @@ impl State {
         let ids: Vec<ExecutionId> = targets.iter().map(|_| turn.draw_id()).collect();
         let first = ids[0];
         for ((id, target), place) in ids.into_iter().zip(targets).zip(0..) {
-            let mut record = turn.new_row(job, id, claim.trigger, claim.due);
-            record.group = first;
-            record.course.in_turn = in_turn(job, place, targets);
-            let starts =
-                record.course.in_turn.is_none() && self.has_room_for_new(target, job.spec.slots());
-            self.assign(&mut record, &job.spec, target, starts);
-            record.finished_at = None;
-            self.spend_slots(&record, first);
-            self.store_open(Arc::new(record));
+            let mut execution = turn.new_row(job, id, claim.trigger, claim.due);
+            execution.group = first;
+            execution.course.in_turn = in_turn(job, place, targets);
+            let starts = execution.course.in_turn.is_none()
+                && self.has_room_for_new(target, job.spec.slots());
+            self.assign(&mut execution, &job.spec, target, starts);
+            execution.finished_at = None;
+            self.spend_slots(&execution, first);
+            self.store_open(Arc::new(execution));
         }
         self.note_absent(turn, first, &absent);
         self.runs.begin_group(first, count);
@@ -301,9 +301,9 @@ impl State {
 /// Adds a record for a scheduled time at which the job does not run.
 fn not_run(turn: &mut Turn, job: &Job, claim: &Claim, outcome: Outcome, reason: &str) -> Rows {
     let first = turn.draw_id();
-    let mut record = turn.new_row(job, first, claim.trigger, claim.due);
-    record.outcome = outcome;
-    record.reason = head(reason, REASON_LEN_MAX).to_owned();
-    turn.put_row(record);
+    let mut execution = turn.new_row(job, first, claim.trigger, claim.due);
+    execution.outcome = outcome;
+    execution.reason = head(reason, REASON_LEN_MAX).to_owned();
+    turn.put_row(execution);
     Rows { first, count: 1, fate: Fate::Ends }
 }

@@ -44,10 +44,13 @@ impl State {
         &mut self,
         now: Wall,
         spec: &JobSpec,
-        row: &Execution,
+        execution: &Execution,
         occasions: &[Occasion],
     ) {
-        self.publish(now, &RunEvent { spec, row, occasions, is_done: false, failures: None });
+        self.publish(
+            now,
+            &RunEvent { spec, row: execution, occasions, is_done: false, failures: None },
+        );
     }
 
     fn publish(&mut self, now: Wall, event: &RunEvent<'_>) {
@@ -127,22 +130,27 @@ impl State {
         &self,
         outlet: &NotificationQueue,
         now: Wall,
-        (spec, row): (&JobSpec, &Execution),
+        (spec, execution): (&JobSpec, &Execution),
         occasion: Occasion,
     ) -> Notice {
         // The rounds of a run have one id, and the notifications of a backfill that of some run.
-        let event = self.rerun_time(row).and(self.applied).map(|index| outlet.next_event(index));
-        let made_up = (occasion == Occasion::Recovery && row.reason.is_empty())
+        let event =
+            self.rerun_time(execution).and(self.applied).map(|index| outlet.next_event(index));
+        let made_up = (occasion == Occasion::Recovery && execution.reason.is_empty())
             .then(|| self.alerts.accounts().get(&spec.name)?.arrears(is_problem).text());
         Notice {
             occasion,
             job: spec.name.clone(),
-            execution: if event.is_some() { row.id } else { execution_before_verdicts(row) },
+            execution: if event.is_some() {
+                execution.id
+            } else {
+                execution_before_verdicts(execution)
+            },
             at: now,
-            due: self.rerun_time(row).unwrap_or(row.due),
-            started: row.started_at,
-            node: row.node.as_ref().map(|node| node.name.to_string()).unwrap_or_default(),
-            reason: made_up.flatten().unwrap_or_else(|| shortened(&row.reason)),
+            due: self.rerun_time(execution).unwrap_or(execution.due),
+            started: execution.started_at,
+            node: execution.node.as_ref().map(|node| node.name.to_string()).unwrap_or_default(),
+            reason: made_up.flatten().unwrap_or_else(|| shortened(&execution.reason)),
             owner_email: spec.owner_email.to_string(),
             event,
         }
@@ -182,15 +190,15 @@ impl State {
         if self.alerts.outlets().is_empty() {
             return;
         }
-        let Some(row) = self.open_execution(id).cloned() else { return };
-        self.notice_marks(now, before, &row);
-        if let Some(job) = self.job(&row.job).cloned() {
-            self.notice(now, &job.spec, &row, &[Occasion::Start]);
+        let Some(execution) = self.open_execution(id).cloned() else { return };
+        self.notice_marks(now, before, &execution);
+        if let Some(job) = self.job(&execution.job).cloned() {
+            self.notice(now, &job.spec, &execution, &[Occasion::Start]);
         }
     }
 
     /// Adds notifications for the end of a run. Nothing is sent for a cancelled one.
-    pub(super) fn notice_end(&mut self, now: Wall, job: &Job, end: RunEnd, row: &Execution) {
+    pub(super) fn notice_end(&mut self, now: Wall, job: &Job, end: RunEnd, execution: &Execution) {
         let occasions: &[Occasion] = match end.status {
             _ if end.outcome == Outcome::Cancelled => &[],
             JobStatus::Success if end.is_recovery => &[Occasion::Recovery, Occasion::Success],
@@ -204,23 +212,29 @@ impl State {
         let failures = Some(job.recent.failed_in_row);
         self.publish(
             now,
-            &RunEvent { spec: &job.spec, row, occasions, is_done: end.is_done, failures },
+            &RunEvent {
+                spec: &job.spec,
+                row: execution,
+                occasions,
+                is_done: end.is_done,
+                failures,
+            },
         );
     }
 
     /// Adds notifications for marks that an execution did not have before.
-    pub(super) fn notice_marks(&mut self, now: Wall, before: Marks, row: &Execution) {
-        let after = row.course.marks;
+    pub(super) fn notice_marks(&mut self, now: Wall, before: Marks, execution: &Execution) {
+        let after = execution.course.marks;
         if before == after || self.alerts.outlets().is_empty() {
             return;
         }
-        let Some(job) = self.job(&row.job).cloned() else { return };
+        let Some(job) = self.job(&execution.job).cloned() else { return };
         for (is_new, occasion) in [
             (after.is_late && !before.is_late, Occasion::Late),
             (after.is_overdue && !before.is_overdue, Occasion::Overdue),
         ] {
             if is_new {
-                self.notice(now, &job.spec, row, &[occasion]);
+                self.notice(now, &job.spec, execution, &[occasion]);
             }
         }
     }
@@ -231,11 +245,11 @@ impl State {
             return;
         }
         for change in changes {
-            if let Change::Put(row) = change
-                && row.outcome == Outcome::Missed
-                && let Some(job) = self.job(&row.job).cloned()
+            if let Change::Put(execution) = change
+                && execution.outcome == Outcome::Missed
+                && let Some(job) = self.job(&execution.job).cloned()
             {
-                self.notice(now, &job.spec, row, &[Occasion::Missed]);
+                self.notice(now, &job.spec, execution, &[Occasion::Missed]);
             }
         }
     }

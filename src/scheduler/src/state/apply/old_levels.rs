@@ -64,9 +64,11 @@ impl State {
     /// job counts for that run, and all older ones for one run before it. So ends that an earlier
     /// failure has left behind never meet the next run, and a workflow in progress continues.
     fn begin_joins(&mut self, turn: &mut Turn) {
-        let is_of_child = |row: &&Arc<Execution>| !self.flows.is_first(&row.job);
+        let is_of_child = |execution: &&Arc<Execution>| !self.flows.is_first(&execution.job);
         let rows = self.open().chain(self.runs.lost().values()).filter(is_of_child);
-        let guess = |row: &Arc<Execution>| (row.id, self.guess(&row.job, row.group, row.due));
+        let guess = |execution: &Arc<Execution>| {
+            (execution.id, self.guess(&execution.job, execution.group, execution.due))
+        };
         for (id, lineage) in rows.map(guess).collect::<Vec<_>>() {
             self.runs.set_lineage(id, lineage);
         }
@@ -159,14 +161,14 @@ impl State {
 
 /// Returns whether an execution may be retried below [`Level::LOST`]: not a lost one, but one that
 /// got no node.
-pub(super) fn retries_before_lost(record: &Execution) -> bool {
-    record.outcome == Outcome::Failed
+pub(super) fn retries_before_lost(execution: &Execution) -> bool {
+    execution.outcome == Outcome::Failed
 }
 
 /// Returns the execution that a notification names before [`Level::VERDICTS`]. Its id has to differ
 /// between the rounds of a run, so a further round takes that of its last step.
-pub(super) fn execution_before_verdicts(record: &Execution) -> ExecutionId {
-    let rounds = record.course.workflow.iter().filter(|run| run.round > 1);
+pub(super) fn execution_before_verdicts(execution: &Execution) -> ExecutionId {
+    let rounds = execution.course.workflow.iter().filter(|run| run.round > 1);
     let parts = rounds.flat_map(|run| &run.steps).flat_map(|step| &step.parts);
-    parts.filter_map(|part| part.execution).max().unwrap_or(record.id)
+    parts.filter_map(|part| part.execution).max().unwrap_or(execution.id)
 }

@@ -22,8 +22,8 @@ impl State {
         }
         for change in &turn.changes {
             match change {
-                Change::Put(record) if record.course.step.is_none() => {
-                    self.record_end(turn, record)
+                Change::Put(execution) if execution.course.step.is_none() => {
+                    self.record_end(turn, execution)
                 }
                 Change::Forget(job) => self.alerts.forget_problems(job),
                 Change::Put(_) | Change::Did(_) | Change::Rename { .. } => {}
@@ -31,23 +31,23 @@ impl State {
         }
     }
 
-    fn record_end(&mut self, turn: &Turn, record: &Execution) {
-        let Some(job) = self.catalog.jobs().get(&record.job) else { return };
+    fn record_end(&mut self, turn: &Turn, execution: &Execution) {
+        let Some(job) = self.catalog.jobs().get(&execution.job) else { return };
         let rerun_is_done =
-            self.rerun_time(record).map(|_| turn.done_reruns.contains(&record.group));
-        let end = Ended { job, record, rerun_is_done };
-        if job.created == record.job_created {
+            self.rerun_time(execution).map(|_| turn.done_reruns.contains(&execution.group));
+        let end = Ended { job, record: execution, rerun_is_done };
+        if job.created == execution.job_created {
             self.alerts.record_problems(end, turn.stamp, self.level);
         }
         // Notes end with the problems from which the job has recovered.
         if !job.recent.acknowledged.is_empty() {
             let is_over = |kind: &Kind| {
-                let problem = self.problems_of(&record.job).iter().find(|it| it.kind == *kind);
+                let problem = self.problems_of(&execution.job).iter().find(|it| it.kind == *kind);
                 end.ends(*kind, problem.map_or(Wall::EPOCH, |it| it.time))
-                    && Kind::all_of(record).all(|it| it != *kind)
+                    && Kind::all_of(execution).all(|it| it != *kind)
             };
             let over: Vec<&str> = Kind::ALL.into_iter().filter(is_over).map(Kind::as_str).collect();
-            self.catalog.edit(&record.job, |job| {
+            self.catalog.edit(&execution.job, |job| {
                 job.recent.edit(|it| it.acknowledged.retain(|it| !over.contains(&&*it.problem)));
             });
         }
@@ -81,19 +81,20 @@ impl State {
             return;
         }
         for change in changes {
-            let Change::Put(record) = change else { continue };
-            if record.course.step.is_some() {
+            let Change::Put(execution) = change else { continue };
+            if execution.course.step.is_some() {
                 continue;
             }
-            self.flows.note_round(index, record);
-            self.alerts.count_end(record);
-            self.capacity.count_end(record);
-            self.catalog.edit(&record.job, |job| {
-                if job.created == record.job_created {
+            self.flows.note_round(index, execution);
+            self.alerts.count_end(execution);
+            self.capacity.count_end(execution);
+            self.catalog.edit(&execution.job, |job| {
+                if job.created == execution.job_created {
                     job.totals.edit(|totals| {
-                        totals.count(record);
-                        if record.outcome == Outcome::Missed && self.level >= Level::LOST {
-                            totals.missed_at = record.finished_at.unwrap_or(record.claimed_at);
+                        totals.count(execution);
+                        if execution.outcome == Outcome::Missed && self.level >= Level::LOST {
+                            totals.missed_at =
+                                execution.finished_at.unwrap_or(execution.claimed_at);
                         }
                     });
                 }

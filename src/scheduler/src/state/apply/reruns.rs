@@ -139,9 +139,9 @@ impl State {
             return None;
         }
         let rows = match planned.round.clone() {
-            Some((record, round)) => {
+            Some((execution, round)) => {
                 let repeat = Repeat {
-                    record,
+                    record: execution,
                     round,
                     revision: job.revision,
                     read_at: turn.index,
@@ -156,8 +156,8 @@ impl State {
                 self.open_waiting(turn, job, Trigger::Manual, turn.stamp, cause)
             }
         };
-        self.runs.edit(rows.first, |record| {
-            let request = Arc::make_mut(record.course.request.get_or_insert_default());
+        self.runs.edit(rows.first, |execution| {
+            let request = Arc::make_mut(execution.course.request.get_or_insert_default());
             (request.backfill, request.rerun) = (Some(backfill.id), backfill.rerun_id());
             if backfill.rerun.is_none() {
                 request.is_without_children = planned.request.is_without_children;
@@ -178,20 +178,20 @@ impl State {
 
 /// Ends of runs.
 impl State {
-    /// Notes that a planned run has succeeded with `record`. Returns whether children follow it.
+    /// Notes that a planned run has succeeded with `execution`. Returns whether children follow it.
     pub(super) fn follow_planned(
         &mut self,
         turn: &mut Turn,
         rerun: ExecutionId,
         planned: &PlannedRun,
-        record: &Execution,
+        execution: &Execution,
     ) -> bool {
-        let results = turn.results.get(&record.group).map(|it| &**it);
-        let children: Vec<JobName> = self.children_of(&record.job).cloned().collect();
+        let results = turn.results.get(&execution.group).map(|it| &**it);
+        let children: Vec<JobName> = self.children_of(&execution.job).cloned().collect();
         for child in &children {
-            self.release(child, rerun, record, results);
+            self.release(child, rerun, execution, results);
         }
-        self.limit_followers(turn, record, &planned.decided)
+        self.limit_followers(turn, execution, &planned.decided)
     }
 
     /// Lets only those children follow a run that need a success, and about which no plan has
@@ -199,21 +199,21 @@ impl State {
     pub(super) fn limit_followers(
         &self,
         turn: &mut Turn,
-        record: &Execution,
+        execution: &Execution,
         decided: &[JobName],
     ) -> bool {
         // If a lost cluster has done this work, it may have run the children too.
         let may_have_run = |it: &JobName| {
-            record.mark().is_some()
-                && Some(record.time()) <= self.job(it).and_then(|it| self.in_doubt_until(it))
+            execution.mark().is_some()
+                && Some(execution.time()) <= self.job(it).and_then(|it| self.in_doubt_until(it))
         };
         let follows = |it: &&JobName| {
             !decided.contains(it) && self.run_on(it) == RunOn::Success && !may_have_run(it)
         };
         let followers: Vec<JobName> =
-            self.children_of(&record.job).filter(follows).cloned().collect();
+            self.children_of(&execution.job).filter(follows).cloned().collect();
         let has_followers = !followers.is_empty();
-        turn.followers.insert(record.group, followers);
+        turn.followers.insert(execution.group, followers);
         has_followers
     }
 
@@ -242,48 +242,49 @@ impl State {
     pub(super) fn note_amendments(&mut self, turn: &mut Turn) {
         let from = std::mem::replace(&mut turn.changes_noted, turn.changes.len());
         for at in from..turn.changes.len() {
-            if let Change::Put(record) = &turn.changes[at]
-                && record.course.step.is_none()
-                && record.outcome != Outcome::Skipped
-                && (may_be_for_past_time(record) || self.has_planned_run(record))
+            if let Change::Put(execution) = &turn.changes[at]
+                && execution.course.step.is_none()
+                && execution.outcome != Outcome::Skipped
+                && (may_be_for_past_time(execution) || self.has_planned_run(execution))
             {
-                let record = Arc::clone(record);
-                self.note_amendment(turn, &record);
+                let execution = Arc::clone(execution);
+                self.note_amendment(turn, &execution);
             }
         }
     }
 
     /// Returns whether a rerun has still to start a run for the job and the time of a record.
-    fn has_planned_run(&self, record: &Execution) -> bool {
-        self.backfill_of(&record.job).is_some_and(|it| {
-            it.planned_run(record.time()).is_some() && it.reached < Some(record.time())
+    fn has_planned_run(&self, execution: &Execution) -> bool {
+        self.backfill_of(&execution.job).is_some_and(|it| {
+            it.planned_run(execution.time()).is_some() && it.reached < Some(execution.time())
         })
     }
 
     /// Notes that a past time has got another result, which no plan so far knows.
-    pub(super) fn note_amendment(&mut self, turn: &mut Turn, record: &Execution) {
+    pub(super) fn note_amendment(&mut self, turn: &mut Turn, execution: &Execution) {
         // The execution of a deleted job can end after another job has taken its name.
-        let is_own =
-            |job: &Arc<Job>| job.created == record.job_created || self.level < Level::MISSING_WORK;
-        if self.level < Level::RERUNS || !self.job(&record.job).is_some_and(is_own) {
+        let is_own = |job: &Arc<Job>| {
+            job.created == execution.job_created || self.level < Level::MISSING_WORK
+        };
+        if self.level < Level::RERUNS || !self.job(&execution.job).is_some_and(is_own) {
             return;
         }
-        self.flows.amend(&record.job, turn.index);
-        self.overtake_backfill(record);
-        if self.has_planned_run(record)
-            && let Some(backfill) = self.backfill_of(&record.job)
+        self.flows.amend(&execution.job, turn.index);
+        self.overtake_backfill(execution);
+        if self.has_planned_run(execution)
+            && let Some(backfill) = self.backfill_of(&execution.job)
         {
             let mut backfill = Backfill::clone(backfill);
-            backfill.take_planned_run(record.time());
+            backfill.take_planned_run(execution.time());
             backfill.reason = "a scheduled time has got another result meanwhile".to_owned();
             self.flows.store_backfill(Arc::new(backfill));
-            turn.stirred.insert(record.job.clone());
+            turn.stirred.insert(execution.job.clone());
         }
     }
 }
 
 /// Besides reruns, these are a child that is run by hand, which takes the time of its parent's last
 /// run, and the runs that follow it.
-fn may_be_for_past_time(record: &Execution) -> bool {
-    record.is_rerun() || (record.purpose() == Purpose::Manual && !record.is_for_now())
+fn may_be_for_past_time(execution: &Execution) -> bool {
+    execution.is_rerun() || (execution.purpose() == Purpose::Manual && !execution.is_for_now())
 }

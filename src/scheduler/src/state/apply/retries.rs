@@ -29,30 +29,30 @@ use crate::time::Wall;
 
 impl State {
     /// Returns whether an execution with this result may be retried.
-    pub(super) fn may_try_again(&self, job: &Job, record: &Execution) -> bool {
+    pub(super) fn may_try_again(&self, job: &Job, execution: &Execution) -> bool {
         if self.level < Level::LOST {
-            return retries_before_lost(record);
+            return retries_before_lost(execution);
         }
-        if record.course.is_in_doubt {
+        if execution.course.is_in_doubt {
             return false;
         }
-        let run = record.course.step.as_ref().and_then(|step| self.open_execution(step.run));
+        let run = execution.course.step.as_ref().and_then(|step| self.open_execution(step.run));
         if run.and_then(|run| run.times_out_at()).is_some_and(|at| at <= self.last_stamp) {
             return false;
         }
         // A retry would pass the pause that has kept this attempt from starting.
-        if record.course.awaits_slots
+        if execution.course.awaits_slots
             && self.level >= Level::TEAM_PAUSES
-            && AdmissionView::new(self, self.last_stamp).pause_on_node(record).is_some()
+            && AdmissionView::new(self, self.last_stamp).pause_on_node(execution).is_some()
         {
             return false;
         }
-        match record.outcome {
-            Outcome::Failed => record.node.is_some() && !record.is_spare(),
+        match execution.outcome {
+            Outcome::Failed => execution.node.is_some() && !execution.is_spare(),
             Outcome::Lost => {
                 let is_final =
-                    job.spec.rules().retry.never_lost || record.course.cancelled.is_some();
-                !is_final && !record.is_spare() && record.course.workflow.is_none()
+                    job.spec.rules().retry.never_lost || execution.course.cancelled.is_some();
+                !is_final && !execution.is_spare() && execution.course.workflow.is_none()
             }
             Outcome::Claimed
             | Outcome::Running
@@ -74,57 +74,57 @@ impl State {
         before: &Execution,
     ) -> ExecutionId {
         let id = turn.draw_id();
-        let mut record = turn.new_row(job, id, Trigger::Retry, before.due);
-        record.group = before.group;
-        record.claimed_at = before.claimed_at;
-        record.course.has_own_number = before.course.has_own_number;
-        record.attempt = before.attempt.saturating_add(1);
-        record.not_before =
+        let mut execution = turn.new_row(job, id, Trigger::Retry, before.due);
+        execution.group = before.group;
+        execution.claimed_at = before.claimed_at;
+        execution.course.has_own_number = before.course.has_own_number;
+        execution.attempt = before.attempt.saturating_add(1);
+        execution.not_before =
             turn.stamp + job.spec.rules().retry.pause_after(before.attempt, before.id);
-        record.finished_at = None;
-        record.course.after = Some(before.id);
-        record.course.with.clone_from(&before.course.with);
-        record.course.is_confined = before.course.is_confined;
-        record.course.is_manual_retry = self.level >= Level::VERDICTS && before.is_manual();
-        record.course.lineage.clone_from(&before.course.lineage);
-        record.course.request.clone_from(&before.course.request);
-        (record.course.step, record.course.in_turn) =
+        execution.finished_at = None;
+        execution.course.after = Some(before.id);
+        execution.course.with.clone_from(&before.course.with);
+        execution.course.is_confined = before.course.is_confined;
+        execution.course.is_manual_retry = self.level >= Level::VERDICTS && before.is_manual();
+        execution.course.lineage.clone_from(&before.course.lineage);
+        execution.course.request.clone_from(&before.course.request);
+        (execution.course.step, execution.course.in_turn) =
             (before.course.step.clone(), before.course.in_turn);
-        if record.course.step.is_some() {
-            record.revision = before.revision;
+        if execution.course.step.is_some() {
+            execution.revision = before.revision;
         }
         if self.level >= Level::STEP_DETAILS {
-            record.course.is_forced = before.course.is_forced;
+            execution.course.is_forced = before.course.is_forced;
             // Only the first start on a node can be late.
             if before.started_at.is_some() || before.course.expect.start_within.is_none() {
-                record.course.expect.start_within = None;
+                execution.course.expect.start_within = None;
             }
             // A start that is known to be late is not announced again.
-            record.course.marks.is_late =
-                record.course.expect.start_within.is_some() && before.course.marks.is_late;
+            execution.course.marks.is_late =
+                execution.course.expect.start_within.is_some() && before.course.marks.is_late;
         }
         let (on, is_lost) = (job.spec.rules().retry.on, before.outcome == Outcome::Lost);
         let may_move = self.level >= Level::MOVABLE_RETRIES
             && job.spec.tags.iter().any(|(_, value)| value.contains(':'));
         if on == RetryOn::Same && !is_lost && may_move {
-            record.course.prefers = before.node.as_ref().map(|node| node.id);
-            record.outcome = Outcome::Waiting;
+            execution.course.prefers = before.node.as_ref().map(|node| node.id);
+            execution.outcome = Outcome::Waiting;
         } else if on == RetryOn::Same && !is_lost {
-            record.outcome = Outcome::Claimed;
+            execution.outcome = Outcome::Claimed;
             if let Some(node) = &before.node {
-                self.assign(&mut record, &job.spec, node, false);
+                self.assign(&mut execution, &job.spec, node, false);
             }
         } else {
             let is_other = on == RetryOn::Other;
-            record.course.avoids = before.node.as_ref().filter(|_| is_other).map(|node| node.id);
-            record.outcome = Outcome::Waiting;
+            execution.course.avoids = before.node.as_ref().filter(|_| is_other).map(|node| node.id);
+            execution.outcome = Outcome::Waiting;
         }
         if is_lost || before.course.recovery.is_some() {
             let node = before.node.clone().filter(|_| is_lost && on == RetryOn::Same);
             let recovery = Recovery { first: before.first_lost(), node, has_succeeded: false };
-            record.course.recovery = Some(Box::new(recovery));
+            execution.course.recovery = Some(Box::new(recovery));
         }
-        self.store_open(Arc::new(record));
+        self.store_open(Arc::new(execution));
         id
     }
 
@@ -134,31 +134,37 @@ impl State {
         if self.level < Level::AWAITED_LOST {
             return Vec::new();
         }
-        let waiting = self.open_of(job).filter(|record| record.outcome == Outcome::Waiting);
-        let lost = waiting.filter_map(|record| self.lost_before(record));
-        lost.map(|record| Arc::new(without_history(record))).collect()
+        let waiting = self.open_of(job).filter(|execution| execution.outcome == Outcome::Waiting);
+        let lost = waiting.filter_map(|execution| self.lost_before(execution));
+        lost.map(|execution| Arc::new(without_history(execution))).collect()
     }
 
     /// Replaces `lost` by the real result. It creates no retry: either there is one already, or the
     /// run was given up long ago.
-    pub(super) fn correct(&mut self, turn: &mut Turn, record: Arc<Execution>, result: &RunResult) {
-        let Some(lost_at) = lost_in_history_at(&record) else { return };
-        if record.course.step.is_some() {
-            return self.correct_step(turn, record, result);
+    pub(super) fn correct(
+        &mut self,
+        turn: &mut Turn,
+        execution: Arc<Execution>,
+        result: &RunResult,
+    ) {
+        let Some(lost_at) = lost_in_history_at(&execution) else { return };
+        if execution.course.step.is_some() {
+            return self.correct_step(turn, execution, result);
         }
-        let mut record = book(record, result, turn.stamp);
-        let ended_run = record.course.ended_run.take();
-        self.capacity.spend_output(&mut record, turn.stamp);
-        let Some(job) = self.job(&record.job).cloned() else { return };
+        let mut execution = book(execution, result, turn.stamp);
+        let outcome = execution.outcome;
+        let ended_run = execution.course.ended_run.take();
+        self.capacity.spend_output(&mut execution, turn.stamp);
+        let Some(job) = self.job(&execution.job).cloned() else { return };
         let mut job = (*job).clone();
         job.error_count = job.error_count.saturating_sub(1);
-        count(&mut job, record.outcome, turn.stamp);
+        count(&mut job, outcome, turn.stamp);
         if self.level >= Level::RULES {
-            self.change_tally(&record.job, |it| it.correct(lost_at, record.outcome, turn.stamp));
+            self.change_tally(&execution.job, |it| it.correct(lost_at, outcome, turn.stamp));
         }
-        let first = record.first_lost();
+        let first = execution.first_lost();
         let later = self.open_of(&job).find(|other| other.first_lost() == first).map(|it| it.id);
-        let is_success = record.outcome == Outcome::Succeeded && !record.is_spare();
+        let is_success = outcome == Outcome::Succeeded && !execution.is_spare();
         if is_success {
             self.runs.spare_others(&job, first);
         }
@@ -166,54 +172,52 @@ impl State {
             let later = self.open_execution(later).cloned();
             let waits = later.filter(|it| is_success && it.outcome == Outcome::Waiting);
             let ended = waits.and_then(|later| {
-                let reason = format!("attempt {} has succeeded after all", record.id);
+                let reason = format!("attempt {} has succeeded after all", execution.id);
                 self.end_waiting(turn, &later, Outcome::Cancelled, &reason)
             });
-            return self.end_in(turn, job, record, ended);
+            return self.end_in(turn, job, execution, ended);
         }
-        let last = job.last_group.as_mut().filter(|group| group.id == record.group);
+        let last = job.last_group.as_mut().filter(|group| group.id == execution.group);
         let over = last.is_some();
         match last {
             _ if !is_success => {}
             Some(group) => count_late_success(group),
-            None => self.runs.correct_group(record.group),
+            None => self.runs.correct_group(execution.group),
         }
         let ended_run = ended_run.filter(|_| is_success);
-        let ended_run = ended_run.map(|run| self.runs.correct_ended_group(&record.job, *run));
+        let ended_run = ended_run.map(|run| self.runs.correct_ended_group(&execution.job, *run));
         let before = job.status;
         if let (true, Some(group)) = (over, job.last_group) {
             job.status = group.status();
         }
-        turn.put_row(record.clone());
+        turn.put_row(execution.clone());
         self.book_records(turn);
         // A run that still counts as failed on another node was announced already.
         let is_quiet = self.level >= Level::QUIET_CORRECTIONS;
         if job.status != before && (job.status == JobStatus::Success || !is_quiet) {
-            self.notice_end(
-                turn.stamp,
-                &job,
-                RunEnd::new(before, job.status, record.outcome),
-                &record,
-            );
+            self.notice_end(turn.stamp, &job, RunEnd::new(before, job.status, outcome), &execution);
         }
-        if job.status == JobStatus::Success && before != job.status && self.counts_in_row(&record) {
+        if job.status == JobStatus::Success
+            && before != job.status
+            && self.counts_in_row(&execution)
+        {
             job.recent.edit(|recent| recent.failures = 0);
         }
         if job.status == JobStatus::Success {
-            self.count_failures(&mut job, &record, record.outcome);
+            self.count_failures(&mut job, &execution, outcome);
         }
         let last = job.last_group;
         let succeeds = over && before != JobStatus::Success && job.status == JobStatus::Success;
         self.settle(turn, job, succeeds || (over && self.level < Level::QUIET_CORRECTIONS));
         if let (true, Some(group)) = (succeeds, last) {
-            turn.repairs.insert(record.group);
-            self.follow_late(turn, &record, group);
+            turn.repairs.insert(execution.group);
+            self.follow_late(turn, &execution, group);
         } else if let Some(run) = ended_run.filter(|it| !over && it.status() == JobStatus::Success)
-            && record.course.run_started_late
+            && execution.course.run_started_late
         {
             // A late start is a late run, which has its children. A mere late result can be days
             // old, and starts none behind those of a later run.
-            self.follow_late(turn, &record, run);
+            self.follow_late(turn, &execution, run);
         }
     }
 }

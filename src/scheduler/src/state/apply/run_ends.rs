@@ -39,53 +39,54 @@ impl State {
         &mut self,
         turn: &mut Turn,
         mut job: Job,
-        record: Execution,
+        execution: Execution,
         ended: Option<Group>,
     ) {
         let Some(group) = ended else {
-            let over = job.last_group.is_some_and(|group| group.id == record.group);
-            turn.put_row(record);
+            let over = job.last_group.is_some_and(|group| group.id == execution.group);
+            turn.put_row(execution);
             return self.settle(turn, job, over);
         };
-        turn.put_row(record.clone());
-        let has_lost = record.caller().is_some() && self.has_lost_work(turn, &record);
-        let mut end = RunEnd::new(job.status, group.status(), self.book_run(turn, &record));
+        turn.put_row(execution.clone());
+        let has_lost = execution.caller().is_some() && self.has_lost_work(turn, &execution);
+        let mut end = RunEnd::new(job.status, group.status(), self.book_run(turn, &execution));
         // A caller needs the consent of a user to run lost work again.
         let failure = if has_lost { Outcome::Lost } else { end.outcome };
         let outcome = if end.is_done { Outcome::Succeeded } else { failure };
-        let has_many_nodes = group.succeeded > 1 || !record.required_nodes().is_empty();
-        turn.note_called_end(&record, outcome, has_many_nodes);
+        let has_many_nodes = group.succeeded > 1 || !execution.required_nodes().is_empty();
+        turn.note_called_end(&execution, outcome, has_many_nodes);
         let (mut sets_status, mut for_children) = (true, group);
-        if self.rerun_time(&record).is_some() {
+        if self.rerun_time(&execution).is_some() {
             let hides_item = || {
                 end.is_recovery
-                    && record.time() == job.status_time
-                    && self.lacks_other_items(&record)
+                    && execution.time() == job.status_time
+                    && self.lacks_other_items(&execution)
             };
-            let falls_short = end.is_done && (self.is_left_undone(&record) || hides_item());
-            sets_status = record.time() >= job.status_time && !falls_short;
+            let falls_short = end.is_done && (self.is_left_undone(&execution) || hides_item());
+            sets_status = execution.time() >= job.status_time && !falls_short;
             end.is_done &= !falls_short;
             end.is_recovery &= sets_status;
             // The nodes that it has left out have still failed.
-            let is_partial = record.course.request.as_ref().is_some_and(|it| !it.nodes.is_empty());
+            let is_partial =
+                execution.course.request.as_ref().is_some_and(|it| !it.nodes.is_empty());
             for_children.failed += u32::from(falls_short && is_partial);
-            note_rerun(turn, &mut job, &record, (sets_status, end.is_done));
+            note_rerun(turn, &mut job, &execution, (sets_status, end.is_done));
         }
         if sets_status {
             (job.status, job.last_group) = (end.status, Some(group));
-            self.count_failures(&mut job, &record, end.outcome);
+            self.count_failures(&mut job, &execution, end.outcome);
             if self.level >= Level::VERDICTS {
-                job.status_time = job.scheduled_time_of(&record);
+                job.status_time = job.scheduled_time_of(&execution);
             }
         }
-        if !(sets_status && self.pause_if_failing(turn, &mut job, &record, end.outcome)) {
-            self.notice_end(turn.stamp, &job, end, &record);
+        if !(sets_status && self.pause_if_failing(turn, &mut job, &execution, end.outcome)) {
+            self.notice_end(turn.stamp, &job, end, &execution);
         }
         if self.level >= Level::VERDICTS && for_children.failed > 0 {
-            self.runs.keep_results(&record.job, for_children);
+            self.runs.keep_results(&execution.job, for_children);
         }
         self.settle(turn, job, sets_status);
-        self.follow(turn, &record, for_children);
+        self.follow(turn, &execution, for_children);
     }
 
     /// Returns whether the run that `last` has ended was lost on a node or in a step.
@@ -97,22 +98,23 @@ impl State {
     }
 
     /// Returns whether the scheduled time of a run is known to be undone.
-    fn is_left_undone(&self, record: &Execution) -> bool {
-        self.account_of(record)
-            .map_or(record.follows_variant(), |account| !account.verdict().is_success())
+    fn is_left_undone(&self, execution: &Execution) -> bool {
+        self.account_of(execution)
+            .map_or(execution.follows_variant(), |account| !account.verdict().is_success())
     }
 
     /// Returns whether a rerun is known not to count for its time. Then neither do its children.
-    pub(super) fn is_variant(&self, record: &Execution) -> bool {
+    pub(super) fn is_variant(&self, execution: &Execution) -> bool {
         let differs = || {
-            self.account_of(record)
-                .is_some_and(|account| !account.counts(record) && !account.verdict().is_success())
+            self.account_of(execution).is_some_and(|account| {
+                !account.counts(execution) && !account.verdict().is_success()
+            })
         };
-        record.follows_variant() || (record.is_rerun() && differs())
+        execution.follows_variant() || (execution.is_rerun() && differs())
     }
 
-    fn account_of(&self, record: &Execution) -> Option<&Account> {
-        self.alerts.accounts().get(&record.job)?.at(record.time())
+    fn account_of(&self, execution: &Execution) -> Option<&Account> {
+        self.alerts.accounts().get(&execution.job)?.at(execution.time())
     }
 
     /// Adds the run that `last` has ended to its account. Returns its result on all nodes.
@@ -139,12 +141,12 @@ impl State {
         }
         for change in turn.changes.iter().skip(turn.booked) {
             match change {
-                Change::Put(record) if record.course.step.is_none() => {
-                    if let Some(job) = self.catalog.jobs().get(&record.job)
-                        && job.created == record.job_created
-                        && self.alerts.book(job, record, turn.stamp)
+                Change::Put(execution) if execution.course.step.is_none() => {
+                    if let Some(job) = self.catalog.jobs().get(&execution.job)
+                        && job.created == execution.job_created
+                        && self.alerts.book(job, execution, turn.stamp)
                     {
-                        turn.accounts.insert(record.job.clone());
+                        turn.accounts.insert(execution.job.clone());
                     }
                 }
                 Change::Forget(job) => self.alerts.edit_accounts(job, |it| it.clear()),
@@ -171,22 +173,22 @@ impl State {
 fn note_rerun(
     turn: &mut Turn,
     job: &mut Job,
-    run: &Execution,
+    execution: &Execution,
     (sets_status, is_done): (bool, bool),
 ) {
-    let is_awaited = match run.time() == job.status_time {
+    let is_awaited = match execution.time() == job.status_time {
         true => job.status != JobStatus::Success,
         // The cursor of a job without scheduled times only says when it was saved.
-        false => run.time() >= job.cursor || (job.next.is_none() && !job.spec.is_child()),
+        false => execution.time() >= job.cursor || (job.next.is_none() && !job.spec.is_child()),
     };
     if sets_status && is_awaited {
-        turn.repairs.insert(run.group);
+        turn.repairs.insert(execution.group);
     }
     if is_done {
-        turn.done_reruns.insert(run.group);
+        turn.done_reruns.insert(execution.group);
     }
     // A mark as done ends at once, so no run has waited for it.
-    if job.spec.concurrency != Concurrency::Allow && run.ready_at() < turn.stamp {
+    if job.spec.concurrency != Concurrency::Allow && execution.ready_at() < turn.stamp {
         job.recent.edit(|recent| recent.rerun_ended_at = Some(turn.stamp));
     }
 }

@@ -25,21 +25,27 @@ const AWAITING_LEN_MAX: usize = 32 << 20;
 /// Starts.
 impl State {
     /// Notes that an execution has started at `at`. Returns `None` unless that counts for a run.
-    pub(super) fn start_in_step(&mut self, now: Wall, record: &Execution, at: Wall) -> Option<()> {
-        let id = record.course.step.as_ref()?.run;
+    pub(super) fn start_in_step(
+        &mut self,
+        now: Wall,
+        execution: &Execution,
+        at: Wall,
+    ) -> Option<()> {
+        let id = execution.course.step.as_ref()?.run;
         let run = self.open_execution(id)?;
-        let start = run.work_start().filter(|start| start.depends_on(record.id))?;
+        let start = run.work_start().filter(|start| start.depends_on(execution.id))?;
         let (mut start, before, is_first) =
             (start.clone(), run.course.marks, start.latest.is_none());
         if is_first {
-            let others = self.open_of(self.job(&record.job)?).filter(|it| it.group == record.group);
+            let others =
+                self.open_of(self.job(&execution.job)?).filter(|it| it.group == execution.group);
             start.awaited = others.map(|it| it.id).collect();
         }
-        start.awaited.remove(&record.id);
+        start.awaited.remove(&execution.id);
         start.latest = start.latest.max(Some(at));
-        self.runs.edit(id, |run| {
-            replace_start(run, start);
-            run.course.marks = before.and(run.course.expect.marks(run, now));
+        self.runs.edit(id, |execution| {
+            replace_start(execution, start);
+            execution.course.marks = before.and(execution.course.expect.marks(execution, now));
         });
         if is_first {
             self.notice_start(now, before, id);
@@ -50,26 +56,28 @@ impl State {
     }
 
     /// Lets the start of a run wait for the retry of an execution that has ended without a start.
-    fn end_unstarted(&mut self, now: Wall, record: &Execution, retry: Option<ExecutionId>) {
-        let start = self.open_execution(record.run()).and_then(|run| run.work_start());
-        if let Some(mut start) = start.filter(|it| it.awaited.contains(&record.id)).cloned() {
-            start.awaited.remove(&record.id);
+    fn end_unstarted(&mut self, now: Wall, execution: &Execution, retry: Option<ExecutionId>) {
+        let start = self.open_execution(execution.run()).and_then(|run| run.work_start());
+        if let Some(mut start) = start.filter(|it| it.awaited.contains(&execution.id)).cloned() {
+            start.awaited.remove(&execution.id);
             start.awaited.extend(retry);
-            let before = self.runs.edit(record.run(), |run| {
-                let before = run.course.marks;
-                run.course.marks = before.and(run.course.expect.marks(run, now));
-                replace_start(run, start);
+            let before = self.runs.edit(execution.run(), |execution| {
+                let before = execution.course.marks;
+                execution.course.marks = before.and(execution.course.expect.marks(execution, now));
+                replace_start(execution, start);
                 before
             });
-            if let Some((before, run)) = before.zip(self.open_execution(record.run()).cloned()) {
-                self.notice_marks(now, before, &run);
+            if let Some((before, execution)) =
+                before.zip(self.open_execution(execution.run()).cloned())
+            {
+                self.notice_marks(now, before, &execution);
             }
         }
     }
 }
 
-fn replace_start(record: &mut Execution, start: Start) {
-    if let Some(run) = &mut record.course.workflow {
+fn replace_start(execution: &mut Execution, start: Start) {
+    if let Some(run) = &mut execution.course.workflow {
         Arc::make_mut(run).start = Some(start);
     }
 }
@@ -78,12 +86,12 @@ fn replace_start(record: &mut Execution, start: Start) {
 impl State {
     /// Returns the result of an execution with the results that are kept of it. A success without
     /// the results that its step has declared is a failure.
-    pub(super) fn with_kept_results(&self, record: &Execution, result: &RunResult) -> RunResult {
-        let reader = match &record.course.step {
-            Some(step) if self.awaits_part(record) => {
+    pub(super) fn with_kept_results(&self, execution: &Execution, result: &RunResult) -> RunResult {
+        let reader = match &execution.course.step {
+            Some(step) if self.awaits_part(execution) => {
                 self.workflow_run(step.run).map(|run| (&**run, step.position))
             }
-            Some(_) | None => self.part_of_lost(record).map(|(run, (at, _))| (run, at)),
+            Some(_) | None => self.part_of_lost(execution).map(|(run, (at, _))| (run, at)),
         };
         let kept = match reader {
             _ if result.outcome != Outcome::Succeeded => Ok(Values::new()),
@@ -102,89 +110,93 @@ impl State {
     }
 
     /// Returns whether the part of a step to which an execution belongs is still active.
-    fn awaits_part(&self, record: &Execution) -> bool {
-        self.runs.groups().contains_key(&record.group)
+    fn awaits_part(&self, execution: &Execution) -> bool {
+        self.runs.groups().contains_key(&execution.group)
     }
 
     /// Saves the end of an execution of a step. `ended` is its part if that has ended with it.
     pub(super) fn end_in_step(
         &mut self,
         turn: &mut Turn,
-        record: Execution,
+        execution: Execution,
         retry: Option<ExecutionId>,
         ended: Option<Group>,
     ) {
-        match record.started_at {
+        match execution.started_at {
             // Its node may have reported only the end.
-            Some(at) => drop(self.start_in_step(turn.stamp, &record, at)),
-            None => self.end_unstarted(turn.stamp, &record, retry),
+            Some(at) => drop(self.start_in_step(turn.stamp, &execution, at)),
+            None => self.end_unstarted(turn.stamp, &execution, retry),
         }
-        if let Some(step) = record.course.step.clone() {
+        if let Some(step) = execution.course.step.clone() {
             let (part, attempt, now) =
-                ((step.position, step.part), attempt_of(&record), turn.stamp);
+                ((step.position, step.part), attempt_of(&execution), turn.stamp);
             // A node that is left out has no say in the result.
-            let attempt =
-                if record.is_left_out() { Attempt { failure: None, ..attempt } } else { attempt };
+            let attempt = if execution.is_left_out() {
+                Attempt { failure: None, ..attempt }
+            } else {
+                attempt
+            };
             self.edit_run(turn, step.run, |run| {
                 run.on_attempt(part, &attempt);
-                note_results(run, part, &record);
+                note_results(run, part, &execution);
                 if attempt.failure.is_some() && retry.is_none() {
-                    run.on_failure(part, &record.reason);
-                    run.on_output(part, record.exit_code, &record.output);
+                    run.on_failure(part, &execution.reason);
+                    run.on_output(part, execution.exit_code, &execution.output);
                 }
                 if let Some(group) = ended {
                     run.on_ended(part, group.status() == JobStatus::Success);
-                    let had_nodes =
-                        record.node.is_some() || record.is_retry() || record.link().is_some();
+                    let had_nodes = execution.node.is_some()
+                        || execution.is_retry()
+                        || execution.link().is_some();
                     if had_nodes && run.edition == Edition::Level10 {
                         run.progressed_at = Some(now);
                     }
                 }
             });
         }
-        turn.put_row(record);
+        turn.put_row(execution);
     }
 
     /// Ends an execution of a step that never had a node.
     pub(super) fn end_waiting_step(
         &mut self,
         turn: &mut Turn,
-        record: &Execution,
+        execution: &Execution,
         outcome: Outcome,
         reason: &str,
     ) {
-        self.end_without_node(turn, record, &RunResult::new(outcome, reason.to_owned()));
+        self.end_without_node(turn, execution, &RunResult::new(outcome, reason.to_owned()));
     }
 
     /// As [`Self::end_waiting_step`], with a whole result.
     pub(super) fn end_without_node(
         &mut self,
         turn: &mut Turn,
-        record: &Execution,
+        execution: &Execution,
         result: &RunResult,
     ) {
-        self.remove_open(turn, record.id);
-        let mut record = book(Arc::new(record.clone()), result, turn.stamp);
-        if record.is_nodeless_step() {
-            record.started_at = Some(record.due.min(turn.stamp));
+        self.remove_open(turn, execution.id);
+        let mut execution = book(Arc::new(execution.clone()), result, turn.stamp);
+        if execution.is_nodeless_step() {
+            execution.started_at = Some(execution.due.min(turn.stamp));
         }
-        let ended = self.leave_group(&record);
-        self.end_in_step(turn, record, None, ended);
+        let ended = self.leave_group(&execution);
+        self.end_in_step(turn, execution, None, ended);
     }
 }
 
 /// Late results.
 impl State {
     /// Remembers the record of a run that has ended, if the result of a lost step can change it.
-    pub(super) fn await_lost_steps(&mut self, record: &Execution) {
-        let Some(run) = &record.course.workflow else { return };
+    pub(super) fn await_lost_steps(&mut self, execution: &Execution) {
+        let Some(run) = &execution.course.workflow else { return };
         let lost =
-            self.runs.lost_by_job().of(&record.job).filter_map(|id| self.runs.lost().get(&id));
-        if !lost.filter(|it| it.run() == record.id).any(|it| lacking_part(run, it).is_some()) {
+            self.runs.lost_by_job().of(&execution.job).filter_map(|id| self.runs.lost().get(&id));
+        if !lost.filter(|it| it.run() == execution.id).any(|it| lacking_part(run, it).is_some()) {
             return;
         }
         let (outcome, reason, output) = (Outcome::Lost, String::new(), Arc::from(""));
-        self.store_lost(Arc::new(Execution { outcome, reason, output, ..record.clone() }));
+        self.store_lost(Arc::new(Execution { outcome, reason, output, ..execution.clone() }));
         let mut len = 0;
         let runs =
             self.runs.lost().values().rev().filter(|it| it.kind() == ExecutionKind::Workflow);
@@ -198,54 +210,56 @@ impl State {
     }
 
     /// Returns the run of a lost execution, open or ended, and its part that still lacks that work.
-    fn part_of_lost(&self, record: &Execution) -> Option<(&WorkflowRun, (usize, usize))> {
-        let run = self.open_execution(record.run()).or_else(|| self.runs.lost().get(&record.run()));
+    fn part_of_lost(&self, execution: &Execution) -> Option<(&WorkflowRun, (usize, usize))> {
+        let run =
+            self.open_execution(execution.run()).or_else(|| self.runs.lost().get(&execution.run()));
         let run = run?.course.workflow.as_deref()?;
-        Some((run, lacking_part(run, record)?))
+        Some((run, lacking_part(run, execution)?))
     }
 
     /// Replaces the record of a lost execution of a step by its real result.
     pub(super) fn correct_step(
         &mut self,
         turn: &mut Turn,
-        record: Arc<Execution>,
+        execution: Arc<Execution>,
         result: &RunResult,
     ) {
-        let record = book(record, result, turn.stamp);
-        let (id, now, is_active) = (record.run(), turn.stamp, self.awaits_part(&record));
-        let is_success = record.outcome == Outcome::Succeeded && !record.is_spare();
-        let part = self.part_of_lost(&record).map(|(_, part)| part);
-        let job = self.job(&record.job).cloned();
+        let execution = book(execution, result, turn.stamp);
+        let (id, now, is_active) = (execution.run(), turn.stamp, self.awaits_part(&execution));
+        let is_success = execution.outcome == Outcome::Succeeded && !execution.is_spare();
+        let part = self.part_of_lost(&execution).map(|(_, part)| part);
+        let job = self.job(&execution.job).cloned();
         let Some(job) = job.filter(|_| part.is_some() || (is_success && is_active)) else {
-            return turn.put_row(record);
+            return turn.put_row(execution);
         };
         if is_success {
-            self.runs.spare_others(&job, record.first_lost());
+            self.runs.spare_others(&job, execution.first_lost());
         }
-        let attempt = attempt_of(&record);
+        let attempt = attempt_of(&execution);
         let amend = |run: &mut WorkflowRun| {
             let Some(part) = part else { return };
             if !is_active {
-                note_results(run, part, &record);
+                note_results(run, part, &execution);
             }
             if attempt.failure.is_some() {
-                run.on_output(part, record.exit_code, &record.output);
+                run.on_output(part, execution.exit_code, &execution.output);
             }
-            let is_of_round = record.course.step.as_ref().is_some_and(|it| it.round == run.round);
+            let is_of_round =
+                execution.course.step.as_ref().is_some_and(|it| it.round == run.round);
             if !is_active
                 && is_of_round
                 && let Some(start) = &mut run.start
             {
-                start.latest = start.latest.or(record.started_at);
+                start.latest = start.latest.or(execution.started_at);
             }
-            run.on_late_result(part, (&attempt, &record.reason), now);
+            run.on_late_result(part, (&attempt, &execution.reason), now);
         };
         if let Some(ended) = self.remove_lost(id) {
-            turn.put_row(record.clone());
+            turn.put_row(execution.clone());
             return self.amend_ended_run(turn, ended, amend);
         }
         let unstarted = self.open_execution(id).filter(|run| run.lateness().is_none());
-        let marks = unstarted.map(|run| run.course.marks);
+        let marks = unstarted.map(|execution| execution.course.marks);
         self.edit_run(turn, id, amend);
         // The steps that follow are not the first to start, so they would send nothing.
         let has_started = self.open_execution(id).is_some_and(|run| run.lateness().is_some());
@@ -253,22 +267,23 @@ impl State {
             self.notice_start(now, marks, id);
         }
         if !(is_success && is_active) {
-            return turn.put_row(record);
+            return turn.put_row(execution);
         }
-        let later = self.open_of(&job).find(|it| it.first_lost() == record.first_lost()).cloned();
+        let later =
+            self.open_of(&job).find(|it| it.first_lost() == execution.first_lost()).cloned();
         let ended = match later {
             Some(later) if later.outcome == Outcome::Waiting => {
-                let reason = format!("attempt {} has succeeded after all", record.id);
+                let reason = format!("attempt {} has succeeded after all", execution.id);
                 self.end_unstarted(now, &later, None);
                 self.end_waiting(turn, &later, Outcome::Cancelled, &reason)
             }
             Some(_) => None,
             None => {
-                self.runs.correct_group(record.group);
+                self.runs.correct_group(execution.group);
                 None
             }
         };
-        self.end_in_step(turn, record, None, ended);
+        self.end_in_step(turn, execution, None, ended);
     }
 
     /// Changes the progress of a run that has ended. If it was lost and no longer is, it is
@@ -276,25 +291,28 @@ impl State {
     fn amend_ended_run(
         &mut self,
         turn: &mut Turn,
-        record: Arc<Execution>,
+        execution: Arc<Execution>,
         amend: impl FnOnce(&mut WorkflowRun),
     ) {
-        let mut record = Arc::unwrap_or_clone(record);
-        let before = result_of(&record).outcome;
-        if let Some(run) = &mut record.course.workflow {
+        let mut execution = Arc::unwrap_or_clone(execution);
+        let before = result_of(&execution).outcome;
+        if let Some(run) = &mut execution.course.workflow {
             amend(Arc::make_mut(run));
         }
-        let result = result_of(&record);
+        let result = result_of(&execution);
         self.flows.note_changed_run(turn.index);
         if result.outcome != before {
-            self.await_lost_steps(&Execution { finished_at: Some(turn.stamp), ..record.clone() });
+            self.await_lost_steps(&Execution {
+                finished_at: Some(turn.stamp),
+                ..execution.clone()
+            });
             // As with a job without steps, the record shows that its result has come late.
-            record.course.absence = (self.level >= Level::ABSENCES).then_some(Absence::Silent);
-            return self.correct(turn, Arc::new(record), &result);
+            execution.course.absence = (self.level >= Level::ABSENCES).then_some(Absence::Silent);
+            return self.correct(turn, Arc::new(execution), &result);
         }
-        self.await_lost_steps(&record);
-        let end = record.finished_at.unwrap_or(turn.stamp);
-        turn.amended.push(turn.for_history(book(Arc::new(record), &result, end)));
+        self.await_lost_steps(&execution);
+        let end = execution.finished_at.unwrap_or(turn.stamp);
+        turn.amended.push(turn.for_history(book(Arc::new(execution), &result, end)));
     }
 }
 
@@ -304,20 +322,20 @@ fn lacking_part(run: &WorkflowRun, lost: &Execution) -> Option<(usize, usize)> {
 }
 
 /// Stores the results of a success. Of linked attempts, the first that succeeds gives them.
-fn note_results(run: &mut WorkflowRun, part: (usize, usize), record: &Execution) {
-    let is_first = !record.is_spare();
+fn note_results(run: &mut WorkflowRun, part: (usize, usize), execution: &Execution) {
+    let is_first = !execution.is_spare();
     // Results are stored by node, and a step that has called a job has none.
-    let node = record.node.as_ref().map(|it| it.name.clone());
-    let node = node.or_else(|| record.link().and_then(|_| NodeName::new("-").ok()));
-    if let (Some(node), Outcome::Succeeded, true) = (node, record.outcome, is_first) {
-        let results = record.course.results.as_deref().cloned().unwrap_or_default();
+    let node = execution.node.as_ref().map(|it| it.name.clone());
+    let node = node.or_else(|| execution.link().and_then(|_| NodeName::new("-").ok()));
+    if let (Some(node), Outcome::Succeeded, true) = (node, execution.outcome, is_first) {
+        let results = execution.course.results.as_deref().cloned().unwrap_or_default();
         run.on_success(part, &node, &results);
     }
 }
 
-fn attempt_of(record: &Execution) -> Attempt {
-    let failure = match record.outcome {
-        _ if record.is_spare() => None,
+fn attempt_of(execution: &Execution) -> Attempt {
+    let failure = match execution.outcome {
+        _ if execution.is_spare() => None,
         Outcome::Succeeded => None,
         Outcome::Lost => Some(FailureKind::Lost),
         Outcome::Cancelled => Some(FailureKind::Cancelled),
@@ -328,6 +346,12 @@ fn attempt_of(record: &Execution) -> Attempt {
         | Outcome::Running
         | Outcome::Waiting => Some(FailureKind::Failed),
     };
-    let (id, after, first_lost) = (record.id, record.course.after, record.first_lost());
-    Attempt { id, after, first_lost, node: record.node.as_ref().map(|it| it.name.clone()), failure }
+    let (id, after, first_lost) = (execution.id, execution.course.after, execution.first_lost());
+    Attempt {
+        id,
+        after,
+        first_lost,
+        node: execution.node.as_ref().map(|it| it.name.clone()),
+        failure,
+    }
 }

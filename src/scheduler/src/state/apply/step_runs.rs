@@ -38,28 +38,28 @@ impl State {
         id: ExecutionId,
         times: &RunTimes,
     ) {
-        let Some(record) = self.remove_open(turn, id) else { return };
-        let mut record = Arc::unwrap_or_clone(record);
-        if record.course.workflow.is_none() {
-            let given = record.course.request.as_ref().map(|request| request.params.clone());
+        let Some(execution) = self.remove_open(turn, id) else { return };
+        let mut execution = Arc::unwrap_or_clone(execution);
+        if execution.course.workflow.is_none() {
+            let given = execution.course.request.as_ref().map(|request| request.params.clone());
             let params = job.spec.rules().params.with_defaults(given.unwrap_or_default());
-            record.course.workflow =
+            execution.course.workflow =
                 Some(Arc::new(WorkflowRun::new(job.steps(), times.clone(), params)));
-            record.revision = job.revision;
+            execution.revision = job.revision;
         }
         let starts_later = self.level >= Level::STEP_DETAILS;
-        if starts_later && let Some(run) = record.course.workflow.as_mut().map(Arc::make_mut) {
+        if starts_later && let Some(run) = execution.course.workflow.as_mut().map(Arc::make_mut) {
             (run.edition, run.start) = (Edition::Level10, Some(Start::default()));
             run.timeout = job.spec.rules().timeout;
         }
-        (record.outcome, record.started_at) = (Outcome::Running, Some(turn.stamp));
-        let before = record.course.marks;
-        record.course.marks = before.and(record.course.expect.marks(&record, turn.stamp));
-        self.capacity.begin_run(&job.spec, id, &self.borrowed_labels(&job.spec, &record));
-        let record = Arc::new(record);
-        self.store_open(Arc::clone(&record));
+        (execution.outcome, execution.started_at) = (Outcome::Running, Some(turn.stamp));
+        let before = execution.course.marks;
+        execution.course.marks = before.and(execution.course.expect.marks(&execution, turn.stamp));
+        self.capacity.begin_run(&job.spec, id, &self.borrowed_labels(&job.spec, &execution));
+        let execution = Arc::new(execution);
+        self.store_open(Arc::clone(&execution));
         match starts_later {
-            true => self.notice_marks(turn.stamp, before, &record),
+            true => self.notice_marks(turn.stamp, before, &execution),
             false => self.notice_start(turn.stamp, before, id),
         }
         turn.runs.insert(id);
@@ -100,10 +100,10 @@ impl State {
                 continue;
             }
             if self.workflow_run(id).is_some_and(|run| run.has_ended())
-                && let Some(record) = self.remove_open(turn, id)
+                && let Some(execution) = self.remove_open(turn, id)
             {
-                let result = result_of(&record);
-                self.close(turn, record, &result);
+                let result = result_of(&execution);
+                self.close(turn, execution, &result);
             }
             for (run, labels) in self.places_to_yield(id) {
                 self.capacity.yield_places(run, labels);
@@ -115,7 +115,7 @@ impl State {
 
     /// Ends the steps that a run in doubt has just opened. Returns whether there were any.
     fn end_steps_in_doubt(&mut self, turn: &mut Turn, id: ExecutionId) -> bool {
-        if !self.open_execution(id).is_some_and(|run| run.course.is_in_doubt) {
+        if !self.open_execution(id).is_some_and(|execution| execution.course.is_in_doubt) {
             return false;
         }
         let new = self.runs.open().range(ExecutionId { claim: turn.index, slot: 0 }..);
@@ -128,31 +128,32 @@ impl State {
 
     /// Cancels a run that has begun: ends its active steps, so that only those with `run_on:
     /// always` follow. The second time it ends these too.
-    pub(super) fn cancel_run(&mut self, turn: &mut Turn, record: &Execution, reason: &str) {
-        self.edit_run(turn, record.id, |run| run.cancels = run.cancels.saturating_add(1));
-        self.stop_steps(turn, record, reason);
+    pub(super) fn cancel_run(&mut self, turn: &mut Turn, execution: &Execution, reason: &str) {
+        self.edit_run(turn, execution.id, |run| run.cancels = run.cancels.saturating_add(1));
+        self.stop_steps(turn, execution, reason);
     }
 
     /// Stops the steps of a run whose timeout is over, so that only its cleanup follows.
     fn time_out(&mut self, turn: &mut Turn, id: ExecutionId) -> Option<()> {
         let is_over = |it: &&Arc<Execution>| it.times_out_at().is_some_and(|at| at <= turn.stamp);
-        let record = Arc::clone(self.open_execution(id).filter(is_over)?);
-        self.job_of(&record)?;
+        let execution = Arc::clone(self.open_execution(id).filter(is_over)?);
+        self.job_of(&execution)?;
         let reason = self.edit_run(turn, id, |run| {
             run.has_timed_out = true;
             run.stop_reason()
         })?;
-        self.stop_steps(turn, &record, &reason);
+        self.stop_steps(turn, &execution, &reason);
         Some(())
     }
 
     /// Cancels the executions of those steps to which a cancel or the timeout applies.
-    fn stop_steps(&mut self, turn: &mut Turn, record: &Execution, reason: &str) {
-        let (Some(run), Some(job)) = (self.workflow_run(record.id), self.job_of(record)) else {
+    fn stop_steps(&mut self, turn: &mut Turn, execution: &Execution, reason: &str) {
+        let (Some(run), Some(job)) = (self.workflow_run(execution.id), self.job_of(execution))
+        else {
             return;
         };
         let is_cancelled = |step: &StepExecution| {
-            step.run == record.id
+            step.run == execution.id
                 && run.step(step.position).is_some_and(|(it, _)| run.is_cancelled(it))
         };
         let is_one = |it: &&Arc<Execution>| it.course.step.as_deref().is_some_and(is_cancelled);
@@ -160,10 +161,10 @@ impl State {
         // A lost execution may be of an earlier round, which had other steps.
         let is_second = run.cancels > 1;
         let is_ended =
-            |step: &StepExecution| step.run == record.id && (is_second || !step.is_lost_cleanup);
+            |step: &StepExecution| step.run == execution.id && (is_second || !step.is_lost_cleanup);
         self.cancel_lost_of(&job, |it| it.course.step.as_deref().is_some_and(is_ended), reason);
-        for row in rows {
-            self.cancel_row(turn, &row, reason);
+        for execution in rows {
+            self.cancel_row(turn, &execution, reason);
         }
     }
 
@@ -173,14 +174,14 @@ impl State {
         turn: &mut Turn,
         repeat: &Repeat,
     ) -> Result<Applied, Reject> {
-        let Repeat { record, read_at, .. } = repeat;
+        let Repeat { record: execution, read_at, .. } = repeat;
         // Its plan has counted on the other runs for its time.
         let is_rival = |it: &Arc<Execution>| {
-            it.id.claim > *read_at && it.time() == record.time() && it.run() != record.id
+            it.id.claim > *read_at && it.time() == execution.time() && it.run() != execution.id
         };
-        if record.course.request.as_ref().is_some_and(|it| it.spares_lost && it.caller.is_none())
-            && let Some(job) = self.job(&record.job)
-            && (self.flows.is_amended(&record.job, *read_at) || self.open_of(job).any(is_rival))
+        if execution.course.request.as_ref().is_some_and(|it| it.spares_lost && it.caller.is_none())
+            && let Some(job) = self.job(&execution.job)
+            && (self.flows.is_amended(&execution.job, *read_at) || self.open_of(job).any(is_rival))
         {
             return Err(Reject::Changed);
         }
@@ -195,10 +196,10 @@ impl State {
         caller: Option<Arc<Caller>>,
         can_wait: bool,
     ) -> Result<Rows, Reject> {
-        let Repeat { record, round, revision, read_at, .. } = repeat;
-        let id = record.id;
+        let Repeat { record: execution, round, revision, read_at, .. } = repeat;
+        let id = execution.id;
         turn.check_claimed(id)?;
-        let job = self.job_of(record).filter(|_| record.course.step.is_none());
+        let job = self.job_of(execution).filter(|_| execution.course.step.is_none());
         let job = job.ok_or(Reject::JobNotFound)?;
         if self.runs.open().contains_key(&id) || self.runs.groups().contains_key(&id) {
             return Err(Reject::RunIsActive);
@@ -210,19 +211,20 @@ impl State {
         if *self.flows.repeat_ended() > *read_at {
             return Err(Reject::Changed);
         }
-        if !can_wait && let Admission::Skip(hold) = self.admit_run(turn, &job, Some(record.time()))
+        if !can_wait
+            && let Admission::Skip(hold) = self.admit_run(turn, &job, Some(execution.time()))
         {
             let is_paused = matches!(hold, Hold::Paused(_));
             return Err(if is_paused { Reject::JobIsPaused } else { Reject::RunIsActive });
         }
-        let mut next = turn.new_row(&job, id, record.trigger, record.due);
-        (next.claimed_at, next.revision) = (record.claimed_at, round.revision);
+        let mut next = turn.new_row(&job, id, execution.trigger, execution.due);
+        (next.claimed_at, next.revision) = (execution.claimed_at, round.revision);
         (next.outcome, next.finished_at) = (Outcome::Waiting, None);
-        (next.course.after, next.course.marks) = (record.course.after, record.course.marks);
+        (next.course.after, next.course.marks) = (execution.course.after, execution.course.marks);
         next.course.expect =
             Expect { max_runtime: next.course.expect.max_runtime, ..Expect::default() };
-        next.course.lineage.clone_from(&record.course.lineage);
-        let mut request = record.course.request.as_deref().cloned().unwrap_or_default();
+        next.course.lineage.clone_from(&execution.course.lineage);
+        let mut request = execution.course.request.as_deref().cloned().unwrap_or_default();
         (request.params, request.backfill) = (round.params.clone(), None);
         request.was_called |= request.caller.is_some() && self.level >= Level::MISSING_WORK;
         request.caller = caller;
@@ -230,7 +232,7 @@ impl State {
             |it: &DoneMark| Mark::new(it.by.clone(), format!("step {}: {}", it.step, it.note));
         (request.rerun, request.mark) = (None, round.marks().last().map(mark));
         if self.level >= Level::VERDICTS {
-            request.earlier_rounds.push(record.as_earlier_round(&round.params));
+            request.earlier_rounds.push(execution.as_earlier_round(&round.params));
         }
         next.course.request = Some(Arc::new(request));
         next.course.workflow = Some(Arc::clone(round));
@@ -242,14 +244,14 @@ impl State {
 }
 
 /// Returns the result of a run whose steps have ended.
-pub(super) fn result_of(record: &Execution) -> RunResult {
-    let run = record.course.workflow.as_deref();
+pub(super) fn result_of(execution: &Execution) -> RunResult {
+    let run = execution.course.workflow.as_deref();
     let (outcome, reason) = match run.and_then(WorkflowRun::failure) {
         None => (Outcome::Succeeded, String::new()),
         Some((FailureKind::Failed, reason)) => (Outcome::Failed, reason),
         Some((FailureKind::Lost, reason)) => (Outcome::Lost, reason),
         Some((FailureKind::Cancelled, reason)) => {
-            (Outcome::Cancelled, record.course.cancelled.clone().unwrap_or(reason))
+            (Outcome::Cancelled, execution.course.cancelled.clone().unwrap_or(reason))
         }
     };
     let exit_code = run.and_then(|run| run.failed_output()?.1.exit_code);
@@ -265,40 +267,40 @@ impl State {
             Event::Begins(position, part) => (position, Some(part)),
             Event::Passed(position) => (position, None),
         };
-        let mut record = self.step_record(turn, id, (position, part))?;
+        let mut execution = self.step_record(turn, id, (position, part))?;
         let run = Arc::clone(self.workflow_run(id)?);
         let (step, progress) = run.step(position)?;
         let Some(part) = part else {
-            record.outcome = progress.status.outcome();
-            record.reason.clone_from(&progress.reason);
-            turn.put_row(record);
+            execution.outcome = progress.status.outcome();
+            execution.reason.clone_from(&progress.reason);
+            turn.put_row(execution);
             return Some(());
         };
-        (record.outcome, record.finished_at) = (Outcome::Waiting, None);
-        record.course.is_in_doubt = self.open_execution(id)?.course.is_in_doubt;
-        if let Some(approval) = step.approval().filter(|_| !record.course.is_in_doubt) {
+        (execution.outcome, execution.finished_at) = (Outcome::Waiting, None);
+        execution.course.is_in_doubt = self.open_execution(id)?.course.is_in_doubt;
+        if let Some(approval) = step.approval().filter(|_| !execution.course.is_in_doubt) {
             // The leader gives it up at this time.
-            record.not_before = turn.stamp + approval.timeout;
+            execution.not_before = turn.stamp + approval.timeout;
             let (name, question) = (&step.name, &approval.question);
             let question =
                 if question.is_empty() { String::new() } else { format!(": {question}") };
             // The headline of a notification already says that the job waits for an approval.
-            record.reason = format!("step {name}{question}");
-            let job = Arc::clone(self.job(&record.job)?);
-            self.notice(turn.stamp, &job.spec, &record, &[Occasion::Approval]);
-            record.reason = format!("step {name} waits for an approval{question}");
+            execution.reason = format!("step {name}{question}");
+            let job = Arc::clone(self.job(&execution.job)?);
+            self.notice(turn.stamp, &job.spec, &execution, &[Occasion::Approval]);
+            execution.reason = format!("step {name} waits for an approval{question}");
         }
         if let Some(link) = step.link() {
             // The leader gives it up at this time, if it has a timeout.
-            record.not_before = turn.stamp + link.timeout.unwrap_or_default();
-            record.reason = format!("it {}", link.describe());
+            execution.not_before = turn.stamp + link.timeout.unwrap_or_default();
+            execution.reason = format!("it {}", link.describe());
         }
         drop(run);
-        if record.is_nodeless_step() {
-            self.start_in_step(turn.stamp, &record, turn.stamp);
+        if execution.is_nodeless_step() {
+            self.start_in_step(turn.stamp, &execution, turn.stamp);
         }
-        let first = record.id;
-        self.store_open(Arc::new(record));
+        let first = execution.id;
+        self.store_open(Arc::new(execution));
         self.runs.begin_group(first, 1);
         self.edit_run(turn, id, |run| run.on_opened((position, part), first))
     }
@@ -313,16 +315,16 @@ impl State {
         let (of_run, run) = (self.runs.open().get(&id)?, self.workflow_run(id)?);
         let (job, (step, _)) = (self.job(&of_run.job)?, run.step(position)?);
         let (own, now) = (turn.draw_id(), turn.stamp);
-        let mut record = turn.new_row(job, own, Trigger::Parent, now);
-        (record.claimed_at, record.revision) = (of_run.claimed_at, run.revision);
-        record.course.expect = Expect { max_runtime: step.max_runtime, ..Expect::default() };
+        let mut execution = turn.new_row(job, own, Trigger::Parent, now);
+        (execution.claimed_at, execution.revision) = (of_run.claimed_at, run.revision);
+        execution.course.expect = Expect { max_runtime: step.max_runtime, ..Expect::default() };
         let backfill = of_run.backfill();
         let mut request = RunRequest::default();
         (request.time, request.backfill) = (Some(of_run.time()), backfill);
         request.caller = of_run.caller().cloned();
-        record.course.request = Some(Arc::new(request));
-        record.course.step = run.step_execution(id, position, part).map(Arc::new);
-        Some(record)
+        execution.course.request = Some(Arc::new(request));
+        execution.course.step = run.step_execution(id, position, part).map(Arc::new);
+        Some(execution)
     }
 
     /// Decides an approval for the client of this entry.
@@ -334,8 +336,8 @@ impl State {
         comment: &str,
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
-        let record = self.open_execution(id).filter(|it| it.is_approval() && it.job == *job);
-        let record = record.cloned().ok_or(Reject::Ended)?;
+        let execution = self.open_execution(id).filter(|it| it.is_approval() && it.job == *job);
+        let execution = execution.cloned().ok_or(Reject::Ended)?;
         let (outcome, verdict) = match is_approved {
             true => (Outcome::Succeeded, "approved"),
             false => (Outcome::Failed, "rejected"),
@@ -343,7 +345,7 @@ impl State {
         let by = turn.by.as_ref().map(|by| if by.name.is_empty() { &by.from } else { &by.name });
         let by = by.map(|name| format!(" by {name}")).unwrap_or_default();
         let colon = if comment.is_empty() { "" } else { ": " };
-        self.end_waiting_step(turn, &record, outcome, &format!("{verdict}{by}{colon}{comment}"));
+        self.end_waiting_step(turn, &execution, outcome, &format!("{verdict}{by}{colon}{comment}"));
         Ok(Applied::SettingsChanged)
     }
 }

@@ -78,11 +78,11 @@ impl State {
 /// Executions.
 impl State {
     /// Saves an open execution, and replaces the one with its id.
-    pub(in crate::state) fn store_open(&mut self, record: Arc<Execution>) {
-        let before = self.runs.store_open(Arc::clone(&record));
-        self.capacity.add_open(&record, before.as_deref());
-        if is_queued(&record) {
-            self.enqueue([record.id]);
+    pub(in crate::state) fn store_open(&mut self, execution: Arc<Execution>) {
+        let before = self.runs.store_open(Arc::clone(&execution));
+        self.capacity.add_open(&execution, before.as_deref());
+        if is_queued(&execution) {
+            self.enqueue([execution.id]);
         }
     }
 
@@ -92,30 +92,32 @@ impl State {
         turn: &mut Turn,
         id: ExecutionId,
     ) -> Option<Arc<Execution>> {
-        self.take_open(id).inspect(|record| {
-            self.stir(turn, &record.job);
-            turn.calls.extend(record.caller().map(|it| it.step));
-            turn.stirred.extend(self.backfill_awaiting(record).map(|it| it.plan.job.clone()));
+        self.take_open(id).inspect(|execution| {
+            self.stir(turn, &execution.job);
+            turn.calls.extend(execution.caller().map(|it| it.step));
+            turn.stirred.extend(self.backfill_awaiting(execution).map(|it| it.plan.job.clone()));
         })
     }
 
     pub(in crate::state) fn take_open(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
-        self.runs.remove_open(id).inspect(|record| self.capacity.remove_open(record))
+        self.runs.remove_open(id).inspect(|execution| self.capacity.remove_open(execution))
     }
 
     /// Counts an ended execution in its group. Returns the group if it was the last open one.
-    pub(super) fn leave_group(&mut self, record: &Execution) -> Option<Group> {
-        self.runs.leave_group(record).inspect(|_| self.release_limits(record))
+    pub(super) fn leave_group(&mut self, execution: &Execution) -> Option<Group> {
+        self.runs.leave_group(execution).inspect(|_| self.release_limits(execution))
     }
 
     /// Remembers an execution that ended as lost.
-    pub(in crate::state) fn store_lost(&mut self, record: Arc<Execution>) {
-        let removed = self.runs.store_lost(Arc::clone(&record));
-        self.capacity.count_lost(Some(&record), removed.as_deref());
+    pub(in crate::state) fn store_lost(&mut self, execution: Arc<Execution>) {
+        let removed = self.runs.store_lost(Arc::clone(&execution));
+        self.capacity.count_lost(Some(&execution), removed.as_deref());
     }
 
     pub(in crate::state) fn remove_lost(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
-        self.runs.remove_lost(id).inspect(|record| self.capacity.count_lost(None, Some(record)))
+        self.runs
+            .remove_lost(id)
+            .inspect(|execution| self.capacity.count_lost(None, Some(execution)))
     }
 
     /// Sorts all waiting executions into new queues, after limits or teams have changed.
@@ -138,8 +140,12 @@ impl State {
     }
 
     fn enqueue(&mut self, ids: impl IntoIterator<Item = ExecutionId>) {
-        for record in ids.into_iter().filter_map(|id| self.runs.open().get(&id)) {
-            self.capacity.enqueue(record, self.job_of(record).as_ref(), self.place_of(record));
+        for execution in ids.into_iter().filter_map(|id| self.runs.open().get(&id)) {
+            self.capacity.enqueue(
+                execution,
+                self.job_of(execution).as_ref(),
+                self.place_of(execution),
+            );
         }
     }
 }

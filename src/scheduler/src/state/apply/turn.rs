@@ -148,48 +148,49 @@ impl Turn {
         }
     }
 
-    pub(super) fn put_row(&mut self, record: Execution) {
-        self.in_doubt.extend(record.course.is_in_doubt.then_some(record.group));
-        self.changes.push(Change::Put(self.for_history(record)));
+    pub(super) fn put_row(&mut self, execution: Execution) {
+        self.in_doubt.extend(execution.course.is_in_doubt.then_some(execution.group));
+        self.changes.push(Change::Put(self.for_history(execution)));
     }
 
     /// Changes the record `id`, which has to be the last one that was added.
     pub(super) fn edit_last_row(&mut self, id: ExecutionId, edit: impl FnOnce(&mut Execution)) {
         let last = self.changes.pop_if(|it| matches!(it, Change::Put(it) if it.id == id));
         debug_assert!(last.is_some(), "{id} is not the last record");
-        if let Some(Change::Put(record)) = last {
-            let mut record = Arc::unwrap_or_clone(record);
-            edit(&mut record);
-            self.put_row(record);
+        if let Some(Change::Put(execution)) = last {
+            let mut execution = Arc::unwrap_or_clone(execution);
+            edit(&mut execution);
+            self.put_row(execution);
         }
     }
 
     /// Returns a record as the history keeps it.
-    pub(super) fn for_history(&self, mut record: Execution) -> Arc<Execution> {
+    pub(super) fn for_history(&self, mut execution: Execution) -> Arc<Execution> {
         // The repeat of a workflow has to know the runs from which it descends.
-        if let (Some(lineage), None) = (&mut record.course.lineage, &record.course.workflow) {
+        if let (Some(lineage), None) = (&mut execution.course.lineage, &execution.course.workflow) {
             *lineage = Arc::new(lineage.with_origins(Origins::new()));
         }
         // A further round of a regular run stays in the place of that run.
-        let follows_rerun = record.course.lineage.as_ref().is_some_and(|it| it.purpose.is_rerun());
-        record.course.is_kept_as_rerun =
-            self.level >= Level::VERDICTS && (record.chosen_time().is_some() || follows_rerun);
-        Arc::new(record)
+        let follows_rerun =
+            execution.course.lineage.as_ref().is_some_and(|it| it.purpose.is_rerun());
+        execution.course.is_kept_as_rerun =
+            self.level >= Level::VERDICTS && (execution.chosen_time().is_some() || follows_rerun);
+        Arc::new(execution)
     }
 
     /// Adds one record for scheduled times at which the job did not run.
     pub(super) fn pass(&mut self, job: &Job, span: Span, outcome: Outcome, reason: &str) -> Rows {
         let first = self.draw_id();
-        let mut record = self.new_row(job, first, Trigger::Schedule, span.first);
-        record.outcome = outcome;
-        record.reason = head(reason, REASON_LEN_MAX).to_owned();
+        let mut execution = self.new_row(job, first, Trigger::Schedule, span.first);
+        execution.outcome = outcome;
+        execution.reason = head(reason, REASON_LEN_MAX).to_owned();
         if span.count > 1 {
             let Span { first, last, count } = span;
             let reason = format!("{} {count} times from {first} to {last}: ", outcome.as_str());
-            record.reason.insert_str(0, &reason);
-            record.span = Some(span);
+            execution.reason.insert_str(0, &reason);
+            execution.span = Some(span);
         }
-        self.put_row(record);
+        self.put_row(execution);
         Rows { first, count: 1, fate: Fate::Ends }
     }
 
@@ -201,14 +202,14 @@ impl Turn {
     /// Adds a record for a job that does not run after its parents, and returns its id.
     pub(super) fn pass_child(&mut self, job: &Job, cause: Cause, reason: &str) -> ExecutionId {
         let id = self.draw_id();
-        let mut record = self.new_row(job, id, Trigger::Parent, self.stamp);
-        record.outcome = Outcome::Skipped;
-        record.reason = head(reason, REASON_LEN_MAX).to_owned();
+        let mut execution = self.new_row(job, id, Trigger::Parent, self.stamp);
+        execution.outcome = Outcome::Skipped;
+        execution.reason = head(reason, REASON_LEN_MAX).to_owned();
         if self.follows_doubt(&cause) {
-            (record.course.is_in_doubt, record.reason) = (true, MAY_HAVE_RUN.to_owned());
+            (execution.course.is_in_doubt, execution.reason) = (true, MAY_HAVE_RUN.to_owned());
         }
-        (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
-        self.put_row(record);
+        (execution.course.after, execution.course.lineage) = (cause.after, cause.lineage);
+        self.put_row(execution);
         id
     }
 

@@ -73,22 +73,22 @@ impl State {
         cause: Cause,
     ) -> Rows {
         let id = turn.draw_id();
-        let mut record = turn.new_row(job, id, trigger, due);
-        (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
-        record.course.request = cause.request.or(record.course.request);
+        let mut execution = turn.new_row(job, id, trigger, due);
+        (execution.course.after, execution.course.lineage) = (cause.after, cause.lineage);
+        execution.course.request = cause.request.or(execution.course.request);
         let open = self.runs.open_by_job().len_of(&job.spec.name);
         let is_full = open >= limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX);
         let too_many = is_full.then(|| format!("{open} executions of the job are still open"));
         if let Some(reason) = too_many.or_else(|| self.too_many_wait(&job.spec.name))
-            && !self.is_replacement(job, &record)
+            && !self.is_replacement(job, &execution)
         {
-            (record.outcome, record.reason) = (Outcome::Skipped, reason);
-            turn.put_row(record);
+            (execution.outcome, execution.reason) = (Outcome::Skipped, reason);
+            turn.put_row(execution);
             return Rows { first: id, count: 1, fate: Fate::Ends };
         }
-        record.outcome = Outcome::Waiting;
-        record.finished_at = None;
-        self.store_open(Arc::new(record));
+        execution.outcome = Outcome::Waiting;
+        execution.finished_at = None;
+        self.store_open(Arc::new(execution));
         self.runs.begin_group(id, 1);
         Rows { first: id, count: 1, fate: Fate::Waits }
     }
@@ -104,94 +104,94 @@ impl State {
     /// Assigns nodes to one execution. If it does not wait any more, or may not start yet, nothing
     /// changes. `at` is the number of the placement in its entry.
     fn place(&mut self, turn: &mut Turn, placement: &Placement, at: u32) {
-        if let Some(record) = self.unstarted(placement.execution) {
-            return self.start_late(turn, Execution::clone(record), &placement.targets);
+        if let Some(execution) = self.unstarted(placement.execution) {
+            return self.start_late(turn, Execution::clone(execution), &placement.targets);
         }
-        let Some(record) = self.open_execution(placement.execution).cloned() else { return };
-        if record.kind() == ExecutionKind::Link {
-            return self.decide_link(turn, &record, placement);
+        let Some(execution) = self.open_execution(placement.execution).cloned() else { return };
+        if execution.kind() == ExecutionKind::Link {
+            return self.decide_link(turn, &execution, placement);
         }
         let position = ExecutionId { claim: turn.index, slot: at };
-        if record.phase() == Phase::WaitingForSlots && !placement.targets.is_empty() {
-            return self.give_slots(turn, record, position);
+        if execution.phase() == Phase::WaitingForSlots && !placement.targets.is_empty() {
+            return self.give_slots(turn, execution, position);
         }
-        let job = self.job_of(&record).filter(|_| record.outcome == Outcome::Waiting);
+        let job = self.job_of(&execution).filter(|_| execution.outcome == Outcome::Waiting);
         let Some(job) = job else { return };
         if placement.targets.is_empty() && placement.begins.is_none() {
-            return self.give_up(turn, record, &placement.reason);
+            return self.give_up(turn, execution, &placement.reason);
         }
         // The job may have got or lost its steps since the leader has decided.
-        let is_outdated = placement.begins.is_some() != begins_workflow(&job, &record);
-        let starts = record.is_retry() || needs_room_at_once(&job.spec, placement.targets.len());
+        let is_outdated = placement.begins.is_some() != begins_workflow(&job, &execution);
+        let starts = execution.is_retry() || needs_room_at_once(&job.spec, placement.targets.len());
         let mut view = AdmissionView::new(self, self.last_stamp());
         if is_outdated
-            || record.is_approval()
-            || view.rule_hold(&job, &record).is_some()
+            || execution.is_approval()
+            || view.rule_hold(&job, &execution).is_some()
             || view
-                .place_on(&record, &placement.targets, starts.then(|| job.spec.slots()))
+                .place_on(&execution, &placement.targets, starts.then(|| job.spec.slots()))
                 .is_some()
         {
             return;
         }
-        for run in Vec::from_iter(self.yielding_runs(&record).map(|it| it.id)) {
+        for run in Vec::from_iter(self.yielding_runs(&execution).map(|it| it.id)) {
             self.capacity.take_places_back(run);
         }
-        if !record.is_retry() {
+        if !execution.is_retry() {
             // A rerun keeps its steps, also if the job has none any more.
             let keeps_steps = placement.begins.is_some() && self.level >= Level::MISSING_WORK;
             let has_steps = job.spec.is_workflow() || keeps_steps;
             self.capacity.spend_start(&job.spec, has_steps, turn.stamp, position);
         }
         if let Some(times) = &placement.begins {
-            return self.begin_run(turn, &job, record.id, times);
+            return self.begin_run(turn, &job, execution.id, times);
         }
-        let absent = match record.is_retry() || !record.required_nodes().is_empty() {
+        let absent = match execution.is_retry() || !execution.required_nodes().is_empty() {
             true => AbsentNodes::default(),
             false => self.absent_nodes(&job.spec, &placement.targets),
         };
         let targets = absent.after(&placement.targets);
         let Some((first, others)) = targets.split_first() else { return };
-        if self.level >= Level::FAIR_ORDER || !self.limits().held().contains_key(&record.group) {
+        if self.level >= Level::FAIR_ORDER || !self.limits().held().contains_key(&execution.group) {
             self.capacity.begin_run(
                 &job.spec,
-                record.group,
-                &self.borrowed_labels(&job.spec, &record),
+                execution.group,
+                &self.borrowed_labels(&job.spec, &execution),
             );
         }
-        let mut record = Arc::unwrap_or_clone(record);
-        record.not_before = record.not_before.max(turn.stamp);
+        let mut execution = Arc::unwrap_or_clone(execution);
+        execution.not_before = execution.not_before.max(turn.stamp);
         for (place, target) in (1..).zip(others) {
-            let mut other = Execution { id: turn.draw_id(), ..record.clone() };
+            let mut other = Execution { id: turn.draw_id(), ..execution.clone() };
             self.assign(&mut other, &job.spec, target, starts);
             self.spend_slots(&other, position);
             other.course.in_turn = in_turn(&job, place, &targets);
             self.store_open(Arc::new(other));
         }
-        record.course.in_turn = record.course.in_turn.or(in_turn(&job, 0, &targets));
-        self.assign(&mut record, &job.spec, first, starts);
-        self.spend_slots(&record, position);
-        self.runs.grow_group(record.group, others.len());
-        self.store_open(Arc::new(record));
+        execution.course.in_turn = execution.course.in_turn.or(in_turn(&job, 0, &targets));
+        self.assign(&mut execution, &job.spec, first, starts);
+        self.spend_slots(&execution, position);
+        self.runs.grow_group(execution.group, others.len());
+        self.store_open(Arc::new(execution));
         self.note_absent(turn, placement.execution, &absent);
     }
 
     /// Ends an execution that got no node in time. A first attempt is missed; a retry has failed.
-    fn give_up(&mut self, turn: &mut Turn, record: Arc<Execution>, reason: &str) {
-        debug_assert_eq!(record.phase(), Phase::Waiting);
-        if record.is_retry() {
+    fn give_up(&mut self, turn: &mut Turn, execution: Arc<Execution>, reason: &str) {
+        debug_assert_eq!(execution.phase(), Phase::Waiting);
+        if execution.is_retry() {
             let result = RunResult::new(Outcome::Failed, reason.to_owned());
-            self.remove_open(turn, record.id);
-            self.close(turn, record, &result);
+            self.remove_open(turn, execution.id);
+            self.close(turn, execution, &result);
             return;
         }
-        match record.kind() {
+        match execution.kind() {
             ExecutionKind::Approval | ExecutionKind::Link => {
-                self.end_waiting_step(turn, &record, Outcome::Failed, reason)
+                self.end_waiting_step(turn, &execution, Outcome::Failed, reason)
             }
-            ExecutionKind::Step => self.end_waiting_step(turn, &record, Outcome::Missed, reason),
+            ExecutionKind::Step => self.end_waiting_step(turn, &execution, Outcome::Missed, reason),
             ExecutionKind::Job | ExecutionKind::Workflow => {
-                self.end_waiting(turn, &record, Outcome::Missed, reason);
-                self.follow_unstarted(turn, &record, Ending::Missed);
+                self.end_waiting(turn, &execution, Outcome::Missed, reason);
+                self.follow_unstarted(turn, &execution, Ending::Missed);
             }
         }
     }
@@ -200,22 +200,22 @@ impl State {
     pub(super) fn end_waiting(
         &mut self,
         turn: &mut Turn,
-        record: &Execution,
+        execution: &Execution,
         outcome: Outcome,
         reason: &str,
     ) -> Option<Group> {
-        self.remove_open(turn, record.id);
-        let mut record = record.clone();
-        record.outcome = outcome;
-        record.finished_at = Some(turn.stamp);
-        reason.clone_into(&mut record.reason);
-        record.course.marks =
-            record.course.marks.and(record.course.expect.marks(&record, turn.stamp));
-        let ended = self.leave_group(&record);
+        self.remove_open(turn, execution.id);
+        let mut execution = execution.clone();
+        execution.outcome = outcome;
+        execution.finished_at = Some(turn.stamp);
+        reason.clone_into(&mut execution.reason);
+        execution.course.marks =
+            execution.course.marks.and(execution.course.expect.marks(&execution, turn.stamp));
+        let ended = self.leave_group(&execution);
         if ended.is_some() {
-            turn.note_called_end(&record, outcome, false);
+            turn.note_called_end(&execution, outcome, false);
         }
-        turn.put_row(record);
+        turn.put_row(execution);
         ended
     }
 
@@ -231,39 +231,39 @@ impl State {
             self.cancel_lost(turn, &lost, reason);
             return Ok(Applied::Cancelled);
         }
-        let record = self.open_execution(id).cloned().ok_or(Reject::Ended)?;
-        self.cancel_row(turn, &record, reason);
+        let execution = self.open_execution(id).cloned().ok_or(Reject::Ended)?;
+        self.cancel_row(turn, &execution, reason);
         Ok(Applied::Cancelled)
     }
 
     /// Cancels an execution. If it has a node, it may have started, so it ends only when its node
     /// reports the end.
-    pub(super) fn cancel_row(&mut self, turn: &mut Turn, record: &Arc<Execution>, reason: &str) {
-        if record.outcome == Outcome::Waiting {
-            if record.is_retry() {
-                let mut record = (**record).clone();
-                record.course.cancelled = Some(reason.to_owned());
-                return self.give_up(turn, Arc::new(record), reason);
+    pub(super) fn cancel_row(&mut self, turn: &mut Turn, execution: &Arc<Execution>, reason: &str) {
+        if execution.outcome == Outcome::Waiting {
+            if execution.is_retry() {
+                let mut execution = (**execution).clone();
+                execution.course.cancelled = Some(reason.to_owned());
+                return self.give_up(turn, Arc::new(execution), reason);
             }
-            if let Some(called) = record.link().and_then(|it| it.called) {
-                return self.cancel_call(turn, record, called, reason);
+            if let Some(called) = execution.link().and_then(|it| it.called) {
+                return self.cancel_call(turn, execution, called, reason);
             }
-            if record.course.step.is_some() {
-                return self.end_waiting_step(turn, record, Outcome::Cancelled, reason);
+            if execution.course.step.is_some() {
+                return self.end_waiting_step(turn, execution, Outcome::Cancelled, reason);
             }
-            self.end_waiting(turn, record, Outcome::Cancelled, reason);
-            self.follow_unstarted(turn, record, Ending::Cancelled);
-            if self.level >= Level::EACH_RUN && self.job(&record.job).is_some() {
-                self.catalog.edit(&record.job, |job| count(job, Outcome::Cancelled, turn.stamp));
-                self.change_tally(&record.job, |it| it.count(Outcome::Cancelled, turn.stamp));
+            self.end_waiting(turn, execution, Outcome::Cancelled, reason);
+            self.follow_unstarted(turn, execution, Ending::Cancelled);
+            if self.level >= Level::EACH_RUN && self.job(&execution.job).is_some() {
+                self.catalog.edit(&execution.job, |job| count(job, Outcome::Cancelled, turn.stamp));
+                self.change_tally(&execution.job, |it| it.count(Outcome::Cancelled, turn.stamp));
             }
             return;
         }
-        if record.course.cancelled.is_none() {
-            self.runs.edit(record.id, |it| it.course.cancelled = Some(reason.to_owned()));
+        if execution.course.cancelled.is_none() {
+            self.runs.edit(execution.id, |it| it.course.cancelled = Some(reason.to_owned()));
         }
-        if record.kind() == ExecutionKind::Workflow {
-            self.cancel_run(turn, record, reason);
+        if execution.kind() == ExecutionKind::Workflow {
+            self.cancel_run(turn, execution, reason);
         }
     }
 
@@ -284,8 +284,8 @@ impl State {
         let runs: BTreeSet<ExecutionId> = rows.iter().map(|it| it.group).collect();
         let is_replaced = |it: &Execution| found.contains(&it.id) || runs.contains(&it.group);
         self.cancel_lost_of(job, |it| is_replaced(it) && it.backfill().is_none(), reason);
-        for record in rows {
-            self.cancel_row(turn, &record, reason);
+        for execution in rows {
+            self.cancel_row(turn, &execution, reason);
         }
     }
 
@@ -294,60 +294,60 @@ impl State {
     pub(super) fn mark_all(&mut self, turn: &mut Turn, marked: &[(ExecutionId, Marks)]) -> Applied {
         let mut changed = Vec::new();
         for (id, _) in marked {
-            let Some(record) = self.open_execution(*id) else { continue };
+            let Some(execution) = self.open_execution(*id) else { continue };
             // A run notices its timeout when it advances.
-            turn.runs.extend(record.times_out_at().map(|_| *id));
-            let before = record.course.marks;
-            let after = before.and(record.course.expect.marks(record, turn.stamp));
+            turn.runs.extend(execution.times_out_at().map(|_| *id));
+            let before = execution.course.marks;
+            let after = before.and(execution.course.expect.marks(execution, turn.stamp));
             if after != before {
-                self.runs.edit(*id, |record| record.course.marks = after);
+                self.runs.edit(*id, |execution| execution.course.marks = after);
                 changed.extend(self.open_execution(*id).map(|it| (before, Arc::clone(it))));
             }
         }
-        for (before, record) in &changed {
-            self.notice_marks(turn.stamp, *before, record);
+        for (before, execution) in &changed {
+            self.notice_marks(turn.stamp, *before, execution);
         }
-        let changed = changed.into_iter().map(|(_, record)| record).collect();
+        let changed = changed.into_iter().map(|(_, execution)| execution).collect();
         Applied::Marked(changed)
     }
 
     /// Gives an execution its node. Unless it `starts`, it waits there if the node has a limit.
     pub(super) fn assign(
         &self,
-        record: &mut Execution,
+        execution: &mut Execution,
         spec: &JobSpec,
         target: &Target,
         starts: bool,
     ) {
-        (record.node, record.outcome) = (Some(target.clone()), Outcome::Claimed);
-        record.course.slots = spec.rules().slots;
-        record.course.lease = self.lease_for(record, spec);
-        record.course.awaits_slots = !starts && self.limits_of_target(target).max_runs.is_some();
+        (execution.node, execution.outcome) = (Some(target.clone()), Outcome::Claimed);
+        execution.course.slots = spec.rules().slots;
+        execution.course.lease = self.lease_for(execution, spec);
+        execution.course.awaits_slots = !starts && self.limits_of_target(target).max_runs.is_some();
     }
 
     /// Lets an execution that waits on its node take its slots, if they are free.
-    fn give_slots(&mut self, turn: &Turn, record: Arc<Execution>, place: ExecutionId) {
-        if AdmissionView::new(self, turn.stamp).slots_hold(&record).is_none() {
-            let mut record = Arc::unwrap_or_clone(record);
-            record.course.awaits_slots = false;
-            record.not_before = record.not_before.max(turn.stamp);
-            self.spend_slots(&record, place);
-            self.store_open(Arc::new(record));
+    fn give_slots(&mut self, turn: &Turn, execution: Arc<Execution>, place: ExecutionId) {
+        if AdmissionView::new(self, turn.stamp).slots_hold(&execution).is_none() {
+            let mut execution = Arc::unwrap_or_clone(execution);
+            execution.course.awaits_slots = false;
+            execution.not_before = execution.not_before.max(turn.stamp);
+            self.spend_slots(&execution, place);
+            self.store_open(Arc::new(execution));
         }
     }
 
     /// Notes that the team of an execution has had its turn at the slots of a shared node.
-    pub(super) fn spend_slots(&mut self, record: &Execution, place: ExecutionId) {
+    pub(super) fn spend_slots(&mut self, execution: &Execution, place: ExecutionId) {
         let is_contested = |node: &Target| {
             self.limits_of_target(node).max_runs.is_some()
                 && self.team_of_node(&node.name).is_none()
         };
         if !self.teams().is_empty()
-            && !record.course.awaits_slots
-            && let Some(node) = record.node.as_ref().filter(|it| is_contested(it))
+            && !execution.course.awaits_slots
+            && let Some(node) = execution.node.as_ref().filter(|it| is_contested(it))
         {
             let node = (self.level >= Level::FAIR_ORDER).then_some(node.id);
-            self.capacity.spend_slot_turn(&record.job, node, place);
+            self.capacity.spend_slot_turn(&execution.job, node, place);
         }
     }
 }

@@ -23,11 +23,11 @@ impl Capacity {
         let nodes = self.known_nodes.by_name.values().cloned().collect();
         let mut rebuilt = Self::new(limits, pauses, nodes, self.accounts.spent.clone());
         jobs.for_each(|name| rebuilt.hold_job(name, 1));
-        lost.for_each(|record| rebuilt.count_lost(Some(record), None));
-        for (record, job, place) in open {
-            rebuilt.add_open(record, None);
-            if is_queued(record) {
-                rebuilt.enqueue(record, job.as_ref(), place);
+        lost.for_each(|execution| rebuilt.count_lost(Some(execution), None));
+        for (execution, job, place) in open {
+            rebuilt.add_open(execution, None);
+            if is_queued(execution) {
+                rebuilt.enqueue(execution, job.as_ref(), place);
             }
         }
         same("capacity.limits", &self.limits, &rebuilt.limits)?;

@@ -64,19 +64,19 @@ impl Capacity {
     }
 
     /// Counts an open execution in place of `before`. If it waits, [`Self::enqueue`] has to follow.
-    pub(crate) fn add_open(&mut self, record: &Execution, before: Option<&Execution>) {
-        self.hold_execution(record, true);
-        self.count_slots(Some(record), before);
+    pub(crate) fn add_open(&mut self, execution: &Execution, before: Option<&Execution>) {
+        self.hold_execution(execution, true);
+        self.count_slots(Some(execution), before);
         if let Some(before) = before.filter(|it| is_queued(it)) {
             self.queues.remove(before);
         }
     }
 
-    pub(crate) fn remove_open(&mut self, record: &Execution) {
-        self.hold_execution(record, false);
-        self.count_slots(None, Some(record));
-        if is_queued(record) {
-            self.queues.remove(record);
+    pub(crate) fn remove_open(&mut self, execution: &Execution) {
+        self.hold_execution(execution, false);
+        self.count_slots(None, Some(execution));
+        if is_queued(execution) {
+            self.queues.remove(execution);
         }
     }
 
@@ -90,40 +90,40 @@ impl Capacity {
 
     /// Counts the slots of one open or lost execution, and stops counting those of another.
     fn count_slots(&mut self, added: Option<&Execution>, removed: Option<&Execution>) {
-        for (record, sign) in [(added, 1), (removed, -1)] {
-            if let Some(record) = record
-                && matches!(record.outcome, Outcome::Claimed | Outcome::Running)
-                && !record.course.awaits_slots
-                && let Some(node) = &record.node
+        for (execution, sign) in [(added, 1), (removed, -1)] {
+            if let Some(execution) = execution
+                && matches!(execution.outcome, Outcome::Claimed | Outcome::Running)
+                && !execution.course.awaits_slots
+                && let Some(node) = &execution.node
             {
-                self.slots_in_use.add(node.id, sign * i64::from(record.slots()));
+                self.slots_in_use.add(node.id, sign * i64::from(execution.slots()));
             }
         }
     }
 
     /// Puts a waiting execution into its queue. For a step, `job` has the step's settings.
-    pub(crate) fn enqueue(&mut self, record: &Execution, job: Option<&Arc<Job>>, place: Place) {
-        debug_assert!(is_queued(record), "{} does not wait", record.id);
-        let rule = || Rule::new(job, &self.limits).without_labels(record.lent_labels());
-        if let Some(node) = record.node.as_ref().filter(|_| record.course.awaits_slots) {
+    pub(crate) fn enqueue(&mut self, execution: &Execution, job: Option<&Arc<Job>>, place: Place) {
+        debug_assert!(is_queued(execution), "{} does not wait", execution.id);
+        let rule = || Rule::new(job, &self.limits).without_labels(execution.lent_labels());
+        if let Some(node) = execution.node.as_ref().filter(|_| execution.course.awaits_slots) {
             let mut rule = rule().without_limits();
             rule.lane.need = Need::Node(node.id);
-            self.queues.insert_apart(record, rule, place);
-        } else if record.course.step.is_some() {
+            self.queues.insert_apart(execution, rule, place);
+        } else if execution.course.step.is_some() {
             let mut rule = rule();
-            if record.is_approval() {
+            if execution.is_approval() {
                 (rule.lane.uses_quota, rule.lane.need) = (false, Need::Nothing);
             }
-            self.queues.insert_apart(record, rule, place);
-        } else if record.course.is_forced || record.course.in_turn.is_some() {
+            self.queues.insert_apart(execution, rule, place);
+        } else if execution.course.is_forced || execution.course.in_turn.is_some() {
             // A forced run that has had to wait for slots still needs its quota.
             let mut rule = rule().without_limits();
             rule.lane.uses_quota = !rule.lane.team.is_empty() && rule.lane.need != Need::Nothing;
-            self.queues.insert_apart(record, rule, place);
-        } else if !record.lent_labels().is_empty() {
-            self.queues.insert_apart(record, rule(), place);
+            self.queues.insert_apart(execution, rule, place);
+        } else if !execution.lent_labels().is_empty() {
+            self.queues.insert_apart(execution, rule(), place);
         } else {
-            self.queues.insert(record, rule);
+            self.queues.insert(execution, rule);
         }
     }
 
@@ -188,7 +188,7 @@ impl Capacity {
 }
 
 /// Returns whether an open execution belongs in a queue: it waits for a node, or for slots on one.
-pub(crate) fn is_queued(record: &Execution) -> bool {
-    (record.outcome == Outcome::Waiting && record.link().is_none())
-        || (record.course.awaits_slots && !record.awaits_node())
+pub(crate) fn is_queued(execution: &Execution) -> bool {
+    (execution.outcome == Outcome::Waiting && execution.link().is_none())
+        || (execution.course.awaits_slots && !execution.awaits_node())
 }

@@ -125,9 +125,10 @@ impl Rule {
 impl Place {
     /// A retry is as old as its run, so it does not get in line a second time. Neither does a run
     /// on its further nodes, or a first step of a workflow.
-    pub(crate) fn of(record: &Execution, is_first_step: bool) -> Self {
-        let run = if record.is_retry() || is_first_step { record.run() } else { record.group };
-        Self { run, id: record.id, is_retry: record.is_retry() }
+    pub(crate) fn of(execution: &Execution, is_first_step: bool) -> Self {
+        let run =
+            if execution.is_retry() || is_first_step { execution.run() } else { execution.group };
+        Self { run, id: execution.id, is_retry: execution.is_retry() }
     }
 
     /// Returns the place ahead of all executions of a run.
@@ -147,29 +148,29 @@ impl Waiting {
 
 impl Queues {
     /// Adds a waiting execution. `rule` is that of its job.
-    pub(super) fn insert(&mut self, record: &Execution, rule: impl FnOnce() -> Rule) {
+    pub(super) fn insert(&mut self, execution: &Execution, rule: impl FnOnce() -> Rule) {
         let new = || Waiting { rule: rule(), runs: OrdSet::new() };
-        let mut waiting = self.jobs.remove(&record.job).unwrap_or_else(new);
-        self.change(&mut waiting, OrdSet::insert, Place::of(record, false));
-        self.jobs.insert(record.job.clone(), waiting);
+        let mut waiting = self.jobs.remove(&execution.job).unwrap_or_else(new);
+        self.change(&mut waiting, OrdSet::insert, Place::of(execution, false));
+        self.jobs.insert(execution.job.clone(), waiting);
     }
 
     /// Adds a waiting execution that does not wait for other runs of its job.
-    pub(super) fn insert_apart(&mut self, record: &Execution, rule: Rule, place: Place) {
-        self.remove(record);
+    pub(super) fn insert_apart(&mut self, execution: &Execution, rule: Rule, place: Place) {
+        self.remove(execution);
         self.enqueue(&rule, place);
-        self.apart.insert(record.id, (rule, place));
+        self.apart.insert(execution.id, (rule, place));
     }
 
     /// Removes an execution that does not wait any more.
-    pub(super) fn remove(&mut self, record: &Execution) {
-        if let Some((rule, place)) = self.apart.remove(&record.id) {
+    pub(super) fn remove(&mut self, execution: &Execution) {
+        if let Some((rule, place)) = self.apart.remove(&execution.id) {
             return self.dequeue(&rule, place);
         }
-        let Some(mut waiting) = self.jobs.remove(&record.job) else { return };
-        self.change(&mut waiting, |runs, place| runs.remove(&place), Place::of(record, false));
+        let Some(mut waiting) = self.jobs.remove(&execution.job) else { return };
+        self.change(&mut waiting, |runs, place| runs.remove(&place), Place::of(execution, false));
         if !waiting.runs.is_empty() {
-            self.jobs.insert(record.job.clone(), waiting);
+            self.jobs.insert(execution.job.clone(), waiting);
         }
     }
 

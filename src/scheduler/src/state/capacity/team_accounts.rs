@@ -128,7 +128,7 @@ impl Capacity {
             let jobs = u32::try_from(jobs(team)).unwrap_or(u32::MAX);
             self.accounts.change_held(name, |held| held.jobs = jobs);
         }
-        open.for_each(|record| self.hold_execution(record, true));
+        open.for_each(|execution| self.hold_execution(execution, true));
     }
 
     /// Takes the numbers of jobs from `own`, for the view of a role.
@@ -159,15 +159,15 @@ impl Capacity {
     }
 
     /// Counts the output of an ended execution for its team, and cuts what is beyond the quota.
-    pub(crate) fn spend_output(&mut self, record: &mut Execution, now: Wall) {
-        let room = usize::try_from(self.output_room(&record.job, now)).unwrap_or(usize::MAX);
-        let kept = tail(&record.output, room.max(OUTPUT_LEN_LEAST));
-        if kept.len() < record.output.len() {
-            record.output = format!("{OUTPUT_WAS_CUT}{kept}").into();
-            record.output_truncated = true;
+    pub(crate) fn spend_output(&mut self, execution: &mut Execution, now: Wall) {
+        let room = usize::try_from(self.output_room(&execution.job, now)).unwrap_or(usize::MAX);
+        let kept = tail(&execution.output, room.max(OUTPUT_LEN_LEAST));
+        if kept.len() < execution.output.len() {
+            execution.output = format!("{OUTPUT_WAS_CUT}{kept}").into();
+            execution.output_truncated = true;
         }
-        if let Some(spent) = self.spent_of(&record.job) {
-            let len = record.output.len() as u64;
+        if let Some(spent) = self.spent_of(&execution.job) {
+            let len = execution.output.len() as u64;
             spent.output = (day_of(now), counted(spent.output, day_of(now)).saturating_add(len));
         }
     }
@@ -218,9 +218,9 @@ impl Capacity {
     }
 
     /// Adds an ended execution to the totals of its team.
-    pub(crate) fn count_end(&mut self, record: &Execution) {
-        if let Some(spent) = self.spent_of(&record.job) {
-            spent.totals.count(record);
+    pub(crate) fn count_end(&mut self, execution: &Execution) {
+        if let Some(spent) = self.spent_of(&execution.job) {
+            spent.totals.count(execution);
         }
     }
 
@@ -252,22 +252,23 @@ impl Capacity {
     }
 
     /// Counts an execution that is open or has changed, or stops counting it.
-    pub(super) fn hold_execution(&mut self, record: &Execution, is_open: bool) {
-        let Some(team) = self.limits.teams.owner_of(record.job.as_str()) else { return };
-        let has_begun = record.node.is_some() || record.is_retry();
-        let waits = !has_begun && record.outcome == Outcome::Waiting && !record.is_nodeless_step();
+    pub(super) fn hold_execution(&mut self, execution: &Execution, is_open: bool) {
+        let Some(team) = self.limits.teams.owner_of(execution.job.as_str()) else { return };
+        let has_begun = execution.node.is_some() || execution.is_retry();
+        let waits =
+            !has_begun && execution.outcome == Outcome::Waiting && !execution.is_nodeless_step();
         self.accounts.change_held(team, |held| {
             match is_open && waits {
-                true => held.waiting.insert(record.id),
-                false => held.waiting.remove(&record.id),
+                true => held.waiting.insert(execution.id),
+                false => held.waiting.remove(&execution.id),
             };
-            let mut of_run = held.runs.remove(&record.group).unwrap_or_default();
+            let mut of_run = held.runs.remove(&execution.group).unwrap_or_default();
             match is_open && has_begun {
-                true => of_run.insert(record.id),
-                false => of_run.remove(&record.id),
+                true => of_run.insert(execution.id),
+                false => of_run.remove(&execution.id),
             };
             if !of_run.is_empty() {
-                held.runs.insert(record.group, of_run);
+                held.runs.insert(execution.group, of_run);
             }
         });
     }

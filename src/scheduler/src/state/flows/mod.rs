@@ -204,8 +204,8 @@ impl Flows {
     }
 
     /// Notes that the entry at `index` has stored this record in the history.
-    pub(crate) fn note_round(&mut self, index: LogIndex, record: &Execution) {
-        if record.course.workflow.as_ref().is_some_and(|run| run.round > 1) {
+    pub(crate) fn note_round(&mut self, index: LogIndex, execution: &Execution) {
+        if execution.course.workflow.as_ref().is_some_and(|run| run.round > 1) {
             self.repeat_ended = index;
         }
     }

@@ -28,69 +28,77 @@ impl State {
     }
 
     /// Returns the run of a step whose start would be the start of that run.
-    pub(crate) fn run_started_by(&self, record: &Execution) -> Option<&Execution> {
-        let place = record.course.step.as_ref()?;
+    pub(crate) fn run_started_by(&self, execution: &Execution) -> Option<&Execution> {
+        let place = execution.course.step.as_ref()?;
         let run = self.open_execution(place.run)?;
         let (step, _) = run.course.workflow.as_ref()?.step(place.position)?;
-        let is_first = place.round == 1 && step.is_root() && !record.is_retry();
-        (is_first && run.work_start()?.depends_on(record.id)).then_some(run)
+        let is_first = place.round == 1 && step.is_root() && !execution.is_retry();
+        (is_first && run.work_start()?.depends_on(execution.id)).then_some(run)
     }
 
-    /// Returns the open executions of the steps in the run of `record`, oldest first.
+    /// Returns the open executions of the steps in the run of `execution`, oldest first.
     pub(crate) fn open_steps_of<'a>(
         &'a self,
-        record: &Execution,
+        execution: &Execution,
     ) -> impl Iterator<Item = &'a Execution> + use<'a> {
-        let (job, run) = (self.job(&record.job), record.run());
+        let (job, run) = (self.job(&execution.job), execution.run());
         let open = job.into_iter().flat_map(|job| self.open_of(job)).map(|it| &**it);
         open.filter(move |it| it.course.step.as_ref().is_some_and(|step| step.run == run))
     }
 
     /// Returns whether another part of its run takes room that a step may be waiting for. A part
     /// that waits itself excuses only those that have had no node yet, so no two excuse each other.
-    pub(crate) fn waits_for_own_run(&self, record: &Execution) -> bool {
+    pub(crate) fn waits_for_own_run(&self, execution: &Execution) -> bool {
         let holds_limits = |it: &Execution| it.node.is_some() || it.is_retry();
         let takes_room = |other: &Execution| {
             matches!(other.phase(), Phase::Ordered | Phase::Running)
-                || (holds_limits(other) && !holds_limits(record))
+                || (holds_limits(other) && !holds_limits(execution))
         };
-        let lent = record.lent_labels().len();
-        let is_short = |job: Arc<Job>| self.borrowed_labels(&job.spec, record).len() < lent;
-        if lent > 0 && record.phase() == Phase::Waiting && self.job_of(record).is_some_and(is_short)
+        let lent = execution.lent_labels().len();
+        let is_short = |job: Arc<Job>| self.borrowed_labels(&job.spec, execution).len() < lent;
+        if lent > 0
+            && execution.phase() == Phase::Waiting
+            && self.job_of(execution).is_some_and(is_short)
         {
             return true;
         }
         self.level >= Level::STEP_DETAILS
-            && record.kind() == ExecutionKind::Step
-            && self.open_steps_of(record).any(|it| it.group != record.group && takes_room(it))
+            && execution.kind() == ExecutionKind::Step
+            && self.open_steps_of(execution).any(|it| it.group != execution.group && takes_room(it))
     }
 }
 
 /// Drains.
 impl State {
     /// Returns whether a step, or a run that a step has called, may start on a drained node.
-    pub(crate) fn passes_drain(&self, record: &Execution, node: &NodeName) -> bool {
-        if let Some(step) = &record.course.step {
-            let run = self.open_execution(step.run);
-            return run.is_some_and(|run| self.steps_need(run, node, |at| at == step.position));
+    pub(crate) fn passes_drain(&self, execution: &Execution, node: &NodeName) -> bool {
+        if let Some(step) = &execution.course.step {
+            let execution = self.open_execution(step.run);
+            return execution.is_some_and(|execution| {
+                self.steps_need(execution, node, |at| at == step.position)
+            });
         }
-        record.caller().is_some()
-            && self.drained_after_start(record, node).is_some_and(|(node, job)| {
+        execution.caller().is_some()
+            && self.drained_after_start(execution, node).is_some_and(|(node, job)| {
                 self.task_needs(node, &self.first_step_of(job).spec, true)
             })
     }
 
-    /// Returns whether `run` is a workflow that gets a node for further steps if that is drained.
+    /// Returns whether `execution` is a workflow that gets a node for further steps if that is drained.
     #[doc(hidden)]
-    pub fn run_needs_node(&self, run: &Execution, node: &NodeName) -> bool {
-        self.steps_need(run, node, |_| true)
+    pub fn run_needs_node(&self, execution: &Execution, node: &NodeName) -> bool {
+        self.steps_need(execution, node, |_| true)
     }
 
     /// Returns a node and the job of a run that has begun before any drain of that node. A called
     /// run has begun with its outermost caller.
-    fn drained_after_start(&self, run: &Execution, name: &NodeName) -> Option<(&KnownNode, &Job)> {
-        let began = self.enclosing(run).last().unwrap_or(run).started_at?;
-        let (node, job) = self.known_node(name).zip(self.job(&run.job))?;
+    fn drained_after_start(
+        &self,
+        execution: &Execution,
+        name: &NodeName,
+    ) -> Option<(&KnownNode, &Job)> {
+        let began = self.enclosing(execution).last().unwrap_or(execution).started_at?;
+        let (node, job) = self.known_node(name).zip(self.job(&execution.job))?;
         let is_later = node.drain.as_ref().is_none_or(|drain| drain.since >= began);
         (is_later && self.level >= Level::STEP_DETAILS).then_some((&**node, &**job))
     }
@@ -99,14 +107,14 @@ impl State {
     /// `chosen` needs that node. A workflow of one part waits like a job without steps.
     fn steps_need(
         &self,
-        record: &Execution,
+        execution: &Execution,
         name: &NodeName,
         chosen: impl Fn(usize) -> bool,
     ) -> bool {
-        let Some(run) = &record.course.workflow else { return false };
-        let Some((node, job)) = self.drained_after_start(record, name) else { return false };
+        let Some(run) = &execution.course.workflow else { return false };
+        let Some((node, job)) = self.drained_after_start(execution, name) else { return false };
         // A run does not know the nodes on which its callers or its called runs have worked.
-        let has_calls = record.caller().is_some() || run.definition.links().any(|it| it.is_call);
+        let has_calls = execution.caller().is_some() || run.definition.links().any(|it| it.is_call);
         if !has_calls && matches!(run.definition.all(), [only] if only.for_each.is_none()) {
             return false;
         }
@@ -116,7 +124,7 @@ impl State {
             run.iter().enumerate().filter(|(at, (_, it))| chosen(*at) && !it.status.has_ended());
         open.any(|(_, (step, progress))| {
             if !step.needs_node() {
-                let called = self.called_by(&record.job, [step]);
+                let called = self.called_by(&execution.job, [step]);
                 let mut tasks =
                     called.keys().filter_map(|it| self.job(it)).flat_map(|it| it.spec.tasks());
                 return tasks.any(|(_, spec)| self.task_needs(node, &spec, true));
@@ -166,27 +174,32 @@ struct Holder<'a> {
 
 /// Limits.
 impl State {
-    /// Returns a limit that a step could never get if the workflow `record` began now.
+    /// Returns a limit that a step could never get if the workflow `execution` began now.
     ///
     /// This is the banker's algorithm. Only a workflow holds places while it waits for others; all
     /// other runs end by themselves. It can finish if each label of its steps has one place that no
     /// workflow holds, and then its own places are free for the next.
-    pub(crate) fn deadlocking_limit(&self, job: &Job, record: &Execution) -> Option<Reached<'_>> {
+    pub(crate) fn deadlocking_limit(
+        &self,
+        job: &Job,
+        execution: &Execution,
+    ) -> Option<Reached<'_>> {
         let limits = self.limits();
         let mut holds: Vec<&str> = limits.of(&job.spec).into_keys().collect();
-        let borrowed = self.borrowed_labels(&job.spec, record);
+        let borrowed = self.borrowed_labels(&job.spec, execution);
         holds.retain(|label| !borrowed.iter().any(|it| it == label));
         if holds.is_empty() || self.level < Level::STEP_DETAILS {
             return None;
         }
-        let new = Holder { holds, needs: self.limits_of_steps(job, record) };
+        let new = Holder { holds, needs: self.limits_of_steps(job, execution) };
         new.needs.first()?;
         let holders =
-            limits.held().iter().filter(|it| *it.0 != record.id).filter_map(|(id, labels)| {
-                let run = self.open_execution(*id).filter(|it| it.course.workflow.is_some())?;
-                let job = self.job(&run.job)?;
+            limits.held().iter().filter(|it| *it.0 != execution.id).filter_map(|(id, labels)| {
+                let execution =
+                    self.open_execution(*id).filter(|it| it.course.workflow.is_some())?;
+                let job = self.job(&execution.job)?;
                 let holds = labels.iter().map(String::as_str).collect();
-                let mut needs = self.limits_of_steps(job, run);
+                let mut needs = self.limits_of_steps(job, execution);
                 needs.extend(limits.yielded().get(id).into_iter().flatten().map(String::as_str));
                 Some(Holder { holds, needs })
             });
@@ -218,8 +231,8 @@ impl State {
 
     /// Returns the limited labels of the unfinished steps of a run, or of all steps of its job.
     /// Those of the jobs that they run are included, unless these share the places of the run.
-    fn limits_of_steps(&self, job: &Job, record: &Execution) -> BTreeSet<&str> {
-        let steps: Vec<&Step> = match &record.course.workflow {
+    fn limits_of_steps(&self, job: &Job, execution: &Execution) -> BTreeSet<&str> {
+        let steps: Vec<&Step> = match &execution.course.workflow {
             Some(run) => run.iter().filter(|it| !it.1.status.has_ended()).map(|it| it.0).collect(),
             None => job.spec.rules().steps.all().iter().collect(),
         };
@@ -234,7 +247,7 @@ impl State {
         needs.extend(
             labelled.flat_map(|step| self.limits().of(&job.spec.of_step(step)).into_keys()),
         );
-        needs.retain(|label| !record.lent_labels().iter().any(|it| it == label));
+        needs.retain(|label| !execution.lent_labels().iter().any(|it| it == label));
         needs
     }
 }

@@ -14,13 +14,13 @@ impl State {
     /// Returns the open runs and steps that an execution is a part of, the nearest first.
     pub(crate) fn enclosing<'a>(
         &'a self,
-        record: &'a Execution,
+        execution: &'a Execution,
     ) -> impl Iterator<Item = &'a Execution> {
         let above = |it: &&'a Execution| {
             let id = it.course.step.as_ref().map(|it| it.run).or(it.caller().map(|it| it.step));
             self.open_execution(id?).map(|it| &**it)
         };
-        std::iter::successors(Some(record), above).skip(1).take(2 * CALL_DEPTH_MAX + 1)
+        std::iter::successors(Some(execution), above).skip(1).take(2 * CALL_DEPTH_MAX + 1)
     }
 
     /// Returns when a waiting approval fails: at its timeout, or that of a run or call around it.
@@ -38,40 +38,41 @@ impl State {
 
     /// Returns the pause that keeps a run from beginning. One that also covers a caller does not,
     /// because that has begun and may finish.
-    pub(crate) fn pause_of_run(&self, spec: &JobSpec, run: &Execution) -> Option<&Pause> {
+    pub(crate) fn pause_of_run(&self, spec: &JobSpec, execution: &Execution) -> Option<&Pause> {
         let pauses = self.pauses();
         let first = pauses.of(spec)?;
-        if run.caller().is_none() || self.level < Level::MISSING_WORK {
+        if execution.caller().is_none() || self.level < Level::MISSING_WORK {
             return Some(first);
         }
-        let callers = self.enclosing(run).filter_map(|it| self.job(&it.job));
+        let callers = self.enclosing(execution).filter_map(|it| self.job(&it.job));
         let shared = Vec::from_iter(callers.flat_map(|it| pauses.scopes_of(&it.spec)));
         pauses.scopes_of(spec).filter(|it| !shared.contains(it)).find_map(|it| pauses.get(&it))
     }
 
     /// Returns the labels for which a waiting execution can use the place of a caller. Each place
     /// serves one at a time. The others need places of their own, or wait.
-    pub(crate) fn borrowed_labels(&self, spec: &JobSpec, record: &Execution) -> Vec<String> {
+    pub(crate) fn borrowed_labels(&self, spec: &JobSpec, execution: &Execution) -> Vec<String> {
         let is_contested = |label: &String| {
             self.level >= Level::MISSING_WORK
-                && !record.is_retry()
+                && !execution.is_retry()
                 && self.limits().of(spec).contains_key(label.as_str())
-                && self.is_lent_to_other(record, label)
+                && self.is_lent_to_other(execution, label)
         };
-        record.lent_labels().iter().filter(|it| !is_contested(it)).cloned().collect()
+        execution.lent_labels().iter().filter(|it| !is_contested(it)).cloned().collect()
     }
 
-    fn is_lent_to_other(&self, record: &Execution, label: &String) -> bool {
+    fn is_lent_to_other(&self, execution: &Execution, label: &String) -> bool {
         let has_label = |it: &Execution| self.job_of(it).is_some_and(|it| it.spec.has_label(label));
         let lender = |it| {
             let nearest = self.enclosing(it).find(|it| has_label(it));
             nearest.or_else(|| self.enclosing(it).last()).map(|it| it.id)
         };
-        let (own, outermost) = (lender(record), self.enclosing(record).last().map(|it| it.id));
+        let (own, outermost) =
+            (lender(execution), self.enclosing(execution).last().map(|it| it.id));
         self.runs.open().range(outermost.unwrap_or_default()..).any(|(_, other)| {
             (other.outcome != Outcome::Waiting || other.is_retry())
                 && other.lent_labels().contains(label)
-                && other.group != record.group
+                && other.group != execution.group
                 && !self.has_own_place(other.group, label)
                 && has_label(other)
                 && lender(other) == own
@@ -85,9 +86,9 @@ impl State {
     }
 
     /// Returns whether a called run has succeeded for one item, and another one still lacks that.
-    pub(crate) fn lacks_other_items(&self, record: &Execution) -> bool {
+    pub(crate) fn lacks_other_items(&self, execution: &Execution) -> bool {
         let mut steps = self
-            .enclosing(record)
+            .enclosing(execution)
             .filter_map(|it| Some((it, it.course.step.as_ref()?)))
             .enumerate();
         self.level >= Level::MISSING_WORK

@@ -27,8 +27,8 @@ impl State {
 
     /// Returns the definition of the step of an open execution.
     #[doc(hidden)]
-    pub fn step_of(&self, record: &Execution) -> Option<&Step> {
-        let place = record.course.step.as_ref()?;
+    pub fn step_of(&self, execution: &Execution) -> Option<&Step> {
+        let place = execution.course.step.as_ref()?;
         Some(self.workflow_run(place.run)?.step(place.position)?.0)
     }
 

@@ -255,11 +255,11 @@ impl State {
         names: &[&str],
         id: ExecutionId,
     ) -> Result<(), Denial> {
-        let step = self.open_execution(id).and_then(|record| record.course.step.as_deref());
+        let step = self.open_execution(id).and_then(|execution| execution.course.step.as_deref());
         let step = step.and_then(|step| self.workflow_run(step.run)?.step(step.position));
         // The command is rejected if there is no such approval.
         let Some(approval) = step.and_then(|(step, _)| step.approval()) else { return Ok(()) };
-        let job = self.open_execution(id).map_or("", |record| record.job.as_str());
+        let job = self.open_execution(id).map_or("", |execution| execution.job.as_str());
         let own = role.rank_for_name(job).unwrap_or(role.rank);
         let in_team =
             |(team, rank)| Rank::of(rank).is_some_and(|it| role.rank_in(team) >= Some(it));

@@ -48,8 +48,8 @@ struct Ranking<'a> {
 
 impl Ranking<'_> {
     fn has_waited_long(&self, id: ExecutionId) -> bool {
-        let run = self.state.open_execution(id);
-        let end = run.and_then(|it| {
+        let execution = self.state.open_execution(id);
+        let end = execution.and_then(|it| {
             Some(Deadline::of(self.state, self.state.job(&it.job)?, it, self.grace))
         });
         end.is_some_and(|end| self.now.saturating_since(end.from) >= end.grace / 2)
@@ -197,12 +197,12 @@ impl State {
     }
 
     /// Returns the place that an execution has in its queue while it waits.
-    pub(in crate::state) fn place_of(&self, record: &Execution) -> Place {
-        let is_first_step = record.course.step.as_ref().is_some_and(|step| {
+    pub(in crate::state) fn place_of(&self, execution: &Execution) -> Place {
+        let is_first_step = execution.course.step.as_ref().is_some_and(|step| {
             let own = self.workflow_run(step.run).and_then(|run| run.step(step.position));
             (step.round, step.part) == (1, 0) && own.is_some_and(|(it, _)| it.is_root())
         });
-        Place::of(record, is_first_step)
+        Place::of(execution, is_first_step)
     }
 
     fn scarce_limits(&self) -> BTreeMap<&str, ScarceLimit<'_>> {
@@ -316,10 +316,10 @@ impl<'a> NextToPlace<'a> {
                 self.sorted.insert((turn.unwrap_or_default(), line.starts, line.team), line);
             }
             let (_, mut line) = self.sorted.pop_first()?;
-            let record = self.take_head(&mut line);
+            let execution = self.take_head(&mut line);
             self.unsorted.push(line);
-            if record.is_some() {
-                return record;
+            if execution.is_some() {
+                return execution;
             }
         }
     }
@@ -367,12 +367,12 @@ impl<'a> NextToPlace<'a> {
     /// Removes the head of a line, and returns it unless a limit holds it back.
     fn take_head(&mut self, line: &mut Line<'a>) -> Option<&'a Arc<Execution>> {
         let ((_, place @ Place { id, .. }), mut queue) = line.queues.pop_first()?;
-        let (record, lane, number) = (self.state.open_execution(id)?, queue.lane, queue.number);
+        let (execution, lane, number) = (self.state.open_execution(id)?, queue.lane, queue.number);
         let full = self.scarce_of(lane).filter(|(_, it)| it.room == 0);
         let full = Vec::from_iter(full.map(|(label, _)| label.to_owned()));
         if !full.is_empty() {
             self.full.limits.extend(full);
-            if lane.labels.len() > 1 && self.lacks_only_limits(record) {
+            if lane.labels.len() > 1 && self.lacks_only_limits(execution) {
                 self.reserve_limits(id, lane);
             }
             self.blocked.insert(number);
@@ -389,15 +389,15 @@ impl<'a> NextToPlace<'a> {
         }
         self.last = Some((id, lane, number));
         // The run of a step may hold what the owner of the reserved place waits for.
-        let gives_way = record.course.step.is_none()
+        let gives_way = execution.course.step.is_none()
             && self.scarce_of(lane).any(|(_, it)| it.is_reserved && it.room == 1);
-        (!gives_way).then_some(record)
+        (!gives_way).then_some(execution)
     }
 
     /// Returns whether an execution will start as soon as other runs leave its limits.
-    fn lacks_only_limits(&self, record: &Execution) -> bool {
-        let Some(job) = self.state.job_of(record) else { return false };
-        let hold = AdmissionView::new(self.state, self.ranking.now).rule_hold(&job, record);
+    fn lacks_only_limits(&self, execution: &Execution) -> bool {
+        let Some(job) = self.state.job_of(execution) else { return false };
+        let hold = AdmissionView::new(self.state, self.ranking.now).rule_hold(&job, execution);
         matches!(hold, Some(Hold::Limit { .. }))
             && self.state.limits().of(&job.spec).into_values().all(|max| max > 0)
             && self.state.nodes_for(&job.spec).any(|node| node.drain.is_none())

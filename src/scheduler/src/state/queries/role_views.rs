@@ -198,14 +198,14 @@ impl State {
             ..Self::default()
         };
         state.capacity.count_jobs_of(&own.capacity);
-        for record in self.runs.lost().values().filter(|it| is_own(it.job.as_str())) {
-            state.store_lost(Arc::clone(record));
+        for execution in self.runs.lost().values().filter(|it| is_own(it.job.as_str())) {
+            state.store_lost(Arc::clone(execution));
         }
         let is_of_teams =
             |job: &JobName| self.teams().owner_of(job.as_str()).is_some_and(is_member);
-        for record in self.open().filter(|record| is_of_teams(&record.job)) {
-            state.runs.restore_groups(self.runs.groups().get(&record.group).copied());
-            state.store_open(Arc::clone(record));
+        for execution in self.open().filter(|execution| is_of_teams(&execution.job)) {
+            state.runs.restore_groups(self.runs.groups().get(&execution.group).copied());
+            state.store_open(Arc::clone(execution));
         }
         state
     }

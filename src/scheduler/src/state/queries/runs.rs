@@ -35,9 +35,9 @@ impl State {
 
     /// Returns the job of an execution; `None` if it was deleted. For a step that is a job with the
     /// step's settings, as its run knows them.
-    pub fn job_of(&self, record: &Execution) -> Option<Arc<Job>> {
-        let job = self.job(&record.job).filter(|job| job.created == record.job_created)?;
-        let Some(step) = &record.course.step else { return Some(Arc::clone(job)) };
+    pub fn job_of(&self, execution: &Execution) -> Option<Arc<Job>> {
+        let job = self.job(&execution.job).filter(|job| job.created == execution.job_created)?;
+        let Some(step) = &execution.course.step else { return Some(Arc::clone(job)) };
         let run = self.workflow_run(step.run).filter(|run| run.round == step.round)?;
         Some(Arc::new(job.of_step(run.step(step.position)?.0, &run.inherited)))
     }
@@ -48,15 +48,15 @@ impl State {
             .filter(|it| it.course.workflow.is_some() && it.outcome == Outcome::Running)
     }
 
-    /// Returns the attempt before `record`, if it was given up as lost and has no real result yet.
-    pub fn lost_before(&self, record: &Execution) -> Option<&Arc<Execution>> {
-        let before = record.course.after.filter(|_| record.trigger == Trigger::Retry)?;
+    /// Returns the attempt before `execution`, if it was given up as lost and has no real result yet.
+    pub fn lost_before(&self, execution: &Execution) -> Option<&Arc<Execution>> {
+        let before = execution.course.after.filter(|_| execution.trigger == Trigger::Retry)?;
         self.runs.lost().get(&before)
     }
 
-    /// Returns the lost attempt before `record`, if its node has reported since that it still runs.
-    pub fn found_before(&self, record: &Execution) -> Option<&Arc<Execution>> {
-        self.lost_before(record).filter(|before| before.outcome == Outcome::Running)
+    /// Returns the lost attempt before `execution`, if its node has reported since that it still runs.
+    pub fn found_before(&self, execution: &Execution) -> Option<&Arc<Execution>> {
+        self.lost_before(execution).filter(|before| before.outcome == Outcome::Running)
     }
 
     /// Returns whether a late run of this job is in progress on a node that is there.
@@ -78,8 +78,8 @@ impl State {
     }
 
     /// Returns the time of a rerun; `None` for other runs, and at levels that treat all alike.
-    pub(crate) fn rerun_time(&self, record: &Execution) -> Option<Wall> {
-        (self.level >= Level::VERDICTS && record.is_rerun()).then(|| record.time())
+    pub(crate) fn rerun_time(&self, execution: &Execution) -> Option<Wall> {
+        (self.level >= Level::VERDICTS && execution.is_rerun()).then(|| execution.time())
     }
 
     /// Returns the last entry that has given a past time of a job another result.
@@ -131,12 +131,12 @@ impl State {
 
     /// Returns whether a backfill is the reason for which a run waits, so that it is not missed:
     /// the run is one of the backfill, or waits for one or for another rerun.
-    pub(crate) fn waits_for_backfill(&self, job: &Job, record: &Execution) -> bool {
-        let is_active = self.backfill_of(&record.job).is_some_and(|it| !it.active.is_empty())
-            || (!record.is_rerun()
+    pub(crate) fn waits_for_backfill(&self, job: &Job, execution: &Execution) -> bool {
+        let is_active = self.backfill_of(&execution.job).is_some_and(|it| !it.active.is_empty())
+            || (!execution.is_rerun()
                 && self.open_of(job).next().is_some_and(|it| self.rerun_time(it).is_some()));
-        record.course.step.is_none()
-            && (record.backfill().is_some()
+        execution.course.step.is_none()
+            && (execution.backfill().is_some()
                 || (is_active && job.spec.concurrency != Concurrency::Allow))
     }
 }

@@ -55,9 +55,9 @@ impl State {
         let late = late.filter(|job| !job.spec.rules().depends_on_past);
         let late = late.filter_map(|job| job.late.first().filter(|at| !is_paused(job, *at)));
         let mut view = AdmissionView::new(self, self.last_stamp());
-        let ready = |record: &Arc<Execution>| {
-            let (at, job) = (record.ready_at(), self.job_of(record)?);
-            (at <= now && view.rule_hold(&job, record).is_none()).then_some(at)
+        let ready = |execution: &Arc<Execution>| {
+            let (at, job) = (execution.ready_at(), self.job_of(execution)?);
+            (at <= now && view.rule_hold(&job, execution).is_none()).then_some(at)
         };
         let waiting = self.waiting().take(most).filter(|it| it.link().is_none()).filter_map(ready);
         due.into_iter().chain(late).chain(waiting).min()

@@ -17,26 +17,28 @@ impl State {
         let held = self.limits().held();
         let applies =
             self.level >= Level::MISSING_WORK && !held.is_empty() && !self.runs.links().is_empty();
-        let Some(run) = self.open_execution(id).filter(|_| applies) else { return Vec::new() };
-        let of_run = |run: &Execution| {
-            let (labels, awaited) = (held.get(&run.id)?, self.only_awaited(run)?);
-            let jobs = self.with_prerequisites(&run.job, awaited);
+        let Some(execution) = self.open_execution(id).filter(|_| applies) else {
+            return Vec::new();
+        };
+        let of_run = |execution: &Execution| {
+            let (labels, awaited) = (held.get(&execution.id)?, self.only_awaited(execution)?);
+            let jobs = self.with_prerequisites(&execution.job, awaited);
             let needed = labels
                 .iter()
-                .filter(|label| jobs.iter().any(|job| self.may_need(&run.job, job, label)));
-            Some((run.id, Vec::from_iter(needed.cloned()))).filter(|it| !it.1.is_empty())
+                .filter(|label| jobs.iter().any(|job| self.may_need(&execution.job, job, label)));
+            Some((execution.id, Vec::from_iter(needed.cloned()))).filter(|it| !it.1.is_empty())
         };
-        [&**run].into_iter().chain(self.enclosing(run)).filter_map(of_run).collect()
+        [&**execution].into_iter().chain(self.enclosing(execution)).filter_map(of_run).collect()
     }
 
     /// Returns the jobs that a workflow waits for, if neither it nor a called run does more.
-    fn only_awaited(&self, run: &Execution) -> Option<Vec<JobName>> {
-        run.course.workflow.as_ref()?.definition.links().next()?;
-        if self.runs.found_named(&run.job).any(|it| it.is_part_of(run.id)) {
+    fn only_awaited(&self, execution: &Execution) -> Option<Vec<JobName>> {
+        execution.course.workflow.as_ref()?.definition.links().next()?;
+        if self.runs.found_named(&execution.job).any(|it| it.is_part_of(execution.id)) {
             return None;
         }
         let mut jobs = Vec::new();
-        for step in self.open_steps_of(run).filter(|it| !it.is_approval()) {
+        for step in self.open_steps_of(execution).filter(|it| !it.is_approval()) {
             let progress = step.link()?;
             match progress.called {
                 Some(called) => jobs.extend(self.only_awaited(self.open_execution(called)?)?),
@@ -76,17 +78,17 @@ impl State {
     #[doc(hidden)]
     pub fn yielding_runs<'a>(
         &'a self,
-        record: &'a Execution,
+        execution: &'a Execution,
     ) -> impl Iterator<Item = &'a Execution> {
         let yielded = self.limits().yielded();
-        let around = (!yielded.is_empty()).then(|| self.enclosing(record));
+        let around = (!yielded.is_empty()).then(|| self.enclosing(execution));
         around.into_iter().flatten().filter(|it| yielded.contains_key(&it.id))
     }
 
     /// Returns a limit in which the runs around an execution cannot get their places back.
-    pub(crate) fn lacking_yielded(&self, record: &Execution) -> Option<Reached<'_>> {
+    pub(crate) fn lacking_yielded(&self, execution: &Execution) -> Option<Reached<'_>> {
         let limits = self.limits();
-        let labels = self.yielding_runs(record).filter_map(|it| limits.yielded().get(&it.id));
+        let labels = self.yielding_runs(execution).filter_map(|it| limits.yielded().get(&it.id));
         let labels = Vec::from_iter(labels.flatten());
         // A caller and its called run can both have a place.
         let full = labels.iter().find_map(|label| {
@@ -95,8 +97,8 @@ impl State {
             ((limits.room(label) as usize) < needed).then_some(Reached { label, max })
         });
         full.or_else(|| {
-            self.yielding_runs(record)
-                .find_map(|run| self.deadlocking_limit(self.job(&run.job)?, run))
+            self.yielding_runs(execution)
+                .find_map(|execution| self.deadlocking_limit(self.job(&execution.job)?, execution))
         })
     }
 }

@@ -18,7 +18,8 @@ impl Runs {
         })?;
         each("the run of a step is open, and in the same round", &self.open, |_, it| {
             let Some(step) = &it.course.step else { return true };
-            let run = self.open.get(&step.run).and_then(|run| run.course.workflow.as_ref());
+            let run =
+                self.open.get(&step.run).and_then(|execution| execution.course.workflow.as_ref());
             run.is_some_and(|run| run.round == step.round)
         })?;
         each("a lost execution has no result", &self.lost, |id, it| {
@@ -26,11 +27,11 @@ impl Runs {
                 && matches!(it.outcome, Outcome::Lost | Outcome::Claimed | Outcome::Running)
         })?;
         let (mut rebuilt, mut members) = (Self::default(), BTreeMap::new());
-        for record in self.open.values() {
-            rebuilt.store_open(Arc::clone(record));
-            *members.entry(record.group).or_default() += 1;
+        for execution in self.open.values() {
+            rebuilt.store_open(Arc::clone(execution));
+            *members.entry(execution.group).or_default() += 1;
         }
-        self.lost.values().for_each(|record| drop(rebuilt.store_lost(Arc::clone(record))));
+        self.lost.values().for_each(|execution| drop(rebuilt.store_lost(Arc::clone(execution))));
         same("runs.open_by_job", &self.open_by_job, &rebuilt.open_by_job)?;
         same("runs.lost_by_job", &self.lost_by_job, &rebuilt.lost_by_job)?;
         same("runs.found", &self.found, &rebuilt.found)?;

@@ -79,59 +79,63 @@ impl Runs {
     }
 
     /// Saves an open execution, and returns the one that it replaces.
-    pub(crate) fn store_open(&mut self, record: Arc<Execution>) -> Option<Arc<Execution>> {
-        self.open_by_job.insert(&record.job, record.id);
-        if record.outcome == Outcome::Waiting {
-            self.waiting.insert(record.id);
+    pub(crate) fn store_open(&mut self, execution: Arc<Execution>) -> Option<Arc<Execution>> {
+        self.open_by_job.insert(&execution.job, execution.id);
+        if execution.outcome == Outcome::Waiting {
+            self.waiting.insert(execution.id);
         } else {
-            self.waiting.remove(&record.id);
-            self.assigned.extend(record.node.is_some().then_some(record.id));
+            self.waiting.remove(&execution.id);
+            self.assigned.extend(execution.node.is_some().then_some(execution.id));
         }
-        if has_time_limit(&record) {
-            self.expecting.insert(record.id);
+        if has_time_limit(&execution) {
+            self.expecting.insert(execution.id);
         }
-        self.links.extend(record.link().map(|_| record.id));
-        self.delayed.extend(record.course.absence.map(|_| record.id));
-        self.results_len += results_len(&record);
-        self.open.insert(record.id, record).inspect(|old| self.results_len -= results_len(old))
+        self.links.extend(execution.link().map(|_| execution.id));
+        self.delayed.extend(execution.course.absence.map(|_| execution.id));
+        self.results_len += results_len(&execution);
+        self.open
+            .insert(execution.id, execution)
+            .inspect(|old| self.results_len -= results_len(old))
     }
 
     pub(crate) fn remove_open(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
-        let record = self.open.remove(&id)?;
-        self.open_by_job.remove(&record.job, id);
-        self.results_len -= results_len(&record);
-        match record.outcome == Outcome::Waiting {
+        let execution = self.open.remove(&id)?;
+        self.open_by_job.remove(&execution.job, id);
+        self.results_len -= results_len(&execution);
+        match execution.outcome == Outcome::Waiting {
             true => self.waiting.remove(&id),
             false => self.assigned.remove(&id),
         };
-        if has_time_limit(&record) {
+        if has_time_limit(&execution) {
             self.expecting.remove(&id);
         }
-        if record.link().is_some() {
+        if execution.link().is_some() {
             self.links.remove(&id);
         }
-        if record.course.absence.is_some() {
+        if execution.course.absence.is_some() {
             self.delayed.remove(&id);
         }
-        Some(record)
+        Some(execution)
     }
 
     /// Remembers a lost execution. Returns the one that it replaces, or the oldest of too many.
-    pub(crate) fn store_lost(&mut self, record: Arc<Execution>) -> Option<Arc<Execution>> {
-        let replaced = self.remove_lost(record.id);
-        self.lost_by_job.insert(&record.job, record.id);
-        match (record.course.absence, &record.node) {
-            (Some(_), Some(_)) if record.outcome.is_open() => {
-                self.found_by_job.insert(&record.job, record.id);
+    pub(crate) fn store_lost(&mut self, execution: Arc<Execution>) -> Option<Arc<Execution>> {
+        let replaced = self.remove_lost(execution.id);
+        self.lost_by_job.insert(&execution.job, execution.id);
+        match (execution.course.absence, &execution.node) {
+            (Some(_), Some(_)) if execution.outcome.is_open() => {
+                self.found_by_job.insert(&execution.job, execution.id);
                 self.found.insert(
-                    record.id,
-                    Arc::new(Execution { finished_at: None, ..Execution::clone(&record) }),
+                    execution.id,
+                    Arc::new(Execution { finished_at: None, ..Execution::clone(&execution) }),
                 );
             }
-            (Some(_), Some(node)) => self.unsettled.entry(node.id).or_default().extend([record.id]),
+            (Some(_), Some(node)) => {
+                self.unsettled.entry(node.id).or_default().extend([execution.id])
+            }
             (None, _) | (_, None) => {}
         }
-        self.lost.insert(record.id, record);
+        self.lost.insert(execution.id, execution);
         if self.lost.len() > LOST_COUNT_MAX {
             let oldest = *self.lost.keys().find(|id| !self.found.contains_key(*id))?;
             return self.remove_lost(oldest);
@@ -140,11 +144,11 @@ impl Runs {
     }
 
     pub(crate) fn remove_lost(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
-        let record = self.lost.remove(&id)?;
-        self.lost_by_job.remove(&record.job, id);
-        self.found_by_job.remove(&record.job, id);
+        let execution = self.lost.remove(&id)?;
+        self.lost_by_job.remove(&execution.job, id);
+        self.found_by_job.remove(&execution.job, id);
         self.found.remove(&id);
-        if let Some(node) = &record.node
+        if let Some(node) = &execution.node
             && let Some(ids) = self.unsettled.get_mut(&node.id)
         {
             ids.remove(&id);
@@ -152,7 +156,7 @@ impl Runs {
                 self.unsettled.remove(&node.id);
             }
         }
-        Some(record)
+        Some(execution)
     }
 
     /// Changes an open execution in place. What indexes, queues and slots depend on has to stay.
@@ -161,20 +165,20 @@ impl Runs {
         id: ExecutionId,
         edit: impl FnOnce(&mut Execution) -> T,
     ) -> Option<T> {
-        let record = Arc::make_mut(self.open.get_mut(&id)?);
-        let before = cfg!(debug_assertions).then(|| indexed(record));
-        self.results_len -= results_len(record);
-        let result = edit(record);
-        self.results_len += results_len(record);
-        debug_assert!(before == Some(indexed(record)), "this change of {id} needs `store_open`");
+        let execution = Arc::make_mut(self.open.get_mut(&id)?);
+        let before = cfg!(debug_assertions).then(|| indexed(execution));
+        self.results_len -= results_len(execution);
+        let result = edit(execution);
+        self.results_len += results_len(execution);
+        debug_assert!(before == Some(indexed(execution)), "this change of {id} needs `store_open`");
         Some(result)
     }
 
     /// Sets the runs from which an open or a lost execution descends.
     pub(crate) fn set_lineage(&mut self, id: ExecutionId, lineage: Arc<Lineage>) {
         let all = [&mut self.open, &mut self.lost, &mut self.found];
-        for record in all.into_iter().filter_map(|it| it.get_mut(&id)) {
-            Arc::make_mut(record).course.lineage = Some(Arc::clone(&lineage));
+        for execution in all.into_iter().filter_map(|it| it.get_mut(&id)) {
+            Arc::make_mut(execution).course.lineage = Some(Arc::clone(&lineage));
         }
     }
 
@@ -196,10 +200,10 @@ impl Runs {
     /// retry stay the same when the clock is set.
     pub(crate) fn move_times(&mut self, moved: impl Fn(Wall) -> Wall) {
         for id in self.open.keys().copied().collect::<Vec<_>>() {
-            self.edit(id, |record| {
-                record.not_before = moved(record.not_before);
-                record.started_at = record.started_at.map(&moved);
-                if let Some(run) = record.course.workflow.as_mut().map(Arc::make_mut) {
+            self.edit(id, |execution| {
+                execution.not_before = moved(execution.not_before);
+                execution.started_at = execution.started_at.map(&moved);
+                if let Some(run) = execution.course.workflow.as_mut().map(Arc::make_mut) {
                     run.progressed_at = run.progressed_at.map(&moved);
                 }
             });
@@ -235,8 +239,10 @@ impl Runs {
     }
 
     /// Notes a late start on all lost executions of its run, since any of them may end last.
-    pub(crate) fn note_late_start(&mut self, record: &Execution) {
-        self.edit_lost_of(&record.job, record.group, |lost| lost.course.run_started_late = true);
+    pub(crate) fn note_late_start(&mut self, execution: &Execution) {
+        self.edit_lost_of(&execution.job, execution.group, |lost| {
+            lost.course.run_started_late = true
+        });
     }
 
     fn edit_lost_of(&mut self, job: &JobName, run: ExecutionId, edit: impl Fn(&mut Execution)) {
@@ -258,11 +264,11 @@ impl Runs {
     }
 
     /// Counts an ended execution in its group. Returns the group if it was the last open one.
-    pub(crate) fn leave_group(&mut self, record: &Execution) -> Option<Group> {
-        debug_assert!(!self.open.contains_key(&record.id), "{} is still open", record.id);
-        let group = self.groups.get_mut(&record.group)?;
+    pub(crate) fn leave_group(&mut self, execution: &Execution) -> Option<Group> {
+        debug_assert!(!self.open.contains_key(&execution.id), "{} is still open", execution.id);
+        let group = self.groups.get_mut(&execution.group)?;
         group.open = group.open.saturating_sub(1);
-        let counts_as = if record.is_spare() { Outcome::Succeeded } else { record.outcome };
+        let counts_as = if execution.is_spare() { Outcome::Succeeded } else { execution.outcome };
         match counts_as {
             Outcome::Succeeded => group.succeeded = group.succeeded.saturating_add(1),
             Outcome::Failed | Outcome::Lost | Outcome::Cancelled => {
@@ -278,7 +284,7 @@ impl Runs {
         if group.open > 0 {
             return None;
         }
-        self.groups.remove(&record.group)
+        self.groups.remove(&execution.group)
     }
 }
 
@@ -289,20 +295,20 @@ pub(crate) fn count_late_success(group: &mut Group) {
 }
 
 /// Returns the properties of an open execution by which it is indexed, queued and counted.
-fn indexed(record: &Execution) -> impl PartialEq + use<> {
-    let Execution { id, group, job, node, attempt, outcome, course, .. } = record;
+fn indexed(execution: &Execution) -> impl PartialEq + use<> {
+    let Execution { id, group, job, node, attempt, outcome, course, .. } = execution;
     let waits =
         (*outcome == Outcome::Waiting, course.awaits_slots, course.is_forced, course.absence);
     (*id, *group, job.clone(), node.clone(), *attempt, waits, course.slots, course.expect)
 }
 
-fn has_time_limit(record: &Execution) -> bool {
-    !record.course.expect.is_nothing()
-        || record.course.workflow.as_ref().is_some_and(|run| run.timeout.is_some())
+fn has_time_limit(execution: &Execution) -> bool {
+    !execution.course.expect.is_nothing()
+        || execution.course.workflow.as_ref().is_some_and(|run| run.timeout.is_some())
 }
 
-fn results_len(record: &Execution) -> u128 {
-    record.course.workflow.as_ref().map_or(0, |run| run.results_len as u128)
+fn results_len(execution: &Execution) -> u128 {
+    execution.course.workflow.as_ref().map_or(0, |run| run.results_len as u128)
 }
 
 #[cfg(test)]

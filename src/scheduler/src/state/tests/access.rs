@@ -95,7 +95,7 @@ fn whoever_may_look_at_some_jobs_sees_nothing_of_the_others() {
     let role = Rights { jobs: vec!["db-*".to_owned()], ..Rights::whole(Rank::Viewer) };
     let seen = bench.state.seen_by(&role);
     let jobs: Vec<&str> = seen.jobs().map(|job| job.spec.name.as_str()).collect();
-    let runs: Vec<&str> = seen.open().map(|record| record.job.as_str()).collect();
+    let runs: Vec<&str> = seen.open().map(|execution| execution.job.as_str()).collect();
     assert_eq!((jobs, runs), (vec!["db-save"], vec!["db-save"]));
     assert_eq!(bench.state.seen_by(&Rights::whole(Rank::Viewer)), bench.state);
 }

@@ -157,12 +157,12 @@ impl World {
     }
 
     /// Does what a user would do who reads `hold`. Returns false if nothing helps but to wait.
-    fn remove_cause(&mut self, run: &Execution, hold: Hold) -> bool {
+    fn remove_cause(&mut self, execution: &Execution, hold: Hold) -> bool {
         match hold {
             Hold::Backoff { until } => self.now = until,
             Hold::Paused(it) => self.apply(Command::Rule(ClusterRule::Resume { scope: it.scope })),
             Hold::EarlierRun { .. } => {
-                let spec = JobSpec::clone(&self.state.job(&run.job).unwrap().spec);
+                let spec = JobSpec::clone(&self.state.job(&execution.job).unwrap().spec);
                 self.put(JobSpec { concurrency: Concurrency::Allow, ..spec });
             }
             Hold::LostAttempt { execution, .. } => {
@@ -183,25 +183,27 @@ impl World {
     }
 
     /// Returns whether `apply` gives a waiting execution a node that has room.
-    fn places(&self, run: &Execution) -> bool {
-        let (mut world, mut placement) = (self.clone(), Placement::on(run.id, vec![target("c")]));
-        placement.begins = self.state.job_of(run).unwrap().spec.is_workflow().then(Box::default);
+    fn places(&self, execution: &Execution) -> bool {
+        let (mut world, mut placement) =
+            (self.clone(), Placement::on(execution.id, vec![target("c")]));
+        placement.begins =
+            self.state.job_of(execution).unwrap().spec.is_workflow().then(Box::default);
         world.apply(Command::Place(vec![placement]));
-        world.state.open_execution(run.id).is_none_or(|it| it.phase() != Phase::Waiting)
+        world.state.open_execution(execution.id).is_none_or(|it| it.phase() != Phase::Waiting)
     }
 
     /// Returns all holds of an execution, by removing the cause of one after the other.
-    fn holds_of(mut self, run: &Execution) -> Vec<Hold> {
+    fn holds_of(mut self, execution: &Execution) -> Vec<Hold> {
         let mut holds = Vec::new();
-        while let Some(hold) = self.hold(run.id) {
-            assert!(!holds.contains(&hold), "{hold:?} stays without its cause: {run:?}");
+        while let Some(hold) = self.hold(execution.id) {
+            assert!(!holds.contains(&hold), "{hold:?} stays without its cause: {execution:?}");
             assert_eq!(ReasonKind::of(&hold.to_string()), Some(hold.kind()), "{hold}");
-            if run.phase() == Phase::Waiting && hold.kind() != ReasonKind::Backoff {
+            if execution.phase() == Phase::Waiting && hold.kind() != ReasonKind::Backoff {
                 let is_rule = hold.kind() < ReasonKind::Slots && hold != Hold::QueuedBehindOthers;
-                assert_eq!(self.places(run), !is_rule, "{hold:?}: {run:?}");
+                assert_eq!(self.places(execution), !is_rule, "{hold:?}: {execution:?}");
             }
             holds.push(hold.clone());
-            if !self.remove_cause(run, hold) {
+            if !self.remove_cause(execution, hold) {
                 break;
             }
         }
@@ -251,9 +253,9 @@ fn the_reason_that_is_shown_is_what_keeps_an_execution_from_starting() {
     generate(30, |world| {
         world.check_leader();
         let mut view = AdmissionView::new(&world.state, world.now);
-        for run in world.state.open() {
-            let holds = world.clone().holds_of(run);
-            assert_eq!(view.hold(run).as_ref(), holds.first(), "a view that is used again");
+        for execution in world.state.open() {
+            let holds = world.clone().holds_of(execution);
+            assert_eq!(view.hold(execution).as_ref(), holds.first(), "a view that is used again");
             for (at, hold) in holds.iter().enumerate() {
                 let later = holds[at..].iter().map(Hold::kind).filter(|it| *it != hold.kind());
                 behind.entry(hold.kind()).or_default().extend(later);
@@ -287,8 +289,8 @@ fn a_new_run_starts_only_if_no_rule_would_hold_it_back_as_a_waiting_one() {
         let mut view = AdmissionView::new(state, *now);
         let turn = crate::state::apply::turn::Turn::new(LogIndex(1 << 30), *now, Level::KNOWN);
         for job in state.jobs().filter(|job| !job.spec.is_workflow()) {
-            let run = turn.new_row(job, turn.next_id(), Trigger::Manual, *now);
-            let held = view.rule_hold(job, &run).map(|hold| hold.kind());
+            let execution = turn.new_row(job, turn.next_id(), Trigger::Manual, *now);
+            let held = view.rule_hold(job, &execution).map(|hold| hold.kind());
             let (decision, expected) = match view.admit(job, None) {
                 Admission::Start => ("start", None),
                 Admission::Wait(Hold::QueuedBehindOthers) => ("wait", None),

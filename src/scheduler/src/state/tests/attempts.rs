@@ -37,9 +37,15 @@ fn a_lost_run_is_tried_again_unless_its_job_forbids_it() {
     let mut bench = Bench::retrying(1, Retry::default());
     let first = bench.at(3).fire("a", &["n1"])[0];
     let second = bench.at(70).finish(first, Outcome::Lost).unwrap();
-    let record = bench.row(second);
-    assert_eq!((record.attempt, record.outcome, &record.node), (2, Outcome::Waiting, &None));
-    assert_eq!((record.group, record.due, record.course.after), (first, secs(3), Some(first)));
+    let execution = bench.row(second);
+    assert_eq!(
+        (execution.attempt, execution.outcome, &execution.node),
+        (2, Outcome::Waiting, &None)
+    );
+    assert_eq!(
+        (execution.group, execution.due, execution.course.after),
+        (first, secs(3), Some(first))
+    );
     assert_eq!(bench.job("a").status, JobStatus::Untriggered, "the run goes on");
     bench.at(80).place_on(second, "n2");
     assert_eq!(bench.at(150).finish(second, Outcome::Lost), None, "these were all");

@@ -49,13 +49,13 @@ fn a_failed_attempt_is_tried_again_on_its_node_after_a_growing_pause() {
     bench.put(JobSpec { retries: 2, ..spec("a") });
     let first = bench.at(3).fire("a", &["n1"])[0];
     let second = bench.at(10).finish(first, Outcome::Failed).unwrap();
-    let record = bench.row(second).clone();
+    let execution = bench.row(second).clone();
     assert_eq!(
-        (record.attempt, record.trigger, record.node),
+        (execution.attempt, execution.trigger, execution.node),
         (2, Trigger::Retry, Some(target("n1")))
     );
-    assert_eq!((record.group, record.due, record.claimed_at), (first, secs(3), secs(3)));
-    assert_eq!(record.not_before, Wall::from_micros(10_500_000));
+    assert_eq!((execution.group, execution.due, execution.claimed_at), (first, secs(3), secs(3)));
+    assert_eq!(execution.not_before, Wall::from_micros(10_500_000));
     assert_eq!(bench.job("a").status, JobStatus::Untriggered);
     let third = bench.at(20).finish(second, Outcome::Failed).unwrap();
     assert_eq!(bench.row(third).not_before, secs(21));
@@ -246,9 +246,9 @@ fn no_more_output_is_kept_than_the_bound_and_its_end_rather_than_its_beginning()
     let output = "\u{e4}".repeat(OUTPUT_LEN_MAX / 2) + "end";
     let result = RunResult { output, ..result(Outcome::Succeeded) };
     bench.run(Command::Finished { execution, result });
-    let record = bench.row(execution);
-    assert!(record.output_truncated && record.output.ends_with("end"));
-    assert_eq!(record.output.len(), OUTPUT_LEN_MAX - 1);
+    let execution = bench.row(execution);
+    assert!(execution.output_truncated && execution.output.ends_with("end"));
+    assert_eq!(execution.output.len(), OUTPUT_LEN_MAX - 1);
 }
 
 #[test]

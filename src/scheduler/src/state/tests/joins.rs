@@ -25,9 +25,11 @@ impl Bench {
     }
 
     fn open_in(&self, job: &str, night: i64) -> ExecutionId {
-        let record =
-            self.state.open_of(self.job(job)).find(|record| record.time().as_secs() / DAY == night);
-        record.unwrap_or_else(|| panic!("{job} is not open in night {night}")).id
+        let execution = self
+            .state
+            .open_of(self.job(job))
+            .find(|execution| execution.time().as_secs() / DAY == night);
+        execution.unwrap_or_else(|| panic!("{job} is not open in night {night}")).id
     }
 
     fn end(&mut self, job: &str, night: i64, outcome: Outcome) {
@@ -41,8 +43,8 @@ impl Bench {
     /// Returns night and outcome of the records of a job, oldest first.
     fn nights(&self, job: &str) -> Vec<(i64, Outcome)> {
         let mut rows = self.rows_of(job);
-        rows.sort_by_key(|record| record.id);
-        rows.iter().map(|record| (record.time().as_secs() / DAY, record.outcome)).collect()
+        rows.sort_by_key(|execution| execution.id);
+        rows.iter().map(|execution| (execution.time().as_secs() / DAY, execution.outcome)).collect()
     }
 
     /// Checks that `load` waits for both of its parents in this night.
@@ -129,7 +131,7 @@ fn child_inherits_the_latest_time_also_in_retries_and_is_due_when_it_is_created(
     bench.place("n1");
     bench.at(4 * DAY).end("sum", 2, Failed);
     let times: Vec<_> =
-        bench.rows_of("sum").iter().map(|record| (record.time(), record.due)).collect();
+        bench.rows_of("sum").iter().map(|execution| (execution.time(), execution.due)).collect();
     assert_eq!(times, [(secs(2 * DAY), secs(3 * DAY)); 2]);
 }
 

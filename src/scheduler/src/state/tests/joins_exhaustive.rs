@@ -47,13 +47,13 @@ fn saved(graph: &Graph, level: Level) -> Bench {
 /// Returns the records. It fails if a job has two of one night.
 fn records<'a>(rows: impl Iterator<Item = &'a Arc<Execution>>, known: &Records) -> Records {
     let (mut records, mut new) = (known.clone(), BTreeSet::new());
-    for record in rows {
-        let job = NAMES.iter().position(|name| *name == record.job.as_str()).unwrap();
-        let key = (job, record.time().as_secs());
-        let before = records.insert(key, record.outcome);
+    for execution in rows {
+        let job = NAMES.iter().position(|name| *name == execution.job.as_str()).unwrap();
+        let key = (job, execution.time().as_secs());
+        let before = records.insert(key, execution.outcome);
         assert!(
             new.insert(key) && before.is_none_or(Outcome::is_open),
-            "a second record: {record:?}"
+            "a second record: {execution:?}"
         );
     }
     records
@@ -94,15 +94,15 @@ fn explore(graph: &Graph, nights: i64, outcomes: &[Outcome]) -> usize {
     let first = records(bench.state.open(), &Records::new());
     let (mut open, mut seen, mut steps) = (vec![(bench.state, first)], BTreeSet::new(), 0);
     while let Some((state, known)) = open.pop() {
-        for (record, outcome) in
-            state.open().flat_map(|record| outcomes.iter().map(move |it| (record, it)))
+        for (execution, outcome) in
+            state.open().flat_map(|execution| outcomes.iter().map(move |it| (execution, it)))
         {
-            let command = Command::Finished { execution: record.id, result: result(*outcome) };
+            let command = Command::Finished { execution: execution.id, result: result(*outcome) };
             let entry = Stamped { stamp: secs(100), id: None, command, by: None };
             let (mut next, index) = (state.clone(), LogIndex(state.applied().unwrap().0 + 1));
             let mut history = History::default();
             history.carry_out(next.apply(index, &entry).1);
-            let opened = next.open().filter(|record| record.id.claim == index);
+            let opened = next.open().filter(|execution| execution.id.claim == index);
             let records = records(history.0.values().chain(opened), &known);
             (0..nights).for_each(|night| check(graph, &records, night));
             steps += 1;
@@ -153,7 +153,7 @@ fn independent_parents_start_their_child_as_they_did_before_the_upgrade() {
                 bench.finish(run, BOTH[ends >> (2 * step + 1) & 1]);
             }
             let rows = bench.rows_of("c").into_iter();
-            rows.map(|record| (record.id, record.outcome, record.reason.clone()))
+            rows.map(|execution| (execution.id, execution.outcome, execution.reason.clone()))
                 .collect::<Vec<_>>()
         });
         assert_eq!(before, after);

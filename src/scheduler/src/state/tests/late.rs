@@ -64,13 +64,13 @@ fn one_row_stands_for_all_instants_that_did_not_run() {
     let mut bench = Bench::default();
     bench.put(spec("a"));
     let rows = bench.at(60).claim_span(10, 50, miss).unwrap();
-    let record = bench.row(rows.first);
+    let execution = bench.row(rows.first);
     assert_eq!(
-        (record.due, record.span, record.outcome),
+        (execution.due, execution.span, execution.outcome),
         (secs(10), Some(span(10, 50)), Outcome::Missed)
     );
     assert_eq!(
-        record.reason,
+        execution.reason,
         "missed 5 times from 1970-01-01T00:00:10Z to 1970-01-01T00:00:50Z: why"
     );
 }
@@ -85,9 +85,9 @@ fn what_waits_when_the_times_of_its_job_are_changed_is_missed() {
     bench.put(JobSpec { schedule: "@every 7s".to_owned(), ..spec("a") });
     assert_eq!(bench.late(), []);
     let rows = bench.rows_of("a");
-    let told: Vec<_> = rows.iter().map(|record| (record.due, record.span)).collect();
+    let told: Vec<_> = rows.iter().map(|execution| (execution.due, execution.span)).collect();
     assert_eq!(told, [(secs(10), Some(span(10, 30))), (secs(40), None)]);
-    assert!(rows.iter().all(|record| record.reason.contains("changed before it could run")));
+    assert!(rows.iter().all(|execution| execution.reason.contains("changed before it could run")));
 }
 
 #[test]
@@ -99,9 +99,12 @@ fn no_instant_is_silent_whose_schedule_has_others_now() {
     (claim.due, claim.next) = (secs(10), Some(secs(90)));
     assert_eq!(bench.claim_this(claim).unwrap().count, 1);
     assert_eq!(bench.late(), []);
-    let record =
-        bench.rows_of("a").into_iter().find(|record| record.outcome == Outcome::Missed).unwrap();
-    assert_eq!(record.span.unwrap().count, 4);
+    let execution = bench
+        .rows_of("a")
+        .into_iter()
+        .find(|execution| execution.outcome == Outcome::Missed)
+        .unwrap();
+    assert_eq!(execution.span.unwrap().count, 4);
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn bench(level: Level) -> Bench {
 fn after(bench: &mut Bench, outcomes: &[Outcome]) -> Vec<(Kind, i64, u64, Option<i64>)> {
     let nodes = (0..outcomes.len()).map(|number| target(&format!("n{number}"))).collect();
     bench.claim("a", Trigger::Manual, Plan::Run(nodes)).unwrap();
-    let open: Vec<ExecutionId> = bench.state.open().map(|record| record.id).collect();
+    let open: Vec<ExecutionId> = bench.state.open().map(|execution| execution.id).collect();
     for (execution, outcome) in open.into_iter().zip(outcomes) {
         let output = "first\n10%\r\x1b[1;31mdisk\tfull\x1b(B\x1b[m\r\n\x1b[0m \n".to_owned();
         bench

@@ -13,7 +13,7 @@ const LABELS: [&str; 3] = ["x", "y", "y=1"];
 impl Bench {
     fn next_to_place(&self) -> Vec<ExecutionId> {
         let mut next = self.state.next_to_place(ExecutionId::default());
-        std::iter::from_fn(|| next.pop().map(|record| record.id)).collect()
+        std::iter::from_fn(|| next.pop().map(|execution| execution.id)).collect()
     }
 
     /// Checks that the queues hold every execution that may start, and none that would be checked
@@ -21,19 +21,19 @@ impl Bench {
     fn check_queues(&self) {
         let next = self.next_to_place();
         let mut first_of = BTreeMap::new();
-        for record in self.state.waiting() {
-            let job = self.state.job(&record.job).unwrap();
-            if self.state.kept_back(job, record).is_none() {
-                assert!(next.contains(&record.id), "{record:?} may start");
+        for execution in self.state.waiting() {
+            let job = self.state.job(&execution.job).unwrap();
+            if self.state.kept_back(job, execution).is_none() {
+                assert!(next.contains(&execution.id), "{execution:?} may start");
             }
-            if next.contains(&record.id) {
+            if next.contains(&execution.id) {
                 assert_eq!(
-                    self.state.limits().reached(&job.spec, record.group),
+                    self.state.limits().reached(&job.spec, execution.group),
                     None,
-                    "{record:?}"
+                    "{execution:?}"
                 );
-                let first = *first_of.entry(&record.job).or_insert(record.group);
-                assert!(job.spec.concurrency == Concurrency::Allow || first == record.group);
+                let first = *first_of.entry(&execution.job).or_insert(execution.group);
+                assert!(job.spec.concurrency == Concurrency::Allow || first == execution.group);
             }
         }
         assert!(next.is_sorted());
@@ -58,8 +58,8 @@ impl Bench {
             }
             3 => drop(self.run(Command::DeleteJob { name: name(job) })),
             4 | 5 => {
-                let open = self.state.open().filter(|record| record.node.is_some());
-                let open: Vec<ExecutionId> = open.map(|record| record.id).collect();
+                let open = self.state.open().filter(|execution| execution.node.is_some());
+                let open: Vec<ExecutionId> = open.map(|execution| execution.id).collect();
                 if let Some(id) = open.get(usize::from(variant) % open.len().max(1)) {
                     self.finish(*id, Outcome::Succeeded);
                 }

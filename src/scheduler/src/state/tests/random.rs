@@ -97,7 +97,7 @@ impl Model {
         let state = &self.bench.state;
         let now = self.bench.now;
         let pick = |pick: usize, of: Vec<ExecutionId>| of.get(pick % of.len().max(1)).copied();
-        let open = || state.open().map(|record| record.id).collect::<Vec<_>>();
+        let open = || state.open().map(|execution| execution.id).collect::<Vec<_>>();
         match *step {
             Step::Wait(_) | Step::Repeat => None,
             Step::Put { job, variant } => {
@@ -193,14 +193,14 @@ impl Model {
             known = self.bench.find(*execution).cloned();
         }
         let applied = self.bench.run_as(Some(id), command.clone());
-        if let (Command::Finished { result, .. }, Applied::Finished { .. }, Some(record)) =
+        if let (Command::Finished { result, .. }, Applied::Finished { .. }, Some(execution)) =
             (&command, applied, known)
         {
-            let job = before.job(&record.job).filter(|job| job.created == record.job_created);
-            let awaits = record.outcome.is_open() || record.outcome == Outcome::Lost;
-            assert_eq!(before.awaits_end(record.id), awaits, "{record:?}");
+            let job = before.job(&execution.job).filter(|job| job.created == execution.job_created);
+            let awaits = execution.outcome.is_open() || execution.outcome == Outcome::Lost;
+            assert_eq!(before.awaits_end(execution.id), awaits, "{execution:?}");
             if job.is_some() && awaits {
-                self.ends.insert(record.id, (record.job_created, result.outcome));
+                self.ends.insert(execution.id, (execution.job_created, result.outcome));
             }
         }
         if let Command::SetClock { to } = &command {
@@ -233,14 +233,16 @@ impl Model {
     /// and that a record changes only if it was lost.
     fn check_rows(&self, before: &State, history: &History) {
         let (state, rows) = (&self.bench.state, &self.bench.history.0);
-        for record in before.open().filter(|record| state.open_execution(record.id).is_none()) {
-            let job = state.job(&record.job).filter(|job| job.created == record.job_created);
-            assert_eq!(rows.contains_key(&record.id), job.is_some(), "{record:?}");
+        for execution in
+            before.open().filter(|execution| state.open_execution(execution.id).is_none())
+        {
+            let job = state.job(&execution.job).filter(|job| job.created == execution.job_created);
+            assert_eq!(rows.contains_key(&execution.id), job.is_some(), "{execution:?}");
         }
-        for (id, record) in &history.0 {
-            let is_kept = rows.get(id).is_none_or(|after| after == record);
-            assert!(is_kept || record.outcome == Outcome::Lost, "{record:?}");
-            assert!(rows.contains_key(id) || !has_job_of(state, record), "{record:?}");
+        for (id, execution) in &history.0 {
+            let is_kept = rows.get(id).is_none_or(|after| after == execution);
+            assert!(is_kept || execution.outcome == Outcome::Lost, "{execution:?}");
+            assert!(rows.contains_key(id) || !has_job_of(state, execution), "{execution:?}");
         }
     }
 
@@ -249,10 +251,12 @@ impl Model {
         let rows = self.bench.state.open().chain(self.bench.history.0.values());
         let is_new =
             |id: ExecutionId| before.open_execution(id).is_none() && !history.0.contains_key(&id);
-        let fresh = rows.filter(|record| record.trigger == Trigger::Schedule && is_new(record.id));
-        let missed = |record: &Execution| record.outcome == Outcome::Missed;
-        let fresh: BTreeMap<_, _> =
-            fresh.map(|record| ((record.job_created, record.due), missed(record))).collect();
+        let fresh =
+            rows.filter(|execution| execution.trigger == Trigger::Schedule && is_new(execution.id));
+        let missed = |execution: &Execution| execution.outcome == Outcome::Missed;
+        let fresh: BTreeMap<_, _> = fresh
+            .map(|execution| ((execution.job_created, execution.due), missed(execution)))
+            .collect();
         for (instant, is_missed) in fresh {
             let again = self.instants.insert(instant, is_missed);
             assert_eq!(again, None, "{instant:?} was claimed twice");
@@ -296,12 +300,12 @@ impl Model {
         let enabled = state.jobs().filter(|job| !job.spec.disabled);
         let derived = enabled.filter_map(|job| Some((job.next?, &job.spec.name))).collect();
         assert_eq!(due, derived);
-        assert!(state.open().all(|record| record.node.is_some()));
+        assert!(state.open().all(|execution| execution.node.is_some()));
         let rows = &self.bench.history.0;
-        assert!(rows.values().all(|record| has_job_of(state, record)));
-        assert!(rows.values().all(|record| !record.outcome.is_open()));
-        let lost = rows.values().filter(|record| record.outcome == Outcome::Lost);
-        let lost: Vec<ExecutionId> = lost.map(|record| record.id).collect();
+        assert!(rows.values().all(|execution| has_job_of(state, execution)));
+        assert!(rows.values().all(|execution| !execution.outcome.is_open()));
+        let lost = rows.values().filter(|execution| execution.outcome == Outcome::Lost);
+        let lost: Vec<ExecutionId> = lost.map(|execution| execution.id).collect();
         assert_eq!(lost, state.runs.lost().keys().copied().collect::<Vec<_>>());
     }
 
@@ -323,8 +327,8 @@ impl Model {
     }
 }
 
-fn has_job_of(state: &State, record: &Execution) -> bool {
-    state.job(&record.job).is_some_and(|job| job.created == record.job_created)
+fn has_job_of(state: &State, execution: &Execution) -> bool {
+    state.job(&execution.job).is_some_and(|job| job.created == execution.job_created)
 }
 
 fn config() -> ProptestConfig {

@@ -57,18 +57,18 @@ impl Bench {
             begins: None,
             link: None,
         };
-        let waiting = self.state.waiting().map(|record| placement(record.id)).collect();
+        let waiting = self.state.waiting().map(|execution| placement(execution.id)).collect();
         self.run(Command::Place(waiting));
     }
 
     pub(super) fn waiting(&self) -> Vec<&str> {
-        self.state.waiting().map(|record| record.job.as_str()).collect()
+        self.state.waiting().map(|execution| execution.job.as_str()).collect()
     }
 
     /// Returns outcome and reason of the newest execution of a job.
     pub(super) fn newest(&self, job: &str) -> (Outcome, &str) {
-        let record = self.rows_of(job).into_iter().max_by_key(|record| record.id).unwrap();
-        (record.outcome, &record.reason)
+        let execution = self.rows_of(job).into_iter().max_by_key(|execution| execution.id).unwrap();
+        (execution.outcome, &execution.reason)
     }
 
     /// Checks that a snapshot restores an equal state.
@@ -93,12 +93,12 @@ fn a_child_runs_after_its_parent_in_the_entry_that_ends_it() {
     let (outcome, reason) = bench.newest("c");
     assert_eq!(outcome, Outcome::Skipped);
     assert_eq!(reason, "its parent a ended as success, and it runs on failure");
-    let record = bench.state.waiting().next().unwrap();
-    assert_eq!((record.trigger, record.course.after), (Trigger::Parent, Some(run[0])));
+    let execution = bench.state.waiting().next().unwrap();
+    assert_eq!((execution.trigger, execution.course.after), (Trigger::Parent, Some(run[0])));
     bench.check_image();
     bench.place("n3");
-    let record = bench.rows_of("b")[0];
-    assert_eq!((record.outcome, record.node.clone()), (Outcome::Claimed, Some(target("n3"))));
+    let execution = bench.rows_of("b")[0];
+    assert_eq!((execution.outcome, execution.node.clone()), (Outcome::Claimed, Some(target("n3"))));
 }
 
 #[test]
@@ -220,9 +220,9 @@ fn another_attempt_may_wait_for_another_node_and_a_success_is_one() {
     bench.put_idle(JobSpec { retries: 1, ..ruled("a", rules) });
     let first = bench.fire("a", &["n1"])[0];
     let second = bench.finish(first, Outcome::Failed).unwrap();
-    let record = bench.row(second);
-    assert_eq!((record.outcome, record.node.as_ref()), (Outcome::Waiting, None));
-    assert_eq!(record.course.avoids, Some(target("n1").id));
+    let execution = bench.row(second);
+    assert_eq!((execution.outcome, execution.node.as_ref()), (Outcome::Waiting, None));
+    assert_eq!(execution.course.avoids, Some(target("n1").id));
     bench.place("n2");
     assert_eq!(bench.row(second).node, Some(target("n2")));
     bench.finish(second, Outcome::Succeeded);
@@ -373,11 +373,11 @@ fn what_is_late_or_overdue_is_marked_once() {
     };
     bench.put_idle(ruled("a", Rules { expect, ..Rules::default() }));
     let id = bench.at(100).fire("a", &["n1"])[0];
-    let record = Arc::clone(bench.state.expecting().next().unwrap());
-    assert_eq!(expect.marks(&record, secs(105)), Marks::default());
-    assert_eq!(expect.next_look(&record, secs(100)).map(Wall::as_secs), Some(105));
+    let execution = Arc::clone(bench.state.expecting().next().unwrap());
+    assert_eq!(expect.marks(&execution, secs(105)), Marks::default());
+    assert_eq!(expect.next_look(&execution, secs(100)).map(Wall::as_secs), Some(105));
     let late = Marks { is_late: true, is_overdue: false };
-    assert_eq!(expect.marks(&record, secs(106)), late);
+    assert_eq!(expect.marks(&execution, secs(106)), late);
     let marked = bench.at(106).run(Command::Mark(vec![(id, late)]));
     let Applied::Marked(rows) = marked else { panic!("{marked:?}") };
     assert_eq!(rows.len(), 1);
@@ -402,8 +402,8 @@ fn what_was_late_stays_late_after_the_clock_is_put_back() {
     bench.at(106).run(Command::Mark(vec![(id, late)]));
     bench.run(Command::SetClock { to: secs(50) });
     bench.at(51).run(Command::Cancel { execution: id, reason: "enough".to_owned() });
-    let record = bench.row(id);
-    assert_eq!((record.outcome, record.course.marks), (Outcome::Cancelled, late));
+    let execution = bench.row(id);
+    assert_eq!((execution.outcome, execution.course.marks), (Outcome::Cancelled, late));
 }
 
 #[test]
@@ -424,7 +424,7 @@ fn a_job_that_is_deleted_takes_with_it_what_has_no_node() {
     let first = bench.fire("a", &["n1"])[0];
     bench.fate("a");
     bench.run(Command::DeleteJob { name: name("a") });
-    assert_eq!(bench.state.open().map(|record| record.id).collect::<Vec<_>>(), [first]);
+    assert_eq!(bench.state.open().map(|execution| execution.id).collect::<Vec<_>>(), [first]);
     assert_eq!(bench.state.waiting().count(), 0);
 }
 
@@ -440,7 +440,7 @@ fn each_run_has_its_group_and_counts_when_it_is_cancelled_without_a_node() {
         let execution = bench.fire("a", &["n1"])[0];
         bench.run(Command::Cancel { execution, reason: "no longer needed".to_owned() });
         let mut numbers: Vec<i64> =
-            bench.rows_of("a").iter().map(|record| record.group_number()).collect();
+            bench.rows_of("a").iter().map(|execution| execution.group_number()).collect();
         numbers.sort_unstable();
         numbers.dedup();
         assert_eq!((numbers.len(), bench.job("a").error_count), (groups, errors), "level {level}");

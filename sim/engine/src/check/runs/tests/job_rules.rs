@@ -120,7 +120,7 @@ impl Log {
     }
 
     fn outcome(&self, id: ExecutionId) -> Option<Outcome> {
-        self.model.executions.get(id).map(|row| row.outcome)
+        self.model.executions.get(id).map(|expected| expected.outcome)
     }
 
     /// Returns the names of the checkers that have found something.
@@ -240,7 +240,7 @@ fn workflows_follow_the_rules_through_edits_manual_runs_late_results_and_an_upgr
             if step == upgrade {
                 log.apply(Command::Raise { level: Level::JOINS, by: String::new() });
             }
-            let open: Vec<ExecutionId> = log.state.open().map(|row| row.id).collect();
+            let open: Vec<ExecutionId> = log.state.open().map(|execution| execution.id).collect();
             let some = open.get(random.index(open.len().max(1))).copied();
             let number = random.index(7);
             let (job, reason) = (format!("j{number}"), "test".to_owned());

@@ -337,8 +337,8 @@ fn a_history_that_lacks_a_row_or_makes_one_up_is_found() {
     assert_eq!(tamper(|_| {}), 0);
     assert_eq!(tamper(|rows| drop(rows.pop_first())), 3, "on each of three servers");
     let lie = |rows: &mut BTreeMap<ExecutionId, Arc<Execution>>| {
-        let row = Arc::make_mut(rows.values_mut().next().unwrap());
-        row.outcome = Outcome::Failed;
+        let execution = Arc::make_mut(rows.values_mut().next().unwrap());
+        execution.outcome = Outcome::Failed;
     };
     assert_eq!(tamper(lie), 3);
     let make_up = |rows: &mut BTreeMap<ExecutionId, Arc<Execution>>| {

@@ -65,33 +65,34 @@ enum End {
 }
 
 /// Returns whether an execution belongs to a rerun or a backfill, or is asked to have no children.
-fn is_repair(record: &Execution) -> bool {
-    record.is_rerun()
-        || record.backfill().is_some()
-        || record
+fn is_repair(execution: &Execution) -> bool {
+    execution.is_rerun()
+        || execution.backfill().is_some()
+        || execution
             .course
             .request
             .as_ref()
             .is_some_and(|it| it.is_without_children || it.rerun.is_some() || !it.spared.is_empty())
-        || record.course.workflow.as_ref().is_some_and(|it| it.round > 1)
+        || execution.course.workflow.as_ref().is_some_and(|it| it.round > 1)
 }
 
 impl Run {
-    fn add(&mut self, record: &Execution) {
-        let earlier = record.course.after.filter(|_| record.attempt > 1);
-        let first = earlier.and_then(|it| self.firsts.get(&it).copied()).unwrap_or(record.id);
-        self.firsts.insert(record.id, first);
+    fn add(&mut self, execution: &Execution) {
+        let earlier = execution.course.after.filter(|_| execution.attempt > 1);
+        let first = earlier.and_then(|it| self.firsts.get(&it).copied()).unwrap_or(execution.id);
+        self.firsts.insert(execution.id, first);
         // A node that is left out does not fail its run.
-        if record.outcome != Outcome::Skipped {
-            *self.nodes.entry(first).or_default() |= record.outcome == Outcome::Succeeded;
+        if execution.outcome != Outcome::Skipped {
+            *self.nodes.entry(first).or_default() |= execution.outcome == Outcome::Succeeded;
         }
-        self.has_late_start |= self.lost.get(&record.id).is_some_and(|at| record.not_before > *at);
-        if record.outcome == Outcome::Lost {
-            self.lost.extend(record.finished_at.map(|at| (record.id, at)));
+        self.has_late_start |=
+            self.lost.get(&execution.id).is_some_and(|at| execution.not_before > *at);
+        if execution.outcome == Outcome::Lost {
+            self.lost.extend(execution.finished_at.map(|at| (execution.id, at)));
         }
-        self.has_begun |= record.node.is_some() || record.started_at.is_some();
-        self.has_retry |= record.attempt > 1;
-        self.is_repair |= is_repair(record);
+        self.has_begun |= execution.node.is_some() || execution.started_at.is_some();
+        self.has_retry |= execution.attempt > 1;
+        self.is_repair |= is_repair(execution);
     }
 }
 
@@ -121,41 +122,42 @@ impl WorkflowRuns {
         let (state, level) = (&actual.after, actual.before.level());
         let own = || actual.records.values().filter(|it| it.course.step.is_none());
         let mut changed = BTreeMap::new();
-        for record in own().filter(|it| !it.outcome.is_open()) {
-            self.ends.runs.entry(record.group).or_default().add(record);
-            changed.insert(record.group, record);
+        for execution in own().filter(|it| !it.outcome.is_open()) {
+            self.ends.runs.entry(execution.group).or_default().add(execution);
+            changed.insert(execution.group, execution);
         }
         let mut ends: BTreeMap<JobName, Vec<(&Execution, End)>> = BTreeMap::new();
-        for (run, record) in changed {
-            let job = state.job(&record.job).filter(|it| it.created == record.job_created);
+        for (run, execution) in changed {
+            let job = state.job(&execution.job).filter(|it| it.created == execution.job_created);
             let is_open = job.is_some_and(|job| state.open_of(job).any(|it| it.group == run));
             let end = if is_open || job.is_none() {
                 End::Other
             } else {
-                self.ends.close(&record.job, run, level)
+                self.ends.close(&execution.job, run, level)
             };
-            for child in self.children_of(&record.job) {
-                ends.entry(child.clone()).or_default().push((record, end));
+            for child in self.children_of(&execution.job) {
+                ends.entry(child.clone()).or_default().push((execution, end));
             }
         }
         let is_new = |it: &Execution| {
             it.trigger == Trigger::Parent && it.id == it.group && it.id.claim == index
         };
         let new = Vec::from_iter(own().map(|it| &**it).filter(|it| is_new(it)));
-        for record in new.iter().filter(|it| it.outcome.is_open() && !is_repair(it)) {
+        for execution in new.iter().filter(|it| it.outcome.is_open() && !is_repair(it)) {
             // A change of parents, or an upgrade, lets earlier ends count anew.
-            let has_cause = ends.contains_key(&record.job)
+            let has_cause = ends.contains_key(&execution.job)
                 || level != state.level()
                 || self.parents.values().any(|it| it.1 == index);
-            let after = record.course.after.unwrap_or_default();
-            let is_first = self.ends.followed.insert((record.job.clone(), record.revision, after));
+            let after = execution.course.after.unwrap_or_default();
+            let is_first =
+                self.ends.followed.insert((execution.job.clone(), execution.revision, after));
             self.count.check(
                 judge,
-                has_cause && (is_first || parents_of(state, &record.job).len() > 1),
+                has_cause && (is_first || parents_of(state, &execution.job).len() > 1),
                 || {
                     format!(
                         "{} of {} starts after {after}, which has not just ended, or again",
-                        record.id, record.job
+                        execution.id, execution.job
                     )
                 },
             );
@@ -217,9 +219,9 @@ impl WorkflowRuns {
                 format!("{run} of {job}: {end:?}; {child} ({run_on:?}, {met:?}) gets {new:?}")
             });
         }
-        if let ([record], [_]) = (new, ends)
-            && blamed_job(record).is_none()
-            && !is_repair(record)
+        if let ([execution], [_]) = (new, ends)
+            && blamed_job(execution).is_none()
+            && !is_repair(execution)
         {
             met = Some((index, BTreeSet::new()));
         }

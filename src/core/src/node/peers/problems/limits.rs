@@ -83,12 +83,14 @@ impl Found {
         let alive = known.members.iter().filter(|it| it.status == MemberStatus::Alive);
         let alive: BTreeSet<NodeId> = alive.map(|member| member.id).collect();
         let now = known.right_time();
-        let late = state.assigned().filter(|row| {
-            row.phase() == Phase::Ordered
-                && row.course.in_turn.is_none()
-                && now.saturating_since(row.not_before) >= LATE_AFTER
+        let late = state.assigned().filter(|execution| {
+            execution.phase() == Phase::Ordered
+                && execution.course.in_turn.is_none()
+                && now.saturating_since(execution.not_before) >= LATE_AFTER
         });
-        let nodes = late.filter_map(|row| row.node.as_ref()).filter(|it| alive.contains(&it.id));
+        let nodes = late
+            .filter_map(|execution| execution.node.as_ref())
+            .filter(|it| alive.contains(&it.id));
         let nodes: BTreeSet<&NodeName> = nodes.map(|node| &node.name).collect();
         if !nodes.is_empty() {
             let nodes = names(&Vec::from_iter(nodes));
@@ -106,8 +108,8 @@ impl Found {
             return;
         }
         let mut counts: BTreeMap<&JobName, usize> = BTreeMap::new();
-        for row in state.open() {
-            *counts.entry(&row.job).or_default() += 1;
+        for execution in state.open() {
+            *counts.entry(&execution.job).or_default() += 1;
         }
         counts.retain(|_, count| *count >= CROWDED);
         let jobs: Vec<&JobName> = counts.into_keys().collect();

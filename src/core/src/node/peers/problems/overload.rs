@@ -68,12 +68,12 @@ impl Found {
         let mut unstarted: BTreeMap<&NodeName, usize> = BTreeMap::new();
         // All runs may have ended while a leader waits for its history.
         let mut is_at_work = now.saturating_since(state.last_claim()) <= CLAIMED_WITHIN;
-        for record in state.assigned() {
-            is_at_work |= now.saturating_since(record.claimed_at) <= CLAIMED_WITHIN;
-            let is_ordered = record.phase() == Phase::Ordered
-                && record.course.in_turn.is_none()
-                && record.not_before <= now;
-            if let Some(node) = record.node.as_ref().filter(|_| is_ordered) {
+        for execution in state.assigned() {
+            is_at_work |= now.saturating_since(execution.claimed_at) <= CLAIMED_WITHIN;
+            let is_ordered = execution.phase() == Phase::Ordered
+                && execution.course.in_turn.is_none()
+                && execution.not_before <= now;
+            if let Some(node) = execution.node.as_ref().filter(|_| is_ordered) {
                 *unstarted.entry(&node.name).or_default() += 1;
             }
         }

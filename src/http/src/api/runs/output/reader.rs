@@ -91,16 +91,17 @@ impl Reader {
     /// If the execution runs and its node does not answer.
     pub(super) async fn open(
         asked: ApiCall,
-        row: Arc<Execution>,
+        execution: Arc<Execution>,
         at: Position,
         scope: Scope,
     ) -> Result<Self, RequestError> {
-        let has_ended = !row.outcome.is_open();
-        let is_in_row = has_ended && !row.output_truncated && row.outcome != Outcome::Lost;
+        let has_ended = !execution.outcome.is_open();
+        let is_in_row =
+            has_ended && !execution.output_truncated && execution.outcome != Outcome::Lost;
         let source = if is_in_row { Source::Row } else { Source::Node };
         let mut reader = Self {
             asked,
-            row,
+            row: execution,
             scope,
             at,
             source,
@@ -251,14 +252,14 @@ impl Reader {
     /// Returns the output from the stored execution, after it has ended.
     fn read_row(&mut self) -> Option<Piece> {
         self.source = Source::Ended;
-        let row = Arc::clone(&self.row);
-        if row.outcome == Outcome::Lost && self.was_open {
-            return Some(self.broken(row.reason.clone()));
+        let execution = Arc::clone(&self.row);
+        if execution.outcome == Outcome::Lost && self.was_open {
+            return Some(self.broken(execution.reason.clone()));
         }
-        let text = exit_status::strip(&row.output, row.exit_code).as_bytes();
+        let text = exit_status::strip(&execution.output, execution.exit_code).as_bytes();
         let from = match self.at {
             Position::End => text.len(),
-            Position::Byte(at) if !row.output_truncated => {
+            Position::Byte(at) if !execution.output_truncated => {
                 usize::try_from(at).unwrap_or(usize::MAX).min(text.len())
             }
             // The position of the stored text in the whole output is not known.
@@ -270,7 +271,7 @@ impl Reader {
             Position::Byte(_) => 0,
         };
         let bytes = Bytes::copy_from_slice(&text[from..]);
-        let end = (!row.output_truncated).then_some(text.len() as u64);
+        let end = (!execution.output_truncated).then_some(text.len() as u64);
         (!bytes.is_empty()).then_some(Piece::Bytes { missing: 0, bytes, end })
     }
 
@@ -300,16 +301,16 @@ impl Reader {
             Err(RequestError::Stopping) => return false,
             Ok(_) | Err(_) => return true,
         };
-        if let Some(row) = view.state.live_execution(self.row.id) {
-            self.row = Arc::clone(row);
+        if let Some(execution) = view.state.live_execution(self.row.id) {
+            self.row = Arc::clone(execution);
             return true;
         }
         let (job, select) = (self.row.job.clone(), Select::One(self.row.id));
         let request = Request::Executions { job, select, consistency: Consistency::Stale };
         match self.asked.ask(until, request).await {
             Ok(Reply::Executions(page)) => match page.rows.first() {
-                Some(row) => {
-                    self.row = Arc::clone(row);
+                Some(execution) => {
+                    self.row = Arc::clone(execution);
                     true
                 }
                 None => false,

@@ -52,8 +52,8 @@ impl World {
     fn apply(&mut self, command: Command) -> Applied {
         let (applied, changes) = self.bench.append(command);
         for change in changes {
-            if let Change::Put(record) = change {
-                self.history.insert(record.id, record);
+            if let Change::Put(execution) = change {
+                self.history.insert(execution.id, execution);
             }
         }
         let state = &self.bench.state;

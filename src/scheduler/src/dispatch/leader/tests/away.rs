@@ -48,7 +48,8 @@ impl Bench {
     /// Returns the nodes of the open executions; `-` for one that waits.
     fn runs_on(&self) -> Vec<&str> {
         let rows = self.state.open();
-        rows.map(|record| record.node.as_ref().map_or("-", |node| node.name.as_str())).collect()
+        rows.map(|execution| execution.node.as_ref().map_or("-", |node| node.name.as_str()))
+            .collect()
     }
 }
 
@@ -226,8 +227,8 @@ fn a_lost_run_that_goes_on_is_not_tried_again_beside_itself() {
     bench.pass(MINUTE);
     let told = bench.work();
     assert!(told[0].starts_with(&format!("{lost}: its node did not answer")), "{told:?}");
-    let record = bench.state.open().next().unwrap();
-    assert_eq!(bench.state.kept_back(bench.job(), record), None);
+    let execution = bench.state.open().next().unwrap();
+    assert_eq!(bench.state.kept_back(bench.job(), execution), None);
 }
 
 #[test]

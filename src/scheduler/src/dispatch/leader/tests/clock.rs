@@ -31,7 +31,11 @@ impl Bench {
             self.leader.on_claimed();
             let Applied::Claimed(rows) = applied else { panic!("{applied:?}") };
             all.extend(
-                claims.into_iter().zip(rows).filter(|(_, record)| record.is_ok()).map(|it| it.0),
+                claims
+                    .into_iter()
+                    .zip(rows)
+                    .filter(|(_, execution)| execution.is_ok())
+                    .map(|it| it.0),
             );
         }
         panic!("there is always more to claim: {:?}", self.job());
@@ -137,7 +141,7 @@ fn however_the_clock_is_set_no_instant_runs_twice_and_none_is_forgotten() {
                     bench.nodes[0].tags = has_role.then_some(tag).into_iter().collect();
                 }
                 3 | 4 => {
-                    let open = bench.state.open().next().map(|record| record.due.as_secs());
+                    let open = bench.state.open().next().map(|execution| execution.due.as_secs());
                     open.into_iter().for_each(|due| bench.finish(due));
                 }
                 _ => bench.pass(Duration::from_secs(rng.random_range(1..60))),

@@ -47,10 +47,10 @@ impl World {
 
     fn apply(&mut self, command: Command) {
         for change in self.bench.append(command).1 {
-            if let Change::Put(record) = change
-                && record.outcome == Outcome::Lost
+            if let Change::Put(execution) = change
+                && execution.outcome == Outcome::Lost
             {
-                self.lost.push(record.reason.clone());
+                self.lost.push(execution.reason.clone());
             }
         }
         self.bench.state.check().unwrap();

@@ -107,7 +107,8 @@ fn of_more_executions_than_a_step_orders_the_rest_follows_at_once() {
     let first = bench.step();
     assert_eq!((first.orders.len(), first.wake), (ORDERS_MAX, Some(bench.now.mono)));
     ordered.extend(first.orders.into_iter().map(|(node, _)| node));
-    for execution in bench.state.open().map(|record| record.id).take(ORDERS_MAX).collect::<Vec<_>>()
+    for execution in
+        bench.state.open().map(|execution| execution.id).take(ORDERS_MAX).collect::<Vec<_>>()
     {
         let at = bench.now.wall;
         bench.apply(Command::Started { execution, at });

@@ -57,8 +57,8 @@ impl Bench {
     }
 
     fn node_of(&self, execution: ExecutionId) -> Option<&str> {
-        let record = self.state.open_execution(execution)?;
-        record.node.as_ref().map(|node| node.name.as_str())
+        let execution = self.state.open_execution(execution)?;
+        execution.node.as_ref().map(|node| node.name.as_str())
     }
 }
 
@@ -364,8 +364,8 @@ fn another_attempt_runs_on_another_node_if_there_is_one() {
     bench.apply(Command::Finished { execution, result });
     bench.pass(MINUTE);
     bench.settle();
-    let record = bench.state.open().next().unwrap();
-    assert_eq!(record.node.as_ref().unwrap().name.as_str(), "alpha", "there is no other");
+    let execution = bench.state.open().next().unwrap();
+    assert_eq!(execution.node.as_ref().unwrap().name.as_str(), "alpha", "there is no other");
 }
 
 #[test]

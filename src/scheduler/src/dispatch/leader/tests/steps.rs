@@ -271,10 +271,10 @@ impl Cluster {
 
     /// Returns the outcome of a run, followed by the statuses of its steps.
     fn outcome(&self, run: ExecutionId) -> String {
-        let row = self.row(run);
-        let steps = row.course.workflow.iter().flat_map(|run| run.iter());
+        let execution = self.row(run);
+        let steps = execution.course.workflow.iter().flat_map(|run| run.iter());
         let steps: Vec<&str> = steps.map(|(_, it)| it.status.as_str()).collect();
-        format!("{}: {}", row.outcome.as_str(), steps.join(" "))
+        format!("{}: {}", execution.outcome.as_str(), steps.join(" "))
     }
 
     fn notices(&self) -> Vec<(Occasion, String)> {

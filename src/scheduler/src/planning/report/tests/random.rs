@@ -93,15 +93,15 @@ impl Model {
     }
 
     /// Decides how an execution ends. Those of the child always succeed.
-    fn fate(&mut self, record: &Execution, now: Wall, rng: &mut impl Rng) -> Outcome {
-        if record.job == name("child") {
+    fn fate(&mut self, execution: &Execution, now: Wall, rng: &mut impl Rng) -> Outcome {
+        if execution.job == name("child") {
             return Outcome::Succeeded;
         }
-        self.starts.entry(record.due).or_insert(now);
+        self.starts.entry(execution.due).or_insert(now);
         if rng.random_bool(0.7) {
             return Outcome::Succeeded;
         }
-        self.failed.extend((record.attempt == 2).then_some(record.due));
+        self.failed.extend((execution.attempt == 2).then_some(execution.due));
         Outcome::Failed
     }
 
@@ -133,9 +133,9 @@ fn history(seed: u64, limits: Limits) -> (World, Model) {
             outage = if outage > 0 { outage - 1 } else { rng.random_range(1..15) };
             continue;
         }
-        world.work(&mut |record| Some(model.fate(record, minute(at), &mut rng)));
+        world.work(&mut |execution| Some(model.fate(execution, minute(at), &mut rng)));
         model.change(&mut world, &mut rng, at);
-        world.work(&mut |record| Some(model.fate(record, minute(at), &mut rng)));
+        world.work(&mut |execution| Some(model.fate(execution, minute(at), &mut rng)));
     }
     (world, model)
 }

@@ -116,9 +116,9 @@ fn skipped_manual_run_keeps_its_request_and_changes_no_verdict() {
     let request = changed!(RunRequest::default(), params = params, time = Some(minute(10)));
     world.ask("a", 10, request.clone());
     let id = ExecutionId { claim: LogIndex(world.index), slot: 0 };
-    let record = &world.page(name("a"), Select::One(id)).rows[0];
-    assert_eq!(record.outcome, Outcome::Skipped);
-    assert_eq!(record.course.request.as_deref(), Some(&request));
+    let execution = &world.page(name("a"), Select::One(id)).rows[0];
+    assert_eq!(execution.outcome, Outcome::Skipped);
+    assert_eq!(execution.course.request.as_deref(), Some(&request));
     assert_eq!(lines(&world.report(0, 11).jobs[0]), before);
     assert_eq!(world.shown(), "failed 1; 1 undone; failure");
 }

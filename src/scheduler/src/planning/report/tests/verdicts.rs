@@ -19,17 +19,17 @@ impl World {
     fn name_time_of_last(&mut self, job: &str, time: i64) {
         let (sort, order) = (Sort::Id, Order::Descending);
         let select = Select::Part { sort, order, skip: 0, limit: 1, output_len_max: 0 };
-        let mut record = Execution::clone(&self.page(name(job), select).rows[0]);
+        let mut execution = Execution::clone(&self.page(name(job), select).rows[0]);
         let lineage = changed!(Lineage::default(), time = minute(time));
-        record.course.lineage = Some(Arc::new(lineage));
+        execution.course.lineage = Some(Arc::new(lineage));
         self.index += 1;
         let index = LogIndex(self.index);
-        self.store.apply(index, &[(index, Change::Put(Arc::new(record)))]).unwrap();
+        self.store.apply(index, &[(index, Change::Put(Arc::new(execution)))]).unwrap();
     }
 }
 
-fn is_on(record: &Execution, node: &str) -> bool {
-    record.node.as_ref().is_some_and(|it| it.name.as_str() == node)
+fn is_on(execution: &Execution, node: &str) -> bool {
+    execution.node.as_ref().is_some_and(|it| it.name.as_str() == node)
 }
 
 fn fail_if(is_bad: bool) -> Option<Outcome> {

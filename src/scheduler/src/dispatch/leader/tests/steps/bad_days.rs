@@ -212,9 +212,9 @@ fn run_shows_the_error_of_its_step_from_far_up_in_the_output() {
     let output = format!("error: quota exceeded\n{}", "cleaning up\n".repeat(500));
     let failed = RunResult::new(Outcome::Failed, "exit code 3".to_owned());
     cluster.end("pay", RunResult { output, exit_code: Some(3), ..failed });
-    let row = cluster.row(run);
-    assert_eq!((&*row.error_line(), row.exit_code), ("error: quota exceeded", Some(3)));
-    assert!(row.output.contains("quota exceeded") && row.output.len() < 2_500);
+    let execution = cluster.row(run);
+    assert_eq!((&*execution.error_line(), execution.exit_code), ("error: quota exceeded", Some(3)));
+    assert!(execution.output.contains("quota exceeded") && execution.output.len() < 2_500);
 }
 
 #[test]
@@ -344,8 +344,8 @@ fn only_a_second_cancel_reaches_a_lost_cleanup() {
     cluster.record(Command::Finished { execution: lost, result });
     for is_second in [false, true] {
         cluster.record(Command::Cancel { execution: run, reason: "no need".to_owned() });
-        let record = cluster.bench.state.cancellable(lost).unwrap();
-        assert_eq!(record.course.cancelled.is_some(), is_second);
+        let execution = cluster.bench.state.cancellable(lost).unwrap();
+        assert_eq!(execution.course.cancelled.is_some(), is_second);
     }
 }
 

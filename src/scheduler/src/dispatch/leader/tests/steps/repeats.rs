@@ -68,7 +68,8 @@ fn repeat_runs_the_failed_element_and_what_was_undone() {
     assert_eq!(cluster.row(run).outcome, Outcome::Succeeded);
     assert_eq!(cluster.command(stale), Err(Reject::Changed), "it would load the night twice");
     let rounds = cluster.page(Select::StepsOf { run, skip: 0, limit: 99 }).rows;
-    let rounds = rounds.iter().filter_map(|row| row.course.step.as_ref()).map(|step| step.round);
+    let rounds =
+        rounds.iter().filter_map(|execution| execution.course.step.as_ref()).map(|step| step.round);
     assert_eq!(rounds.filter(|round| *round == 1).count(), 9);
     assert!(matches!(
         cluster.plan(run, RepeatFrom::Failures, None),

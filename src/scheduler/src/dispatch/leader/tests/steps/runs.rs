@@ -227,8 +227,8 @@ fn overlapping_runs_in_turns_do_not_wait_for_each_other_when_their_job_gets_a_qu
     for run in runs {
         for attempt in [2, 1, 1] {
             assert_eq!(cluster.active(), "job");
-            let row = cluster.row(cluster.order("job").0.execution);
-            assert_eq!((row.group, row.attempt), (run, attempt));
+            let execution = cluster.row(cluster.order("job").0.execution);
+            assert_eq!((execution.group, execution.attempt), (run, attempt));
             cluster.succeed("job");
         }
     }
@@ -366,7 +366,7 @@ fn history_counts_a_run_once_and_deletes_it_as_a_whole() {
     let steps = runs.map(|run| cluster.page(Select::StepsOf { run, skip: 0, limit: 9 }).total);
     let listed = cluster.page(Select::WithoutSteps { skip: 0, limit: 9 }).rows;
     assert_eq!((steps, cluster.store.rows()), ([0, 3, 3], 8));
-    assert_eq!(Vec::from_iter(listed.iter().map(|row| row.id)), [runs[2], runs[1]]);
+    assert_eq!(Vec::from_iter(listed.iter().map(|execution| execution.id)), [runs[2], runs[1]]);
 }
 
 #[test]

@@ -32,9 +32,9 @@ fn next_on(bench: &mut Bench, node: &str) -> String {
     let there = |it: &Bench| {
         it.state.assigned().find(|it| it.node.as_ref().unwrap().name.as_str() == node).cloned()
     };
-    if let Some(record) = there(bench) {
+    if let Some(execution) = there(bench) {
         let result = RunResult::new(Outcome::Succeeded, String::new());
-        bench.apply(Command::Finished { execution: record.id, result });
+        bench.apply(Command::Finished { execution: execution.id, result });
     }
     bench.running();
     there(bench).map(|it| it.job.to_string()).unwrap_or_default()
