@@ -105,7 +105,7 @@ impl ExpectedExecution {
         let Execution { id, group, job_created, revision, due, claimed_at, trigger, .. } =
             **execution;
         let Execution { attempt, not_before, started_at, finished_at, outcome, .. } = **execution;
-        let (course, job) = (&execution.course, (execution.job.clone(), job_created, revision));
+        let (details, job) = (&execution.course, (execution.job.clone(), job_created, revision));
         let new = || blank_row((id, group), job, (trigger, due), claimed_at);
         let mut expected = old.cloned().unwrap_or_else(new);
         expected.become_at(index, outcome);
@@ -121,14 +121,14 @@ impl ExpectedExecution {
             span: execution.span,
             exit_code: execution.exit_code,
             reason: execution.reason.clone(),
-            cause: course.after,
-            lost_first: course.recovery.as_ref().map(|it| it.first),
+            cause: details.after,
+            lost_first: details.recovery.as_ref().map(|it| it.first),
             wants: execution.node_of_lost().map(|it| it.id),
-            cancelled: course.cancelled.clone(),
-            is_forced: course.is_forced,
-            with: course.with.clone(),
-            expect: course.expect,
-            marks: course.marks,
+            cancelled: details.cancelled.clone(),
+            is_forced: details.is_forced,
+            with: details.with.clone(),
+            expect: details.expect,
+            marks: details.marks,
             copy: Some(Arc::clone(execution)),
             ..expected
         }

@@ -88,13 +88,13 @@ impl State {
     /// Keeps lost executions from starting late, and their late results from starting others.
     fn doubt_lost(&mut self) {
         for mut execution in self.runs.lost().values().cloned().collect::<Vec<_>>() {
-            let Execution { course, outcome, .. } = Arc::make_mut(&mut execution);
-            course.is_in_doubt = true;
-            if course.absence == Some(Absence::Silent) {
-                course.absence = Some(Absence::Replaced);
+            let Execution { course: details, outcome, .. } = Arc::make_mut(&mut execution);
+            details.is_in_doubt = true;
+            if details.absence == Some(Absence::Silent) {
+                details.absence = Some(Absence::Replaced);
             }
             if *outcome == Outcome::Claimed {
-                (*outcome, course.has_lease_ended) = (Outcome::Lost, course.lease.is_some());
+                (*outcome, details.has_lease_ended) = (Outcome::Lost, details.lease.is_some());
             }
             self.store_lost(Arc::clone(&execution));
             self.release_limits(&execution);

@@ -135,9 +135,9 @@ impl State {
         let claim = Claim { plan: plan(targets.to_vec()), ..claim.clone() };
         let rows = self.claim_plain(turn, &claim, request.map(Arc::as_ref))?;
         let is_confined = settings.is_some() && turn.restricted_role().is_some();
-        let add_request = |Execution { course, .. }: &mut Execution| {
-            (course.with, course.is_confined) = (settings.cloned(), is_confined);
-            course.request = request.cloned().or(course.request.take());
+        let add_request = |Execution { course: details, .. }: &mut Execution| {
+            (details.with, details.is_confined) = (settings.cloned(), is_confined);
+            details.request = request.cloned().or(details.request.take());
         };
         for id in rows.ids() {
             self.runs.edit(id, add_request);

@@ -296,10 +296,10 @@ pub(crate) fn count_late_success(group: &mut Group) {
 
 /// Returns the properties of an open execution by which it is indexed, queued and counted.
 fn indexed(execution: &Execution) -> impl PartialEq + use<> {
-    let Execution { id, group, job, node, attempt, outcome, course, .. } = execution;
+    let Execution { id, group, job, node, attempt, outcome, course: details, .. } = execution;
     let waits =
-        (*outcome == Outcome::Waiting, course.awaits_slots, course.is_forced, course.absence);
-    (*id, *group, job.clone(), node.clone(), *attempt, waits, course.slots, course.expect)
+        (*outcome == Outcome::Waiting, details.awaits_slots, details.is_forced, details.absence);
+    (*id, *group, job.clone(), node.clone(), *attempt, waits, details.slots, details.expect)
 }
 
 fn has_time_limit(execution: &Execution) -> bool {
