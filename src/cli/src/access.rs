@@ -105,7 +105,7 @@ pub(crate) struct AuditArgs {
 }
 
 /// Runs a subcommand of `cronclave token`.
-pub(crate) fn token(command: &TokenCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn token(command: &TokenCommand, client: &ClusterClient) -> Result<(), ExitError> {
     match command {
         TokenCommand::Create { name, role, team, expires_in } => {
             // A server of an older version ignores the field team, but refuses such a role.
@@ -113,29 +113,29 @@ pub(crate) fn token(command: &TokenCommand, asking: &ClusterClient) -> Result<()
                 Some(team) if !role.contains(':') => format!("{team}:{role}"),
                 Some(_) | None => role.clone(),
             };
-            let who = asking.get(&["v1", "whoami"], &[])?;
+            let who = client.get(&["v1", "whoami"], &[])?;
             let lacks_admin = who["has_admin"] == false && role != "admin";
             let admin = match lacks_admin && wants_admin()? {
-                true => Some(create_admin(asking, name)?),
+                true => Some(create_admin(client, name)?),
                 false => None,
             };
-            let asking = &admin.map_or_else(|| asking.clone(), |token| asking.with_token(&token));
+            let client = &admin.map_or_else(|| client.clone(), |token| client.with_token(&token));
             let body =
                 json!({ "name": name, "role": role, "team": team, "expires_in": expires_in });
-            let made = create(asking, &body)?;
+            let made = create(client, &body)?;
             if who["has_admin"] == false && who["name"] == "" {
                 complain("from now on, the API and the web UI need a token\n");
             }
             // Only the token goes to stdout, so that a script can use the output as it is.
-            asking.show(&made, || format!("{}\n", text(&made, "token")));
+            client.show(&made, || format!("{}\n", text(&made, "token")));
         }
         TokenCommand::List { team } => {
-            let mut tokens = asking.get(&["v1", "tokens"], &[])?;
+            let mut tokens = client.get(&["v1", "tokens"], &[])?;
             if let Some((team, all)) = team.as_ref().zip(tokens.as_array_mut()) {
                 let start = format!("{}:", team.trim().to_lowercase());
                 all.retain(|it| text(it, "role").split(',').any(|role| role.starts_with(&start)));
             }
-            asking.show(&tokens, || {
+            client.show(&tokens, || {
                 let fields = ["name", "role", "created", "expires", "used"];
                 table(&["NAME", "ROLE", "CREATED", "EXPIRES", "LAST USED"], rows(&tokens, &fields))
             });
@@ -143,14 +143,14 @@ pub(crate) fn token(command: &TokenCommand, asking: &ClusterClient) -> Result<()
         TokenCommand::Revoke { name, team } => {
             let start = team.as_ref().map(|team| format!("{}/", team.trim().to_lowercase()));
             let name = &(start.filter(|start| !name.starts_with(start)).unwrap_or_default() + name);
-            remove(asking, ["v1", "tokens", name], &format!("token {name} is revoked"))?;
+            remove(client, ["v1", "tokens", name], &format!("token {name} is revoked"))?;
         }
     }
     Ok(())
 }
 
 /// Runs a subcommand of `cronclave role`.
-pub(crate) fn role(command: &RoleCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn role(command: &RoleCommand, client: &ClusterClient) -> Result<(), ExitError> {
     match command {
         RoleCommand::Set { name, rank, jobs, labels, all_jobs } => {
             let mut body = json!({ "rank": rank });
@@ -160,14 +160,14 @@ pub(crate) fn role(command: &RoleCommand, asking: &ClusterClient) -> Result<(), 
                 }
             }
             let path = ["v1", "roles", name];
-            let answer = asking.call(&Method::PUT, &path, &[], Some(&body), ANSWER_TIMEOUT)?;
+            let answer = client.call(&Method::PUT, &path, &[], Some(&body), ANSWER_TIMEOUT)?;
             let answer = answer.good()?.body;
             warn(&answer);
-            asking.show(&answer, || format!("role {name} is saved for {}\n", selection(&answer)));
+            client.show(&answer, || format!("role {name} is saved for {}\n", selection(&answer)));
         }
         RoleCommand::List => {
-            let roles = asking.get(&["v1", "roles"], &[])?;
-            asking.show(&roles, || {
+            let roles = client.get(&["v1", "roles"], &[])?;
+            client.show(&roles, || {
                 let list = |value: &Value| {
                     let items = value.as_array().into_iter().flatten().filter_map(Value::as_str);
                     items.collect::<Vec<_>>().join(", ")
@@ -184,20 +184,20 @@ pub(crate) fn role(command: &RoleCommand, asking: &ClusterClient) -> Result<(), 
             });
         }
         RoleCommand::Delete { name } => {
-            remove(asking, ["v1", "roles", name], &format!("role {name} is deleted"))?;
+            remove(client, ["v1", "roles", name], &format!("role {name} is deleted"))?;
         }
     }
     Ok(())
 }
 
 /// Lists the entries of the audit log.
-pub(crate) fn audit(args: &AuditArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn audit(args: &AuditArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let count = args.count.to_string();
     let mut query = vec![("limit", count.as_str())];
     query.extend(args.job.as_deref().map(|job| ("job", job)));
     query.extend(args.by.as_deref().map(|by| ("by", by)));
-    let deeds = asking.get(&["v1", "audit"], &query)?;
-    asking.show(&deeds, || {
+    let deeds = client.get(&["v1", "audit"], &query)?;
+    client.show(&deeds, || {
         let fields = ["at", "by", "from", "act", "job", "note", "id"];
         table(&["TIME", "TOKEN", "FROM", "ACT", "JOB", "NOTE", "ID"], rows(&deeds, &fields))
     });
@@ -205,16 +205,16 @@ pub(crate) fn audit(args: &AuditArgs, asking: &ClusterClient) -> Result<(), Exit
 }
 
 /// Revokes the certificate of an agent.
-pub(crate) fn expel(agent: &str, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn expel(agent: &str, client: &ClusterClient) -> Result<(), ExitError> {
     let path = ["v1", "members", agent, "expel"];
-    let answer = asking.change(&Method::POST, &path, None)?;
-    if stays_connected(agent, asking)? {
+    let answer = client.change(&Method::POST, &path, None)?;
+    if stays_connected(agent, client)? {
         return Err(ExitError::Environment(format!(
             "{agent} is still connected. Only an agent with a certificate of its own can be \
              expelled, from a join token or with tls-names: run cronclave key rotate"
         )));
     }
-    asking.show(&answer, || {
+    client.show(&answer, || {
         format!(
             "the certificate of {agent} is revoked, and so is the join token that it has used, \
              unless it has joined before the upgrade to 0.6.0: then run cronclave join-token \
@@ -225,9 +225,9 @@ pub(crate) fn expel(agent: &str, asking: &ClusterClient) -> Result<(), ExitError
     Ok(())
 }
 
-fn stays_connected(agent: &str, asking: &ClusterClient) -> Result<bool, ExitError> {
+fn stays_connected(agent: &str, client: &ClusterClient) -> Result<bool, ExitError> {
     for _ in 0..EXPEL_CHECKS {
-        let members = rows(&asking.get(&["v1", "members"], &[])?, &["Name", "statusText"]);
+        let members = rows(&client.get(&["v1", "members"], &[])?, &["Name", "statusText"]);
         if !members.iter().any(|member| *member == [agent, "alive"]) {
             return Ok(false);
         }
@@ -236,9 +236,9 @@ fn stays_connected(agent: &str, asking: &ClusterClient) -> Result<bool, ExitErro
     Ok(true)
 }
 
-fn create(asking: &ClusterClient, body: &Value) -> Result<Value, ExitError> {
+fn create(client: &ClusterClient, body: &Value) -> Result<Value, ExitError> {
     let path = ["v1", "tokens"];
-    let answer = asking.call(&Method::POST, &path, &[], Some(body), ANSWER_TIMEOUT)?;
+    let answer = client.call(&Method::POST, &path, &[], Some(body), ANSWER_TIMEOUT)?;
     let made = answer.good()?.body;
     warn(&made);
     Ok(made)
@@ -274,8 +274,8 @@ fn wants_admin() -> Result<bool, ExitError> {
 
 /// Creates a token with the role admin, prints it, and returns it. `other` is the name of the token
 /// that is created next, so it is not used here.
-fn create_admin(asking: &ClusterClient, other: &str) -> Result<String, ExitError> {
-    let tokens = asking.get(&["v1", "tokens"], &[])?;
+fn create_admin(client: &ClusterClient, other: &str) -> Result<String, ExitError> {
+    let tokens = client.get(&["v1", "tokens"], &[])?;
     let is_taken = |name: &str| {
         let mut tokens = tokens.as_array().into_iter().flatten();
         name == other || tokens.any(|token| token["name"] == name)
@@ -288,17 +288,17 @@ fn create_admin(asking: &ClusterClient, other: &str) -> Result<String, ExitError
         }
         name = format!("admin-{number}");
     }
-    let token = text(&create(asking, &json!({ "name": name, "role": "admin" }))?, "token");
+    let token = text(&create(client, &json!({ "name": name, "role": "admin" }))?, "token");
     complain(&format!(
         "Token {name} with the role admin, for the web UI and CRONCLAVE_TOKEN: {token}\n"
     ));
     Ok(token)
 }
 
-fn remove(asking: &ClusterClient, path: [&str; 3], said: &str) -> Result<(), ExitError> {
-    let answer = asking.call(&Method::DELETE, &path, &[], None, ANSWER_TIMEOUT)?;
+fn remove(client: &ClusterClient, path: [&str; 3], said: &str) -> Result<(), ExitError> {
+    let answer = client.call(&Method::DELETE, &path, &[], None, ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
     warn(&answer);
-    asking.show(&answer, || format!("{said}\n"));
+    client.show(&answer, || format!("{said}\n"));
     Ok(())
 }

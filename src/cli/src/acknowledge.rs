@@ -27,17 +27,17 @@ pub(crate) struct AcknowledgeArgs {
     #[arg(long, conflicts_with = "note")]
     delete: bool,
     #[command(flatten)]
-    asking: ClusterClient,
+    client: ClusterClient,
 }
 
 /// Acknowledges a problem, or deletes its acknowledgement.
 pub(crate) fn run(args: &AcknowledgeArgs) -> Result<(), ExitError> {
-    let AcknowledgeArgs { problem, job, alike, note, delete, asking } = args;
+    let AcknowledgeArgs { problem, job, alike, note, delete, client } = args;
     let note = note.as_deref().unwrap_or_default();
     let body = json!({ "problem": problem, "jobs": job, "alike": alike, "note": note });
     let path = ["v1", "problems", if *delete { "unacknowledge" } else { "acknowledge" }];
-    let answer = asking.change(&Method::POST, &path, Some(&body))?;
-    asking.show(&answer, || {
+    let answer = client.change(&Method::POST, &path, Some(&body))?;
+    client.show(&answer, || {
         let (owner, end) = match list(&answer["jobs"]).len() {
             0 => ("the cluster".to_owned(), ""),
             count => (counted(count, "job", "jobs"), ", or until a recovery"),

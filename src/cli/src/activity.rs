@@ -26,7 +26,7 @@ pub(crate) enum ActivityCommand {
         #[command(flatten)]
         team: TeamFilter,
         #[command(flatten)]
-        asking: ClusterClient,
+        client: ClusterClient,
     },
     /// List the next scheduled times of all jobs that are neither disabled nor paused on their
     /// own
@@ -39,7 +39,7 @@ pub(crate) enum ActivityCommand {
         #[command(flatten)]
         team: TeamFilter,
         #[command(flatten)]
-        asking: ClusterClient,
+        client: ClusterClient,
     },
     /// Print events as they happen: runs, changes of jobs, members and the leader
     Events(EventsArgs),
@@ -61,7 +61,7 @@ pub(crate) struct ForecastArgs {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
     count: u16,
     #[command(flatten)]
-    asking: ClusterClient,
+    client: ClusterClient,
 }
 
 /// The arguments of `cronclave events`.
@@ -74,40 +74,40 @@ pub(crate) struct EventsArgs {
     #[arg(long, value_name = "EVENT,...")]
     only: Option<String>,
     #[command(flatten)]
-    asking: ClusterClient,
+    client: ClusterClient,
 }
 
 /// Runs one of the commands.
 pub(crate) fn run(command: &ActivityCommand) -> Result<(), ExitError> {
     match command {
-        ActivityCommand::Running { waiting, team, asking } => running(&team.on(asking), *waiting)?,
+        ActivityCommand::Running { waiting, team, client } => running(&team.on(client), *waiting)?,
         ActivityCommand::Forecast(args) => forecast(args)?,
-        ActivityCommand::Stats { days, team, asking } => {
-            let asking = &team.on(asking);
-            let stats = asking.get(&["v1", "stats"], &[("days", &days.to_string())])?;
+        ActivityCommand::Stats { days, team, client } => {
+            let client = &team.on(client);
+            let stats = client.get(&["v1", "stats"], &[("days", &days.to_string())])?;
             let rows = rows(&stats["stats"], &["date", "success_count", "failed_count"]);
-            asking.show(&stats, || table(&["DAY", "SUCCEEDED", "FAILED"], rows));
+            client.show(&stats, || table(&["DAY", "SUCCEEDED", "FAILED"], rows));
         }
         ActivityCommand::Events(args) => events(args)?,
-        ActivityCommand::Whoami(asking) => {
-            let caller = asking.get(&["v1", "whoami"], &[])?;
-            asking.show(&caller, || yaml(&caller));
+        ActivityCommand::Whoami(client) => {
+            let caller = client.get(&["v1", "whoami"], &[])?;
+            client.show(&caller, || yaml(&caller));
         }
     }
     Ok(())
 }
 
-fn running(asking: &ClusterClient, has_all_waiting: bool) -> Result<(), ExitError> {
-    let has_waiting = has_all_waiting || asking.format() == Format::Table;
+fn running(client: &ClusterClient, has_all_waiting: bool) -> Result<(), ExitError> {
+    let has_waiting = has_all_waiting || client.format() == Format::Table;
     let query = Vec::from_iter(has_waiting.then_some(("waiting", "true")));
-    let mut all = asking.get(&["v1", "busy"], &query)?;
+    let mut all = client.get(&["v1", "busy"], &query)?;
     let waits = |row: &Value| row["outcome"] == "waiting" || row["outcome"] == "claimed";
     if let Some(rows) = all.as_array_mut().filter(|_| !has_all_waiting) {
         // Those without a reason are about to start.
         rows.retain(|row| !waits(row) || row["reason"] != "");
     }
-    if let Some(rows) = all.as_array_mut().filter(|_| asking.format() == Format::Table) {
-        rows.extend(held_times(asking));
+    if let Some(rows) = all.as_array_mut().filter(|_| client.format() == Format::Table) {
+        rows.extend(held_times(client));
     }
     let has_reasons = list(&all).iter().any(waits);
     let rows = list(&all).iter().map(|row| {
@@ -122,14 +122,14 @@ fn running(asking: &ClusterClient, has_all_waiting: bool) -> Result<(), ExitErro
     });
     let mut headings = vec!["JOB", "ID", "NODE", "STARTED", "DURATION", "STATUS", "SCHEDULED"];
     headings.extend(has_reasons.then_some("REASON"));
-    asking.show(&all, || with_steps(&headings, rows.collect(), &all));
+    client.show(&all, || with_steps(&headings, rows.collect(), &all));
     Ok(())
 }
 
 /// Returns a row for each job whose scheduled times wait, and have no execution yet.
-fn held_times(asking: &ClusterClient) -> Vec<Value> {
+fn held_times(client: &ClusterClient) -> Vec<Value> {
     // Servers of the first versions have no such list.
-    let problems = asking.get(&["v1", "problems"], &[]).unwrap_or_default();
+    let problems = client.get(&["v1", "problems"], &[]).unwrap_or_default();
     let is_held = |it: &&Value| it["kind"] == "waiting" && it["execution"].is_null();
     let row = |it: &Value| {
         let times = cronclave_formats::wording::counted(&it["count"], "time", "times");
@@ -144,14 +144,14 @@ fn forecast(args: &ForecastArgs) -> Result<(), ExitError> {
     let mut query = vec![("limit", count.as_str())];
     query.extend(args.from.as_deref().map(|from| ("from", from)));
     query.extend(args.to.as_deref().map(|to| ("to", to)));
-    let forecast = args.asking.get(&["v1", "forecast"], &query)?;
+    let forecast = args.client.get(&["v1", "forecast"], &query)?;
     let due = forecast["due"].as_array().map_or(&[][..], Vec::as_slice);
     let rows = due.iter().map(|due| {
         let status = if due["paused"] == true { "paused" } else { "" };
         vec![text(due, "due"), text(due, "job"), status.to_owned(), text(due, "note")]
     });
-    args.asking.show(&forecast, || table(&["TIME", "JOB", "STATUS", "NOTE"], rows));
-    if args.asking.format() == Format::Table {
+    args.client.show(&forecast, || table(&["TIME", "JOB", "STATUS", "NOTE"], rows));
+    if args.client.format() == Format::Table {
         let end = text(&forecast, "to");
         complain(&format!("the list ends at {end}; --count and --to extend it\n"));
     }
@@ -163,7 +163,7 @@ fn events(args: &EventsArgs) -> Result<(), ExitError> {
     let mut query = Vec::from_iter(args.job.as_deref().map(|job| ("job", job)));
     query.extend(args.only.as_deref().map(|only| ("only", only)));
     let (mut pending, mut name) = (Vec::new(), String::new());
-    args.asking.receive(&["v1", "events"], &query, &mut |chunk| {
+    args.client.receive(&["v1", "events"], &query, &mut |chunk| {
         for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
             pending.extend_from_slice(piece);
             if !piece.ends_with(b"\n") {
@@ -171,7 +171,7 @@ fn events(args: &EventsArgs) -> Result<(), ExitError> {
             }
             match String::from_utf8_lossy(&pending).split_once(':') {
                 Some(("event", value)) => value.trim().clone_into(&mut name),
-                Some(("data", data)) => print_event(args.asking.format(), &name, data)?,
+                Some(("data", data)) => print_event(args.client.format(), &name, data)?,
                 Some(_) | None => {}
             }
             pending.clear();

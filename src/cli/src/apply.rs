@@ -62,7 +62,7 @@ pub(crate) enum ApplyCommand {
         #[command(flatten)]
         args: ApplyArgs,
         #[command(flatten)]
-        asking: ClusterClient,
+        client: ClusterClient,
     },
     /// Check the jobs in files or folders; needs no cluster, and saves nothing
     Validate(validate::ValidateArgs),
@@ -73,7 +73,7 @@ pub(crate) enum ApplyCommand {
         #[command(flatten)]
         team: TeamFilter,
         #[command(flatten)]
-        asking: ClusterClient,
+        client: ClusterClient,
     },
     /// Compare all jobs and settings with those at an earlier time
     Diff {
@@ -81,14 +81,14 @@ pub(crate) enum ApplyCommand {
         #[arg(long, value_name = "TIME")]
         at: String,
         #[command(flatten)]
-        asking: ClusterClient,
+        client: ClusterClient,
     },
     /// Undo a change of jobs and settings
     Undo {
         #[command(flatten)]
         args: UndoArgs,
         #[command(flatten)]
-        asking: ClusterClient,
+        client: ClusterClient,
     },
 }
 
@@ -157,18 +157,18 @@ pub(super) fn reserves_code_2(args: &[OsString]) -> bool {
 /// Runs a command, and returns the exit code.
 pub(super) fn run(command: &ApplyCommand) -> Result<u8, ExitError> {
     match command {
-        ApplyCommand::Apply { args, asking } => cluster(args, asking),
-        ApplyCommand::Export { args, team, asking } => {
-            export::run(args, &team.on(asking)).map(|()| 0)
+        ApplyCommand::Apply { args, client } => cluster(args, client),
+        ApplyCommand::Export { args, team, client } => {
+            export::run(args, &team.on(client)).map(|()| 0)
         }
         ApplyCommand::Validate(args) => validate::run(args).map(|()| 0),
-        ApplyCommand::Diff { at, asking } => diff(at, asking).map(|()| 0),
-        ApplyCommand::Undo { args, asking } => undo(args, asking),
+        ApplyCommand::Diff { at, client } => diff(at, client).map(|()| 0),
+        ApplyCommand::Undo { args, client } => undo(args, client),
     }
 }
 
 /// Runs `cronclave apply`, and returns the exit code.
-fn cluster(args: &ApplyArgs, asking: &ClusterClient) -> Result<u8, ExitError> {
+fn cluster(args: &ApplyArgs, client: &ClusterClient) -> Result<u8, ExitError> {
     let files = Files::read(&[&args.paths[..], &args.filename].concat())?;
     // Without an owner, a folder of jobs must not delete the settings that were made by hand.
     let is_pruned = |section: &&str| args.owner.is_some() || files.has_section(section);
@@ -176,12 +176,12 @@ fn cluster(args: &ApplyArgs, asking: &ClusterClient) -> Result<u8, ExitError> {
         DefinitionKind::LISTED.map(DefinitionKind::section).into_iter().filter(is_pruned).collect();
     // Servers before version 0.5 do not know this key.
     pruned.extend(Some("teams").filter(|section| files.has_section(section)));
-    let applier = Applier { asking, saving: &args.saving, files: &files, noun: "entries" };
+    let applier = Applier { client, saving: &args.saving, files: &files, noun: "entries" };
     applier.run(request(args, &files, &pruned)?)
 }
 
 /// Runs `cronclave job apply`, and returns the exit code.
-pub(super) fn jobs(args: &ApplyArgs, asking: &ClusterClient) -> Result<u8, ExitError> {
+pub(super) fn jobs(args: &ApplyArgs, client: &ClusterClient) -> Result<u8, ExitError> {
     let files = Files::read(&[&args.paths[..], &args.filename].concat())?;
     if let Some(((section, _), place)) = files.entries.iter().find(|(key, _)| key.0 != "jobs") {
         return Err(ExitError::Environment(format!(
@@ -189,7 +189,7 @@ pub(super) fn jobs(args: &ApplyArgs, asking: &ClusterClient) -> Result<u8, ExitE
             files.position(place)
         )));
     }
-    let applier = Applier { asking, saving: &args.saving, files: &files, noun: "jobs" };
+    let applier = Applier { client, saving: &args.saving, files: &files, noun: "jobs" };
     let code = applier.run(request(args, &files, &["jobs"])?)?;
     // Version 0.3.0 ended every successful dry run with 0.
     Ok(if args.detailed_exitcode { code } else { 0 })
@@ -202,23 +202,23 @@ type PlanCheck<'a> = &'a dyn Fn(&Value) -> Result<(), ExitError>;
 pub(super) fn one_job(
     job: &Value,
     dry_run: bool,
-    asking: &ClusterClient,
+    client: &ClusterClient,
     accept: PlanCheck<'_>,
 ) -> Result<(), ExitError> {
     let saving = &Saving { dry_run, days: DAYS, role: None, yes: true };
-    let applier = Applier { asking, saving, files: &Files::default(), noun: "jobs" };
+    let applier = Applier { client, saving, files: &Files::default(), noun: "jobs" };
     applier.run_if(json!({ "jobs": [job] }), accept).map(drop)
 }
 
 /// Runs `cronclave undo`, and returns the exit code.
-fn undo(args: &UndoArgs, asking: &ClusterClient) -> Result<u8, ExitError> {
+fn undo(args: &UndoArgs, client: &ClusterClient) -> Result<u8, ExitError> {
     let undo = match (&args.at, &args.change) {
         (Some(at), _) => json!({ "at": at }),
         (None, Some(change)) => json!({ "change": change }),
         (None, None) => json!("last"),
     };
     let applier =
-        Applier { asking, saving: &args.saving, files: &Files::default(), noun: "entries" };
+        Applier { client, saving: &args.saving, files: &Files::default(), noun: "entries" };
     applier.run(json!({ "undo": undo }))
 }
 
@@ -227,9 +227,9 @@ pub(super) fn rename(
     from: &str,
     to: &str,
     saving: &Saving,
-    asking: &ClusterClient,
+    client: &ClusterClient,
 ) -> Result<(), ExitError> {
-    let applier = Applier { asking, saving, files: &Files::default(), noun: "entries" };
+    let applier = Applier { client, saving, files: &Files::default(), noun: "entries" };
     applier.run(json!({ "rename": { from: to } })).map(drop)
 }
 
@@ -245,11 +245,11 @@ pub(super) fn how_to_undo(answer: &Value) -> String {
 }
 
 /// Runs `cronclave diff`.
-fn diff(at: &str, asking: &ClusterClient) -> Result<(), ExitError> {
+fn diff(at: &str, client: &ClusterClient) -> Result<(), ExitError> {
     let diff =
-        asking.call(&Method::GET, &["v1", "diff"], &[("at", at)], None, TIMEOUT)?.good()?.body;
+        client.call(&Method::GET, &["v1", "diff"], &[("at", at)], None, TIMEOUT)?.good()?.body;
     complain(&plan_text::remarks(&diff["warnings"], "warning"));
-    asking.show(&diff, || {
+    client.show(&diff, || {
         let (count, at) = (list(&diff["changes"]).len(), text(&diff, "at"));
         let changes = plan_text::changes(&diff, "was deleted");
         let differ = counted(count, "job or setting differs", "jobs and settings differ");
@@ -279,7 +279,7 @@ fn request(args: &ApplyArgs, files: &Files, pruned: &[&str]) -> Result<Value, Ex
 
 /// The steps from a request to a saved change.
 struct Applier<'a> {
-    asking: &'a ClusterClient,
+    client: &'a ClusterClient,
     saving: &'a Saving,
     files: &'a Files,
     /// The word for the things that are saved.
@@ -292,13 +292,13 @@ impl Applier<'_> {
     }
 
     fn run_if(&self, mut body: Value, accept: PlanCheck<'_>) -> Result<u8, ExitError> {
-        let Self { asking, saving, noun, .. } = self;
+        let Self { client, saving, noun, .. } = self;
         let days = saving.days.to_string();
         let mut query = vec![("days", days.as_str())];
-        query.extend((saving.dry_run && asking.is_stale()).then_some(("stale", "true")));
+        query.extend((saving.dry_run && client.is_stale()).then_some(("stale", "true")));
         query.extend(saving.role.as_deref().map(|role| ("as", role)));
         let progress = Progress::start("planning", Goal::Unknown);
-        let answer = asking.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?;
+        let answer = client.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?;
         drop(progress);
         let is_old = answer.status == StatusCode::NOT_FOUND;
         let mut plan = if is_old { self.plan_here(&body)? } else { self.checked(answer)? };
@@ -306,7 +306,7 @@ impl Applier<'_> {
         let of_server = list(&plan["warnings"]).iter().cloned();
         plan["warnings"] = self.files.warnings().chain(of_server).collect();
         complain(&plan_text::remarks(&plan["warnings"], "warning"));
-        if asking.format() == Format::Table {
+        if client.format() == Format::Table {
             self.add_last_changes(&mut plan);
             say(&plan_text::plan(&plan));
         }
@@ -316,7 +316,7 @@ impl Applier<'_> {
         let sources = if saving.dry_run { None } else { self.sources(&plan) };
         if changes.is_empty() && plan["hidden"].as_u64().unwrap_or(0) == 0 {
             let stored = sources.map(|sources| self.save_sources(sources)).unwrap_or_default();
-            asking.show(&plan, || match body.get("undo") {
+            client.show(&plan, || match body.get("undo") {
                 Some(_) => "there is nothing to undo\n".to_owned(),
                 None if plan["unchanged"] == 1 => {
                     format!("{} is up to date{stored}\n", number_of(1, noun))
@@ -326,7 +326,7 @@ impl Applier<'_> {
             return Ok(0);
         }
         if saving.dry_run || !(saving.yes || is_wanted(saved, deleted, noun)?) {
-            asking.show(&plan, || "nothing was changed\n".to_owned());
+            client.show(&plan, || "nothing was changed\n".to_owned());
             return Ok(if saving.dry_run { HAS_CHANGES } else { 0 });
         }
         if is_old {
@@ -337,13 +337,13 @@ impl Applier<'_> {
                 body["sources"] = sources;
             }
             let progress = Progress::start("saving", Goal::Unknown);
-            let answer = asking.call(&Method::POST, &["v1", "apply"], &[], Some(&body), TIMEOUT)?;
+            let answer = client.call(&Method::POST, &["v1", "apply"], &[], Some(&body), TIMEOUT)?;
             drop(progress);
             plan["change"] = self.checked(answer)?["change"].take();
         }
         plan["saved"] = json!(true);
         let undo = how_to_undo(&plan);
-        asking
+        client
             .show(&plan, || format!("{} saved, {deleted} deleted{undo}\n", number_of(saved, noun)));
         Ok(0)
     }
@@ -379,7 +379,7 @@ impl Applier<'_> {
     /// Stores the texts of jobs that are up to date. Returns what to add to the last line.
     fn save_sources(&self, sources: Value) -> String {
         let body = Value::from_iter([("sources", sources)]);
-        let answer = self.asking.call(&Method::POST, &["v1", "apply"], &[], Some(&body), TIMEOUT);
+        let answer = self.client.call(&Method::POST, &["v1", "apply"], &[], Some(&body), TIMEOUT);
         match answer.and_then(Answer::good).map(|it| it.body["new_sources"].as_u64()) {
             Ok(Some(count @ 1..)) => {
                 format!("; stored the comments and layout of {}", number_of(count, "jobs"))
@@ -406,7 +406,7 @@ impl Applier<'_> {
         if list(&answer.body["errors"]).is_empty() {
             return Ok(answer.good()?.body);
         }
-        self.asking.show(&answer.body, String::new);
+        self.client.show(&answer.body, String::new);
         let errors = plan_text::remarks(&answer.body["errors"], "error");
         Err(ExitError::Environment(format!("nothing was changed\n{}", errors.trim_end())))
     }
@@ -416,7 +416,7 @@ impl Applier<'_> {
         let changes = plan["changes"].as_array_mut().into_iter().flatten();
         let deleted = changes.filter(|it| it["kind"] == "job" && it["action"] == "delete");
         for change in deleted.filter(|it| it["last"].is_null()).take(LOOKED_UP_MAX) {
-            let versions = self.asking.get(&["v1", "jobs", &text(change, "name"), "versions"], &[]);
+            let versions = self.client.get(&["v1", "jobs", &text(change, "name"), "versions"], &[]);
             if let Some(last) = versions.unwrap_or_default().get(0) {
                 let parts = ["by", "from", "at"].map(|key| (key, text(last, key)));
                 let known = parts.iter().filter(|(_, value)| !value.is_empty());
@@ -432,7 +432,7 @@ impl Applier<'_> {
             let text = "the server has no /v1/plan: this needs version 0.4 or later there";
             return Err(ExitError::Environment(text.to_owned()));
         }
-        let (mut stored, mut changes) = (stored(self.asking)?, Vec::new());
+        let (mut stored, mut changes) = (stored(self.client)?, Vec::new());
         for after in list(&body["jobs"]).iter().cloned().map(bare) {
             let name = text(&after, "name");
             let before = stored.remove(&name);
@@ -454,14 +454,14 @@ impl Applier<'_> {
         let (mut deleted, saved): (Vec<_>, Vec<_>) =
             changes.iter().partition(|it| it["after"].is_null());
         if !saved.is_empty() {
-            store(self.asking, saved.iter().map(|change| change["after"].clone()).collect())?;
+            store(self.client, saved.iter().map(|change| change["after"].clone()).collect())?;
         }
         // A job can be deleted only after its children, so refused ones are tried again.
         while !deleted.is_empty() {
             let (count, mut refusal) = (deleted.len(), None);
             for change in std::mem::take(&mut deleted) {
                 let path = ["v1", "jobs", &text(change, "name")];
-                let answer = self.asking.call(&Method::DELETE, &path, &[], None, ANSWER_TIMEOUT)?;
+                let answer = self.client.call(&Method::DELETE, &path, &[], None, ANSWER_TIMEOUT)?;
                 if answer.status != StatusCode::NOT_FOUND
                     && let Err(error) = answer.good()
                 {

@@ -110,7 +110,7 @@ pub(crate) enum BackfillCommand {
 }
 
 /// Runs `cronclave job backfill`.
-pub(super) fn create(args: &BackfillArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(super) fn create(args: &BackfillArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let path = ["v1", "jobs", &args.job, "backfills"];
     let mut body = json!({
         "from": args.from, "to": args.to, "redo": args.redo, "at_once": args.at_once,
@@ -121,81 +121,81 @@ pub(super) fn create(args: &BackfillArgs, asking: &ClusterClient) -> Result<(), 
     for (field, _) in [("lost", args.lost), ("whole", args.whole)].iter().filter(|it| it.1) {
         body[field] = true.into();
     }
-    let plan = fetch_plan(asking, &path, Some(&body))?;
+    let plan = fetch_plan(client, &path, Some(&body))?;
     if total(&plan) == 0 {
-        asking.show(&plan, || plan_text(&plan) + "there is nothing to run\n");
+        client.show(&plan, || plan_text(&plan) + "there is nothing to run\n");
         return Ok(());
     }
     body["revision"] = plan["revision"].clone();
-    args.starting.carry_out(asking, &plan, &path, Some(&body))
+    args.starting.carry_out(client, &plan, &path, Some(&body))
 }
 
 /// Runs a subcommand of `cronclave backfill`.
-pub(crate) fn run(command: &BackfillCommand, asking: &ClusterClient) -> Result<(), ExitError> {
-    let change = |id: &str, how| asking.change(&Method::POST, &["v1", "backfills", id, how], None);
+pub(crate) fn run(command: &BackfillCommand, client: &ClusterClient) -> Result<(), ExitError> {
+    let change = |id: &str, how| client.change(&Method::POST, &["v1", "backfills", id, how], None);
     let backfill = match command {
-        BackfillCommand::List { job } => return list_all(asking, job.as_deref()),
+        BackfillCommand::List { job } => return list_all(client, job.as_deref()),
         BackfillCommand::Resume { id, starting } => {
             let path = ["v1", "backfills", id, "resume"];
-            return starting.carry_out(asking, &fetch_plan(asking, &path, None)?, &path, None);
+            return starting.carry_out(client, &fetch_plan(client, &path, None)?, &path, None);
         }
-        BackfillCommand::Show { id } => asking.get(&["v1", "backfills", id], &[])?,
+        BackfillCommand::Show { id } => client.get(&["v1", "backfills", id], &[])?,
         BackfillCommand::Pause { id } => change(id, "pause")?,
         BackfillCommand::Cancel { id } => change(id, "cancel")?,
     };
-    asking.show(&backfill, || described(&backfill));
+    client.show(&backfill, || described(&backfill));
     Ok(())
 }
 
-fn list_all(asking: &ClusterClient, job: Option<&str>) -> Result<(), ExitError> {
-    let all = asking.get(&["v1", "backfills"], &Vec::from_iter(job.map(|job| ("job", job))))?;
+fn list_all(client: &ClusterClient, job: Option<&str>) -> Result<(), ExitError> {
+    let all = client.get(&["v1", "backfills"], &Vec::from_iter(job.map(|job| ("job", job))))?;
     let fields = ["id", "job", "status", "total", "succeeded", "failed"];
     let rows = list(&all).iter().map(|it| {
         let period = [in_seconds(it, "from"), in_seconds(it, "to"), text(it, "reason")];
         fields.iter().map(|field| text(it, field)).chain(period).collect()
     });
     let headings = ["ID", "JOB", "STATUS", "RUNS", "SUCCEEDED", "FAILED", "FROM", "TO", "REASON"];
-    asking.show(&all, || table(&headings, rows));
+    client.show(&all, || table(&headings, rows));
     Ok(())
 }
 
 pub(super) fn fetch_plan(
-    asking: &ClusterClient,
+    client: &ClusterClient,
     path: &[&str],
     body: Option<&Value>,
 ) -> Result<Value, ExitError> {
     let _progress = Progress::start("planning", Goal::Unknown);
-    Ok(asking.call(&Method::POST, path, &[("dry_run", "true")], body, TIMEOUT)?.good()?.body)
+    Ok(client.call(&Method::POST, path, &[("dry_run", "true")], body, TIMEOUT)?.good()?.body)
 }
 
 impl Starting {
     /// Shows a plan, sends the request for it if that is wanted, and follows the backfill.
     fn carry_out(
         &self,
-        asking: &ClusterClient,
+        client: &ClusterClient,
         plan: &Value,
         path: &[&str],
         body: Option<&Value>,
     ) -> Result<(), ExitError> {
-        if asking.format() == Format::Table {
+        if client.format() == Format::Table {
             say(&plan_text(plan));
         }
         if self.dry_run || !(self.yes || is_wanted(plan)?) {
-            asking.show(plan, || "nothing was changed\n".to_owned());
+            client.show(plan, || "nothing was changed\n".to_owned());
             return Ok(());
         }
-        let mut backfill = asking.call(&Method::POST, path, &[], body, TIMEOUT)?.good()?.body;
+        let mut backfill = client.call(&Method::POST, path, &[], body, TIMEOUT)?.good()?.body;
         let id = text(&backfill, "id");
         let mut children = json!({ "id": backfill["children_rerun"], "status": "running" });
         if !self.detach {
             complain(&format!("backfill {id} has started, and continues if this command ends\n"));
-            backfill = follow(asking, "backfill", backfill, Duration::MAX)?;
+            backfill = follow(client, "backfill", backfill, Duration::MAX)?;
         }
-        asking.show(&backfill, || described(&backfill));
+        client.show(&backfill, || described(&backfill));
         if let Some(id) = children["id"].as_str().map(plain) {
             complain(&format!("rerun {id} does the missing work of the child jobs\n"));
             if !self.detach {
-                children = follow(asking, "rerun", children, Duration::MAX)?;
+                children = follow(client, "rerun", children, Duration::MAX)?;
             }
             if children["succeeded"] != children["total"] {
                 return Err(ExitError::Environment(format!("rerun {id} has not succeeded")));
@@ -224,7 +224,7 @@ pub(super) fn is_wanted(plan: &Value) -> Result<bool, ExitError> {
 
 /// Draws the progress of a backfill or a rerun. Returns it when it no longer runs, or after `wait`.
 pub(super) fn follow(
-    asking: &ClusterClient,
+    client: &ClusterClient,
     kind: &'static str,
     mut it: Value,
     wait: Duration,
@@ -236,7 +236,7 @@ pub(super) fn follow(
         let ended = ["succeeded", "failed", "left_out"].map(|field| count(&it, field));
         progress.done.store(ended.iter().sum(), Ordering::Relaxed);
         thread::sleep(POLL);
-        match asking.get(&["v1", &format!("{kind}s"), &id], &[]) {
+        match client.get(&["v1", &format!("{kind}s"), &id], &[]) {
             Ok(newer) => (it, answered) = (newer, Instant::now()),
             Err(_) if answered.elapsed() < OUTAGE_MAX && begun.elapsed() < wait => {}
             Err(error) => return Err(error),

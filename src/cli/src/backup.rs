@@ -72,13 +72,13 @@ pub(crate) struct RestoreArgs {
 }
 
 /// Writes the backup. An existing file is replaced only by a complete backup.
-pub(crate) fn backup(args: &BackupArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn backup(args: &BackupArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let history = if args.history { "true" } else { "false" };
     let query = [("history", history)];
     let path = ["v1", "backup"];
     let mut tail = Tail::default();
     if args.file == Path::new("-") {
-        let received = asking.receive(&path, &query, &mut |chunk| {
+        let received = client.receive(&path, &query, &mut |chunk| {
             tail.take(chunk);
             io::stdout().write_all(chunk)
         });
@@ -93,7 +93,7 @@ pub(crate) fn backup(args: &BackupArgs, asking: &ClusterClient) -> Result<(), Ex
     let fail = |cause: io::Error| ExitError::Environment(format!("cannot write {shown}: {cause}"));
     let output = OutputFile::create(&args.file).map_err(fail)?;
     let progress = Progress::start("receiving", Goal::Unknown);
-    let received = asking.receive(&path, &query, &mut |chunk| {
+    let received = client.receive(&path, &query, &mut |chunk| {
         tail.take(chunk);
         progress.done.fetch_add(chunk.len() as u64, Ordering::Relaxed);
         output.file().write_all(chunk)
@@ -198,13 +198,13 @@ fn open_file(path: &Path) -> io::Result<File> {
 }
 
 /// Finds a server that accepts the caller and knows the flags. A pipe can be read only once.
-fn check_server(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), ExitError> {
-    asking.get(&["v1", "whoami"], &[])?;
+fn check_server(args: &RestoreArgs, client: &ClusterClient) -> Result<(), ExitError> {
+    client.get(&["v1", "whoami"], &[])?;
     for (is_used, flag, effect, version) in [
         (!args.job.is_empty(), "job", "restore the whole file", "0.5"),
         (args.paused, "paused", "start the jobs", "0.7"),
     ] {
-        if is_used && !asking.knows_parameter(("post", "/v1/restore"), flag)? {
+        if is_used && !client.knows_parameter(("post", "/v1/restore"), flag)? {
             return Err(ExitError::Environment(format!(
                 "the server would {effect}: --{flag} needs version {version} or later there"
             )));
@@ -214,11 +214,11 @@ fn check_server(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), ExitEr
 }
 
 /// Restores a backup, and prints the jobs that have changed or failed.
-pub(crate) fn restore(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn restore(args: &RestoreArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let shown = args.file.display();
     let fail = |cause: io::Error| ExitError::Environment(format!("cannot read {shown}: {cause}"));
-    check_server(args, asking)?;
-    let asking = &backup_keys::client(asking, &args.key_file)?;
+    check_server(args, client)?;
+    let client = &backup_keys::client_with_keys(client, &args.key_file)?;
     let size = args.file.metadata().ok().filter(|file| file.is_file());
     let goal = size.map_or(Goal::Unknown, |file| Goal::Bytes(file.len()));
     let progress = Progress::start("restoring", goal);
@@ -236,13 +236,13 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), 
     query.extend(args.paused.then_some(("paused", "true")));
     query.extend((!args.job.is_empty()).then_some(("job", jobs.as_str())));
     let path = ["v1", "restore"];
-    let answer = asking.send_streamed(&Method::POST, &path, &query, &mut open, RESTORE_TIMEOUT)?;
+    let answer = client.send_streamed(&Method::POST, &path, &query, &mut open, RESTORE_TIMEOUT)?;
     drop(progress);
     let report = answer.good()?.body;
     let jobs = report["jobs"].as_array().cloned().unwrap_or_default();
     warn(&jobs);
     let failed = jobs.iter().filter(|job| job["result"] == "failed").count();
-    asking.show(&report, || {
+    client.show(&report, || {
         let is_told = |job: &&Value| {
             job["result"] != "same" || job["caught_up"] == true || job["error"].is_string()
         };

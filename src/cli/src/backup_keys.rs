@@ -19,20 +19,20 @@ pub(super) fn needed(last_line: &[u8]) -> String {
 }
 
 /// Returns a client that sends the keys in these files with a restore.
-pub(super) fn client(
-    asking: &ClusterClient,
+pub(super) fn client_with_keys(
+    client: &ClusterClient,
     files: &[PathBuf],
 ) -> Result<ClusterClient, ExitError> {
     if files.is_empty() {
-        return Ok(asking.clone());
+        return Ok(client.clone());
     }
     let keys = files.iter().map(|file| Ok(read_key(file)?.trim().to_owned()));
     let keys = keys.collect::<Result<Vec<_>, ExitError>>()?;
-    if !asking.knows_parameter(("post", "/v1/restore"), HEADER)? {
+    if !client.knows_parameter(("post", "/v1/restore"), HEADER)? {
         let text = "--key-file needs version 0.7 or later on the server: set encrypt-also there";
         return Err(ExitError::Environment(text.to_owned()));
     }
-    Ok(asking.with_header(HEADER, keys.join(",")))
+    Ok(client.with_header(HEADER, keys.join(",")))
 }
 
 /// Fails if the report of a restore lacks secrets, other than those with a newer value.

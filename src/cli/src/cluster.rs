@@ -17,8 +17,8 @@ use crate::terminal::{Tone, paint};
 
 /// Shows the leader, missing servers, how many more servers can be lost, and all problems. With
 /// `is_check` it fails if the cluster has a problem; a job that fails is none.
-pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitError> {
-    let (node, health) = state_and_health(asking)?;
+pub(crate) fn status(is_check: bool, client: &ClusterClient) -> Result<(), ExitError> {
+    let (node, health) = state_and_health(client)?;
     let raft = &node["raft"];
     let list = |field: &str| {
         let names = raft[field].as_str().unwrap_or_default().split(',');
@@ -26,7 +26,7 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
     };
     let (voters, leader) = (list("voters"), text(raft, "leader"));
     let is_older = raft["missing"].is_null() && !voters.is_empty();
-    let missing = if is_older { gone(asking, &voters)? } else { list("missing") };
+    let missing = if is_older { gone(client, &voters)? } else { list("missing") };
     let voters = voters.len();
     let alive = voters.saturating_sub(missing.len());
     let spare = match is_older {
@@ -34,10 +34,10 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
         false => raft["can_lose"].as_str().and_then(|count| count.parse::<usize>().ok()),
     };
     let mut problems = health["problems"].as_array().cloned().unwrap_or_default();
-    let of_jobs = JobProblems::fetch(asking)?;
+    let of_jobs = JobProblems::fetch(client)?;
     problems.iter_mut().for_each(|problem| of_jobs.add_note(problem));
     // The problems are shown in any case.
-    let members = node.is_object().then(|| asking.get(&["v1", "members"], &[]).ok());
+    let members = node.is_object().then(|| client.get(&["v1", "members"], &[]).ok());
     let members = members.flatten().unwrap_or_default();
     let members = entries(&members);
     let value = json!({
@@ -55,7 +55,7 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
         "job_problems_total": of_jobs.total,
         "job_problem_groups": of_jobs.groups,
     });
-    asking.show(&value, || {
+    client.show(&value, || {
         let leads =
             if leader.is_empty() { "no leader".to_owned() } else { format!("leader: {leader}") };
         let missing = match missing.as_slice() {
@@ -96,21 +96,21 @@ fn exit_of_status(leader: &str, problems: usize) -> Result<(), ExitError> {
 }
 
 /// Returns the answers of a server to `GET /v1` and `GET /health?verbose`.
-fn state_and_health(asking: &ClusterClient) -> Result<(Value, Value), ExitError> {
-    let node = asking.call(&Method::GET, &["v1"], &[], None, ANSWER_TIMEOUT)?;
+fn state_and_health(client: &ClusterClient) -> Result<(Value, Value), ExitError> {
+    let node = client.call(&Method::GET, &["v1"], &[], None, ANSWER_TIMEOUT)?;
     if node.body["code"] != "starting" {
-        return Ok((node.good()?.body, health(asking)?));
+        return Ok((node.good()?.body, health(client)?));
     }
     // A server that has not joined knows no tokens. Without one it names its problems, and
     // describes them to callers on its own machine.
-    Ok((Value::Null, health(&asking.with_token(""))?))
+    Ok((Value::Null, health(&client.with_token(""))?))
 }
 
 /// Returns the answer to `GET /health?verbose`, with runbooks at the address that has answered.
-fn health(asking: &ClusterClient) -> Result<Value, ExitError> {
+fn health(client: &ClusterClient) -> Result<Value, ExitError> {
     let query = [("verbose", "true")];
     let mut answer =
-        asking.call(&Method::GET, &["health"], &query, None, ANSWER_TIMEOUT)?.good()?;
+        client.call(&Method::GET, &["health"], &query, None, ANSWER_TIMEOUT)?.good()?;
     let problems = answer.body.get_mut("problems").and_then(Value::as_array_mut);
     for problem in problems.into_iter().flatten().filter(|problem| problem.is_object()) {
         problem["runbook"] = format!("{}{}", answer.origin, runbook(&text(problem, "name"))).into();
@@ -120,8 +120,8 @@ fn health(asking: &ClusterClient) -> Result<Value, ExitError> {
 
 /// Returns the voters that do not answer, from the list of members. For servers of older versions,
 /// which do not report them.
-fn gone(asking: &ClusterClient, voters: &[String]) -> Result<Vec<String>, ExitError> {
-    let members = asking.get(&["v1", "members"], &[])?;
+fn gone(client: &ClusterClient, voters: &[String]) -> Result<Vec<String>, ExitError> {
+    let members = client.get(&["v1", "members"], &[])?;
     let gone = members.as_array().into_iter().flatten();
     let gone = gone.filter(|member| member["statusText"] != "alive");
     let gone = gone.map(|member| text(member, "Name"));
@@ -168,8 +168,8 @@ impl Scope {
         Self { job: Some(job.to_owned()), label: None, team: None }
     }
 
-    fn query(&self, asking: &ClusterClient) -> Result<Vec<(&'static str, &str)>, ExitError> {
-        if self.team.is_some() && !asking.knows_parameter(("post", "/v1/pause"), "team")? {
+    fn query(&self, client: &ClusterClient) -> Result<Vec<(&'static str, &str)>, ExitError> {
+        if self.team.is_some() && !client.knows_parameter(("post", "/v1/pause"), "team")? {
             let text = "the server would take the whole cluster: --team needs version 0.6 there";
             return Err(ExitError::Environment(text.to_owned()));
         }
@@ -199,9 +199,9 @@ pub(crate) fn pause(
     scope: &Scope,
     args: &PauseArgs,
     edits: bool,
-    asking: &ClusterClient,
+    client: &ClusterClient,
 ) -> Result<(), ExitError> {
-    let mut query = scope.query(asking)?;
+    let mut query = scope.query(client)?;
     query.push(("report", "true"));
     query.extend(args.reason.as_deref().map(|reason| ("reason", reason)));
     query.extend(args.duration.as_deref().map(|duration| ("for", duration)));
@@ -209,7 +209,7 @@ pub(crate) fn pause(
     if edits {
         query.push(("edits", "true"));
     }
-    let answer = asking.call(&Method::POST, &["v1", "pause"], &query, None, ANSWER_TIMEOUT)?;
+    let answer = client.call(&Method::POST, &["v1", "pause"], &query, None, ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
     crate::cluster_client::warn(&answer);
     let until = answer["until"].as_str();
@@ -219,7 +219,7 @@ pub(crate) fn pause(
         return Err(ExitError::Environment(text.to_owned()));
     }
     let until = until.map_or_else(String::new, |time| format!(" until {}", in_seconds(time)));
-    asking.show(&answer, || format!("paused{until}: no new runs start\n{}", not_stopped(&answer)));
+    client.show(&answer, || format!("paused{until}: no new runs start\n{}", not_stopped(&answer)));
     Ok(())
 }
 
@@ -233,11 +233,11 @@ fn not_stopped(answer: &Value) -> String {
 }
 
 /// Ends a pause.
-pub(crate) fn resume(scope: &Scope, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn resume(scope: &Scope, client: &ClusterClient) -> Result<(), ExitError> {
     let path = ["v1", "unpause"];
-    let mut query = scope.query(asking)?;
+    let mut query = scope.query(client)?;
     query.push(("report", "true"));
-    let answer = asking.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)?;
+    let answer = client.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
     crate::cluster_client::warn(&answer);
     let said = if answer["warning"].is_null() { "the pause has ended" } else { "nothing changed" };
@@ -246,9 +246,9 @@ pub(crate) fn resume(scope: &Scope, asking: &ClusterClient) -> Result<(), ExitEr
         let scope = ["job", "label", "team"].into_iter().find_map(named);
         format!("still paused: {}\n", plain(scope.as_deref().unwrap_or("the whole cluster")))
     });
-    asking.show(&answer, || format!("{said}\n{}", String::from_iter(remaining)));
+    client.show(&answer, || format!("{said}\n{}", String::from_iter(remaining)));
     if let Some(job) = &scope.job {
-        match asking.get(&["v1", "jobs", job], &[]) {
+        match client.get(&["v1", "jobs", job], &[]) {
             Ok(it) if it["disabled"] == true => {
                 complain(&format!("warning: {job} is disabled: see cronclave job enable\n"));
             }
@@ -271,7 +271,7 @@ pub(crate) struct ScheduleArgs {
 }
 
 /// Explains a schedule and prints its next scheduled times.
-pub(crate) fn schedule(args: &ScheduleArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn schedule(args: &ScheduleArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let schedule = match args.schedule.as_slice() {
         [schedule] => schedule,
         [word, schedule] if word == "explain" => schedule,
@@ -283,9 +283,9 @@ pub(crate) fn schedule(args: &ScheduleArgs, asking: &ClusterClient) -> Result<()
     };
     let mut query = vec![("schedule", schedule.as_str())];
     query.extend(args.timezone.as_deref().map(|zone| ("timezone", zone)));
-    let said = asking.get(&["v1", "schedule"], &query)?;
+    let said = client.get(&["v1", "schedule"], &query)?;
     crate::cluster_client::warn(&said);
-    asking.show(&said, || {
+    client.show(&said, || {
         let next = said["next"].as_array().into_iter().flatten();
         let lines = next.map(|due| match text(due, "note").as_str() {
             "" => format!("  {}\n", text(due, "due")),

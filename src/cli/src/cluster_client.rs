@@ -67,8 +67,8 @@ pub(crate) struct TeamFilter {
 
 impl TeamFilter {
     /// Returns a client whose reads have this filter.
-    pub(super) fn on(&self, asking: &ClusterClient) -> ClusterClient {
-        ClusterClient { only_team: self.team.clone(), ..asking.clone() }
+    pub(super) fn on(&self, client: &ClusterClient) -> ClusterClient {
+        ClusterClient { only_team: self.team.clone(), ..client.clone() }
     }
 }
 

@@ -193,7 +193,7 @@ pub fn read_with_each_importer(bytes: &[u8]) -> Vec<Result<Vec<Value>, String>> 
 }
 
 /// Runs a subcommand of `cronclave import`.
-pub(crate) fn run(command: &ImportCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(command: &ImportCommand, client: &ClusterClient) -> Result<(), ExitError> {
     match command {
         ImportCommand::Dkron { from, shell, how } if Path::new(from).is_dir() => {
             let mut found = Vec::new();
@@ -202,7 +202,7 @@ pub(crate) fn run(command: &ImportCommand, asking: &ClusterClient) -> Result<(),
                 let jobs = dkron::read(&files::read(&file, LIST_LEN_MAX)?, *shell);
                 found.extend(jobs.map_err(error_in(file.display()))?);
             }
-            take(found, source("dkron", &place(Path::new(from), &[]), false, &[]), how, asking)
+            take(found, source("dkron", &place(Path::new(from), &[]), false, &[]), how, client)
         }
         ImportCommand::Dkron { from, shell, how } => {
             let (bytes, place) = match from.contains("://") {
@@ -210,7 +210,7 @@ pub(crate) fn run(command: &ImportCommand, asking: &ClusterClient) -> Result<(),
                 false => (files::read(Path::new(from), LIST_LEN_MAX)?, place(Path::new(from), &[])),
             };
             let found = dkron::read(&bytes, *shell).map_err(error_in(from))?;
-            take(found, source("dkron", &place, false, &[]), how, asking)
+            take(found, source("dkron", &place, false, &[]), how, client)
         }
         ImportCommand::Crontab { file, system, user, anacron, cron, placement, how } => {
             let kind = match (user, system, anacron) {
@@ -219,7 +219,7 @@ pub(crate) fn run(command: &ImportCommand, asking: &ClusterClient) -> Result<(),
                 (None, false, true) => Some(Kind::Anacron),
                 (None, false, false) => None,
             };
-            take_crontabs(file, (kind, *cron), placement, how, asking)
+            take_crontabs(file, (kind, *cron), placement, how, client)
         }
         ImportCommand::Systemd { directories, timer, user, placement, how } => {
             let is_of_user = |path: &&PathBuf| files::absolute(path).ends_with("systemd/user");
@@ -232,15 +232,15 @@ pub(crate) fn run(command: &ImportCommand, asking: &ClusterClient) -> Result<(),
             let place = of_user(place(first, &placement.tag), user.as_deref());
             let mut source = source("systemd", &place, true, systemd::TRAITS);
             source.is_whole = timer.is_empty();
-            take(found.map_err(error_in(first.display()))?, source, how, asking)
+            take(found.map_err(error_in(first.display()))?, source, how, client)
         }
         ImportCommand::Kubernetes { file, processes, tag, how } => {
             let found =
                 kubernetes::read(&files::read(file, LIST_LEN_MAX)?, Way::of(*processes), tag);
             let source = source("kubernetes", &place(file, tag), true, kubernetes::TRAITS);
-            take(found.map_err(error_in(file.display()))?, source, how, asking)
+            take(found.map_err(error_in(file.display()))?, source, how, client)
         }
-        ImportCommand::Start => start(asking),
+        ImportCommand::Start => start(client),
     }
 }
 
@@ -250,7 +250,7 @@ fn take_crontabs(
     (kind, cron): (Option<Kind>, Option<Cron>),
     placement: &Placement,
     how: &How,
-    asking: &ClusterClient,
+    client: &ClusterClient,
 ) -> Result<(), ExitError> {
     let user = if let Some(Kind::User(user)) = &kind { user.as_deref() } else { None };
     let source_of = |path: &Path| {
@@ -289,7 +289,7 @@ fn take_crontabs(
         let file = directory.join(rest.split(' ').next()?);
         Some(source_of(&file)).filter(|source| source.owner == owner && !file.exists())
     };
-    take_all(parts, source_of(path), &of_deleted_file, how, asking)
+    take_all(parts, source_of(path), &of_deleted_file, how, client)
 }
 
 /// Returns the crontabs in a directory, without the copies that editors and packages leave.
@@ -345,14 +345,14 @@ fn place(file: &Path, tags: &[String]) -> String {
 }
 
 /// Ends the pauses of all imports.
-fn start(asking: &ClusterClient) -> Result<(), ExitError> {
-    let pauses = asking.get(&["v1", "pauses"], &[])?;
+fn start(client: &ClusterClient) -> Result<(), ExitError> {
+    let pauses = client.get(&["v1", "pauses"], &[])?;
     let labels = pauses.as_array().into_iter().flatten().filter_map(|it| it["label"].as_str());
     let mut count = 0;
     for label in labels.filter(|label| label.split('=').next() == Some(LABEL)) {
         let query = [("label", label)];
         let path = ["v1", "unpause"];
-        asking.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)?.good()?;
+        client.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)?.good()?;
         count += 1;
     }
     say(match count {
@@ -367,9 +367,9 @@ fn take(
     found: Vec<Found>,
     source: Source,
     how: &How,
-    asking: &ClusterClient,
+    client: &ClusterClient,
 ) -> Result<(), ExitError> {
-    take_all(vec![(found, source.clone())], source, &|_| None, how, asking)
+    take_all(vec![(found, source.clone())], source, &|_| None, how, client)
 }
 
 /// Imports the parts of `source`. `lost_part` recognizes the owner of one that no longer exists.
@@ -378,14 +378,14 @@ fn take_all(
     mut source: Source,
     lost_part: &dyn Fn(&str) -> Option<Source>,
     how: &How,
-    asking: &ClusterClient,
+    client: &ClusterClient,
 ) -> Result<(), ExitError> {
     if let Some(owner) = &how.owner {
         check_owner(owner)?.clone_into(&mut source.owner);
         source.is_whole = parts.iter().all(|(_, part)| part.is_whole);
         parts = vec![(parts.into_iter().flat_map(|(found, _)| found).collect(), source.clone())];
     }
-    let stored = match stored(asking) {
+    let stored = match stored(client) {
         Ok(stored) => Some(stored),
         // A dry run works without a cluster.
         Err(error) if !how.apply => {
@@ -396,7 +396,7 @@ fn take_all(
     };
     let has_server = stored.is_some();
     if has_server {
-        source.plugins = super::job_definitions::plugins(asking)?;
+        source.plugins = super::job_definitions::plugins(client)?;
     }
     let stored = stored.unwrap_or_default();
     let owners: BTreeSet<&str> = stored.values().map(owner).collect();
@@ -409,8 +409,8 @@ fn take_all(
     let label = how.paused.then(|| chrono::Utc::now().format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string());
     let plan = Plan::of_all(parts, stored, label.as_deref());
     let report = report(&plan);
-    asking.show(&report, || report_text(&report, &source));
-    let sum_up = if asking.format() == Format::Table { say } else { complain };
+    client.show(&report, || report_text(&report, &source));
+    let sum_up = if client.format() == Format::Table { say } else { complain };
     let (left_out, jobs) = (plan.left_out(), plan.jobs().cloned().collect::<Vec<_>>());
     let taken = plan.entries.len() - left_out;
     let open: BTreeSet<&String> = plan.entries.iter().flat_map(|it| &it.unaccepted).collect();
@@ -424,8 +424,8 @@ fn take_all(
     }
     if !how.apply {
         // A viewer can see what would be imported, but gets no plan.
-        if has_server && !jobs.is_empty() && asking.format() == Format::Table {
-            let report = super::job_definitions::preview(asking, jobs).unwrap_or_default();
+        if has_server && !jobs.is_empty() && client.format() == Format::Table {
+            let report = super::job_definitions::preview(client, jobs).unwrap_or_default();
             let plan = crate::apply::plan_of_restore(&report);
             sum_up(&if plan.is_empty() { plan } else { format!("\n{plan}") });
         }
@@ -439,9 +439,9 @@ fn take_all(
         if let Some(label) = &label {
             let label = format!("{LABEL}={label}");
             let query = [("label", label.as_str()), ("reason", "imported with --paused")];
-            asking.call(&Method::POST, &["v1", "pause"], &query, None, ANSWER_TIMEOUT)?.good()?;
+            client.call(&Method::POST, &["v1", "pause"], &query, None, ANSWER_TIMEOUT)?.good()?;
         }
-        undo = crate::apply::how_to_undo(&store(asking, jobs)?);
+        undo = crate::apply::how_to_undo(&store(client, jobs)?);
     }
     sum_up(&format!("\n{new} imported, {same} unchanged, {left_out} left out{undo}\n"));
     match left_out {

@@ -222,60 +222,60 @@ pub(crate) struct RunArgs {
 /// Runs a subcommand of `cronclave job`. A dry run may set the exit `code` without an error.
 pub(crate) fn run(
     command: &JobCommand,
-    asking: &ClusterClient,
+    client: &ClusterClient,
     code: &mut u8,
 ) -> Result<(), ExitError> {
     match command {
-        JobCommand::Create(args) => create::run(asking, args),
+        JobCommand::Create(args) => create::run(client, args),
         JobCommand::List { query, label, status, team } => {
-            lists::list(&team.on(asking), query, label, status)
+            lists::list(&team.on(client), query, label, status)
         }
         JobCommand::Show { job } => {
-            let stored = job_definition::bare(asking.get(&["v1", "jobs", job], &[])?);
-            asking.show(&stored, || job_definition::yaml(&stored));
+            let stored = job_definition::bare(client.get(&["v1", "jobs", job], &[])?);
+            client.show(&stored, || job_definition::yaml(&stored));
             Ok(())
         }
-        JobCommand::Apply(args) => apply::jobs(args, asking).map(|it| *code = it),
-        JobCommand::Test(args) => apply::trial::run(args, asking),
-        JobCommand::Edit { job } => edit::run(asking, job),
-        JobCommand::Run(args) => start(asking, args),
+        JobCommand::Apply(args) => apply::jobs(args, client).map(|it| *code = it),
+        JobCommand::Test(args) => apply::trial::run(args, client),
+        JobCommand::Edit { job } => edit::run(client, job),
+        JobCommand::Run(args) => start(client, args),
         JobCommand::MarkDone { job, time, note, result } => {
             let mut body = json!({ "for": time, "note": note });
             if !result.is_empty() {
                 body["results"] = crate::run_params::results(result)?;
             }
-            let done = asking.change(&Method::POST, &["v1", "jobs", job, "done"], Some(&body))?;
-            asking.show(&done, || format!("{} of {job} is marked as done\n", text(&done, "time")));
+            let done = client.change(&Method::POST, &["v1", "jobs", job, "done"], Some(&body))?;
+            client.show(&done, || format!("{} of {job} is marked as done\n", text(&done, "time")));
             Ok(())
         }
-        JobCommand::Backfill(args) => backfill::create(args, asking),
-        JobCommand::Pause { job, args } => cluster::pause(&Scope::of_job(job), args, false, asking),
-        JobCommand::Resume { job } => cluster::resume(&Scope::of_job(job), asking),
-        JobCommand::Enable { job } => enable::set_disabled(asking, job, false),
-        JobCommand::Disable { job } => enable::set_disabled(asking, job, true),
-        JobCommand::Toggle { job } => enable::toggle(asking, job),
-        JobCommand::Rename { job, name, saving } => apply::rename(job, name, saving, asking),
-        JobCommand::Delete { job, cascade, yes } => delete::run(asking, job, *cascade, *yes),
+        JobCommand::Backfill(args) => backfill::create(args, client),
+        JobCommand::Pause { job, args } => cluster::pause(&Scope::of_job(job), args, false, client),
+        JobCommand::Resume { job } => cluster::resume(&Scope::of_job(job), client),
+        JobCommand::Enable { job } => enable::set_disabled(client, job, false),
+        JobCommand::Disable { job } => enable::set_disabled(client, job, true),
+        JobCommand::Toggle { job } => enable::toggle(client, job),
+        JobCommand::Rename { job, name, saving } => apply::rename(job, name, saving, client),
+        JobCommand::Delete { job, cascade, yes } => delete::run(client, job, *cascade, *yes),
         JobCommand::History { job, execution, count, steps } => {
-            lists::history(asking, job, execution.as_deref(), *count, *steps)
+            lists::history(client, job, execution.as_deref(), *count, *steps)
         }
         JobCommand::ClearHistory { job } => {
             let answer =
-                asking.change(&Method::DELETE, &["v1", "jobs", job, "executions"], None)?;
-            asking.show(&answer, || format!("the execution history of {job} is deleted\n"));
+                client.change(&Method::DELETE, &["v1", "jobs", job, "executions"], None)?;
+            client.show(&answer, || format!("the execution history of {job} is deleted\n"));
             Ok(())
         }
-        JobCommand::Logs(args) => logs::run(asking, args),
-        JobCommand::Versions { job, id } => versions::show(asking, job, id.as_deref()),
+        JobCommand::Logs(args) => logs::run(client, args),
+        JobCommand::Versions { job, id } => versions::show(client, job, id.as_deref()),
         JobCommand::Diff { job, from, to } => {
-            versions::diff(asking, job, from.as_deref(), to.as_deref())
+            versions::diff(client, job, from.as_deref(), to.as_deref())
         }
         JobCommand::Cancel { job, execution, reason } => {
-            cancel(asking, job, execution, reason.as_deref())
+            cancel(client, job, execution, reason.as_deref())
         }
         JobCommand::Explain { job, execution, at } => {
-            let row = execution.as_ref().map(|id| executions::one(asking, job, id)).transpose()?;
-            explain(asking, job, row.as_ref().and_then(|row| row["due"].as_str()).or(at.as_deref()))
+            let row = execution.as_ref().map(|id| executions::one(client, job, id)).transpose()?;
+            explain(client, job, row.as_ref().and_then(|row| row["due"].as_str()).or(at.as_deref()))
         }
     }
 }
@@ -297,7 +297,7 @@ fn settings(set: &[String]) -> Result<BTreeMap<&str, String>, ExitError> {
     Ok(settings)
 }
 
-fn start(asking: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
+fn start(client: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
     let (job, wait, settings) = (args.job.as_str(), args.wait.as_deref(), settings(&args.set)?);
     let flags = [
         ("force", args.force),
@@ -309,7 +309,7 @@ fn start(asking: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
     body.extend(args.params.field()?.map(|params| ("params".to_owned(), params)));
     body.extend(args.time.as_ref().map(|time| ("for".to_owned(), json!(time))));
     if !body.is_empty() {
-        check_version(asking, job)?;
+        check_version(client, job)?;
     }
     body.extend((!settings.is_empty()).then(|| ("executor_config".to_owned(), json!(settings))));
     let body = (!body.is_empty()).then_some(Value::Object(body));
@@ -323,7 +323,7 @@ fn start(asking: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
     query.extend(flags.iter().filter(|(_, is_set)| *is_set).map(|(name, _)| (*name, "true")));
     let progress = wait.map(|_| Progress::start("waiting", Goal::Time(within - ANSWER_TIMEOUT)));
     let answer =
-        asking.call(&Method::POST, &["v1", "jobs", job, "run"], &query, body.as_ref(), within)?;
+        client.call(&Method::POST, &["v1", "jobs", job, "run"], &query, body.as_ref(), within)?;
     drop(progress);
     let mut answer = answer.good()?;
     warn(&json!({ "warning": answer.warning }));
@@ -336,7 +336,7 @@ fn start(asking: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
         fields.insert("run".to_owned(), id.clone().into());
     }
     let ended = answer.body["success"].as_bool();
-    asking.show(&answer.body, || {
+    client.show(&answer.body, || {
         let id = id.as_ref().map(|id| format!(" ({id})")).unwrap_or_default();
         match ended {
             Some(true) => format!("{job} has {}{id}\n", paint(Tone::Good, "succeeded")),
@@ -360,9 +360,9 @@ fn start(asking: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
 }
 
 /// Checks that the server knows parameters and the time of a run. An older one would ignore them.
-fn check_version(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
+fn check_version(client: &ClusterClient, job: &str) -> Result<(), ExitError> {
     let answer =
-        asking.call(&Method::GET, &["v1", "backfills"], &[("job", job)], None, ANSWER_TIMEOUT)?;
+        client.call(&Method::GET, &["v1", "backfills"], &[("job", job)], None, ANSWER_TIMEOUT)?;
     if answer.status == StatusCode::NOT_FOUND {
         let text = "nothing was started: --param and --for need a server of version 0.5 or later";
         return Err(ExitError::Environment(text.to_owned()));
@@ -371,7 +371,7 @@ fn check_version(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
 }
 
 fn cancel(
-    asking: &ClusterClient,
+    client: &ClusterClient,
     job: &str,
     id: &str,
     reason: Option<&str>,
@@ -379,17 +379,17 @@ fn cancel(
     let query = Vec::from_iter(reason.map(|reason| ("reason", reason)));
     let cancel = |id: &str| {
         let path = ["v1", "jobs", job, "executions", id, "cancel"];
-        asking.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)
+        client.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)
     };
     if !id.starts_with(executions::RUN) {
-        asking.show(&cancel(id)?.good()?.body, || format!("cancelling {id}\n"));
+        client.show(&cancel(id)?.good()?.body, || format!("cancelling {id}\n"));
         return Ok(());
     }
     let (mut tried, mut cancelled) = (BTreeSet::new(), Vec::new());
     // An execution that has just ended may have left a retry, so the run is listed again.
     let mut has_changed = true;
     while std::mem::take(&mut has_changed) {
-        let mut active = executions::named(asking, job, id)?;
+        let mut active = executions::named(client, job, id)?;
         let is_open = active.iter().any(|row| row["step"].is_null() && executions::is_active(row));
         // A lost execution may still run, also when its run has ended.
         active.retain(|row| executions::is_active(row) || row["outcome"] == "lost");
@@ -406,14 +406,14 @@ fn cancel(
         return Err(ExitError::Environment(format!("{id} has already ended")));
     }
     let list = Value::Array(cancelled);
-    asking.show(&list, || format!("cancelling {}\n", rows(&list, &["id"]).concat().join(", ")));
+    client.show(&list, || format!("cancelling {}\n", rows(&list, &["id"]).concat().join(", ")));
     Ok(())
 }
 
-fn explain(asking: &ClusterClient, job: &str, at: Option<&str>) -> Result<(), ExitError> {
+fn explain(client: &ClusterClient, job: &str, at: Option<&str>) -> Result<(), ExitError> {
     let query = Vec::from_iter(at.map(|at| ("at", at)));
-    let said = asking.get(&["v1", "jobs", job, "explain"], &query)?;
-    asking.show(&said, || {
+    let said = client.get(&["v1", "jobs", job, "explain"], &query)?;
+    client.show(&said, || {
         let answer = format!("{}: {}", text(&said, "at"), text(&said, "answer"));
         let is_active =
             said["executions"].as_array().into_iter().flatten().any(executions::is_active);

@@ -22,16 +22,16 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(600);
 const NAMED_MAX: usize = 5;
 
 /// Returns the jobs of a cluster by name, in the form that files have.
-pub(super) fn stored(asking: &ClusterClient) -> Result<BTreeMap<String, Value>, ExitError> {
-    let jobs = asking.get(&["v1", "jobs"], &[])?;
+pub(super) fn stored(client: &ClusterClient) -> Result<BTreeMap<String, Value>, ExitError> {
+    let jobs = client.get(&["v1", "jobs"], &[])?;
     let jobs = jobs.as_array().into_iter().flatten();
     let named = jobs.filter_map(|job| Some((job["name"].as_str()?.to_owned(), bare(job.clone()))));
     Ok(named.collect())
 }
 
 /// Returns the plugins that the nodes of a cluster have.
-pub(super) fn plugins(asking: &ClusterClient) -> Result<Plugins, ExitError> {
-    let members = asking.get(&["v1", "members"], &[])?;
+pub(super) fn plugins(client: &ClusterClient) -> Result<Plugins, ExitError> {
+    let members = client.get(&["v1", "members"], &[])?;
     let members = members.as_array().into_iter().flatten();
     Ok(Plugins::of_tags(members.filter_map(|member| member["Tags"][TAG].as_str())))
 }
@@ -68,8 +68,8 @@ pub(super) fn is_same(one: &Value, two: &Value) -> bool {
 ///
 /// # Errors
 /// If a job is rejected. The error has its name and the reason.
-pub(super) fn store(asking: &ClusterClient, jobs: Vec<Value>) -> Result<Value, ExitError> {
-    let answer = restore(asking, jobs, "strict", "saving")?;
+pub(super) fn store(client: &ClusterClient, jobs: Vec<Value>) -> Result<Value, ExitError> {
+    let answer = restore(client, jobs, "strict", "saving")?;
     let fates = answer["jobs"].as_array().cloned().unwrap_or_default();
     warn(&fates);
     let failed: Vec<&Value> = fates.iter().filter(|fate| fate["result"] == "failed").collect();
@@ -83,12 +83,12 @@ pub(super) fn store(asking: &ClusterClient, jobs: Vec<Value>) -> Result<Value, E
 }
 
 /// Returns the report of what [`store`] would change.
-pub(super) fn preview(asking: &ClusterClient, jobs: Vec<Value>) -> Result<Value, ExitError> {
-    restore(asking, jobs, "dry_run", "planning")
+pub(super) fn preview(client: &ClusterClient, jobs: Vec<Value>) -> Result<Value, ExitError> {
+    restore(client, jobs, "dry_run", "planning")
 }
 
 fn restore(
-    asking: &ClusterClient,
+    client: &ClusterClient,
     mut jobs: Vec<Value>,
     flag: &str,
     activity: &'static str,
@@ -96,7 +96,7 @@ fn restore(
     jobs.iter_mut().for_each(normalize);
     let (query, body) = ([("report", "true"), (flag, "true")], Value::Array(jobs));
     let (path, _progress) = (["v1", "restore"], Progress::start(activity, Goal::Unknown));
-    Ok(asking.call(&Method::POST, &path, &query, Some(&body), STORE_TIMEOUT)?.good()?.body)
+    Ok(client.call(&Method::POST, &path, &query, Some(&body), STORE_TIMEOUT)?.good()?.body)
 }
 
 /// Prints the warnings that the answer to a restore has for its jobs.

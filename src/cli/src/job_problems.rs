@@ -37,8 +37,8 @@ pub(super) struct JobProblems {
 
 impl JobProblems {
     /// Asks a server. One of an older version, or one that has not joined yet, lists none.
-    pub(super) fn fetch(asking: &ClusterClient) -> Result<Self, ExitError> {
-        let answer = asking.call(&Method::GET, &["v1", "problems"], &[], None, ANSWER_TIMEOUT)?;
+    pub(super) fn fetch(client: &ClusterClient) -> Result<Self, ExitError> {
+        let answer = client.call(&Method::GET, &["v1", "problems"], &[], None, ANSWER_TIMEOUT)?;
         if answer.status.as_u16() == 404 || answer.body["code"] == "starting" {
             return Ok(Self::default());
         }

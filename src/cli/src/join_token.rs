@@ -40,12 +40,12 @@ pub(crate) enum JoinTokenCommand {
 }
 
 /// Runs a subcommand of `cronclave join-token`.
-pub(crate) fn run(command: &JoinTokenCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(command: &JoinTokenCommand, client: &ClusterClient) -> Result<(), ExitError> {
     match command {
         JoinTokenCommand::Create { role, team, uses, expires_in } => {
             let body = json!({ "for": role, "team": team, "uses": uses, "expires_in": expires_in });
-            let made = asking.change(&Method::POST, &["v1", "join-tokens"], Some(&body))?;
-            asking.show(&made, || format!("{}\n", text(&made, "token")));
+            let made = client.change(&Method::POST, &["v1", "join-tokens"], Some(&body))?;
+            client.show(&made, || format!("{}\n", text(&made, "token")));
             let (id, flag) = (text(&made, "id"), if role == "server" { " --server" } else { "" });
             complain(&format!(
                 "Its id is {id}. Run on each new machine:\n  \
@@ -53,10 +53,10 @@ pub(crate) fn run(command: &JoinTokenCommand, asking: &ClusterClient) -> Result<
             ));
         }
         JoinTokenCommand::List => {
-            let tokens = asking.get(&["v1", "join-tokens"], &[])?;
+            let tokens = client.get(&["v1", "join-tokens"], &[])?;
             let fields = ["id", "for", "team", "status", "used", "uses", "created", "expires"];
             let headings = ["ID", "FOR", "TEAM", "STATUS", "USED", "OF", "CREATED", "EXPIRES"];
-            asking.show(&tokens, || table(&headings, rows(&tokens, &fields)));
+            client.show(&tokens, || table(&headings, rows(&tokens, &fields)));
         }
         JoinTokenCommand::Revoke { id } => {
             // A whole token is no typo, even if the cluster has not seen it yet.
@@ -66,8 +66,8 @@ pub(crate) fn run(command: &JoinTokenCommand, asking: &ClusterClient) -> Result<
             };
             let path = ["v1", "join-tokens", &id];
             let answer =
-                asking.call(&Method::DELETE, &path, query, None, ANSWER_TIMEOUT)?.good()?;
-            asking.show(&answer.body, || format!("join token {id} is revoked\n"));
+                client.call(&Method::DELETE, &path, query, None, ANSWER_TIMEOUT)?.good()?;
+            client.show(&answer.body, || format!("join token {id} is revoked\n"));
         }
     }
     Ok(())

@@ -46,17 +46,17 @@ pub(crate) enum KeyCommand {
 }
 
 /// Runs a subcommand of `cronclave key`.
-pub(crate) fn run(command: &KeyCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(command: &KeyCommand, client: &ClusterClient) -> Result<(), ExitError> {
     let KeyCommand::Rotate { key_file, wait } = command else {
-        let keys = asking.get(&["v1", "keys"], &[])?;
-        asking.show(&keys, || status(&keys));
+        let keys = client.get(&["v1", "keys"], &[])?;
+        client.show(&keys, || status(&keys));
         return Ok(());
     };
     let patience = values::duration_with_unit(wait).map_err(|_| {
         ExitError::Usage(format!("--wait {wait:?} is not valid: expected a duration such as 5m"))
     })?;
     let body = json!({ "key": key_file.as_deref().map(read_key).transpose()? });
-    let mut keys = asking.change(&Method::POST, &["v1", "keys", "rotate"], Some(&body));
+    let mut keys = client.change(&Method::POST, &["v1", "keys", "rotate"], Some(&body));
     let (begun, mut shown) = (Instant::now(), String::new());
     let keys = loop {
         let news = match keys {
@@ -76,9 +76,9 @@ pub(crate) fn run(command: &KeyCommand, asking: &ClusterClient) -> Result<(), Ex
             )));
         }
         sleep(POLL_EVERY);
-        keys = asking.get(&["v1", "keys"], &[]);
+        keys = client.get(&["v1", "keys"], &[]);
     };
-    asking.show(&keys, || result(&keys, key_file.is_some()));
+    client.show(&keys, || result(&keys, key_file.is_some()));
     Ok(())
 }
 

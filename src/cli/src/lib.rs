@@ -204,35 +204,35 @@ enum Command {
         #[command(subcommand)]
         command: job::JobCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Print the output of a job, also while it runs
     Logs {
         #[command(flatten)]
         args: job::logs::LogsArgs,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Show, cancel or rerun one run of a job, and approve its steps
     Run {
         #[command(subcommand)]
         command: runs::RunCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Run what has failed or was missed in a period, and show the plan first
     Rerun {
         #[command(flatten)]
         args: rerun::RerunArgs,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// List, pause, resume and cancel backfills, which `job backfill` creates
     Backfill {
         #[command(subcommand)]
         command: backfill::BackfillCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     #[command(flatten)]
     Files(apply::ApplyCommand),
@@ -241,14 +241,14 @@ enum Command {
         #[command(flatten)]
         args: backup::BackupArgs,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Restore the jobs and settings of a backup, or the jobs of a saved list
     Restore {
         #[command(flatten)]
         args: backup::RestoreArgs,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Simulate what happens to the jobs of a backup when nodes fail
     #[command(disable_help_flag = true)]
@@ -258,7 +258,7 @@ enum Command {
         #[command(subcommand)]
         command: import::ImportCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Show the leader, missing servers, how many more servers can be lost, and current problems
     Status {
@@ -268,7 +268,7 @@ enum Command {
         #[command(flatten)]
         team: cluster_client::TeamFilter,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// List the members of the cluster
     Members {
@@ -277,35 +277,35 @@ enum Command {
         #[command(flatten)]
         team: cluster_client::TeamFilter,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// List the nodes with their slots; drain, resume or forget one
     Node {
         #[command(subcommand)]
         command: node::NodeCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Create, list and revoke the tokens with which nodes join
     JoinToken {
         #[command(subcommand)]
         command: join_token::JoinTokenCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Rotate the key of the cluster; show keys and certificates
     Key {
         #[command(subcommand)]
         command: key::KeyCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Revoke the certificate of an agent that is no longer trusted
     Expel {
         /// The name of the agent
         agent: String,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Pause the whole cluster, a job, or the jobs with a label: no new runs start
     Pause {
@@ -317,49 +317,49 @@ enum Command {
         #[arg(long)]
         edits: bool,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// End a pause
     Resume {
         #[command(flatten)]
         scope: cluster::Scope,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Create, list and revoke the tokens with which clients authenticate
     Token {
         #[command(subcommand)]
         command: access::TokenCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Manage roles, which define the permissions of tokens (RBAC)
     Role {
         #[command(subcommand)]
         command: access::RoleCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Manage teams, which share a cluster and cannot reach each other
     Team {
         #[command(subcommand)]
         command: team::TeamCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Set, list and delete the secrets that jobs use
     Secret {
         #[command(subcommand)]
         command: secret::SecretCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Manage notifications about runs that fail, are missed or succeed again
     Notify {
         #[command(subcommand)]
         command: notify::NotifyCommand,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// List changes to the cluster: who made them, and when
     Audit {
@@ -368,7 +368,7 @@ enum Command {
         #[command(flatten)]
         team: cluster_client::TeamFilter,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Account for each scheduled time of a period: on time, late, failed, missed, and why
     Report(report::ReportArgs),
@@ -377,7 +377,7 @@ enum Command {
         #[command(flatten)]
         args: run_list::RunsArgs,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Mark a problem as known, with a note for others
     Acknowledge(acknowledge::AcknowledgeArgs),
@@ -386,7 +386,7 @@ enum Command {
         #[command(flatten)]
         args: cluster::ScheduleArgs,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Print the JSON Schema of job files or of the configuration file, for editors
     Schema(schema::SchemaArgs),
@@ -468,37 +468,37 @@ fn carry_out(
         #[cfg(target_os = "linux")]
         Command::Demo(args) => demo::run(&args),
         Command::Account(command) => login::run(&command),
-        Command::Job { command, asking } => job::run(&command, &asking, code),
-        Command::Logs { args, asking } => job::logs::run(&asking, &args),
-        Command::Run { command, asking } => runs::run(&command, &asking),
-        Command::Rerun { args, asking } => rerun::run(&args, &asking),
-        Command::Backfill { command, asking } => backfill::run(&command, &asking),
+        Command::Job { command, client } => job::run(&command, &client, code),
+        Command::Logs { args, client } => job::logs::run(&client, &args),
+        Command::Run { command, client } => runs::run(&command, &client),
+        Command::Rerun { args, client } => rerun::run(&args, &client),
+        Command::Backfill { command, client } => backfill::run(&command, &client),
         Command::Files(command) => apply::run(&command).map(|it| *code = it),
-        Command::Backup { args, asking } => backup::backup(&args, &asking),
-        Command::Restore { args, asking } => backup::restore(&args, &asking),
+        Command::Backup { args, client } => backup::backup(&args, &client),
+        Command::Restore { args, client } => backup::restore(&args, &client),
         Command::Rehearse(args) => Err(rehearse::start(&args)),
-        Command::Import { command, asking } => import::run(&command, &asking),
-        Command::Status { check, team, asking } => cluster::status(check, &team.on(&asking)),
-        Command::Members { command, team, asking } => {
-            node::members(command.as_ref(), &team.on(&asking))
+        Command::Import { command, client } => import::run(&command, &client),
+        Command::Status { check, team, client } => cluster::status(check, &team.on(&client)),
+        Command::Members { command, team, client } => {
+            node::members(command.as_ref(), &team.on(&client))
         }
-        Command::Node { command, asking } => node::run(&command, &asking),
-        Command::JoinToken { command, asking } => join_token::run(&command, &asking),
-        Command::Key { command, asking } => key::run(&command, &asking),
-        Command::Expel { agent, asking } => access::expel(&agent, &asking),
-        Command::Pause { scope, args, edits, asking } => {
-            cluster::pause(&scope, &args, edits, &asking)
+        Command::Node { command, client } => node::run(&command, &client),
+        Command::JoinToken { command, client } => join_token::run(&command, &client),
+        Command::Key { command, client } => key::run(&command, &client),
+        Command::Expel { agent, client } => access::expel(&agent, &client),
+        Command::Pause { scope, args, edits, client } => {
+            cluster::pause(&scope, &args, edits, &client)
         }
-        Command::Resume { scope, asking } => cluster::resume(&scope, &asking),
-        Command::Schedule { args, asking } => cluster::schedule(&args, &asking),
-        Command::Token { command, asking } => access::token(&command, &asking),
-        Command::Role { command, asking } => access::role(&command, &asking),
-        Command::Team { command, asking } => team::run(&command, &asking),
-        Command::Secret { command, asking } => secret::run(&command, &asking),
-        Command::Notify { command, asking } => notify::run(&command, &asking),
-        Command::Audit { args, team, asking } => access::audit(&args, &team.on(&asking)),
+        Command::Resume { scope, client } => cluster::resume(&scope, &client),
+        Command::Schedule { args, client } => cluster::schedule(&args, &client),
+        Command::Token { command, client } => access::token(&command, &client),
+        Command::Role { command, client } => access::role(&command, &client),
+        Command::Team { command, client } => team::run(&command, &client),
+        Command::Secret { command, client } => secret::run(&command, &client),
+        Command::Notify { command, client } => notify::run(&command, &client),
+        Command::Audit { args, team, client } => access::audit(&args, &team.on(&client)),
         Command::Report(args) => report::run(&args),
-        Command::Runs { args, asking } => run_list::run(&args, &asking),
+        Command::Runs { args, client } => run_list::run(&args, &client),
         Command::Acknowledge(args) => acknowledge::run(&args),
         Command::Activity(command) => activity::run(&command),
         Command::Rules(command) => rules::run(&command),

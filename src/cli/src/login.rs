@@ -31,7 +31,7 @@ pub(crate) enum LoginCommand {
         #[arg(long)]
         fingerprint: bool,
         #[command(flatten)]
-        asking: ClusterClient,
+        client: ClusterClient,
     },
 }
 
@@ -64,14 +64,14 @@ pub(crate) fn run(command: &LoginCommand) -> Result<(), ExitError> {
         LoginCommand::Login(args) => login(args)?,
         LoginCommand::Logout if Login::delete()? => say("logged out\n"),
         LoginCommand::Logout => say("not logged in\n"),
-        LoginCommand::Ca { fingerprint, asking } => {
+        LoginCommand::Ca { fingerprint, client } => {
             let urls =
-                asking.servers()?.iter().map(|it| base(it)).collect::<Result<Vec<_>, _>>()?;
+                client.servers()?.iter().map(|it| base(it)).collect::<Result<Vec<_>, _>>()?;
             let pin = first_answer(&urls, |url| fetch(url, Roots::of(url)?.tls()?))?;
             let pin = pin.ok_or_else(no_authority)?;
             let value = json!({ "fingerprint": pin.fingerprint(), "certificate": pin.pem() });
             let line = format!("{}\n", pin.fingerprint());
-            asking.show(&value, || if *fingerprint { line } else { pin.pem() });
+            client.show(&value, || if *fingerprint { line } else { pin.pem() });
         }
     }
     Ok(())
@@ -89,8 +89,8 @@ fn login(args: &LoginArgs) -> Result<(), ExitError> {
         token: token(args, &urls)?,
     };
     let who = first_answer(&urls, |url| {
-        let client = Client::trusting(url.clone(), Roots::of_login(&login)?)?;
-        let asked = client.ask(&Method::GET, &["v1", "whoami"], Some(&login.token), ANSWER_TIMEOUT);
+        let http = Client::trusting(url.clone(), Roots::of_login(&login)?)?;
+        let asked = http.ask(&Method::GET, &["v1", "whoami"], Some(&login.token), ANSWER_TIMEOUT);
         let who = serde_json::from_str::<Value>(&wait_for(asked)?).unwrap_or_default();
         let wrong = || ExitError::Environment(format!("{url} is not a server of Cronclave"));
         who["role"].is_string().then_some(who).ok_or_else(wrong)

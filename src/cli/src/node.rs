@@ -77,30 +77,30 @@ pub(crate) struct DrainArgs {
 }
 
 /// Runs a subcommand of `cronclave node`.
-pub(crate) fn run(command: &NodeCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(command: &NodeCommand, client: &ClusterClient) -> Result<(), ExitError> {
     match command {
-        NodeCommand::List(team) => show_members(&team.on(asking), true),
-        NodeCommand::Drain(args) => drain(args, asking),
+        NodeCommand::List(team) => show_members(&team.on(client), true),
+        NodeCommand::Drain(args) => drain(args, client),
         NodeCommand::Resume { name } => {
-            let answer = post(asking, name, "resume", &[])?;
-            asking.show(&answer, || format!("{name} is neither drained nor avoided\n"));
+            let answer = post(client, name, "resume", &[])?;
+            client.show(&answer, || format!("{name} is neither drained nor avoided\n"));
             Ok(())
         }
-        NodeCommand::Forget(command) => members(Some(command), asking),
+        NodeCommand::Forget(command) => members(Some(command), client),
     }
 }
 
 /// Runs `cronclave members`.
-pub(crate) fn members(command: Option<&Forget>, asking: &ClusterClient) -> Result<(), ExitError> {
-    let Some(Forget::Forget { name }) = command else { return show_members(asking, false) };
-    let answer = post(asking, name, "forget", &[])?;
-    asking.show(&answer, || format!("{name} is forgotten\n"));
+pub(crate) fn members(command: Option<&Forget>, client: &ClusterClient) -> Result<(), ExitError> {
+    let Some(Forget::Forget { name }) = command else { return show_members(client, false) };
+    let answer = post(client, name, "forget", &[])?;
+    client.show(&answer, || format!("{name} is forgotten\n"));
     Ok(())
 }
 
-fn show_members(asking: &ClusterClient, has_all_columns: bool) -> Result<(), ExitError> {
-    let members = asking.get(&["v1", "members"], &[])?;
-    asking.show(&members, || members_table(list(&members), has_all_columns));
+fn show_members(client: &ClusterClient, has_all_columns: bool) -> Result<(), ExitError> {
+    let members = client.get(&["v1", "members"], &[])?;
+    client.show(&members, || members_table(list(&members), has_all_columns));
     Ok(())
 }
 
@@ -177,13 +177,13 @@ pub(super) fn status_lines(members: &[Value]) -> String {
 }
 
 fn post(
-    asking: &ClusterClient,
+    client: &ClusterClient,
     name: &str,
     action: &str,
     query: &[(&str, &str)],
 ) -> Result<Value, ExitError> {
     let path = ["v1", "members", name, action];
-    let answer = asking.call(&Method::POST, &path, query, None, ANSWER_TIMEOUT)?;
+    let answer = client.call(&Method::POST, &path, query, None, ANSWER_TIMEOUT)?;
     if answer.status == StatusCode::NOT_FOUND && !text(&answer.body, "error").starts_with("node ") {
         return Err(ExitError::Environment(format!(
             "nothing was changed: node {action} needs servers of version 0.5 or later"
@@ -192,16 +192,16 @@ fn post(
     Ok(answer.good()?.body)
 }
 
-fn drain(args: &DrainArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+fn drain(args: &DrainArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let name = args.name.as_str();
     let mut query = Vec::from_iter(args.duration.as_deref().map(|it| ("for", it)));
     query.extend(args.reason.as_deref().map(|it| ("reason", it)));
-    let effect = post(asking, name, "drain", &[&query[..], &[("dry_run", "true")]].concat())?;
+    let effect = post(client, name, "drain", &[&query[..], &[("dry_run", "true")]].concat())?;
     if args.dry_run {
-        asking.show(&effect, || preview(&effect) + "nothing was changed\n");
+        client.show(&effect, || preview(&effect) + "nothing was changed\n");
         return Ok(());
     }
-    if asking.format() == Format::Table {
+    if client.format() == Format::Table {
         say(&preview(&effect));
     } else if !args.yes {
         complain(&preview(&effect));
@@ -209,14 +209,14 @@ fn drain(args: &DrainArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     if !args.yes && !is_wanted(name, &effect)? {
         return Err(ExitError::Environment("nothing was changed".to_owned()));
     }
-    let drained = post(asking, name, "drain", &query)?;
-    asking.show(&drained, || match drained["until"].as_str() {
+    let drained = post(client, name, "drain", &query)?;
+    client.show(&drained, || match drained["until"].as_str() {
         Some(until) => format!("{name} is drained until {}\n", in_seconds(until)),
         None => format!("{name} is drained; to end that: cronclave node resume {name}\n"),
     });
     if args.wait {
-        await_empty(asking, name)?;
-        if asking.format() == Format::Table {
+        await_empty(client, name)?;
+        if client.format() == Format::Table {
             say(&format!("{name} has no executions\n"));
         }
     }
@@ -275,12 +275,12 @@ fn is_wanted(name: &str, effect: &Value) -> Result<bool, ExitError> {
 }
 
 /// Waits until a drained node has no executions, also through a change of the leader.
-fn await_empty(asking: &ClusterClient, name: &str) -> Result<(), ExitError> {
+fn await_empty(client: &ClusterClient, name: &str) -> Result<(), ExitError> {
     let (mut answered, mut shown) = (Instant::now(), 0);
     loop {
         // The first read brings the server up to date for the second.
-        let busy = asking.get(&["v1", "busy"], &[("waiting", "true"), ("node", name)]);
-        match busy.and_then(|busy| Ok((busy, asking.get(&["v1", "members"], &[])?))) {
+        let busy = client.get(&["v1", "busy"], &[("waiting", "true"), ("node", name)]);
+        match busy.and_then(|busy| Ok((busy, client.get(&["v1", "members"], &[])?))) {
             Ok((busy, members)) => {
                 let node = list(&members).iter().find(|it| it["Name"] == name);
                 let Some(node) = node.filter(|it| it["drain"].is_object()) else {

@@ -60,14 +60,14 @@ pub(crate) struct SetArgs {
 }
 
 /// Runs a subcommand of `cronclave notify`.
-pub(crate) fn run(command: &NotifyCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(command: &NotifyCommand, client: &ClusterClient) -> Result<(), ExitError> {
     let path = |name: &str| ["v1", "notifications", name].map(str::to_owned);
     let call = |method: Method, path: &[String], body: Option<&Value>, said: String| {
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
-        let answer = asking.call(&method, &path, &[], body, ANSWER_TIMEOUT * 4)?;
+        let answer = client.call(&method, &path, &[], body, ANSWER_TIMEOUT * 4)?;
         let answer = answer.good()?.body;
         warn(&answer);
-        asking.show(&answer, || said);
+        client.show(&answer, || said);
         Ok(())
     };
     match command {
@@ -94,8 +94,8 @@ pub(crate) fn run(command: &NotifyCommand, asking: &ClusterClient) -> Result<(),
             call(Method::PUT, &path(&args.name), Some(&body), said)
         }
         NotifyCommand::List => {
-            let rules = asking.get(&["v1", "notifications"], &[])?;
-            asking.show(&rules, || {
+            let rules = client.get(&["v1", "notifications"], &[])?;
+            client.show(&rules, || {
                 let items = rules.as_array().into_iter().flatten();
                 let rows = items.map(|rule| {
                     let on = rule["on"].as_array().into_iter().flatten();

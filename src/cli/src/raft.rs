@@ -35,7 +35,7 @@ pub(crate) enum RaftCommand {
         #[arg(value_name = "NAME")]
         to: Option<String>,
         #[command(flatten)]
-        asking: cluster_client::ClusterClient,
+        client: cluster_client::ClusterClient,
     },
     /// Show the last log entry and the Raft state of a stopped server, to compare servers
     #[cfg(target_os = "linux")]
@@ -69,14 +69,14 @@ pub(crate) struct Server {
     #[arg(long, value_name = "HOST:PORT", hide_short_help = true)]
     rpc_addr: Option<String>,
     #[command(flatten)]
-    asking: cluster_client::ClusterClient,
+    client: cluster_client::ClusterClient,
 }
 
 impl Server {
-    fn asking(&self) -> cluster_client::ClusterClient {
+    fn client(&self) -> cluster_client::ClusterClient {
         match &self.rpc_addr {
-            Some(addr) => self.asking.or_server(|known| http_addr(addr, known)),
-            None => self.asking.clone(),
+            Some(addr) => self.client.or_server(|known| http_addr(addr, known)),
+            None => self.client.clone(),
         }
     }
 }
@@ -103,8 +103,8 @@ fn http_addr(rpc_addr: &str, known: &[String]) -> String {
 pub(crate) fn run(command: &RaftCommand) -> Result<(), ExitError> {
     match command {
         RaftCommand::Remove(args) => remove(args),
-        RaftCommand::ListPeers(server) => list_peers(&server.asking()),
-        RaftCommand::Transfer { to, asking } => transfer(to.as_deref(), asking),
+        RaftCommand::ListPeers(server) => list_peers(&server.client()),
+        RaftCommand::Transfer { to, client } => transfer(to.as_deref(), client),
         #[cfg(target_os = "linux")]
         RaftCommand::Show(args) => offline::show(args),
         #[cfg(target_os = "linux")]
@@ -116,20 +116,20 @@ fn remove(args: &RemoveArgs) -> Result<(), ExitError> {
     let query: &[(&str, &str)] = if args.force { &[("force", "true")] } else { &[] };
     let member = args.member.as_ref().or(args.peer_id.as_ref()).map_or("", String::as_str);
     let path = ["v1", "members", member, "remove"];
-    let asking = args.server.asking();
-    let answer = asking.call(&Method::POST, &path, query, None, leave::ANSWER_TIMEOUT)?;
+    let client = args.server.client();
+    let answer = client.call(&Method::POST, &path, query, None, leave::ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
-    asking.show(&answer, || format!("{answer}\n"));
+    client.show(&answer, || format!("{answer}\n"));
     Ok(())
 }
 
 /// Lists the servers in the columns of Dkron.
-fn list_peers(asking: &cluster_client::ClusterClient) -> Result<(), ExitError> {
-    let members = asking.get(&["v1", "members"], &[])?;
+fn list_peers(client: &cluster_client::ClusterClient) -> Result<(), ExitError> {
+    let members = client.get(&["v1", "members"], &[])?;
     let mut peers = members.as_array().cloned().unwrap_or_default();
     peers.retain(|member| member["raft"] != "none");
     let peers = serde_json::Value::Array(peers);
-    asking.show(&peers, || {
+    client.show(&peers, || {
         let rows = peers.as_array().into_iter().flatten().map(|peer| {
             let role = text(peer, "raft");
             let state = if role == "leader" { "leader" } else { "follower" };
@@ -142,17 +142,17 @@ fn list_peers(asking: &cluster_client::ClusterClient) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn transfer(to: Option<&str>, asking: &cluster_client::ClusterClient) -> Result<(), ExitError> {
+fn transfer(to: Option<&str>, client: &cluster_client::ClusterClient) -> Result<(), ExitError> {
     let query: Vec<_> = to.map(|to| ("to", to)).into_iter().collect();
     let path = ["v1", "leader"];
     let answer =
-        asking.call(&Method::POST, &path, &query, None, cluster_client::ANSWER_TIMEOUT)?.good()?;
+        client.call(&Method::POST, &path, &query, None, cluster_client::ANSWER_TIMEOUT)?.good()?;
     let heir = text(&answer.body, "leader");
     let until = Instant::now() + TRANSFER_TIMEOUT;
     while Instant::now() < until {
-        let leader = asking.call(&Method::GET, &path, &[], None, cluster_client::ANSWER_TIMEOUT)?;
+        let leader = client.call(&Method::GET, &path, &[], None, cluster_client::ANSWER_TIMEOUT)?;
         if text(&leader.body, "Name") == heir {
-            asking.show(&answer.body, || format!("leader: {heir}\n"));
+            client.show(&answer.body, || format!("leader: {heir}\n"));
             return Ok(());
         }
         sleep(TRANSFER_INTERVAL);

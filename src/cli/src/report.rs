@@ -63,7 +63,7 @@ pub(crate) struct ReportArgs {
     #[command(flatten)]
     team: TeamFilter,
     #[command(flatten)]
-    asking: ClusterClient,
+    client: ClusterClient,
 }
 
 /// A value of `--allow`.
@@ -95,8 +95,8 @@ pub(crate) fn run(args: &ReportArgs) -> Result<(), ExitError> {
         say(&report_csv::write(&report, has_details));
         report.notes.iter().for_each(|note| complain(&format!("note: {}\n", plain(note))));
     } else {
-        args.asking.show(&value, || text(&report, has_details));
-        let is_table = args.asking.format() == Format::Table;
+        args.client.show(&value, || text(&report, has_details));
+        let is_table = args.client.format() == Format::Table;
         let found: Vec<&str> = others(&report, &[]).map(|(verdict, _)| verdict.as_str()).collect();
         if is_table && !has_details && !found.is_empty() {
             complain(&format!("--only {} lists the times and the reasons\n", found.join(",")));
@@ -127,7 +127,7 @@ fn fetch(args: &ReportArgs) -> Result<Value, ExitError> {
     let _progress = Progress::start("reading the history", Goal::Unknown);
     Ok(args
         .team
-        .on(&args.asking)
+        .on(&args.client)
         .call(&Method::GET, &["v1", "report"], &query, None, REPORT_TIMEOUT)?
         .good()?
         .body)

@@ -97,15 +97,15 @@ enum RerunCommand {
 }
 
 /// Runs `cronclave rerun`.
-pub(crate) fn run(args: &RerunArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(args: &RerunArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let rerun = match &args.command {
         None => {
-            let Some(id) = &args.run else { return start(args, asking) };
+            let Some(id) = &args.run else { return start(args, client) };
             return runs::rerun(
                 (id, args.job.first()),
                 (args.lost, args.dry_run),
                 args.wait,
-                asking,
+                client,
             );
         }
         Some(_) if args.dry_run || args.since.is_some() => {
@@ -114,27 +114,27 @@ pub(crate) fn run(args: &RerunArgs, asking: &ClusterClient) -> Result<(), ExitEr
             ));
         }
         Some(RerunCommand::List) => {
-            let all = asking.get(&PATH, &[])?;
+            let all = client.get(&PATH, &[])?;
             let fields = ["id", "status", "total", "succeeded", "failed", "left_out"];
             let headings = ["ID", "STATUS", "RUNS", "SUCCEEDED", "FAILED", "SKIPPED"];
-            asking.show(&all, || table(&headings, rows(&all, &fields)));
+            client.show(&all, || table(&headings, rows(&all, &fields)));
             return Ok(());
         }
         Some(RerunCommand::Show { id, wait }) => {
-            match (asking.get(&["v1", "reruns", id], &[])?, wait) {
-                (rerun, Some(wait)) => return await_end(asking, rerun, *wait),
+            match (client.get(&["v1", "reruns", id], &[])?, wait) {
+                (rerun, Some(wait)) => return await_end(client, rerun, *wait),
                 (rerun, None) => rerun,
             }
         }
         Some(RerunCommand::Cancel { id }) => {
-            asking.change(&Method::POST, &["v1", "reruns", id, "cancel"], None)?
+            client.change(&Method::POST, &["v1", "reruns", id, "cancel"], None)?
         }
     };
-    asking.show(&rerun, || described(&rerun));
+    client.show(&rerun, || described(&rerun));
     Ok(())
 }
 
-fn start(args: &RerunArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+fn start(args: &RerunArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let mut body = json!({
         "since": args.since, "until": args.until, "jobs": args.job, "labels": args.label,
         "team": args.team, "nodes": args.node, "lost": args.lost, "skipped": args.skipped,
@@ -142,13 +142,13 @@ fn start(args: &RerunArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     });
     let send = |body: &Value| {
         Ok::<_, ExitError>(
-            asking.call(&Method::POST, &PATH, &[], Some(body), TIMEOUT)?.good()?.body,
+            client.call(&Method::POST, &PATH, &[], Some(body), TIMEOUT)?.good()?.body,
         )
     };
     let is_confirmed = args.yes && !args.dry_run;
     let mut plan =
-        if is_confirmed { send(&body)? } else { fetch_plan(asking, &PATH, Some(&body))? };
-    if asking.format() == Format::Table {
+        if is_confirmed { send(&body)? } else { fetch_plan(client, &PATH, Some(&body))? };
+    if client.format() == Format::Table {
         say(&plan_text(&plan));
     }
     if !args.yes && !args.dry_run && plan["total"] != 0 && is_wanted(&plan)? {
@@ -162,16 +162,16 @@ fn start(args: &RerunArgs, asking: &ClusterClient) -> Result<(), ExitError> {
         (Some(id), Some(wait)) => {
             complain(&format!("rerun {id} has started, and continues if this command ends\n"));
             return await_end(
-                asking,
+                client,
                 json!({ "id": id, "status": "running", "total": plan["total"] }),
                 wait,
             );
         }
-        (Some(id), None) => asking.show(&plan, || {
+        (Some(id), None) => client.show(&plan, || {
             format!("rerun {id} has started; to follow it: cronclave rerun show {id}\n")
         }),
-        (None, _) if plan["total"] == 0 => asking.show(&plan, || nothing_to_run(args)),
-        (None, _) => asking.show(&plan, || "nothing was changed\n".to_owned()),
+        (None, _) if plan["total"] == 0 => client.show(&plan, || nothing_to_run(args)),
+        (None, _) => client.show(&plan, || "nothing was changed\n".to_owned()),
     }
     Ok(())
 }
@@ -188,11 +188,11 @@ fn nothing_to_run(args: &RerunArgs) -> String {
     }
 }
 
-fn await_end(asking: &ClusterClient, rerun: Value, wait: Duration) -> Result<(), ExitError> {
+fn await_end(client: &ClusterClient, rerun: Value, wait: Duration) -> Result<(), ExitError> {
     // A job that is deleted meanwhile takes its runs out of the counts.
     let (id, planned) = (text(&rerun, "id"), rerun["total"].clone());
-    let rerun = follow(asking, "rerun", rerun, wait)?;
-    asking.show(&rerun, || described(&rerun));
+    let rerun = follow(client, "rerun", rerun, wait)?;
+    client.show(&rerun, || described(&rerun));
     match rerun["status"] == "running" {
         true => Err(ExitError::Environment(format!("rerun {id} has not ended yet, and continues"))),
         false if rerun["succeeded"] == planned => Ok(()),

@@ -25,14 +25,14 @@ pub(crate) enum RulesCommand {
         #[command(subcommand)]
         command: CalendarCommand,
         #[command(flatten)]
-        asking: ClusterClient,
+        client: ClusterClient,
     },
     /// Limit the number of simultaneous runs of the jobs with a label
     Limit {
         #[command(subcommand)]
         command: LimitCommand,
         #[command(flatten)]
-        asking: ClusterClient,
+        client: ClusterClient,
     },
     /// Show or change the policy for late runs, for jobs without one of their own
     Misfire(MisfireArgs),
@@ -103,46 +103,46 @@ pub(crate) struct MisfireArgs {
     #[arg(long)]
     reset: bool,
     #[command(flatten)]
-    asking: ClusterClient,
+    client: ClusterClient,
 }
 
 /// Runs one of the commands.
 pub(crate) fn run(command: &RulesCommand) -> Result<(), ExitError> {
     match command {
-        RulesCommand::Calendar { command, asking } => calendar(command, asking),
-        RulesCommand::Limit { command, asking } => limit(command, asking),
+        RulesCommand::Calendar { command, client } => calendar(command, client),
+        RulesCommand::Limit { command, client } => limit(command, client),
         RulesCommand::Misfire(args) => misfire(args),
-        RulesCommand::Pauses(asking) => pauses(asking),
+        RulesCommand::Pauses(client) => pauses(client),
     }
 }
 
-fn calendar(command: &CalendarCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+fn calendar(command: &CalendarCommand, client: &ClusterClient) -> Result<(), ExitError> {
     let days_in =
         |days: &Value| -> Vec<String> { serde_json::from_value(days.clone()).unwrap_or_default() };
     match command {
         CalendarCommand::List => {
-            let all = asking.get(&["v1", "calendars"], &[])?;
+            let all = client.get(&["v1", "calendars"], &[])?;
             let rows = all.as_object().into_iter().flatten();
             let rows = rows.map(|(name, days)| vec![name.clone(), days_in(days).join(", ")]);
-            asking.show(&all, || table(&["NAME", "DAYS"], rows));
+            client.show(&all, || table(&["NAME", "DAYS"], rows));
             Ok(())
         }
-        CalendarCommand::Set(args) => save_days(asking, args, Vec::new()),
+        CalendarCommand::Set(args) => save_days(client, args, Vec::new()),
         CalendarCommand::Add(args) => {
-            let (all, name) = (asking.get(&["v1", "calendars"], &[])?, args.name.trim());
+            let (all, name) = (client.get(&["v1", "calendars"], &[])?, args.name.trim());
             let missing = || ExitError::Environment(format!("calendar {name:?} does not exist"));
-            save_days(asking, args, days_in(all.get(name).ok_or_else(missing)?))
+            save_days(client, args, days_in(all.get(name).ok_or_else(missing)?))
         }
         CalendarCommand::Delete { name } => {
-            let answer = asking.change(&Method::DELETE, &["v1", "calendars", name], None)?;
-            asking.show(&answer, || format!("calendar {name} is deleted\n"));
+            let answer = client.change(&Method::DELETE, &["v1", "calendars", name], None)?;
+            client.show(&answer, || format!("calendar {name} is deleted\n"));
             Ok(())
         }
     }
 }
 
 /// Saves a calendar with `days` and the days of the arguments.
-fn save_days(asking: &ClusterClient, args: &Days, mut days: Vec<String>) -> Result<(), ExitError> {
+fn save_days(client: &ClusterClient, args: &Days, mut days: Vec<String>) -> Result<(), ExitError> {
     let file = args.file.as_deref().map(read).transpose()?.unwrap_or_default();
     let lines = file.split(['\n', '\r']).filter_map(|line| line.split('#').next());
     let given = args.days.iter().map(String::as_str).chain(lines.flat_map(|line| line.split(',')));
@@ -150,9 +150,9 @@ fn save_days(asking: &ClusterClient, args: &Days, mut days: Vec<String>) -> Resu
     let mut seen = BTreeSet::new();
     days.retain(|day| seen.insert(day.to_uppercase()));
     let (name, body) = (args.name.as_str(), json!({ "days": days }));
-    let saved = asking.change(&Method::PUT, &["v1", "calendars", name], Some(&body))?;
+    let saved = client.change(&Method::PUT, &["v1", "calendars", name], Some(&body))?;
     let entries = counted(days.len(), "entry", "entries");
-    asking.show(&saved, || format!("calendar {name} is saved with {entries}\n"));
+    client.show(&saved, || format!("calendar {name} is saved with {entries}\n"));
     Ok(())
 }
 
@@ -170,53 +170,53 @@ fn read(path: &Path) -> Result<String, ExitError> {
     Ok(String::from_utf8_lossy(&text_encoding::plain(&bytes)).into_owned())
 }
 
-fn limit(command: &LimitCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+fn limit(command: &LimitCommand, client: &ClusterClient) -> Result<(), ExitError> {
     match command {
         LimitCommand::List => {
-            let all = asking.get(&["v1", "limits"], &[])?;
+            let all = client.get(&["v1", "limits"], &[])?;
             let rows = rows(&all, &["label", "max", "running"]);
-            asking.show(&all, || table(&["LABEL", "MAX", "RUNNING"], rows));
+            client.show(&all, || table(&["LABEL", "MAX", "RUNNING"], rows));
         }
         LimitCommand::Set { label, max } => {
             let body = json!({ "max": max });
-            let saved = asking.change(&Method::PUT, &["v1", "limits", label], Some(&body))?;
+            let saved = client.change(&Method::PUT, &["v1", "limits", label], Some(&body))?;
             warn(&saved);
             let runs = counted(max, "run", "runs");
-            asking.show(&saved, || format!("at most {runs} at a time with the label {label}\n"));
+            client.show(&saved, || format!("at most {runs} at a time with the label {label}\n"));
         }
         LimitCommand::Delete { label } => {
-            let answer = asking.change(&Method::DELETE, &["v1", "limits", label], None)?;
-            asking.show(&answer, || format!("the limit for the label {label} is deleted\n"));
+            let answer = client.change(&Method::DELETE, &["v1", "limits", label], None)?;
+            client.show(&answer, || format!("the limit for the label {label} is deleted\n"));
         }
     }
     Ok(())
 }
 
 fn misfire(args: &MisfireArgs) -> Result<(), ExitError> {
-    let (asking, path) = (&args.asking, ["v1", "misfire"]);
+    let (client, path) = (&args.client, ["v1", "misfire"]);
     let fields = [
         ("misfire", json!(args.policy), "all"),
         ("misfire_grace", json!(args.grace), "the setting misfire-grace of the leader"),
         ("misfire_max", json!(args.max), "no limit"),
     ];
-    let mut policy = if args.reset { json!({}) } else { asking.get(&path, &[])? };
+    let mut policy = if args.reset { json!({}) } else { client.get(&path, &[])? };
     if args.reset || fields.iter().any(|(_, given, _)| !given.is_null()) {
         let mut wanted = policy.as_object().cloned().unwrap_or_default();
         for (name, given, _) in fields.iter().filter(|(_, given, _)| !given.is_null()) {
             wanted.insert((*name).to_owned(), given.clone());
         }
-        policy = asking.change(&Method::PUT, &path, Some(&wanted.into()))?;
+        policy = client.change(&Method::PUT, &path, Some(&wanted.into()))?;
     }
     let lines = fields.map(|(name, _, default)| match text(&policy, name).as_str() {
         "" => format!("{name}: {default} (default)\n"),
         value => format!("{name}: {value}\n"),
     });
-    asking.show(&policy, || lines.concat());
+    client.show(&policy, || lines.concat());
     Ok(())
 }
 
-fn pauses(asking: &ClusterClient) -> Result<(), ExitError> {
-    let all = asking.get(&["v1", "pauses"], &[])?;
+fn pauses(client: &ClusterClient) -> Result<(), ExitError> {
+    let all = client.get(&["v1", "pauses"], &[])?;
     let rows = all.as_array().into_iter().flatten().map(|pause| {
         let named = |kind: &str| Some(format!("{kind} {}", pause[kind].as_str()?));
         let scope = ["job", "label", "team"]
@@ -225,6 +225,6 @@ fn pauses(asking: &ClusterClient) -> Result<(), ExitError> {
             .unwrap_or_else(|| "cluster".to_owned());
         vec![scope, text(pause, "since"), text(pause, "until"), text(pause, "reason")]
     });
-    asking.show(&all, || table(&["PAUSED", "SINCE", "UNTIL", "REASON"], rows));
+    client.show(&all, || table(&["PAUSED", "SINCE", "UNTIL", "REASON"], rows));
     Ok(())
 }

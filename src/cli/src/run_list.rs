@@ -52,7 +52,7 @@ pub(crate) struct RunsArgs {
 }
 
 /// Prints the runs, and warns of all that the list may lack.
-pub(crate) fn run(args: &RunsArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(args: &RunsArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let outcomes = if args.failed { OUTCOMES[..3].join(",") } else { args.outcome.join(",") };
     let (jobs, count) = (args.job.join(","), args.count.to_string());
     let mut query = vec![("outcome", &*outcomes), ("job", &*jobs), ("limit", &*count)];
@@ -60,9 +60,9 @@ pub(crate) fn run(args: &RunsArgs, asking: &ClusterClient) -> Result<(), ExitErr
     query.extend(args.label.iter().map(|label| ("label", label.as_str())));
     let optional = [("since", &args.since), ("until", &args.until), ("node", &args.node)];
     query.extend(optional.into_iter().filter_map(|(key, value)| Some((key, value.as_deref()?))));
-    let found = args.team.on(asking).get(&["v1", "executions"], &query)?;
+    let found = args.team.on(client).get(&["v1", "executions"], &query)?;
     let entries = list(&found["executions"]);
-    asking.show(&found, || {
+    client.show(&found, || {
         let headings =
             ["JOB", "COUNT", "ENDED", "OUTCOME", "DURATION", "NODE", "ID", "SCHEDULED", "REASON"];
         let rows = if entries.is_empty() {
@@ -81,7 +81,7 @@ pub(crate) fn run(args: &RunsArgs, asking: &ClusterClient) -> Result<(), ExitErr
         ));
     }
     let more = found["executions_total"].as_u64().unwrap_or(0).saturating_sub(entries.len() as u64);
-    if more > 0 && asking.format() == Format::Table {
+    if more > 0 && client.format() == Format::Table {
         complain(&format!("and {more} more: raise --count, or add a filter\n"));
     }
     Ok(())

@@ -107,61 +107,61 @@ pub(crate) struct Decision {
 }
 
 /// Runs a subcommand of `cronclave run`.
-pub(crate) fn run(command: &RunCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(command: &RunCommand, client: &ClusterClient) -> Result<(), ExitError> {
     match command {
-        RunCommand::List(args) => run_list::run(args, asking),
+        RunCommand::List(args) => run_list::run(args, client),
         RunCommand::Show(run) => {
-            let run = run.fetch(asking)?;
-            asking.show(&run, || described(&run));
+            let run = run.fetch(client)?;
+            client.show(&run, || described(&run));
             Ok(())
         }
         RunCommand::Cancel { run, reason } => {
-            let run = run.post(asking, &["cancel"], &json!({ "reason": reason }))?;
-            asking.show(&run, || format!("cancelling {}\n", title(&run)));
+            let run = run.post(client, &["cancel"], &json!({ "reason": reason }))?;
+            client.show(&run, || format!("cancelling {}\n", title(&run)));
             Ok(())
         }
-        RunCommand::Repeat(args) => repeat(args, asking).map(drop),
-        RunCommand::MarkDone(args) => mark_done(args, asking),
-        RunCommand::Approve(decision) => decide(decision, true, asking),
-        RunCommand::Reject(decision) => decide(decision, false, asking),
+        RunCommand::Repeat(args) => repeat(args, client).map(drop),
+        RunCommand::MarkDone(args) => mark_done(args, client),
+        RunCommand::Approve(decision) => decide(decision, true, client),
+        RunCommand::Reject(decision) => decide(decision, false, client),
     }
 }
 
 impl RunId {
-    fn fetch(&self, asking: &ClusterClient) -> Result<Value, ExitError> {
+    fn fetch(&self, client: &ClusterClient) -> Result<Value, ExitError> {
         match &self.job {
-            Some(job) => asking.get(&["v1", "jobs", job, "runs", &self.id], &[]),
-            None => asking.get(&["v1", "runs", &self.id], &[]),
+            Some(job) => client.get(&["v1", "jobs", job, "runs", &self.id], &[]),
+            None => client.get(&["v1", "runs", &self.id], &[]),
         }
     }
 
     /// Sends `body` to a path below that of the run.
-    fn post(&self, asking: &ClusterClient, end: &[&str], body: &Value) -> Result<Value, ExitError> {
+    fn post(&self, client: &ClusterClient, end: &[&str], body: &Value) -> Result<Value, ExitError> {
         let job = match &self.job {
             Some(job) => job.clone(),
-            None => text(&self.fetch(asking)?, "job"),
+            None => text(&self.fetch(client)?, "job"),
         };
         let path = [&["v1", "jobs", &job, "runs", &self.id], end].concat();
-        asking.change(&Method::POST, &path, Some(body))
+        client.change(&Method::POST, &path, Some(body))
     }
 }
 
-fn decide(decision: &Decision, approved: bool, asking: &ClusterClient) -> Result<(), ExitError> {
+fn decide(decision: &Decision, approved: bool, client: &ClusterClient) -> Result<(), ExitError> {
     let Decision { run, step, reason } = decision;
     let body = json!({ "approved": approved, "reason": reason });
-    let run = run.post(asking, &["steps", step, "approval"], &body)?;
+    let run = run.post(client, &["steps", step, "approval"], &body)?;
     let verdict = if approved { "approved" } else { "rejected" };
-    asking.show(&run, || format!("step {step} of {} is {verdict}\n", title(&run)));
+    client.show(&run, || format!("step {step} of {} is {verdict}\n", title(&run)));
     Ok(())
 }
 
-fn mark_done(args: &MarkArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+fn mark_done(args: &MarkArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let MarkArgs { run, step, note, result } = args;
     let body = json!({ "note": note, "results": results(result)? });
-    let next = run.post(asking, &["steps", step, "done"], &body)?;
+    let next = run.post(client, &["steps", step, "done"], &body)?;
     let steps = Vec::from_iter(list(&next["steps"]).iter().filter_map(Value::as_str)).join(", ");
     let steps = if steps.is_empty() { steps } else { format!("runs now: {steps}\n") };
-    asking.show(&next, || format!("step {step} of {} is marked as done\n{steps}", title(&next)));
+    client.show(&next, || format!("step {step} of {} is marked as done\n{steps}", title(&next)));
     Ok(())
 }
 
@@ -170,18 +170,18 @@ pub(super) fn rerun(
     run: (&str, Option<&String>),
     (lost, dry_run): (bool, bool),
     wait: Option<Duration>,
-    asking: &ClusterClient,
+    client: &ClusterClient,
 ) -> Result<(), ExitError> {
     let (run, definition) =
         (RunId { id: run.0.to_owned(), job: run.1.cloned() }, Some("current".to_owned()));
     let next =
-        repeat(&RepeatArgs { run, from: None, all: false, definition, lost, dry_run }, asking)?;
+        repeat(&RepeatArgs { run, from: None, all: false, definition, lost, dry_run }, client)?;
     let Some(wait) = wait.filter(|_| !dry_run) else { return Ok(()) };
     let (id, begun) =
         (RunId { id: text(&next, "id"), job: Some(text(&next, "job")) }, Instant::now());
     loop {
         // A read can fail during an election.
-        let run = id.fetch(asking);
+        let run = id.fetch(client);
         if begun.elapsed() > wait || run.as_ref().is_ok_and(|it| !it["finished_at"].is_null()) {
             return match text(&run?, "outcome").as_str() {
                 "succeeded" => Ok(()),
@@ -195,8 +195,8 @@ pub(super) fn rerun(
     }
 }
 
-fn repeat(args: &RepeatArgs, asking: &ClusterClient) -> Result<Value, ExitError> {
-    let run = args.run.fetch(asking)?;
+fn repeat(args: &RepeatArgs, client: &ClusterClient) -> Result<Value, ExitError> {
+    let run = args.run.fetch(client)?;
     let (job, id) = (text(&run, "job"), text(&run, "id"));
     let query = Vec::from_iter(args.dry_run.then_some(("dry_run", "true")));
     let send = |version: Option<&str>| {
@@ -206,12 +206,12 @@ fn repeat(args: &RepeatArgs, asking: &ClusterClient) -> Result<Value, ExitError>
             body["lost"] = true.into();
         }
         let path = ["v1", "jobs", &job, "runs", &id, "repeat"];
-        asking.call(&Method::POST, &path, &query, Some(&body), ANSWER_TIMEOUT)
+        client.call(&Method::POST, &path, &query, Some(&body), ANSWER_TIMEOUT)
     };
     let mut answer = send(args.definition.as_deref())?;
     if answer.body["code"] == "changed" {
         let revision = run["revision"].as_u64().unwrap_or_default();
-        complain(&job::changes_since(asking, &job, revision).unwrap_or_default());
+        complain(&job::changes_since(client, &job, revision).unwrap_or_default());
         let question = "The job has changed since this run. Rerun with which version? \
                         [current/original] ";
         answer = match confirm::answer(question)?.as_deref() {
@@ -225,7 +225,7 @@ fn repeat(args: &RepeatArgs, asking: &ClusterClient) -> Result<Value, ExitError>
         };
     }
     let next = answer.good()?.body;
-    asking.show(&next, || {
+    client.show(&next, || {
         let names = |field: &str| {
             Vec::from_iter(list(&next[field]).iter().filter_map(Value::as_str)).join(", ")
         };

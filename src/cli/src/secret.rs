@@ -58,7 +58,7 @@ pub(crate) enum SecretCommand {
 }
 
 /// Runs a subcommand of `cronclave secret`.
-pub(crate) fn run(command: &SecretCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(command: &SecretCommand, client: &ClusterClient) -> Result<(), ExitError> {
     match command {
         SecretCommand::Set { name, jobs, all_jobs, for_jobs, for_rules } => {
             let value = read(name).map_err(|cause| {
@@ -77,10 +77,10 @@ pub(crate) fn run(command: &SecretCommand, asking: &ClusterClient) -> Result<(),
                 (false, false) => None,
             });
             if body["for"].is_string() {
-                check_server(asking)?;
+                check_server(client)?;
             }
             let path = ["v1", "secrets", name];
-            let answer = asking.call(&Method::PUT, &path, &[], Some(&body), ANSWER_TIMEOUT)?;
+            let answer = client.call(&Method::PUT, &path, &[], Some(&body), ANSWER_TIMEOUT)?;
             let saved = answer.good()?.body;
             warn(&saved);
             let users = match saved["for"].as_str() {
@@ -90,11 +90,11 @@ pub(crate) fn run(command: &SecretCommand, asking: &ClusterClient) -> Result<(),
                 }
                 Some(_) | None => selection(&saved),
             };
-            asking.show(&saved, || format!("secret {name} is saved for {users}\n"));
+            client.show(&saved, || format!("secret {name} is saved for {users}\n"));
         }
         SecretCommand::List => {
-            let secrets = asking.get(&["v1", "secrets"], &[])?;
-            asking.show(&secrets, || {
+            let secrets = client.get(&["v1", "secrets"], &[])?;
+            client.show(&secrets, || {
                 let items = secrets.as_array().into_iter().flatten();
                 let rows = items.map(|secret| {
                     let jobs = secret["jobs"].as_array().into_iter().flatten();
@@ -109,19 +109,19 @@ pub(crate) fn run(command: &SecretCommand, asking: &ClusterClient) -> Result<(),
                 table(&["NAME", "JOBS", "SET", "FOR"], rows)
             });
         }
-        SecretCommand::Rekey => rekey(asking)?,
+        SecretCommand::Rekey => rekey(client)?,
         SecretCommand::Delete { name } => {
             let path = ["v1", "secrets", name];
-            let answer = asking.call(&Method::DELETE, &path, &[], None, ANSWER_TIMEOUT)?;
-            asking.show(&answer.good()?.body, || format!("secret {name} is deleted\n"));
+            let answer = client.call(&Method::DELETE, &path, &[], None, ANSWER_TIMEOUT)?;
+            client.show(&answer.good()?.body, || format!("secret {name} is deleted\n"));
         }
     }
     Ok(())
 }
 
 /// Checks that the server knows the field `for`. An older one would save the secret for everything.
-fn check_server(asking: &ClusterClient) -> Result<(), ExitError> {
-    let api = asking.get(&["v1", "openapi.json"], &[])?;
+fn check_server(client: &ClusterClient) -> Result<(), ExitError> {
+    let api = client.get(&["v1", "openapi.json"], &[])?;
     if api["components"]["schemas"]["SecretBody"]["properties"]["for"].is_null() {
         let text = "nothing was saved: --for-jobs and --for-rules need a server of version 0.5";
         return Err(ExitError::Environment(text.to_owned()));
@@ -129,12 +129,12 @@ fn check_server(asking: &ClusterClient) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn rekey(asking: &ClusterClient) -> Result<(), ExitError> {
+fn rekey(client: &ClusterClient) -> Result<(), ExitError> {
     let progress = Progress::start("encrypting", Goal::Unknown);
     let result =
-        asking.call(&Method::POST, &["v1", "rekey"], &[], None, REKEY_TIMEOUT)?.good()?.body;
+        client.call(&Method::POST, &["v1", "rekey"], &[], None, REKEY_TIMEOUT)?.good()?.body;
     drop(progress);
-    asking.show(&result, || {
+    client.show(&result, || {
         let changed = counted(&result["changed"], "secret", "secrets");
         format!("{changed} encrypted again, {} already had the current key\n", result["unchanged"])
     });

@@ -100,16 +100,16 @@ impl SetArgs {
 }
 
 /// Runs a subcommand of `cronclave team`.
-pub(crate) fn run(command: &TeamCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(command: &TeamCommand, client: &ClusterClient) -> Result<(), ExitError> {
     let is_dry = matches!(command, TeamCommand::Set(args) if args.dry_run);
-    if is_dry && !asking.knows_parameter(("put", "/v1/teams/{name}"), "dry_run")? {
+    if is_dry && !client.knows_parameter(("put", "/v1/teams/{name}"), "dry_run")? {
         let text = "the server would save the team: --dry-run needs version 0.6 or later there";
         return Err(ExitError::Environment(text.to_owned()));
     }
     let change = |method: Method, name: &str, force: bool, body: Option<&Value>| {
         let mut query = Vec::from_iter(force.then_some(("force", "true")));
         query.extend(is_dry.then_some(("dry_run", "true")));
-        let answer = asking.call(&method, &["v1", "teams", name], &query, body, ANSWER_TIMEOUT)?;
+        let answer = client.call(&method, &["v1", "teams", name], &query, body, ANSWER_TIMEOUT)?;
         answer.good().map(|answer| answer.body)
     };
     match command {
@@ -117,12 +117,12 @@ pub(crate) fn run(command: &TeamCommand, asking: &ClusterClient) -> Result<(), E
             let team = change(Method::PUT, &args.name, args.force, Some(&args.body()))?;
             warn(&team);
             let (name, is) = (text(&team, "name"), if is_dry { "would be" } else { "is" });
-            asking.show(&team, || {
+            client.show(&team, || {
                 format!("team {name} {is} saved\n{}{}", all(&team), placements(&team))
             });
         }
         TeamCommand::List => {
-            let teams = asking.get(&["v1", "teams"], &[])?;
+            let teams = client.get(&["v1", "teams"], &[])?;
             let row = |team: &Value| {
                 let cells = parts(team).map(|(_, value)| value);
                 [text(team, "name")].into_iter().chain(cells).collect()
@@ -130,15 +130,15 @@ pub(crate) fn run(command: &TeamCommand, asking: &ClusterClient) -> Result<(), E
             let headings = parts(&Value::Null).map(|(label, _)| label.to_uppercase());
             let headings: Vec<&str> =
                 ["NAME"].into_iter().chain(headings.iter().map(String::as_str)).collect();
-            asking.show(&teams, || table(&headings, list(&teams).iter().map(row)));
+            client.show(&teams, || table(&headings, list(&teams).iter().map(row)));
         }
         TeamCommand::Show { name } => {
-            let team = asking.get(&["v1", "teams", name], &[])?;
-            asking.show(&team, || format!("team {}\n{}", text(&team, "name"), all(&team)));
+            let team = client.get(&["v1", "teams", name], &[])?;
+            client.show(&team, || format!("team {}\n{}", text(&team, "name"), all(&team)));
         }
         TeamCommand::Delete { name, force } => {
             let gone = change(Method::DELETE, name, *force, None)?;
-            asking.show(&gone, || format!("team {} is deleted\n", text(&gone, "name")));
+            client.show(&gone, || format!("team {} is deleted\n", text(&gone, "name")));
         }
     }
     Ok(())

@@ -24,7 +24,7 @@ pub(crate) struct TimezoneArgs {
     #[arg(value_name = "ZONE")]
     zone: Option<String>,
     #[command(flatten)]
-    asking: ClusterClient,
+    client: ClusterClient,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -55,32 +55,32 @@ pub(crate) fn run(args: &TimezoneArgs) -> Result<(), ExitError> {
         (Some(_), Some(zone)) => {
             Err(ExitError::Usage(format!("{zone:?} cannot stand before rules or update")))
         }
-        (Some(Command::Rules), None) => rules(&args.asking),
-        (Some(Command::Update(update)), None) => update_rules(update, &args.asking),
-        (None, zone) => default_zone(zone.as_deref(), &args.asking),
+        (Some(Command::Rules), None) => rules(&args.client),
+        (Some(Command::Update(update)), None) => update_rules(update, &args.client),
+        (None, zone) => default_zone(zone.as_deref(), &args.client),
     }
 }
 
-fn default_zone(zone: Option<&str>, asking: &ClusterClient) -> Result<(), ExitError> {
+fn default_zone(zone: Option<&str>, client: &ClusterClient) -> Result<(), ExitError> {
     let body = zone.map(|zone| json!({ "timezone": zone }));
     let method = if body.is_some() { Method::PUT } else { Method::GET };
-    let answer = asking.call(&method, &["v1", "timezone"], &[], body.as_ref(), ANSWER_TIMEOUT)?;
+    let answer = client.call(&method, &["v1", "timezone"], &[], body.as_ref(), ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
-    asking.show(&answer, || format!("{answer}\n"));
+    client.show(&answer, || format!("{answer}\n"));
     Ok(())
 }
 
-fn rules(asking: &ClusterClient) -> Result<(), ExitError> {
-    let rules = asking.get(&RULES, &[])?;
+fn rules(client: &ClusterClient) -> Result<(), ExitError> {
+    let rules = client.get(&RULES, &[])?;
     let [version, source, since] = ["version", "source", "since"].map(|field| text(&rules, field));
-    asking.show(&rules, || match rules["source"].is_null() {
+    client.show(&rules, || match rules["source"].is_null() {
         true => format!("{version}, until all servers run version 0.5 or later\n"),
         false => format!("{version} since {since}, from {source}\n"),
     });
     Ok(())
 }
 
-fn update_rules(args: &UpdateArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+fn update_rules(args: &UpdateArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let rules = match &args.folder {
         Some(folder) => zoneinfo::read(folder).map_err(ExitError::Environment)?,
         None => {
@@ -91,9 +91,9 @@ fn update_rules(args: &UpdateArgs, asking: &ClusterClient) -> Result<(), ExitErr
     let body = json!(ZoneRulesJson::from(&*rules));
     let flags = [("dry_run", args.dry_run), ("force", args.force)];
     let query: Vec<_> = flags.iter().filter(|it| it.1).map(|(name, _)| (*name, "true")).collect();
-    let answer = asking.call(&Method::PUT, &RULES, &query, Some(&body), ANSWER_TIMEOUT)?;
+    let answer = client.call(&Method::PUT, &RULES, &query, Some(&body), ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
-    asking.show(&answer, || report(&answer, args.dry_run));
+    client.show(&answer, || report(&answer, args.dry_run));
     Ok(())
 }
 

@@ -42,14 +42,14 @@ pub(crate) struct ExportArgs {
 }
 
 /// Runs `cronclave export`.
-pub(crate) fn run(args: &ExportArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+pub(crate) fn run(args: &ExportArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let owner = args.owner.as_deref().map(check_owner).transpose()?;
     let mut query = Vec::from_iter(owner.map(|owner| ("owner", owner)));
     let is_printed = args.folder.as_os_str() == "-";
     query.extend((!is_printed).then_some(("sources", "true")));
-    let all = asking.call(&Method::GET, &["v1", "export"], &query, None, TIMEOUT)?.good()?.body;
+    let all = client.call(&Method::GET, &["v1", "export"], &query, None, TIMEOUT)?.good()?.body;
     if is_printed {
-        asking.show(&all, || {
+        client.show(&all, || {
             let mut short = all.clone();
             let jobs = short.get_mut("jobs").and_then(Value::as_array_mut).into_iter().flatten();
             jobs.for_each(|job| *job = job_source::short(job));
@@ -68,7 +68,7 @@ pub(crate) fn run(args: &ExportArgs, asking: &ClusterClient) -> Result<(), ExitE
     let mut body = files.body();
     body["take_over"] = json!(true);
     let query = [("days", "0"), ("as", "admin")];
-    let plan = asking.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?.good()?;
+    let plan = client.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?.good()?;
     let mut folder = Folder::new(&args.folder, files);
     folder.update(&plan.body, &entries, args.prune);
     for (key, entry) in &entries {
@@ -79,7 +79,7 @@ pub(crate) fn run(args: &ExportArgs, asking: &ClusterClient) -> Result<(), ExitE
         }
     }
     let changed = folder.write()?;
-    asking.show(&json!({ "entries": entries.len(), "changed": changed }), || {
+    client.show(&json!({ "entries": entries.len(), "changed": changed }), || {
         let files = counted(changed.len(), "file", "files");
         format!("{} exported, {files} changed\n", counted(entries.len(), "entry", "entries"))
     });

@@ -45,8 +45,8 @@ pub(crate) struct TrialArgs {
     expect: Vec<String>,
 }
 
-/// Runs `cronclave job test`. `asking` only prints.
-pub(crate) fn run(args: &TrialArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+/// Runs `cronclave job test`. `client` only prints.
+pub(crate) fn run(args: &TrialArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let spec = workflow(&Files::read(std::slice::from_ref(&args.path))?, args.job.as_deref())?;
     let failure = |text: &String| match text.split_once(':') {
         Some((step, item)) => (step.to_owned(), Some(item.to_owned())),
@@ -72,7 +72,7 @@ pub(crate) fn run(args: &TrialArgs, asking: &ClusterClient) -> Result<(), ExitEr
     let shown =
         rows.iter().map(|row| json!({ "step": row[0], "status": row[1], "reason": row[2] }));
     let answer = json!({ "outcome": outcome(&run), "steps": shown.collect::<Value>() });
-    asking.show(&answer, || {
+    client.show(&answer, || {
         let steps = table(&["STEP", "STATUS", "NOTE"], rows.iter().cloned());
         format!("{}: {}\n{steps}", spec.name, outcome(&run))
     });

@@ -92,9 +92,9 @@ struct JobFlags {
 
 /// Saves the job. The server saves only the plan that was checked here, so a job that somebody else
 /// creates meanwhile is not replaced either.
-pub(super) fn run(asking: &ClusterClient, args: &CreateArgs) -> Result<(), ExitError> {
+pub(super) fn run(client: &ClusterClient, args: &CreateArgs) -> Result<(), ExitError> {
     let (job, name) = (definition(args).map_err(ExitError::Usage)?, &args.name);
-    apply::one_job(&job, args.dry_run, asking, &|plan| {
+    apply::one_job(&job, args.dry_run, client, &|plan| {
         let is_new = list(&plan["changes"]).iter().all(|change| change["action"] == "create");
         if args.replace || (is_new && plan["hidden"].as_u64().unwrap_or(0) == 0) {
             return Ok(());

@@ -19,10 +19,10 @@ const FILE_LEN_MAX: u64 = 4 << 20;
 /// Opens the job as YAML in `$VISUAL`, `$EDITOR` or `vi`, and saves the result. If the server
 /// rejects it, the editor opens again with the reason above the text. Nothing is saved if the file
 /// is unchanged.
-pub(super) fn run(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
-    let stored = asking.get(&["v1", "jobs", job], &[])?;
+pub(super) fn run(client: &ClusterClient, job: &str) -> Result<(), ExitError> {
+    let stored = client.get(&["v1", "jobs", job], &[])?;
     // Servers before version 0.7 have no texts.
-    let exported = asking.get(&["v1", "export"], &[("job", job), ("sources", "true")]);
+    let exported = client.get(&["v1", "export"], &[("job", job), ("sources", "true")]);
     let sources = exported.unwrap_or_default()["sources"].take();
     let source = sources[job].as_str().map(|text| text.trim_start_matches('\u{feff}').to_owned());
     let mut text = source.unwrap_or_else(|| job_source::generated(&stored));
@@ -38,14 +38,14 @@ pub(super) fn run(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
         let refused = match value {
             Ok((value, warnings)) => {
                 let path = ["v1", "jobs", job];
-                let answer = asking.call(&Method::PUT, &path, &[], Some(&value), ANSWER_TIMEOUT)?;
+                let answer = client.call(&Method::PUT, &path, &[], Some(&value), ANSWER_TIMEOUT)?;
                 match answer.status.is_client_error() {
                     true => answer.body["error"].as_str().unwrap_or("rejected").to_owned(),
                     false => {
                         warn(&json!({ "warnings": warnings }));
                         warn(&answer.good()?.body);
                         if sources.is_object() {
-                            store_source(asking, job, &edited);
+                            store_source(client, job, &edited);
                         }
                         say(&format!("{job} is saved\n"));
                         return Ok(());
@@ -59,12 +59,12 @@ pub(super) fn run(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
 }
 
 /// Stores the text of a job that was just saved, unless it is the one that would be generated.
-fn store_source(asking: &ClusterClient, job: &str, text: &str) {
+fn store_source(client: &ClusterClient, job: &str, text: &str) {
     if read(text).is_ok_and(|(value, _)| job_source::generated(&value) == text) {
         return;
     }
     let body = json!({ "sources": { job: text } });
-    let answer = asking.call(&Method::POST, &["v1", "apply"], &[], Some(&body), ANSWER_TIMEOUT);
+    let answer = client.call(&Method::POST, &["v1", "apply"], &[], Some(&body), ANSWER_TIMEOUT);
     if let Err(error) = answer.and_then(Answer::good) {
         warn(&json!({ "warnings": [format!("comments and layout were not stored: {error}")] }));
     }

@@ -12,9 +12,9 @@ use crate::job_definitions::owner;
 const TRIES_MAX: usize = 8;
 
 /// Disables a job if it is enabled, else enables it.
-pub(super) fn toggle(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
-    let after = send_toggle(asking, job)?;
-    asking.show(&after, || format!("{job} is {}\n", state(&after)));
+pub(super) fn toggle(client: &ClusterClient, job: &str) -> Result<(), ExitError> {
+    let after = send_toggle(client, job)?;
+    client.show(&after, || format!("{job} is {}\n", state(&after)));
     Ok(())
 }
 
@@ -23,19 +23,19 @@ pub(super) fn toggle(asking: &ClusterClient, job: &str) -> Result<(), ExitError>
 /// The role operator can only toggle a job. If another client does so between the read and the
 /// write, the answer has the wrong state, and both are repeated.
 pub(super) fn set_disabled(
-    asking: &ClusterClient,
+    client: &ClusterClient,
     job: &str,
     disabled: bool,
 ) -> Result<(), ExitError> {
     for _ in 0..TRIES_MAX {
-        let before = asking.without_stale().get(&["v1", "jobs", job], &[])?;
+        let before = client.without_stale().get(&["v1", "jobs", job], &[])?;
         let is_paused = before["paused"] == true;
         let (after, already) = match before["disabled"] == disabled {
             true => (before, "already "),
-            false => (send_toggle(asking, job)?, ""),
+            false => (send_toggle(client, job)?, ""),
         };
         if after["disabled"] == disabled {
-            asking.show(&after, || format!("{job} is {already}{}\n", state(&after)));
+            client.show(&after, || format!("{job} is {already}{}\n", state(&after)));
             if is_paused && !disabled {
                 complain(&format!("warning: {job} is still paused: see cronclave pauses\n"));
             }
@@ -53,8 +53,8 @@ pub(super) fn set_disabled(
     )))
 }
 
-fn send_toggle(asking: &ClusterClient, job: &str) -> Result<Value, ExitError> {
-    asking.change(&Method::POST, &["v1", "jobs", job, "toggle"], None)
+fn send_toggle(client: &ClusterClient, job: &str) -> Result<Value, ExitError> {
+    client.change(&Method::POST, &["v1", "jobs", job, "toggle"], None)
 }
 
 fn state(job: &Value) -> &'static str {

@@ -14,7 +14,7 @@ pub(super) const PAGE_LEN: usize = 1_000;
 
 /// Returns executions of a job without their output, newest first.
 pub(super) fn page(
-    asking: &ClusterClient,
+    client: &ClusterClient,
     job: &str,
     (skip, count): (usize, usize),
     has_steps: bool,
@@ -22,18 +22,18 @@ pub(super) fn page(
     let (start, end) = (skip.to_string(), (skip + count).to_string());
     let mut query = vec![("_start", start.as_str()), ("_end", &end), ("output_size_limit", "0")];
     query.extend((!has_steps).then_some(("steps", "false")));
-    let mut rows = asking.get(&["v1", "jobs", job, "executions"], &query)?;
+    let mut rows = client.get(&["v1", "jobs", job, "executions"], &query)?;
     Ok(rows.as_array_mut().map(std::mem::take).unwrap_or_default())
 }
 
 /// Returns an execution with its output. For the id of a run that is the one in the id.
-pub(super) fn one(asking: &ClusterClient, job: &str, id: &str) -> Result<Value, ExitError> {
-    asking.get(&["v1", "jobs", job, "executions", id.strip_prefix(RUN).unwrap_or(id)], &[])
+pub(super) fn one(client: &ClusterClient, job: &str, id: &str) -> Result<Value, ExitError> {
+    client.get(&["v1", "jobs", job, "executions", id.strip_prefix(RUN).unwrap_or(id)], &[])
 }
 
 /// Returns the executions that an id stands for, oldest first.
-pub(super) fn named(asking: &ClusterClient, job: &str, id: &str) -> Result<Vec<Value>, ExitError> {
-    let named = one(asking, job, id)?;
+pub(super) fn named(client: &ClusterClient, job: &str, id: &str) -> Result<Vec<Value>, ExitError> {
+    let named = one(client, job, id)?;
     if !id.starts_with(RUN) {
         return Ok(vec![named]);
     }
@@ -41,7 +41,7 @@ pub(super) fn named(asking: &ClusterClient, job: &str, id: &str) -> Result<Vec<V
     let is_of_run = |row: &Value| row["group"] == named["group"];
     let mut found = Vec::new();
     for skip in (0..).step_by(PAGE_LEN) {
-        let rows = page(asking, job, (skip, PAGE_LEN), true)?;
+        let rows = page(client, job, (skip, PAGE_LEN), true)?;
         let is_last =
             rows.get(PAGE_LEN - 1).is_none_or(|it| order(it) < order(&named) && !is_of_run(it));
         found.extend(rows.into_iter().filter(is_of_run));

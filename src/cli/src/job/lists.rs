@@ -11,7 +11,7 @@ use crate::local_time::{elapsed, in_zone, scheduled_for};
 
 /// Prints the jobs that match the filters.
 pub(super) fn list(
-    asking: &ClusterClient,
+    client: &ClusterClient,
     query: &Option<String>,
     labels: &[String],
     status: &Option<String>,
@@ -27,9 +27,9 @@ pub(super) fn list(
     filters.extend(status.as_deref().map(|status| ("status".to_owned(), status)));
     let filters: Vec<(&str, &str)> =
         filters.iter().map(|(key, value)| (key.as_str(), *value)).collect();
-    let jobs = asking.get(&["v1", "jobs"], &filters)?;
-    asking.show(&jobs, || {
-        let default_zone = default_zone(asking);
+    let jobs = client.get(&["v1", "jobs"], &filters)?;
+    client.show(&jobs, || {
+        let default_zone = default_zone(client);
         let all = jobs.as_array().into_iter().flatten();
         let is_described = all.clone().any(|job| job["description"].is_string());
         let rows = all.map(|job| {
@@ -64,20 +64,20 @@ fn summary(description: &str) -> String {
 
 /// Prints the newest executions of a job, or those that `id` stands for.
 pub(super) fn history(
-    asking: &ClusterClient,
+    client: &ClusterClient,
     job: &str,
     id: Option<&str>,
     count: u32,
     has_steps: bool,
 ) -> Result<(), ExitError> {
     let list = Value::Array(match id {
-        Some(id) => executions::named(asking, job, id)?.into_iter().rev().collect(),
-        None => executions::page(asking, job, (0, count as usize), has_steps)?,
+        Some(id) => executions::named(client, job, id)?.into_iter().rev().collect(),
+        None => executions::page(client, job, (0, count as usize), has_steps)?,
     });
-    asking.show(&list, || {
+    client.show(&list, || {
         // The job may have been deleted since. Each time has its offset, so any zone is correct.
-        let job = asking.get(&["v1", "jobs", job], &[]).unwrap_or_default();
-        let zone = zone_of(&job, &default_zone(asking));
+        let job = client.get(&["v1", "jobs", job], &[]).unwrap_or_default();
+        let zone = zone_of(&job, &default_zone(client));
         let rows = cluster_client::list(&list).iter().map(|row| {
             let [id, node, outcome, code, reason] =
                 ["id", "node_name", "outcome", "exit_code", "reason"].map(|field| text(row, field));
@@ -92,8 +92,8 @@ pub(super) fn history(
 }
 
 /// Returns the time zone of the cluster; empty if it cannot be read.
-fn default_zone(asking: &ClusterClient) -> String {
-    text(&asking.get(&["v1", "timezone"], &[]).unwrap_or_default(), "timezone")
+fn default_zone(client: &ClusterClient) -> String {
+    text(&client.get(&["v1", "timezone"], &[]).unwrap_or_default(), "timezone")
 }
 
 /// Returns the name of the time zone in which the days of a job are counted.

@@ -49,13 +49,13 @@ pub(crate) struct LogsArgs {
 }
 
 /// Prints the output that the arguments select.
-pub(crate) fn run(asking: &ClusterClient, args: &LogsArgs) -> Result<(), ExitError> {
+pub(crate) fn run(client: &ClusterClient, args: &LogsArgs) -> Result<(), ExitError> {
     let follows = args.follow || args.next;
-    let logs = Logs { asking, job: &args.job, follows, is_closed: AtomicBool::new(false) };
+    let logs = Logs { client, job: &args.job, follows, is_closed: AtomicBool::new(false) };
     let result = match (args.execution.as_deref(), args.step.as_deref()) {
         (id, Some(step)) => logs.of_step(id, step, args.item.as_deref()),
         (Some(id), None) if id.starts_with(RUN) => {
-            logs.of_all(&|| executions::named(asking, &args.job, id))
+            logs.of_all(&|| executions::named(client, &args.job, id))
         }
         (Some(id), None) => logs.of_execution(id),
         (None, None) if args.next => logs.of_each_run(),
@@ -66,7 +66,7 @@ pub(crate) fn run(asking: &ClusterClient, args: &LogsArgs) -> Result<(), ExitErr
 }
 
 struct Logs<'a> {
-    asking: &'a ClusterClient,
+    client: &'a ClusterClient,
     job: &'a str,
     follows: bool,
     /// Whether the reader of standard output is gone.
@@ -75,7 +75,7 @@ struct Logs<'a> {
 
 impl Logs<'_> {
     fn newest(&self) -> Result<Vec<Value>, ExitError> {
-        executions::page(self.asking, self.job, (0, PAGE_LEN), true)
+        executions::page(self.client, self.job, (0, PAGE_LEN), true)
     }
 
     /// Returns the newest executions, and older ones that still run. A run that hangs can be
@@ -83,7 +83,7 @@ impl Logs<'_> {
     fn candidates(&self) -> Result<Vec<Value>, ExitError> {
         let mut rows = self.newest()?;
         if rows.len() == PAGE_LEN {
-            let busy = self.asking.get(&["v1", "busy"], &[])?;
+            let busy = self.client.get(&["v1", "busy"], &[])?;
             let busy = busy.as_array().into_iter().flatten();
             rows.extend(busy.filter(|row| row["job_name"] == self.job).cloned());
         }
@@ -102,7 +102,7 @@ impl Logs<'_> {
         // No step of a workflow stands for its run.
         if row["round"].is_u64() {
             let run = format!("{RUN}{}", text(row, "run"));
-            return self.of_all(&|| executions::named(self.asking, job, &run));
+            return self.of_all(&|| executions::named(self.client, job, &run));
         }
         let run: Vec<&Value> = rows.iter().filter(|it| it["group"] == row["group"]).collect();
         if let [_, .., first] = run[..] {
@@ -113,8 +113,8 @@ impl Logs<'_> {
     }
 
     fn of_execution(&self, id: &str) -> Result<(), ExitError> {
-        if !self.follows && self.asking.format() != Format::Table {
-            self.asking.show(&self.with_output(id)?, String::new);
+        if !self.follows && self.client.format() != Format::Table {
+            self.client.show(&self.with_output(id)?, String::new);
             return Ok(());
         }
         self.read(id, &mut |bytes| self.write(bytes))
@@ -126,14 +126,14 @@ impl Logs<'_> {
         let id = match id {
             Some(id) => id.to_owned(),
             None => {
-                let runs = self.asking.get(&["v1", "jobs", self.job, "runs"], &[])?;
+                let runs = self.client.get(&["v1", "jobs", self.job, "runs"], &[])?;
                 let begun = list(&runs).iter().find(|run| !list(&run["steps"]).is_empty());
                 let none = || fail(format!("{} has no recent run with steps", self.job));
                 text(begun.ok_or_else(none)?, "id")
             }
         };
         let find = || {
-            let run = self.asking.get(&["v1", "jobs", self.job, "runs", &id], &[])?;
+            let run = self.client.get(&["v1", "jobs", self.job, "runs", &id], &[])?;
             let steps = list(&run["steps"]);
             let found = steps.iter().find(|it| text(it, "name").eq_ignore_ascii_case(step));
             let is_open = run["finished_at"].is_null();
@@ -166,9 +166,9 @@ impl Logs<'_> {
         if self.follows {
             return self.follow(rows, BTreeSet::new(), list, false);
         }
-        if self.asking.format() != Format::Table {
+        if self.client.format() != Format::Table {
             let all = rows.iter().map(|row| self.with_output(&text(row, "id")));
-            self.asking.show(&all.collect::<Result<Value, _>>()?, String::new);
+            self.client.show(&all.collect::<Result<Value, _>>()?, String::new);
             return Ok(());
         }
         let failed = rows.iter().filter(|row| !self.print_lines(row)).count();
@@ -276,12 +276,12 @@ impl Logs<'_> {
         id: &str,
         take: &mut dyn FnMut(&[u8]) -> io::Result<()>,
     ) -> Result<(), ExitError> {
-        let row = executions::one(self.asking, self.job, id)?;
+        let row = executions::one(self.client, self.job, id)?;
         // The node has the output while it runs, and may have kept more than the history.
         if is_active(&row) || row["output_truncated"] == true {
             let query = Vec::from_iter(self.follows.then_some(("follow", "true")));
             let path = ["v1", "jobs", self.job, "executions", id, "output"];
-            return self.asking.receive(&path, &query, take);
+            return self.client.receive(&path, &query, take);
         }
         let code = row["exit_code"].as_i64().and_then(|code| i32::try_from(code).ok());
         let (output, reason) = (text(&row, "output"), text(&row, "reason"));
@@ -295,7 +295,7 @@ impl Logs<'_> {
 
     /// Returns an execution, with the output so far if it has not ended.
     fn with_output(&self, id: &str) -> Result<Value, ExitError> {
-        let mut row = executions::one(self.asking, self.job, id)?;
+        let mut row = executions::one(self.client, self.job, id)?;
         if is_active(&row) {
             let mut output = Vec::new();
             self.read(id, &mut |bytes| output.write_all(bytes))?;

@@ -12,8 +12,8 @@ use crate::cluster_client::{ClusterClient, plain, table, text};
 use crate::terminal::{Tone, paint};
 
 /// Returns the changes of a job, newest first. There is at least one.
-fn fetch(asking: &ClusterClient, job: &str) -> Result<Vec<Value>, ExitError> {
-    let versions = asking.get(&["v1", "jobs", job, "versions"], &[])?;
+fn fetch(client: &ClusterClient, job: &str) -> Result<Vec<Value>, ExitError> {
+    let versions = client.get(&["v1", "jobs", job, "versions"], &[])?;
     let none = || ExitError::Environment(format!("the audit log has no version of job {job:?}"));
     versions.as_array().filter(|list| !list.is_empty()).cloned().ok_or_else(none)
 }
@@ -26,12 +26,12 @@ fn find<'a>(versions: &'a [Value], job: &str, id: &str) -> Result<&'a Value, Exi
 }
 
 /// Lists the versions of a job, or prints the definition of the one with this `id`.
-pub(super) fn show(asking: &ClusterClient, job: &str, id: Option<&str>) -> Result<(), ExitError> {
-    let versions = fetch(asking, job)?;
+pub(super) fn show(client: &ClusterClient, job: &str, id: Option<&str>) -> Result<(), ExitError> {
+    let versions = fetch(client, job)?;
     if let Some(id) = id {
         let deleted = || ExitError::Environment(format!("{id} is the deletion of job {job}"));
         let definition = find(&versions, job, id)?.get("after").ok_or_else(deleted)?;
-        asking.show(definition, || yaml(definition));
+        client.show(definition, || yaml(definition));
         return Ok(());
     }
     let rows = versions.iter().map(|version| {
@@ -39,7 +39,7 @@ pub(super) fn show(asking: &ClusterClient, job: &str, id: Option<&str>) -> Resul
         row.push(changed_fields(version).unwrap_or_default());
         row
     });
-    asking.show(&json!(versions), || table(&["VERSION", "TIME", "TOKEN", "ACT", "FIELDS"], rows));
+    client.show(&json!(versions), || table(&["VERSION", "TIME", "TOKEN", "ACT", "FIELDS"], rows));
     Ok(())
 }
 
@@ -52,19 +52,19 @@ fn changed_fields(version: &Value) -> Option<String> {
 
 /// Prints the differences between two versions: by default the newest one and the one before.
 pub(super) fn diff(
-    asking: &ClusterClient,
+    client: &ClusterClient,
     job: &str,
     from: Option<&str>,
     to: Option<&str>,
 ) -> Result<(), ExitError> {
-    let versions = fetch(asking, job)?;
+    let versions = fetch(client, job)?;
     let new = to.map_or(Ok(&versions[0]), |id| find(&versions, job, id))?;
     let (to, after) = (text(new, "id"), &new["after"]);
     let (from, before) = match from {
         Some(id) => (id.to_owned(), &find(&versions, job, id)?["after"]),
         None => (format!("before {to}"), &new["before"]),
     };
-    asking.show(&json!({ "before": before, "after": after }), || match before == after {
+    client.show(&json!({ "before": before, "after": after }), || match before == after {
         true => "no differences\n".to_owned(),
         false => unified([before, after], [&from, &to]),
     });
@@ -73,8 +73,8 @@ pub(super) fn diff(
 
 /// Returns the differences between the definition that a job had at `revision` and its present one,
 /// if the audit log still has both.
-pub(crate) fn changes_since(asking: &ClusterClient, job: &str, revision: u64) -> Option<String> {
-    let versions = fetch(asking, job).ok()?;
+pub(crate) fn changes_since(client: &ClusterClient, job: &str, revision: u64) -> Option<String> {
+    let versions = fetch(client, job).ok()?;
     let entry = |it: &Value| text(it, "id").parse().map_or(0, |id: ExecutionId| id.claim.0);
     let first = versions.iter().rfind(|it| entry(it) > revision && it["before"].is_object())?;
     let last = versions.iter().find(|it| it["after"].is_object())?;
