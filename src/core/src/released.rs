@@ -258,7 +258,6 @@ pub mod state {
         ::limits { ALL_RESULTS_LEN_MAX LABEL_LEN_MAX LIMITS_MAX Limits OPEN_PER_JOB_MAX Reached }
         ::moved_runs { MovedRun MovedRuns }
         ::notifications { RULES_MAX }
-        ::outlet { DeferredMail KEPT_FOR NotificationQueue Trouble WAITING_MAX }
         ::parts { Part }
         ::pauses { OPEN_MAX Pause Pauses }
         ::permissions {}
@@ -273,6 +272,13 @@ pub mod state {
         ::step_runs {}
         ::transactions {}
         ::workflows { ParentError in_levels }
+    }
+
+    /// The notifications that a rule has not sent yet.
+    pub mod outlet {
+        items! { cronclave_scheduler::state::notification_queue as source:
+            DeferredMail KEPT_FOR NotificationQueue Trouble WAITING_MAX
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use cronclave_jobs::model::definitions::Definition;
 use cronclave_jobs::model::options::table::MisfireView;
 use cronclave_net::url::escape;
 use cronclave_notify::CHANNELS;
-use cronclave_scheduler::state::outlet::NotificationQueue;
+use cronclave_scheduler::state::notification_queue::NotificationQueue;
 
 use super::formatting::{Moment, counted, number};
 use super::frame::Paused;
@@ -140,15 +140,15 @@ fn token_roles(look: &Look) -> Vec<(String, String)> {
     common.filter(|_| is_whole).map(|role| (role, String::new())).chain(in_teams).collect()
 }
 
-fn rule(counter: &Counter<'_>, name: &str, outlet: &NotificationQueue) -> Rule {
+fn rule(counter: &Counter<'_>, name: &str, queue: &NotificationQueue) -> Rule {
     let NotifyView { channel, on, jobs, labels, waiting, told, trouble, .. } =
-        NotifyView::new(name, outlet);
+        NotifyView::new(name, queue);
     let list = |title: &str, list: &[String]| match list.is_empty() {
         true => String::new(),
         false => format!(", {title} {}", list.join(", ")),
     };
     let jobs = list("jobs", jobs) + &list("labels", labels);
-    let after = outlet.rule.after_failures.map(|it| format!(" (after {it} failures in a row)"));
+    let after = queue.rule.after_failures.map(|it| format!(" (after {it} failures in a row)"));
     let on = on.join(", ") + &after.unwrap_or_default();
     let text = format!("{channel} on {on}{jobs}; {told} sent, {waiting} queued");
     let matches = counter.html(&Definition::Notification(name.to_owned(), None));

@@ -186,7 +186,7 @@ pub enum Command {
     /// Changes tokens or roles, or rejects the certificates of an agent.
     Access(AccessChange),
     /// The result of a message that the leader sent for a notification rule: see
-    /// [`outlet`](super::outlet).
+    /// [`notification_queue`](super::notification_queue).
     Told {
         /// The name of the rule.
         rule: String,

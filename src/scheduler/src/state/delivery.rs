@@ -1,7 +1,7 @@
 //! The result of one attempt to send notifications: [`DeliveryResult`].
 //!
 //! A driver makes one attempt and reports what happened. What follows from it is decided in
-//! [`outlet`](super::outlet).
+//! [`notification_queue`](super::notification_queue).
 
 use std::fmt;
 use std::sync::Arc;

@@ -21,7 +21,7 @@ use crate::model::run_status::Group;
 use crate::model::secrets::Secret;
 use crate::schedule::Zones;
 use crate::state::alerts::Alerts;
-use crate::state::alerts::outlet::NotificationQueue;
+use crate::state::alerts::notification_queue::NotificationQueue;
 use crate::state::alerts::run_counts::Day;
 use crate::state::alerts::run_problems::JobProblem;
 use crate::state::capacity::Capacity;
@@ -83,7 +83,7 @@ struct Image {
     #[serde(default, rename = "secrets@2")]
     secrets: Vec<(String, Arc<Secret>)>,
     #[serde(default, rename = "outlets@2")]
-    outlets: Vec<(String, Arc<NotificationQueue>)>,
+    queues: Vec<(String, Arc<NotificationQueue>)>,
     #[serde(default, rename = "totals@2")]
     totals: Totals,
     #[serde(default, rename = "problems@2")]
@@ -150,7 +150,7 @@ impl Image {
             access: Arc::clone(security.access()),
             secrets: entries(security.secrets()),
             registry: Arc::clone(security.registry()),
-            outlets: entries(alerts.outlets()),
+            queues: entries(alerts.queues()),
             totals: *alerts.totals(),
             problems: entries(alerts.problems()),
             owners: entries(writes.owners()),
@@ -193,7 +193,7 @@ impl Image {
             capacity: Capacity::new(limits, self.pauses, self.known_nodes, self.spent.into()),
             security: Security::new(self.access, self.secrets.into()).with_registry(self.registry),
             alerts: Alerts::new(
-                self.outlets.into(),
+                self.queues.into(),
                 self.problems.into(),
                 self.acknowledged,
                 counts,

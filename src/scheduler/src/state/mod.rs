@@ -65,7 +65,7 @@ pub(crate) mod tests;
 pub mod trust;
 mod writes;
 
-pub use self::alerts::{outlet, run_counts, run_problems};
+pub use self::alerts::{notification_queue, run_counts, run_problems};
 pub use self::apply::step_runs;
 pub use self::capacity::node_table::NODE_COUNT_MAX;
 pub(crate) use self::capacity::run_queues::Place;

@@ -20,8 +20,8 @@ use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::state::level::Level;
 
 use cronclave_core::state::command::{ClusterRule, Command};
-use cronclave_core::state::outlet::NotificationQueue;
 use cronclave_core::time::{Mono, Wall};
+use cronclave_scheduler::state::notification_queue::NotificationQueue;
 
 use super::failures_in_row::{after_each, is_held_back};
 use super::happenings::Happening;

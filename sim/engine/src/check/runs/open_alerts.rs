@@ -13,8 +13,8 @@ use cronclave_core::jobs::notifications::{Notice, Occasion};
 use cronclave_core::jobs::run_status::JobStatus;
 use cronclave_core::state::State;
 use cronclave_core::state::level::Level;
-use cronclave_core::state::outlet::NotificationQueue;
 use cronclave_core::time::Wall;
+use cronclave_scheduler::state::notification_queue::NotificationQueue;
 
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::violations::{Count, Judge};

@@ -113,7 +113,7 @@ impl Lead {
         }
         leading.introduced.has_rules = true;
         for (name, rule) in self.policy.notify.clone() {
-            if context.state.outlet(&name).is_none_or(|outlet| outlet.rule != rule) {
+            if context.state.outlet(&name).is_none_or(|queue| queue.rule != rule) {
                 let rule = ClusterRule::Notify { name, rule: Some(rule) };
                 self.propose_own(wall, Command::Rule(rule), Own::Told);
             }
@@ -124,7 +124,7 @@ impl Lead {
     /// A restored backup can bring them back at any time. Rules that a file manages stay.
     fn delete_rules(&mut self, context: &Context<'_>, wall: Wall) {
         for name in FROM_SETTINGS {
-            let Some(outlet) = context.state.outlet(name) else { continue };
+            let Some(queue) = context.state.outlet(name) else { continue };
             let item = context.state.item(&Definition::Notification(name.to_owned(), None));
             let is_set = self.policy.notify.iter().any(|(own, _)| own == name);
             let is_pending = self.leading.as_ref().is_none_or(|it| it.pending.deletes_rule(name));
@@ -133,7 +133,7 @@ impl Lead {
             }
             tracing::warn!(
                 rule = name,
-                dropped = outlet.waiting.len(),
+                dropped = queue.waiting.len(),
                 "deleting a notification rule, because the leader does not have its setting"
             );
             let rule = ClusterRule::Notify { name: name.to_owned(), rule: None };

@@ -577,8 +577,8 @@ impl Found {
     }
 
     fn in_notifications(&mut self, state: &State) {
-        for (name, outlet) in state.outlets() {
-            if let Some(trouble) = &outlet.trouble {
+        for (name, queue) in state.outlets() {
+            if let Some(trouble) = &queue.trouble {
                 self.add(
                     ("notifications_fail", Severity::Warning),
                     format!(

@@ -416,10 +416,10 @@ async fn write_nodes(asked: &ApiCall, state: &State, to: &mut Writer) -> Result<
 
 /// Writes notification rules, roles, tokens and expelled agents.
 async fn write_access(view: &View, role: &Role, to: &mut Writer) -> Result<(), Stop> {
-    for (name, outlet) in view.state.outlets() {
+    for (name, queue) in view.state.outlets() {
         let key = Key { kind: DefinitionKind::Notification, name: name.clone() };
         if view.state.shows_setting(role, &key) {
-            to.line(&Line::notification(name, &outlet.rule)).await?;
+            to.line(&Line::notification(name, &queue.rule)).await?;
         }
     }
     let access = view.state.access();

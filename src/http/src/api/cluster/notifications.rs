@@ -19,7 +19,7 @@ use cronclave_scheduler::dispatch::leader::OutgoingMessage;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command::ClusterRule;
 use cronclave_scheduler::state::level::Level;
-use cronclave_scheduler::state::outlet::NotificationQueue;
+use cronclave_scheduler::state::notification_queue::NotificationQueue;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -117,10 +117,10 @@ pub(crate) struct NotifyView<'a> {
 }
 
 impl<'a> NotifyView<'a> {
-    pub(crate) fn new(name: &'a str, outlet: &'a NotificationQueue) -> Self {
-        let rule = &outlet.rule;
-        let deferred = outlet.deferred.values().map(|mail| &mail.trouble);
-        let trouble = outlet.trouble.as_ref().or_else(|| deferred.min_by_key(|it| it.since));
+    pub(crate) fn new(name: &'a str, queue: &'a NotificationQueue) -> Self {
+        let rule = &queue.rule;
+        let deferred = queue.deferred.values().map(|mail| &mail.trouble);
+        let trouble = queue.trouble.as_ref().or_else(|| deferred.min_by_key(|it| it.since));
         Self {
             name,
             channel: &rule.channel,
@@ -130,10 +130,10 @@ impl<'a> NotifyView<'a> {
             labels: &rule.labels,
             gap: format_go_duration(rule.gap),
             after_failures: rule.after_failures,
-            waiting: outlet.waiting.len() + outlet.deferred_count(),
-            told: outlet.told,
-            dropped: outlet.dropped,
-            last: outlet.last.map(|last| last.to_string()),
+            waiting: queue.waiting.len() + queue.deferred_count(),
+            told: queue.told,
+            dropped: queue.dropped,
+            last: queue.last.map(|last| last.to_string()),
             trouble: trouble.map(|it| format!("since {}: {}", it.since, it.reason)),
         }
     }
@@ -143,7 +143,7 @@ impl<'a> NotifyView<'a> {
 pub(crate) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
     let view = asked.view(ApiCall::deadline()).await?;
     let rules = view.state.outlets().filter(|(name, _)| is_shown(&asked, &view.state, name));
-    let rules = rules.map(|(name, outlet)| NotifyView::new(name, outlet));
+    let rules = rules.map(|(name, queue)| NotifyView::new(name, queue));
     Ok(asked.answer_read(&rules.collect::<Vec<_>>()))
 }
 

@@ -13,7 +13,7 @@ use crate::state::State;
 use crate::state::command::Command;
 use crate::state::delivery::{DeliveryResult, NoticeId, SentMessage};
 use crate::state::level::Level;
-use crate::state::outlet::{NotificationQueue, Trouble, notices_max};
+use crate::state::notification_queue::{NotificationQueue, Trouble, notices_max};
 use crate::time::{Mono, Now, Wall};
 
 /// A message without a delivery result after this time is sent again.
@@ -87,8 +87,8 @@ pub(super) struct Retry {
 }
 
 impl Retry {
-    fn is_unsettled(&self, outlet: &NotificationQueue) -> bool {
-        outlet.deferred.get(&self.recipient).is_some_and(|mail| {
+    fn is_unsettled(&self, queue: &NotificationQueue) -> bool {
+        queue.deferred.get(&self.recipient).is_some_and(|mail| {
             mail.notices.first() == self.first.as_ref() && mail.trouble == self.trouble
         })
     }
@@ -116,25 +116,25 @@ pub(super) struct Flight {
 impl Flight {
     /// Returns whether the log has no result of the message yet. Its notices can be gone without
     /// one: below level 9 a full queue drops them.
-    fn is_unsettled(&self, outlet: &NotificationQueue) -> bool {
-        let has_succeeded = outlet.begin >= self.upto && outlet.last != self.last_success;
-        let is_told = outlet.told >= self.told_after;
-        let is_saved = self.failed_under.as_ref().is_some_and(|it| !Arc::ptr_eq(it, &outlet.rule));
-        !(has_succeeded || is_told || is_saved) && tries(outlet) == self.tries
+    fn is_unsettled(&self, queue: &NotificationQueue) -> bool {
+        let has_succeeded = queue.begin >= self.upto && queue.last != self.last_success;
+        let is_told = queue.told >= self.told_after;
+        let is_saved = self.failed_under.as_ref().is_some_and(|it| !Arc::ptr_eq(it, &queue.rule));
+        !(has_succeeded || is_told || is_saved) && tries(queue) == self.tries
     }
 
     /// Returns whether the rule was deleted since the message was sent. A new rule of the same name
     /// numbers its notices from 0 again.
-    fn is_orphan(&self, outlet: Option<&Arc<NotificationQueue>>) -> bool {
-        let Some(outlet) = outlet else { return true };
-        let place = self.upto.checked_sub(outlet.begin.saturating_add(1));
+    fn is_orphan(&self, queue: Option<&Arc<NotificationQueue>>) -> bool {
+        let Some(queue) = queue else { return true };
+        let place = self.upto.checked_sub(queue.begin.saturating_add(1));
         let place = place.and_then(|place| usize::try_from(place).ok());
-        place.is_some_and(|place| outlet.waiting.get(place) != self.last.as_ref())
+        place.is_some_and(|place| queue.waiting.get(place) != self.last.as_ref())
     }
 }
 
-fn tries(outlet: &NotificationQueue) -> u32 {
-    outlet.trouble.as_ref().map_or(0, |trouble| trouble.tries)
+fn tries(queue: &NotificationQueue) -> u32 {
+    queue.trouble.as_ref().map_or(0, |trouble| trouble.tries)
 }
 
 impl Leader {
@@ -182,43 +182,41 @@ impl Leader {
     /// follows when the log contains the delivery result.
     pub(super) fn tell_waiting(&mut self, now: Now, state: &State, step: &mut Step) {
         self.telling.retain(|name, flight| {
-            let outlet = state.outlet(name);
+            let queue = state.outlet(name);
             // The result for a deleted rule is awaited, so that it is not taken for a later one.
-            let is_open = match flight.is_orphan(outlet) {
+            let is_open = match flight.is_orphan(queue) {
                 true => !flight.has_result,
-                false => outlet.is_some_and(|outlet| flight.is_unsettled(outlet)),
+                false => queue.is_some_and(|queue| flight.is_unsettled(queue)),
             };
             now.mono < flight.until && is_open
         });
         self.remaining.retain(|name, _| state.outlet(name).is_some());
-        for (name, outlet) in state.outlets() {
+        for (name, queue) in state.outlets() {
             if let Some(flight) = self.telling.get(name) {
                 wake_at(step, flight.until);
                 continue;
             }
-            let Some(ready) = outlet.ready_at(now.wall) else { continue };
+            let Some(ready) = queue.ready_at(now.wall) else { continue };
             if ready > now.wall {
                 wake_at(step, now.mono + ready.saturating_since(now.wall));
                 continue;
             }
             let notices: Vec<Arc<Notice>> =
-                outlet.waiting.iter().take(outlet.batch(notices_max())).cloned().collect();
-            let upto = outlet.begin + notices.len() as u64;
+                queue.waiting.iter().take(queue.batch(notices_max())).cloned().collect();
+            let upto = queue.begin + notices.len() as u64;
             let flight = Flight {
                 upto,
-                tries: tries(outlet),
-                last_success: outlet.last,
-                told_after: outlet.told + notices.len() as u64,
+                tries: tries(queue),
+                last_success: queue.last,
+                told_after: queue.told + notices.len() as u64,
                 until: now.mono + PATIENCE,
                 last: notices.last().cloned(),
                 has_result: false,
                 failed_under: None,
             };
             self.telling.insert(name.clone(), flight);
-            let mut telling = OutgoingMessage {
-                upto,
-                ..OutgoingMessage::new(state, name, &outlet.rule, notices)
-            };
+            let mut telling =
+                OutgoingMessage { upto, ..OutgoingMessage::new(state, name, &queue.rule, notices) };
             if let Some(remaining) = self.remaining.get_mut(name) {
                 let notices = &mut telling.notices;
                 remaining.retain(|id, _| notices.iter().any(|notice| notice.id() == *id));
@@ -234,12 +232,12 @@ impl Leader {
         self.retrying.retain(|name, retry| {
             now.mono < retry.until && state.outlet(name).is_some_and(|it| retry.is_unsettled(it))
         });
-        for (name, outlet) in state.outlets() {
+        for (name, queue) in state.outlets() {
             if let Some(retry) = self.retrying.get(name) {
                 wake_at(step, retry.until);
                 continue;
             }
-            let next = outlet.deferred.iter().min_by_key(|(_, mail)| mail.ready_at(now.wall));
+            let next = queue.deferred.iter().min_by_key(|(_, mail)| mail.ready_at(now.wall));
             let Some((recipient, mail)) = next else { continue };
             let ready = mail.ready_at(now.wall);
             if ready > now.wall {
@@ -254,12 +252,12 @@ impl Leader {
             };
             wake_at(step, retry.until);
             self.retrying.insert(name.clone(), retry);
-            let most = if outlet.rule.gap.is_zero() { 1 } else { notices_max() };
+            let most = if queue.rule.gap.is_zero() { 1 } else { notices_max() };
             let notices = mail.notices.iter().take(most);
             step.tellings.push(OutgoingMessage {
                 recipient: Some(recipient.clone()),
                 remaining: notices.clone().map(|it| (it.id(), vec![recipient.clone()])).collect(),
-                ..OutgoingMessage::new(state, name, &outlet.rule, notices.cloned().collect())
+                ..OutgoingMessage::new(state, name, &queue.rule, notices.cloned().collect())
             });
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Alerts;
-use super::outlet::{DEFERRED_MAX, WAITING_MAX};
+use super::notification_queue::{DEFERRED_MAX, WAITING_MAX};
 use crate::state::invariants::{Checked, each};
 
 impl Alerts {
@@ -16,9 +16,9 @@ impl Alerts {
         each("the accounts of a job are within their limits", &self.accounts, |_, accounts| {
             accounts.is_bounded() && **accounts != Default::default()
         })?;
-        each("a queue of notifications is bounded", &self.outlets, |_, outlet| {
-            let deferred: usize = outlet.deferred.values().map(|it| it.notices.len()).sum();
-            outlet.waiting.len() <= WAITING_MAX && deferred <= DEFERRED_MAX
+        each("a queue of notifications is bounded", &self.queues, |_, queue| {
+            let deferred: usize = queue.deferred.values().map(|it| it.notices.len()).sum();
+            queue.waiting.len() <= WAITING_MAX && deferred <= DEFERRED_MAX
         })
     }
 }
@@ -33,7 +33,7 @@ mod tests {
         finds("one of each kind", |it| first(&mut it.alerts.problems).extend_from_within(..1));
         finds("one of each kind", |it| first(&mut it.alerts.problems).clear());
         finds("is bounded", |it| {
-            let waiting = &mut first(&mut it.alerts.outlets).waiting;
+            let waiting = &mut first(&mut it.alerts.queues).waiting;
             waiting.extend(vec![waiting[0].clone(); super::WAITING_MAX]);
         });
     }

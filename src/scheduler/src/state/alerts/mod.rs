@@ -1,7 +1,7 @@
 //! What the cluster reports about runs: notifications, problems and counts: [`Alerts`].
 
 mod check;
-pub mod outlet;
+pub mod notification_queue;
 pub mod run_counts;
 pub mod run_problems;
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use self::outlet::{NotificationQueue, OpenAlert};
+use self::notification_queue::{NotificationQueue, OpenAlert};
 use self::run_counts::DailyCounts;
 use self::run_problems::{Ended, JobProblem, Kind};
 use crate::id::JobName;
@@ -33,7 +33,7 @@ pub const RULES_MAX: usize = 1_000;
 /// The notification rules with their queues, the problems of jobs, and the counts of executions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Alerts {
-    outlets: OrdMap<String, Arc<NotificationQueue>>,
+    queues: OrdMap<String, Arc<NotificationQueue>>,
     problems: OrdMap<JobName, Arc<Vec<JobProblem>>>,
     /// The notes about problems of the cluster.
     acknowledged: Vec<Arc<Acknowledgement>>,
@@ -45,7 +45,7 @@ pub(crate) struct Alerts {
 
 impl Alerts {
     readers! {
-        outlets: OrdMap<String, Arc<NotificationQueue>>,
+        queues: OrdMap<String, Arc<NotificationQueue>>,
         problems: OrdMap<JobName, Arc<Vec<JobProblem>>>,
         acknowledged: Vec<Arc<Acknowledgement>>,
         tally: DailyCounts,
@@ -54,12 +54,12 @@ impl Alerts {
     }
 
     pub(crate) fn new(
-        outlets: OrdMap<String, Arc<NotificationQueue>>,
+        queues: OrdMap<String, Arc<NotificationQueue>>,
         problems: OrdMap<JobName, Arc<Vec<JobProblem>>>,
         acknowledged: Vec<Arc<Acknowledgement>>,
         (tally, totals): (DailyCounts, Totals),
     ) -> Self {
-        Self { outlets, problems, acknowledged, tally, totals, accounts: OrdMap::new() }
+        Self { queues, problems, acknowledged, tally, totals, accounts: OrdMap::new() }
     }
 
     /// Takes the accounts of a snapshot.
@@ -69,7 +69,7 @@ impl Alerts {
 
     /// Keeps only some rules, and the problems of some jobs, for the view of a role.
     pub(crate) fn retain(&mut self, rules: impl Fn(&str) -> bool, jobs: impl Fn(&JobName) -> bool) {
-        self.outlets = only(&self.outlets, |name| rules(name));
+        self.queues = only(&self.queues, |name| rules(name));
         self.problems = only(&self.problems, jobs);
         self.accounts.clear();
     }
@@ -82,20 +82,20 @@ impl Alerts {
         rule: Option<&Arc<Notify>>,
     ) -> Result<(), Reject> {
         let Some(rule) = rule else {
-            return self.outlets.remove(name).map(drop).ok_or(Reject::RuleNotFound);
+            return self.queues.remove(name).map(drop).ok_or(Reject::RuleNotFound);
         };
-        if let Some(outlet) = self.outlets.get_mut(name) {
-            let outlet = Arc::make_mut(outlet);
-            outlet.rule = Arc::clone(rule);
+        if let Some(queue) = self.queues.get_mut(name) {
+            let queue = Arc::make_mut(queue);
+            queue.rule = Arc::clone(rule);
             // The new rule may have another address.
-            outlet.trouble = None;
-            outlet.dropped_at = None;
+            queue.trouble = None;
+            queue.dropped_at = None;
             return Ok(());
         }
-        if self.outlets.len() >= RULES_MAX {
-            return Err(Reject::TooManyRules(self.outlets.len() as u64));
+        if self.queues.len() >= RULES_MAX {
+            return Err(Reject::TooManyRules(self.queues.len() as u64));
         }
-        self.outlets.insert(name.to_owned(), Arc::new(NotificationQueue::new(rule)));
+        self.queues.insert(name.to_owned(), Arc::new(NotificationQueue::new(rule)));
         Ok(())
     }
 
@@ -108,8 +108,8 @@ impl Alerts {
         upto: u64,
         refusal: &str,
     ) -> Result<Applied, Reject> {
-        let outlet = self.outlets.get_mut(rule).ok_or(Reject::RuleNotFound)?;
-        Arc::make_mut(outlet).settle(now, upto, refusal, level);
+        let queue = self.queues.get_mut(rule).ok_or(Reject::RuleNotFound)?;
+        Arc::make_mut(queue).settle(now, upto, refusal, level);
         Ok(Applied::SettingsChanged)
     }
 
@@ -119,23 +119,23 @@ impl Alerts {
         (now, level): (Wall, Level),
         result: &DeliveryResult,
     ) -> Result<Applied, Reject> {
-        let outlet = self.outlets.get_mut(&result.rule).ok_or(Reject::RuleNotFound)?;
-        Arc::make_mut(outlet).record(now, result, level);
+        let queue = self.queues.get_mut(&result.rule).ok_or(Reject::RuleNotFound)?;
+        Arc::make_mut(queue).record(now, result, level);
         Ok(Applied::SettingsChanged)
     }
 
     /// Adds a notification to the queue of a rule.
     pub(crate) fn push(&mut self, rule: &str, notice: Notice, level: Level) {
-        debug_assert!(self.outlets.contains_key(rule), "there is no rule {rule}");
-        if let Some(outlet) = self.outlets.get_mut(rule) {
-            Arc::make_mut(outlet).push(Arc::new(notice), level);
+        debug_assert!(self.queues.contains_key(rule), "there is no rule {rule}");
+        if let Some(queue) = self.queues.get_mut(rule) {
+            Arc::make_mut(queue).push(Arc::new(notice), level);
         }
     }
 
     /// Opens the alert of a job at a rule, or resolves it with `None`.
     pub(crate) fn set_alert(&mut self, rule: &str, job: &JobName, alert: Option<OpenAlert>) {
-        if let Some(outlet) = self.outlets.get_mut(rule) {
-            let alerts = &mut Arc::make_mut(outlet).alerts;
+        if let Some(queue) = self.queues.get_mut(rule) {
+            let alerts = &mut Arc::make_mut(queue).alerts;
             match alert {
                 Some(alert) => drop(alerts.insert(job.clone(), alert)),
                 None => drop(alerts.remove(job)),
@@ -146,9 +146,9 @@ impl Alerts {
     /// Changes the patterns of job names in a setting, if it is a notification rule.
     pub(crate) fn edit_patterns(&mut self, setting: &Definition, edit: impl Fn(&mut Vec<String>)) {
         if let Definition::Notification(name, _) = setting
-            && let Some(outlet) = self.outlets.get_mut(name)
+            && let Some(queue) = self.queues.get_mut(name)
         {
-            edit(&mut Arc::make_mut(&mut Arc::make_mut(outlet).rule).jobs);
+            edit(&mut Arc::make_mut(&mut Arc::make_mut(queue).rule).jobs);
         }
     }
 

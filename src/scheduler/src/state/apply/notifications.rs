@@ -17,7 +17,7 @@ use crate::model::job::{Job, JobSpec};
 use crate::model::notifications::{Notice, Notify, Occasion};
 use crate::model::run_status::JobStatus;
 use crate::state::State;
-use crate::state::alerts::outlet::{NotificationQueue, OpenAlert};
+use crate::state::alerts::notification_queue::{NotificationQueue, OpenAlert};
 use crate::state::delivery::shortened;
 use crate::state::level::Level;
 use crate::time::Wall;
@@ -56,16 +56,16 @@ impl State {
     fn publish(&mut self, now: Wall, event: &RunEvent<'_>) {
         let RunEvent { spec, row, .. } = *event;
         let rules = self.outlets().filter(|(name, _)| self.may_tell(name, &spec.name));
-        let found = rules.filter_map(|(name, outlet)| {
-            let (occasion, alert) = self.reaction(outlet, event);
+        let found = rules.filter_map(|(name, queue)| {
+            let (occasion, alert) = self.reaction(queue, event);
             let mut notice =
-                occasion.map(|occasion| self.notice_for(outlet, now, (spec, row), occasion));
+                occasion.map(|occasion| self.notice_for(queue, now, (spec, row), occasion));
             if let Some(notice) = notice.as_mut().filter(|it| it.occasion.is_bad())
-                && let Some(count) = outlet.rule.after_failures.and(event.failures)
+                && let Some(count) = queue.rule.after_failures.and(event.failures)
             {
                 notice.reason = shortened(&format!("{count} failures in a row: {}", row.reason));
             }
-            let is_news = notice.is_some() || alert.as_ref() != outlet.alerts.get(&spec.name);
+            let is_news = notice.is_some() || alert.as_ref() != queue.alerts.get(&spec.name);
             is_news.then(|| (name.clone(), notice, alert))
         });
         for (name, notice, alert) in found.collect::<Vec<_>>() {
@@ -79,11 +79,11 @@ impl State {
     /// Returns what a rule sends for an event, and the alert that the job has there afterwards.
     fn reaction(
         &self,
-        outlet: &NotificationQueue,
+        queue: &NotificationQueue,
         event: &RunEvent<'_>,
     ) -> (Option<Occasion>, Option<OpenAlert>) {
-        let (RunEvent { spec, row, occasions, is_done, failures }, rule) = (*event, &outlet.rule);
-        let (open, rerun_for) = (outlet.alerts.get(&spec.name).copied(), self.rerun_time(row));
+        let (RunEvent { spec, row, occasions, is_done, failures }, rule) = (*event, &queue.rule);
+        let (open, rerun_for) = (queue.alerts.get(&spec.name).copied(), self.rerun_time(row));
         let stays = open.filter(|alert| !is_done || rerun_for.is_some_and(|it| it < alert.time));
         let hears_recovery = rule.is_pager() || rule.on.contains(&Occasion::Recovery);
         if open != stays && hears_recovery {
@@ -128,14 +128,14 @@ impl State {
 
     fn notice_for(
         &self,
-        outlet: &NotificationQueue,
+        queue: &NotificationQueue,
         now: Wall,
         (spec, execution): (&JobSpec, &Execution),
         occasion: Occasion,
     ) -> Notice {
         // The rounds of a run have one id, and the notifications of a backfill that of some run.
         let event =
-            self.rerun_time(execution).and(self.applied).map(|index| outlet.next_event(index));
+            self.rerun_time(execution).and(self.applied).map(|index| queue.next_event(index));
         let made_up = (occasion == Occasion::Recovery && execution.reason.is_empty())
             .then(|| self.alerts.accounts().get(&spec.name)?.arrears(is_problem).text());
         Notice {
@@ -159,9 +159,9 @@ impl State {
     /// Resolves the alerts of a job that is deleted or gets the name `to`. Pagers know it by its
     /// name, so no later run would. Other receivers get their recovery under the new name.
     pub(super) fn release_alerts(&mut self, now: Wall, job: &JobName, to: Option<&JobName>) {
-        let open = self.outlets().filter_map(|(name, outlet)| {
-            let alert = *outlet.alerts.get(job)?;
-            let notice = outlet.rule.is_pager().then(|| Notice {
+        let open = self.outlets().filter_map(|(name, queue)| {
+            let alert = *queue.alerts.get(job)?;
+            let notice = queue.rule.is_pager().then(|| Notice {
                 occasion: Occasion::Recovery,
                 job: job.clone(),
                 execution: alert.execution,
@@ -171,7 +171,7 @@ impl State {
                 node: String::new(),
                 reason: format!("the job was {}", if to.is_some() { "renamed" } else { "deleted" }),
                 owner_email: String::new(),
-                event: self.applied.map(|index| outlet.next_event(index)),
+                event: self.applied.map(|index| queue.next_event(index)),
             });
             Some((name.clone(), alert, notice))
         });
@@ -187,7 +187,7 @@ impl State {
 
     /// Adds notifications for the start of an execution, and for new marks.
     pub(super) fn notice_start(&mut self, now: Wall, before: Marks, id: ExecutionId) {
-        if self.alerts.outlets().is_empty() {
+        if self.alerts.queues().is_empty() {
             return;
         }
         let Some(execution) = self.open_execution(id).cloned() else { return };
@@ -225,7 +225,7 @@ impl State {
     /// Adds notifications for marks that an execution did not have before.
     pub(super) fn notice_marks(&mut self, now: Wall, before: Marks, execution: &Execution) {
         let after = execution.course.marks;
-        if before == after || self.alerts.outlets().is_empty() {
+        if before == after || self.alerts.queues().is_empty() {
             return;
         }
         let Some(job) = self.job(&execution.job).cloned() else { return };
@@ -241,7 +241,7 @@ impl State {
 
     /// Adds notifications for the missed runs among the changes of the history.
     pub(super) fn notice_missed(&mut self, now: Wall, changes: &[Change]) {
-        if self.alerts.outlets().is_empty() {
+        if self.alerts.queues().is_empty() {
             return;
         }
         for change in changes {

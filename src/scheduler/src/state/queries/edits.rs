@@ -25,7 +25,7 @@ impl State {
                 Definition::Limit(label, max)
             }
             Definition::Notification(name, _) => {
-                let rule = self.outlet(&name).map(|outlet| Arc::clone(&outlet.rule));
+                let rule = self.outlet(&name).map(|queue| Arc::clone(&queue.rule));
                 Definition::Notification(name, rule)
             }
             Definition::Role(name, _) => {

@@ -148,7 +148,7 @@ impl State {
         let (all, most): (Vec<&str>, usize) = if kind == DefinitionKind::Secret {
             (self.security.secrets().keys().map(String::as_str).collect(), SECRETS_MAX)
         } else if kind == DefinitionKind::Notification {
-            (self.alerts.outlets().keys().map(String::as_str).collect(), RULES_MAX)
+            (self.alerts.queues().keys().map(String::as_str).collect(), RULES_MAX)
         } else if kind == DefinitionKind::Calendar {
             (self.catalog.calendars().keys().map(String::as_str).collect(), CALENDARS_MAX)
         } else {

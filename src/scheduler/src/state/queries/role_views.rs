@@ -180,7 +180,7 @@ impl State {
         }
         // Also for a viewer, whose plans and explanations need to know that they exist.
         let secrets = only(self.security.secrets(), |name| is_own(name));
-        let outlets = only(self.alerts.outlets(), |name| is_own(name));
+        let queues = only(self.alerts.queues(), |name| is_own(name));
         let problems = under(self.alerts.problems(), &prefixes);
         let pass = self.catalog.pass().of_view(has_calendar);
         let mut state = Self {
@@ -193,7 +193,7 @@ impl State {
             capacity: Capacity::new(limits, pauses, self.nodes_seen_by(role), spent),
             flows: self.flows.under(&own.flows, &prefixes),
             security: Security::new(access, secrets),
-            alerts: Alerts::new(outlets, problems, Vec::new(), (tally, totals)),
+            alerts: Alerts::new(queues, problems, Vec::new(), (tally, totals)),
             writes: self.writes.only_owners(is_there),
             ..Self::default()
         };

@@ -10,7 +10,7 @@ use crate::model::options::{Expect, Rules};
 use crate::state::command::ClusterRule;
 use crate::state::delivery::{DeliveryResult, RECIPIENTS_MAX, RecipientError, SentMessage};
 use crate::state::level::Level;
-use crate::state::outlet::{
+use crate::state::notification_queue::{
     DEFERRED_MAX, DEFERRED_PER_RECIPIENT_MAX, KEPT_FOR, NOTICES_MAX, NotificationQueue, WAITING_MAX,
 };
 
@@ -39,8 +39,8 @@ impl Bench {
 
     /// Returns the unsent notifications of a rule, each with its job.
     fn untold(&self, name: &str) -> Vec<String> {
-        let outlet = self.outlet(name);
-        let waiting = outlet.waiting.iter();
+        let queue = self.outlet(name);
+        let waiting = queue.waiting.iter();
         waiting.map(|notice| format!("{} {}", notice.job, notice.occasion)).collect()
     }
 
@@ -61,11 +61,11 @@ impl Bench {
         for _ in 0..count {
             self.run_to("web", Outcome::Failed);
         }
-        let outlet = self.outlet("a");
+        let queue = self.outlet("a");
         let errors = recipients.iter().map(|to| RecipientError::deferred(to, "450")).collect();
-        let upto = outlet.begin + count as u64;
+        let upto = queue.begin + count as u64;
         let mut result = DeliveryResult::whole("a".to_owned(), upto, String::new());
-        result.sent.push(SentMessage::new(&Vec::from_iter(outlet.waiting.clone()), errors));
+        result.sent.push(SentMessage::new(&Vec::from_iter(queue.waiting.clone()), errors));
         result.limit();
         self.run(Command::Delivery(Box::new(result.clone())));
         result
@@ -73,8 +73,8 @@ impl Bench {
 
     /// Returns the numbers of deferred and of dropped notifications, and the last reason.
     fn losses(&self) -> String {
-        let outlet = self.outlet("a");
-        format!("{} {} {}", outlet.deferred_count(), outlet.dropped, outlet.drop_reason)
+        let queue = self.outlet("a");
+        format!("{} {} {}", queue.deferred_count(), queue.dropped, queue.drop_reason)
     }
 }
 
@@ -153,13 +153,13 @@ fn what_was_taken_goes_and_what_was_not_is_tried_again_for_a_day() {
         bench.run_to("web", Outcome::Failed);
     }
     bench.told(2, "");
-    let outlet = bench.outlet("a");
-    assert_eq!((outlet.begin, outlet.told, outlet.waiting.len()), (2, 2, 1));
-    assert_eq!(outlet.ready_at(bench.now), Some(bench.now + Duration::from_secs(60)));
+    let queue = bench.outlet("a");
+    assert_eq!((queue.begin, queue.told, queue.waiting.len()), (2, 2, 1));
+    assert_eq!(queue.ready_at(bench.now), Some(bench.now + Duration::from_secs(60)));
     // Clocks that were an hour ahead are corrected. Times that they set do not delay the next
     // message.
     let right = Wall::from_secs(bench.now.as_secs() - 3_600);
-    assert_eq!(outlet.ready_at(right), Some(right));
+    assert_eq!(queue.ready_at(right), Some(right));
     // A delivery result that is reported twice removes no further notifications.
     bench.told(2, "");
     assert_eq!(bench.outlet("a").waiting.len(), 1);
@@ -176,9 +176,9 @@ fn what_was_taken_goes_and_what_was_not_is_tried_again_for_a_day() {
     assert_eq!((bench.outlet("a").waiting.len(), bench.outlet("a").dropped_at), (1, None));
     bench.now = bench.now + Duration::from_secs(1);
     bench.told(3, "status 500");
-    let outlet = bench.outlet("a");
-    assert_eq!((outlet.waiting.len(), outlet.dropped, outlet.begin), (0, 1, 3));
-    assert_eq!(outlet.dropped_at, Some(bench.now));
+    let queue = bench.outlet("a");
+    assert_eq!((queue.waiting.len(), queue.dropped, queue.begin), (0, 1, 3));
+    assert_eq!(queue.dropped_at, Some(bench.now));
     assert_eq!(bench.notify("a", None), Applied::SettingsChanged);
     assert_eq!(bench.told(3, ""), Applied::Rejected(Reject::RuleNotFound));
 }
@@ -193,11 +193,11 @@ fn full_queue_drops_the_oldest_notifications_behind_the_next_message() {
         bench.finish(rows.first, Outcome::Succeeded);
         all.push(rows.first);
     }
-    let outlet = bench.outlet("a");
-    assert_eq!((outlet.waiting.len(), outlet.dropped), (WAITING_MAX, more as u64));
-    assert_eq!((outlet.begin, outlet.dropped_at), (0, Some(bench.now)));
+    let queue = bench.outlet("a");
+    assert_eq!((queue.waiting.len(), queue.dropped), (WAITING_MAX, more as u64));
+    assert_eq!((queue.begin, queue.dropped_at), (0, Some(bench.now)));
     all.drain(NOTICES_MAX..NOTICES_MAX + more);
-    assert!(outlet.waiting.iter().map(|notice| notice.execution).eq(all));
+    assert!(queue.waiting.iter().map(|notice| notice.execution).eq(all));
     bench.check_image();
 }
 
@@ -248,8 +248,8 @@ fn what_waits_to_be_told_stays_when_its_rule_is_changed() {
     let other = rule(&[Occasion::Success], &[]);
     bench.notify("a", Some(Arc::clone(&other)));
     assert_eq!(bench.untold("a"), ["web failure"]);
-    let outlet = bench.outlet("a");
-    assert_eq!((&outlet.rule, &outlet.trouble), (&other, &None), "it may be another address");
+    let queue = bench.outlet("a");
+    assert_eq!((&queue.rule, &queue.trouble), (&other, &None), "it may be another address");
 }
 
 #[test]

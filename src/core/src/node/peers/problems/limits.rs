@@ -9,8 +9,8 @@ use crate::id::{JobName, NodeId, NodeName};
 use crate::membership::roster::MEMBERS_MAX;
 use crate::node::request::MemberStatus;
 use crate::state::limits::OPEN_PER_JOB_MAX;
-use crate::state::outlet::{KEPT_FOR, WAITING_MAX};
 use cronclave_scheduler::admission::Phase;
+use cronclave_scheduler::state::notification_queue::{KEPT_FOR, WAITING_MAX};
 
 const REACHED: (&str, Severity) = ("limit_reached", Severity::Warning);
 
@@ -44,10 +44,10 @@ impl Found {
 
     fn in_queues(&mut self, known: &Known<'_>, state: &State) {
         let is_recent = |at| known.right_time().saturating_since(at) <= KEPT_FOR;
-        for (name, outlet) in state.outlets() {
-            let text = match outlet.dropped_at.filter(|at| is_recent(*at)) {
-                Some(at) if !outlet.drop_reason.is_empty() => {
-                    let (count, reason) = (outlet.dropped, &outlet.drop_reason);
+        for (name, queue) in state.outlets() {
+            let text = match queue.dropped_at.filter(|at| is_recent(*at)) {
+                Some(at) if !queue.drop_reason.is_empty() => {
+                    let (count, reason) = (queue.dropped, &queue.drop_reason);
                     self.add(
                         ("notifications_dropped", Severity::Warning),
                         format!(
@@ -58,8 +58,8 @@ impl Found {
                     );
                     continue;
                 }
-                Some(at) => format!("has dropped {} in all, the last at {at}", outlet.dropped),
-                None if outlet.waiting.len() >= WAITING_MAX => {
+                Some(at) => format!("has dropped {} in all, the last at {at}", queue.dropped),
+                None if queue.waiting.len() >= WAITING_MAX => {
                     format!("has {WAITING_MAX} queued, and drops one for each new one")
                 }
                 None => continue,

@@ -20,7 +20,7 @@ use crate::state::command::{ClusterRule, Command, Role, Stamped, Timing};
 use crate::state::delivery::{DeliveryResult, RecipientError, SentMessage};
 use crate::state::level::Level;
 use crate::state::limits::OPEN_PER_JOB_MAX;
-use crate::state::outlet::WAITING_MAX;
+use cronclave_scheduler::state::notification_queue::WAITING_MAX;
 
 const NOW: Wall = Wall::from_secs(1_800_000_000);
 

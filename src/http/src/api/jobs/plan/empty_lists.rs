@@ -25,7 +25,7 @@ pub(super) fn check(
         return of_role(entry, role, state.access().roles.get(name));
     }
     Ok(if let Definition::Notification(name, Some(rule)) = definition {
-        let stored = state.outlet(name).map(|outlet| rule_lists(&outlet.rule));
+        let stored = state.outlet(name).map(|queue| rule_lists(&queue.rule));
         let keys = misleading(entry, rule_lists(rule), stored);
         let text = "on is empty, so the rule has the default events: name some, or remove the key";
         let events = only_if(empty_list(entry, "on").is_some(), text);

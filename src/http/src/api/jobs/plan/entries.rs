@@ -151,7 +151,7 @@ impl Reader<'_> {
             entry;
         let name = tokens::checked("name", &name)?;
         for (key, value) in settings.iter_mut().filter(|(_, value)| *value == HIDDEN) {
-            let stored = self.state.outlet(&name).and_then(|outlet| outlet.rule.settings.get(key));
+            let stored = self.state.outlet(&name).and_then(|queue| queue.rule.settings.get(key));
             let missing = || {
                 wrong(format!(
                     "{key} is {HIDDEN}, but this cluster has no value for it: save it as a secret, \

@@ -4,7 +4,7 @@ use super::*;
 use crate::model::notifications::{Notify, Occasion};
 use crate::state::command::ClusterRule;
 use crate::state::delivery::{RecipientError, SentMessage};
-use crate::state::outlet::WAITING_MAX;
+use crate::state::notification_queue::WAITING_MAX;
 
 impl Bench {
     fn notify(&mut self, gap: Duration) {
@@ -158,9 +158,9 @@ fn full_queue_keeps_its_backoff_and_its_results() {
         bench.fail(2);
         assert!(bench.leader.on_told(&bench.state, "ops", upto));
         bench.told(upto, "");
-        let outlet = bench.state.outlet("ops").unwrap();
-        assert_eq!((&outlet.trouble, outlet.dropped), (&None, 6));
-        assert_eq!(outlet.told, u64::from(level == Level::KNOWN));
+        let queue = bench.state.outlet("ops").unwrap();
+        assert_eq!((&queue.trouble, queue.dropped), (&None, 6));
+        assert_eq!(queue.told, u64::from(level == Level::KNOWN));
         assert_eq!(bench.tells(), Some(1), "the next one follows at once");
     }
 }
@@ -193,8 +193,8 @@ fn deferred_recipient_is_retried_alone_by_the_next_leader_and_holds_up_nobody() 
     bench.pass(Duration::from_secs(91));
     assert_eq!(bench.attempt(), second, "its result was lost");
     bench.defer(&second, &[]);
-    let outlet = bench.state.outlet("ops").unwrap();
-    assert_eq!((outlet.told, outlet.dropped, outlet.deferred.len()), (2, 0, 0));
+    let queue = bench.state.outlet("ops").unwrap();
+    assert_eq!((queue.told, queue.dropped, queue.deferred.len()), (2, 0, 0));
 }
 
 #[test]
@@ -226,8 +226,8 @@ fn attempt_is_repeated_without_the_messages_that_were_sent() {
         let again = bench.attempt();
         assert!(again.notices.iter().eq([&first.notices[0], &first.notices[2]]));
         bench.defer(&again, &[]);
-        let outlet = bench.state.outlet("ops").unwrap();
-        assert_eq!((outlet.told, outlet.waiting.len()), (3, 0));
+        let queue = bench.state.outlet("ops").unwrap();
+        assert_eq!((queue.told, queue.waiting.len()), (3, 0));
     }
 }
 
@@ -236,9 +236,9 @@ fn deferred_mail_stays_in_the_queue_of_its_rule_until_the_level_is_raised() {
     let mut bench = Bench::with_notices(Level(8), MINUTE, 2);
     let letter = bench.attempt();
     bench.defer(&letter, &["ada"]);
-    let outlet = bench.state.outlet("ops").unwrap();
-    assert_eq!((outlet.waiting.len(), outlet.deferred.len()), (2, 0));
-    assert_eq!(outlet.trouble.as_ref().unwrap().reason, "to ada: 450");
+    let queue = bench.state.outlet("ops").unwrap();
+    assert_eq!((queue.waiting.len(), queue.deferred.len()), (2, 0));
+    assert_eq!(queue.trouble.as_ref().unwrap().reason, "to ada: 450");
     bench.fail(1);
     bench.pass(Duration::from_secs(5));
     let again = bench.attempt();
@@ -246,6 +246,6 @@ fn deferred_mail_stays_in_the_queue_of_its_rule_until_the_level_is_raised() {
     bench.apply(Command::Raise { level: Level::KNOWN, by: String::new() });
     let old = SentMessage::new(&letter.notices, vec![RecipientError::deferred("ada", "450")]);
     bench.report(&again, vec![old, SentMessage::new(&again.notices[2..], Vec::new())], "");
-    let outlet = bench.state.outlet("ops").unwrap();
-    assert_eq!((outlet.waiting.len(), outlet.deferred_count()), (0, 2));
+    let queue = bench.state.outlet("ops").unwrap();
+    assert_eq!((queue.waiting.len(), queue.deferred_count()), (0, 2));
 }

@@ -1,7 +1,7 @@
 //! Unsent notifications of a rule, and the state of their delivery: [`NotificationQueue`].
 //!
 //! **Invariants**
-//! - Notifications leave an outlet because they were sent, because there were too many, or because
+//! - Notifications leave a queue because they were sent, because there were too many, or because
 //!   the receiver did not accept them for [`KEPT_FOR`].
 //! - From [`Level::NO_SILENT_LIMITS`] on, those that can be in the next message keep their numbers
 //!   until its result is recorded, and `dropped_at` shows every loss.
@@ -136,7 +136,7 @@ impl Trouble {
     }
 }
 
-/// An outlet, as it is written to a snapshot.
+/// A queue, as it is written to a snapshot.
 #[derive(Clone, Serialize, Deserialize)]
 struct Image {
     rule: Arc<Notify>,
@@ -178,10 +178,9 @@ impl From<Image> for NotificationQueue {
 }
 
 impl From<NotificationQueue> for Image {
-    fn from(outlet: NotificationQueue) -> Self {
-        let NotificationQueue { rule, begin, told, dropped, last, trouble, dropped_at, .. } =
-            outlet;
-        let NotificationQueue { waiting, deferred, drop_reason, .. } = outlet;
+    fn from(queue: NotificationQueue) -> Self {
+        let NotificationQueue { rule, begin, told, dropped, last, trouble, dropped_at, .. } = queue;
+        let NotificationQueue { waiting, deferred, drop_reason, .. } = queue;
         let waiting = waiting.into_iter().collect();
         Self {
             rule,
@@ -194,7 +193,7 @@ impl From<NotificationQueue> for Image {
             dropped_at,
             deferred,
             drop_reason,
-            alerts: outlet.alerts.into_iter().collect(),
+            alerts: queue.alerts.into_iter().collect(),
         }
     }
 }
