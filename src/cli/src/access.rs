@@ -196,10 +196,10 @@ pub(crate) fn audit(args: &AuditArgs, client: &ClusterClient) -> Result<(), Exit
     let mut query = vec![("limit", count.as_str())];
     query.extend(args.job.as_deref().map(|job| ("job", job)));
     query.extend(args.by.as_deref().map(|by| ("by", by)));
-    let deeds = client.get(&["v1", "audit"], &query)?;
-    client.show(&deeds, || {
+    let entries = client.get(&["v1", "audit"], &query)?;
+    client.show(&entries, || {
         let fields = ["at", "by", "from", "act", "job", "note", "id"];
-        table(&["TIME", "TOKEN", "FROM", "ACT", "JOB", "NOTE", "ID"], rows(&deeds, &fields))
+        table(&["TIME", "TOKEN", "FROM", "ACT", "JOB", "NOTE", "ID"], rows(&entries, &fields))
     });
     Ok(())
 }

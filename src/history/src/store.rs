@@ -144,7 +144,7 @@ impl Store {
 
     /// Returns the number of entries in the [audit log](crate::history::audit_entry::AuditEntry).
     pub fn deeds(&self) -> u64 {
-        self.meta.deeds
+        self.meta.audit_entries
     }
 
     /// Applies the changes of the entries up to and including `upto`, all or none. Each change

@@ -731,7 +731,7 @@ fn of_secrets_and_notifications() -> Vec<Call> {
 }
 
 fn of_audit() -> Vec<Call> {
-    const DEEDS: &[Param] = &[
+    const AUDIT_PARAMS: &[Param] = &[
         JOB,
         Param::text("by", "Only changes with the token of this name."),
         Param::text("before", "Only changes before the one with this id."),
@@ -740,7 +740,7 @@ fn of_audit() -> Vec<Call> {
     vec![
         get("/v1/audit", audit::all, "List changes to the cluster, the newest first")
             .by(Rank::Admin)
-            .asks(DEEDS)
+            .asks(AUDIT_PARAMS)
             .gives::<Vec<audit::AuditEntryView<'static>>>(),
         get(
             "/v1/jobs/{job}/versions",

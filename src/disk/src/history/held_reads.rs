@@ -80,7 +80,7 @@ struct Ahead<'q> {
     /// remove some.
     rows: BTreeMap<&'q JobName, Option<Vec<Arc<Execution>>>>,
     changes_rows: bool,
-    changes_deeds: bool,
+    changes_audit_log: bool,
 }
 
 impl Ahead<'_> {
@@ -88,7 +88,7 @@ impl Ahead<'_> {
         for (_, change) in changes {
             let removed = match change {
                 Change::Did(_) => {
-                    self.changes_deeds = true;
+                    self.changes_audit_log = true;
                     continue;
                 }
                 Change::Put(execution) => {
@@ -112,7 +112,7 @@ impl Ahead<'_> {
     /// Returns the executions that make up for these changes in `query`, if any do.
     fn rows_for(&self, query: &Query) -> Option<Vec<Arc<Execution>>> {
         let is_affected = match query.select {
-            Select::Deeds { .. } => self.changes_deeds,
+            Select::Deeds { .. } => self.changes_audit_log,
             Select::Ended { .. }
             | Select::During { .. }
             | Select::DuringByPrefix { .. }

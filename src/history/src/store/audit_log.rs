@@ -31,27 +31,28 @@ const CRC_LEN: usize = 4;
 
 type AuditKey = (u64, u32);
 
-pub(super) const DEEDS: TableDefinition<'_, AuditKey, &[u8]> = TableDefinition::new("deeds");
+pub(super) const AUDIT_ENTRIES: TableDefinition<'_, AuditKey, &[u8]> =
+    TableDefinition::new("deeds");
 const BY_JOB: TableDefinition<'_, (&str, u64, u32), ()> = TableDefinition::new("deeds_by_job");
 
 /// The tables of the audit log in a write transaction.
 pub(super) struct AuditTables<'t> {
-    deeds: Table<'t, AuditKey, &'static [u8]>,
+    entries: Table<'t, AuditKey, &'static [u8]>,
     by_job: Table<'t, (&'static str, u64, u32), ()>,
 }
 
 impl<'t> AuditTables<'t> {
     pub(super) fn has(&self, id: ExecutionId) -> Result<bool, HistoryError> {
-        Ok(self.deeds.get(key_of(id))?.is_some())
+        Ok(self.entries.get(key_of(id))?.is_some())
     }
 
     /// Opens the tables, and creates them if they do not exist.
     pub(super) fn open(txn: &'t WriteTransaction) -> Result<Self, HistoryError> {
-        Ok(Self { deeds: txn.open_table(DEEDS)?, by_job: txn.open_table(BY_JOB)? })
+        Ok(Self { entries: txn.open_table(AUDIT_ENTRIES)?, by_job: txn.open_table(BY_JOB)? })
     }
 
     pub(super) fn clear(txn: &WriteTransaction) -> Result<(), HistoryError> {
-        txn.delete_table(DEEDS)?;
+        txn.delete_table(AUDIT_ENTRIES)?;
         txn.delete_table(BY_JOB)?;
         Ok(())
     }
@@ -63,14 +64,14 @@ impl<'t> AuditTables<'t> {
         let crc = crc32c::crc32c(&bytes[CRC_LEN..]);
         bytes[..CRC_LEN].copy_from_slice(&crc.to_le_bytes());
         let (claim, slot) = key_of(entry.id);
-        self.deeds.insert((claim, slot), &*bytes)?;
+        self.entries.insert((claim, slot), &*bytes)?;
         if let Some(job) = &entry.job {
             self.by_job.insert((job.as_str(), claim, slot), ())?;
         }
-        meta.deeds += 1;
-        meta.deeds_len += bytes.len() as u64;
+        meta.audit_entries += 1;
+        meta.audit_len += bytes.len() as u64;
         for _ in 0..DROPS_MAX {
-            if (meta.deeds <= DEEDS_MAX && meta.deeds_len <= DEEDS_LEN_MAX)
+            if (meta.audit_entries <= DEEDS_MAX && meta.audit_len <= DEEDS_LEN_MAX)
                 || !self.drop_oldest(claim, meta)?
             {
                 break;
@@ -82,19 +83,21 @@ impl<'t> AuditTables<'t> {
     /// Deletes the oldest entry, unless the log is within its limits without the other entries of
     /// the same change. `newest` is the change that is being added. Returns whether it has.
     fn drop_oldest(&mut self, newest: u64, meta: &mut Meta) -> Result<bool, HistoryError> {
-        let first = self.deeds.first()?.map(|(key, value)| (key.value(), value.value().len()));
+        let first = self.entries.first()?.map(|(key, value)| (key.value(), value.value().len()));
         let Some((key, len)) = first.filter(|(key, _)| key.0 != newest) else { return Ok(false) };
         let (oldest, len) = (&mut meta.oldest_change, len as u64);
         if oldest.index != key.0 || oldest.count == 0 {
             *oldest = OldestChange { index: key.0, count: 0, len: 0 };
-            for item in self.deeds.range(key..=(key.0, u32::MAX))? {
+            for item in self.entries.range(key..=(key.0, u32::MAX))? {
                 oldest.count += 1;
                 oldest.len += item?.1.value().len() as u64;
             }
         }
         (oldest.count, oldest.len) =
             (oldest.count.saturating_sub(1), oldest.len.saturating_sub(len));
-        if meta.deeds <= DEEDS_MAX + oldest.count && meta.deeds_len <= DEEDS_LEN_MAX + oldest.len {
+        if meta.audit_entries <= DEEDS_MAX + oldest.count
+            && meta.audit_len <= DEEDS_LEN_MAX + oldest.len
+        {
             (oldest.count, oldest.len) = (oldest.count + 1, oldest.len + len);
             return Ok(false);
         }
@@ -110,7 +113,8 @@ impl<'t> AuditTables<'t> {
     ) -> Result<(), HistoryError> {
         meta.oldest_change = OldestChange::default();
         loop {
-            let newest = self.deeds.last()?.map(|(key, value)| (key.value(), value.value().len()));
+            let newest =
+                self.entries.last()?.map(|(key, value)| (key.value(), value.value().len()));
             let Some((key, len)) = newest.filter(|(key, _)| key.0 > last.0) else { return Ok(()) };
             self.remove(key, len as u64, meta)?;
         }
@@ -118,12 +122,12 @@ impl<'t> AuditTables<'t> {
 
     /// Deletes an entry that has `len` bytes.
     fn remove(&mut self, key: AuditKey, len: u64, meta: &mut Meta) -> Result<(), HistoryError> {
-        let entry = self.deeds.remove(key)?.map(|value| decode(value.value())).transpose()?;
+        let entry = self.entries.remove(key)?.map(|value| decode(value.value())).transpose()?;
         if let Some(job) = entry.and_then(|entry| entry.job) {
             self.by_job.remove((job.as_str(), key.0, key.1))?;
         }
-        meta.deeds = meta.deeds.saturating_sub(1);
-        meta.deeds_len = meta.deeds_len.saturating_sub(len);
+        meta.audit_entries = meta.audit_entries.saturating_sub(1);
+        meta.audit_len = meta.audit_len.saturating_sub(len);
         Ok(())
     }
 }
@@ -144,12 +148,12 @@ pub(super) fn recent(
     before: Option<ExecutionId>,
     limit: u64,
 ) -> Result<Vec<Arc<AuditEntry>>, HistoryError> {
-    let Some(deeds) = there(txn.open_table(DEEDS))? else { return Ok(Vec::new()) };
+    let Some(entries) = there(txn.open_table(AUDIT_ENTRIES))? else { return Ok(Vec::new()) };
     let end = before.map_or((u64::MAX, u32::MAX), key_of);
     let limit = usize::try_from(limit.min(DEEDS_PAGE_MAX)).unwrap_or(usize::MAX);
     match job {
         None => {
-            let newest = deeds.range((0, 0)..end)?.rev().take(limit);
+            let newest = entries.range((0, 0)..end)?.rev().take(limit);
             newest.map(|item| decode(item?.1.value()).map(Arc::new)).collect()
         }
         Some(job) => {
@@ -158,7 +162,7 @@ pub(super) fn recent(
             let newest = by_job.range((name, 0, 0)..(name, end.0, end.1))?.rev().take(limit);
             let newest = newest.map(|item| {
                 let (_, claim, slot) = item?.0.value();
-                read(&deeds, (claim, slot)).map(Arc::new)
+                read(&entries, (claim, slot)).map(Arc::new)
             });
             newest.collect()
         }
@@ -171,9 +175,9 @@ pub(super) fn each_encoded(
     after: Option<ExecutionId>,
     take: &mut impl FnMut(ExecutionId, &[u8]) -> Result<bool, HistoryError>,
 ) -> Result<(), HistoryError> {
-    let Some(deeds) = there(txn.open_table(DEEDS))? else { return Ok(()) };
+    let Some(entries) = there(txn.open_table(AUDIT_ENTRIES))? else { return Ok(()) };
     let start = after.map_or(Bound::Unbounded, |id| Bound::Excluded(key_of(id)));
-    for item in deeds.range((start, Bound::Unbounded))? {
+    for item in entries.range((start, Bound::Unbounded))? {
         let (key, value) = item?;
         let (claim, slot) = key.value();
         if !take(ExecutionId { claim: LogIndex(claim), slot }, checked(value.value())?)? {
@@ -192,10 +196,10 @@ pub(super) fn each(
 }
 
 fn read(
-    deeds: &ReadOnlyTable<AuditKey, &'static [u8]>,
+    entries: &ReadOnlyTable<AuditKey, &'static [u8]>,
     key: AuditKey,
 ) -> Result<AuditEntry, HistoryError> {
-    let value = deeds.get(key)?;
+    let value = entries.get(key)?;
     decode(value.ok_or_else(|| damaged("an entry is missing"))?.value())
 }
 

@@ -72,7 +72,7 @@ impl Store {
 
     /// Notes whether the records are far above their limit, or fill little of the file.
     pub(super) fn check_size(&mut self, file_len: u64) {
-        let (content, (times, slack)) = (self.meta.bytes + self.meta.deeds_len, FILE_LEN_MAX);
+        let (content, (times, slack)) = (self.meta.bytes + self.meta.audit_len, FILE_LEN_MAX);
         self.is_oversized |= self.meta.bytes.saturating_sub(self.limits.bytes) > GAIN_MIN
             || file_len > content * times + slack;
     }

@@ -93,8 +93,8 @@ impl Store {
             }
             Select::Deeds { of, before, limit } => {
                 let job = Some(&query.job).filter(|_| of == Subject::Job);
-                let deeds = audit_log::recent(&txn, job, before, limit)?;
-                Ok(Page { deeds, ..Page::default() })
+                let entries = audit_log::recent(&txn, job, before, limit)?;
+                Ok(Page { deeds: entries, ..Page::default() })
             }
         }
     }

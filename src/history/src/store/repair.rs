@@ -120,7 +120,7 @@ impl Store {
                 false => Ok(true),
             })?;
             audit_log::each(&other.txn, &mut |entry| match gap.contains(entry.id.claim) {
-                true => writer.restore_deed(entry),
+                true => writer.restore_audit_entry(entry),
                 false => Ok(()),
             })
         })?;

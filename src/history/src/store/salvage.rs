@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use redb::ReadableTable;
 
 use super::Store;
-use super::audit_log::{self, DEEDS};
+use super::audit_log::{self, AUDIT_ENTRIES};
 use super::error::HistoryError;
 use super::gap::Gap;
 use super::page::read_output;
@@ -102,7 +102,7 @@ impl Source<'_> {
         let [mut first, mut last] = [Vec::new(), Vec::new()];
         for (is_reversed, found) in [(false, &mut first), (true, &mut last)] {
             let whole = self.read(|view| {
-                let table = view.txn.open_table(DEEDS)?;
+                let table = view.txn.open_table(AUDIT_ENTRIES)?;
                 collect(
                     table.iter()?.map(|item| audit_log::decode(item?.1.value())),
                     is_reversed,
@@ -113,11 +113,11 @@ impl Source<'_> {
                 break;
             }
         }
-        if ((first.len() + last.len()) as u64) < old.deeds {
+        if ((first.len() + last.len()) as u64) < old.audit_entries {
             let end = last.last().map(|it| it.id.claim).or(old.upto).unwrap_or_default();
             old.gap.add(first.last().map_or(0, |it| it.id.claim.0), end.0);
         }
-        first.iter().chain(last.iter().rev()).try_for_each(|entry| to.restore_deed(entry))
+        first.iter().chain(last.iter().rev()).try_for_each(|entry| to.restore_audit_entry(entry))
     }
 }
 

@@ -61,10 +61,10 @@ pub(super) struct Meta {
     pub(super) newest: Wall,
     /// The number of entries in the audit log.
     #[serde(default, rename = "deeds@2")]
-    pub(super) deeds: u64,
+    pub(super) audit_entries: u64,
     /// Their size in bytes.
     #[serde(default, rename = "deeds_len@2")]
-    pub(super) deeds_len: u64,
+    pub(super) audit_len: u64,
     /// The oldest change in the audit log, as it was when it was last measured.
     #[serde(default, rename = "oldest_change@2")]
     pub(super) oldest_change: OldestChange,
@@ -96,7 +96,7 @@ pub(super) struct OldestChange {
 impl Default for Meta {
     fn default() -> Self {
         let newest = Wall::from_micros(i64::MIN);
-        let (deeds, deeds_len, oldest_change) = (0, 0, OldestChange::default());
+        let (audit_entries, audit_len, oldest_change) = (0, 0, OldestChange::default());
         let (gap, gap_at, owner, limited) = Default::default();
         Self {
             gap,
@@ -108,8 +108,8 @@ impl Default for Meta {
             rows: 0,
             bytes: 0,
             newest,
-            deeds,
-            deeds_len,
+            audit_entries,
+            audit_len,
             oldest_change,
         }
     }

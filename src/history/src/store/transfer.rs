@@ -58,7 +58,7 @@ const BLOCK_FORMAT_MIN: u8 = 1;
 const HEAD: u8 = 0;
 const ROWS_BLOCK: u8 = 1;
 const END: u8 = 2;
-const DEEDS_BLOCK: u8 = 3;
+const AUDIT_BLOCK: u8 = 3;
 
 /// The bytes of a block before and after its content.
 const PREFIX_LEN: usize = 2;
@@ -91,7 +91,7 @@ struct End {
     /// CRC-32C of the checksums of the blocks between head and end.
     crc: u32,
     #[serde(default, rename = "deeds@2")]
-    deeds: u64,
+    audit_entries: u64,
 }
 
 /// The history as it was at one moment. Later changes do not affect it, and another thread can read
@@ -194,7 +194,7 @@ impl View {
     /// Returns whether the history is too large to be copied into a snapshot without need.
     #[doc(hidden)]
     pub fn is_large(&self) -> bool {
-        self.meta.bytes + self.meta.deeds_len > limit(Limit::CopiedBytes, COPIED_LEN_MAX)
+        self.meta.bytes + self.meta.audit_len > limit(Limit::CopiedBytes, COPIED_LEN_MAX)
     }
 
     /// Passes the whole history to `put` as blocks, in order. The module describes their format.
@@ -212,7 +212,7 @@ impl View {
     /// Returns the next block of an export that is not done.
     #[doc(hidden)]
     pub fn next_block(&self, export: &mut Export) -> Result<Bytes, HistoryError> {
-        let Export { kind, last, last_deed, end, .. } = export;
+        let Export { kind, last, last_audit_entry, end, .. } = export;
         if *kind == HEAD {
             let Meta { upto, newest, gap, .. } = self.meta.clone();
             *kind = ROWS_BLOCK;
@@ -233,10 +233,10 @@ impl View {
                 Ok(fits)
             })?;
         } else {
-            audit_log::each_encoded(&self.txn, *last_deed, &mut |id, encoded| {
+            audit_log::each_encoded(&self.txn, *last_audit_entry, &mut |id, encoded| {
                 let fits = open.push(encoded);
                 if fits {
-                    (end.deeds, *last_deed) = (end.deeds + 1, Some(id));
+                    (end.audit_entries, *last_audit_entry) = (end.audit_entries + 1, Some(id));
                 }
                 Ok(fits)
             })?;
@@ -244,7 +244,7 @@ impl View {
         match open.finish(end) {
             Some(block) => Ok(block),
             None if *kind == ROWS_BLOCK => {
-                *kind = DEEDS_BLOCK;
+                *kind = AUDIT_BLOCK;
                 self.next_block(export)
             }
             None => {
@@ -320,7 +320,7 @@ pub struct Export {
     /// The kind of the next block; that of the end when there is none.
     kind: u8,
     last: Option<(JobName, ExecutionId)>,
-    last_deed: Option<ExecutionId>,
+    last_audit_entry: Option<ExecutionId>,
     end: End,
 }
 
@@ -362,7 +362,7 @@ pub struct Import {
     /// The previous record. The next one must follow it in the sort order.
     last: Option<(JobName, ExecutionId)>,
     /// The previous entry of the audit log.
-    last_deed: Option<ExecutionId>,
+    last_audit_entry: Option<ExecutionId>,
     read: End,
 }
 
@@ -385,9 +385,9 @@ impl Import {
                 self.take_rows(writer, content)?;
                 Ok(None)
             }
-            (DEEDS_BLOCK, Some(_)) => {
+            (AUDIT_BLOCK, Some(_)) => {
                 self.read.add_crc(block);
-                self.take_deeds(writer, content)?;
+                self.take_audit_entries(writer, content)?;
                 Ok(None)
             }
             (END, Some(_)) => decode("end of the execution history", content).map(Some),
@@ -418,7 +418,7 @@ impl Import {
         Ok(())
     }
 
-    fn take_deeds(
+    fn take_audit_entries(
         &mut self,
         writer: &mut Writer<'_>,
         mut content: &[u8],
@@ -427,12 +427,12 @@ impl Import {
             let (entry, rest): (AuditEntry, &[u8]) =
                 codec::value::read(content).map_err(|error| bad(&error.to_string()))?;
             content = rest;
-            if Some(entry.id) <= self.last_deed {
+            if Some(entry.id) <= self.last_audit_entry {
                 return Err(bad("the audit log is out of order"));
             }
-            self.last_deed = Some(entry.id);
-            self.read.deeds += 1;
-            writer.put_deed(&entry)?;
+            self.last_audit_entry = Some(entry.id);
+            self.read.audit_entries += 1;
+            writer.put_audit_entry(&entry)?;
         }
         Ok(())
     }

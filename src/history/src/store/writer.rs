@@ -39,7 +39,7 @@ pub(super) struct Writer<'t> {
     ends: Table<'t, EndKey, ()>,
     steps: StepIndex<'t>,
     reruns: RerunIndex<'t>,
-    deeds: AuditTables<'t>,
+    audit_log: AuditTables<'t>,
     oldest: Oldest,
     /// No record has ended before this time, in microseconds.
     none_before: i64,
@@ -62,7 +62,7 @@ impl<'t> Writer<'t> {
             ends: txn.open_table(ENDS)?,
             steps: StepIndex::open(txn)?,
             reruns: RerunIndex::open(txn)?,
-            deeds: AuditTables::open(txn)?,
+            audit_log: AuditTables::open(txn)?,
             oldest: Oldest::default(),
             none_before: i64::MIN,
         })
@@ -75,7 +75,7 @@ impl<'t> Writer<'t> {
                 self.drop_excess(execution, job)
             }
             Change::Forget(job) => self.forget(job),
-            Change::Did(entry) => self.put_deed(entry),
+            Change::Did(entry) => self.put_audit_entry(entry),
             Change::Rename { from, to } => self.rename(from, to),
         }
     }
@@ -87,13 +87,13 @@ impl<'t> Writer<'t> {
         Ok(self.meta)
     }
 
-    pub(super) fn put_deed(&mut self, entry: &AuditEntry) -> Result<(), HistoryError> {
-        self.deeds.put(entry, &mut self.meta)
+    pub(super) fn put_audit_entry(&mut self, entry: &AuditEntry) -> Result<(), HistoryError> {
+        self.audit_log.put(entry, &mut self.meta)
     }
 
     /// Adds an entry of the audit log, unless it is there.
-    pub(super) fn restore_deed(&mut self, entry: &AuditEntry) -> Result<(), HistoryError> {
-        if self.deeds.has(entry.id)? { Ok(()) } else { self.put_deed(entry) }
+    pub(super) fn restore_audit_entry(&mut self, entry: &AuditEntry) -> Result<(), HistoryError> {
+        if self.audit_log.has(entry.id)? { Ok(()) } else { self.put_audit_entry(entry) }
     }
 
     /// Adds a record, unless it is there or over the limits.
@@ -229,7 +229,7 @@ impl<'t> Writer<'t> {
             later.extend((claim > last.0).then_some((job, claim, slot)));
         }
         later.into_iter().try_for_each(|key| self.drop_row(key).map(drop))?;
-        self.deeds.drop_after(last, &mut self.meta)
+        self.audit_log.drop_after(last, &mut self.meta)
     }
 
     /// Deletes up to `most` records over the limits of one job, and returns their number. A regular

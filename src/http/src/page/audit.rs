@@ -250,7 +250,7 @@ async fn read(
     let mut before = look.view.applied.map(|claim| ExecutionId { claim, slot: u32::MAX });
     let mut limit = 4 * CHANGES as u64;
     loop {
-        let records = asked.deeds(wanted.job.as_ref(), before, limit).await?;
+        let records = asked.audit_entries(wanted.job.as_ref(), before, limit).await?;
         let is_last = (records.len() as u64) < limit;
         (before, limit) = (records.last().map(|it| it.id), DEEDS_PAGE_MAX);
         for execution in records {

@@ -98,15 +98,15 @@ pub(super) async fn show(
 /// Returns each version with its differences from the one before.
 fn compared(versions: &[audit::Version], present: Option<&Arc<JobSpec>>) -> Vec<Version> {
     let sources: Vec<Option<&str>> = versions.iter().map(source_of).collect();
-    let version = |(at, (deed, after)): (usize, &audit::Version)| {
+    let version = |(at, (entry, after)): (usize, &audit::Version)| {
         let mut older = versions.iter().zip(&sources).skip(at + 1);
-        let older = older.find_map(|((_, spec), text)| text.filter(|_| *spec == deed.before));
+        let older = older.find_map(|((_, spec), text)| text.filter(|_| *spec == entry.before));
         Version {
-            id: deed.id.to_string(),
-            at: Moment(deed.at),
-            act: act_of(deed.act),
-            by: [&*deed.by.name, &*deed.by.from].map(str::to_owned).join(" ").trim().to_owned(),
-            lines: lines([(deed.before.as_deref(), older), (after.as_deref(), sources[at])]),
+            id: entry.id.to_string(),
+            at: Moment(entry.at),
+            act: act_of(entry.act),
+            by: [&*entry.by.name, &*entry.by.from].map(str::to_owned).join(" ").trim().to_owned(),
+            lines: lines([(entry.before.as_deref(), older), (after.as_deref(), sources[at])]),
             body: after
                 .as_ref()
                 .filter(|it| Some(*it) != present)

@@ -192,9 +192,9 @@ async fn what_was_done_is_told_with_its_author_and_can_be_put_back() {
     assert_eq!(again["schedule"], "@every 1h");
     let admin = &server.tokens["admin"];
     let path = "/v1/audit?job=a&by=operator";
-    let (_, deeds) = server.call(Method::GET, path, admin, None).await;
-    assert_eq!(deeds.as_array().unwrap().len(), 1, "{deeds}");
-    assert_eq!((&deeds[0]["act"], &deeds[0]["from"]), (&json!("run"), &json!("127.0.0.1")));
+    let (_, entries) = server.call(Method::GET, path, admin, None).await;
+    assert_eq!(entries.as_array().unwrap().len(), 1, "{entries}");
+    assert_eq!((&entries[0]["act"], &entries[0]["from"]), (&json!("run"), &json!("127.0.0.1")));
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ impl AuditLog {
             .changes
             .iter()
             .filter_map(|change| match change {
-                Change::Did(deed) => Some(&**deed),
+                Change::Did(entry) => Some(&**entry),
                 Change::Put(_) | Change::Forget(_) | Change::Rename { .. } => None,
             })
             .collect();
@@ -57,19 +57,19 @@ impl AuditLog {
             });
             return self.learn(model, steps);
         };
-        let is_its = |deed: &&AuditEntry| {
-            (&deed.by.name, &deed.by.from, deed.id.claim) == (&by.name, &by.from, applied.index)
+        let is_its = |entry: &&AuditEntry| {
+            (&entry.by.name, &entry.by.from, entry.id.claim) == (&by.name, &by.from, applied.index)
         };
         self.count.check(judge, told.iter().all(is_its), || {
             format!("entry {} is a write of {by:?}, but the audit log has {told:?}", applied.index)
         });
         for step in steps {
             let Step::Write { kind, job, fate, .. } = step else { continue };
-            let of_job = told.iter().filter(|deed| deed.job.as_ref() == Some(job));
+            let of_job = told.iter().filter(|entry| entry.job.as_ref() == Some(job));
             // The pause of a deleted job ends with it.
             let of_job = of_job.filter(|it| (*kind, it.act) != (WriteKind::Delete, Act::Resume));
             let (acts, before): (Vec<Act>, Vec<_>) =
-                of_job.map(|deed| (deed.act, deed.before.as_ref())).unzip();
+                of_job.map(|entry| (entry.act, entry.before.as_ref())).unzip();
             let defined = |step: &Step| {
                 let Step::Defined { job: of, revision } = step else { return false };
                 of == job && is_new(*revision, applied.index)

@@ -137,8 +137,8 @@ impl PlannedRuns {
         };
         let (old, new, now) = (items(before), items(state), state.last_stamp());
         let audited = changes.iter().filter_map(|change| {
-            let Change::Did(deed) = change else { return None };
-            deed.item_before().filter(|item| old.iter().any(|it| it.key() == item.key()))
+            let Change::Did(entry) = change else { return None };
+            entry.item_before().filter(|item| old.iter().any(|it| it.key() == item.key()))
         });
         // An edit changes nothing if a restricted role has only left out `confined`.
         let replaced = old.iter().zip(&new).filter(|(old, new)| old != new).map(|it| it.0.clone());

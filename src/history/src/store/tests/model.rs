@@ -22,7 +22,7 @@ use crate::time::Wall;
 pub(super) struct Model {
     pub(super) rows: BTreeMap<(JobName, ExecutionId), Arc<Execution>>,
     newest: Option<Wall>,
-    deeds: Vec<Arc<AuditEntry>>,
+    audit_entries: Vec<Arc<AuditEntry>>,
 }
 
 impl Model {
@@ -48,7 +48,7 @@ impl Model {
                     self.rows.insert((to.clone(), id), execution);
                 }
             }
-            Change::Did(entry) => self.deeds.push(Arc::clone(entry)),
+            Change::Did(entry) => self.audit_entries.push(Arc::clone(entry)),
         }
     }
 
@@ -102,7 +102,7 @@ impl Model {
                     before.is_none_or(|before| entry.id < before)
                         && (of == Subject::Anything || entry.job.as_ref() == Some(&query.job))
                 };
-                let newest = self.deeds.iter().rev().filter(is_wanted);
+                let newest = self.audit_entries.iter().rev().filter(is_wanted);
                 let deeds = newest.take(usize::try_from(limit).unwrap()).cloned().collect();
                 return Page { deeds, ..Page::default() };
             }
@@ -246,11 +246,12 @@ fn query() -> impl Strategy<Value = Query> {
         output_len_max,
     });
     let one = (0_u64..160).prop_map(|claim| Select::One(id(claim)));
-    let deeds = (any::<bool>(), 0_u64..130, 0_u64..30).prop_map(|(is_all, before, limit)| {
-        let of = if is_all { Subject::Anything } else { Subject::Job };
-        let before = (before > 10).then(|| id(before));
-        Select::Deeds { of, before, limit }
-    });
+    let audit_entries =
+        (any::<bool>(), 0_u64..130, 0_u64..30).prop_map(|(is_all, before, limit)| {
+            let of = if is_all { Subject::Anything } else { Subject::Job };
+            let before = (before > 10).then(|| id(before));
+            Select::Deeds { of, before, limit }
+        });
     let ended = (0_u64..160).prop_map(|claim| {
         let after = (claim > 20).then(|| id(claim));
         Select::Ended { after }
@@ -265,8 +266,8 @@ fn query() -> impl Strategy<Value = Query> {
         .prop_map(|(node, limit)| Select::OnNode { node: NodeId(node.into()), limit });
     let ended = prop_oneof![ended, during, on_node];
     let open = vec(0_u64..160, 0..6);
-    (0..NAMES.len(), open, prop_oneof![3 => part, 1 => one, 1 => deeds, 3 => ended]).prop_map(
-        |(name, open, select)| {
+    (0..NAMES.len(), open, prop_oneof![3 => part, 1 => one, 1 => audit_entries, 3 => ended])
+        .prop_map(|(name, open, select)| {
             let mut open: Vec<u64> = open;
             open.sort_unstable();
             open.dedup();
@@ -277,8 +278,7 @@ fn query() -> impl Strategy<Value = Query> {
                 Arc::new(execution)
             });
             Query { job: job(NAMES[name]), open: open.collect(), select }
-        },
-    )
+        })
 }
 
 proptest! {

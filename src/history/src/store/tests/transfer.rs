@@ -164,7 +164,7 @@ fn blocks_that_cannot_be_read_leave_the_history_alone() {
 }
 
 #[test]
-fn histories_that_differ_in_a_deed_have_different_digests() {
+fn histories_that_differ_in_an_audit_entry_have_different_digests() {
     let entry = |note: &str| {
         let (by, note, act) = (Author::default(), note.to_owned(), Act::Delete);
         let at = Wall::from_secs(0);

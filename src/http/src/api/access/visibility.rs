@@ -93,7 +93,7 @@ impl Api {
         limit: u64,
         mut consistency: Consistency,
     ) -> Reply {
-        let (mut deeds, limit) = (Vec::new(), limit.min(DEEDS_PAGE_MAX));
+        let (mut entries, limit) = (Vec::new(), limit.min(DEEDS_PAGE_MAX));
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         loop {
             let select = Select::Deeds { of: Subject::Anything, before, limit: DEEDS_PAGE_MAX };
@@ -103,10 +103,10 @@ impl Api {
             let is_last = (page.deeds.len() as u64) < DEEDS_PAGE_MAX;
             (before, consistency) = (page.deeds.last().map(|it| it.id), Consistency::Stale);
             show_entries(role, &mut page.deeds, &self.local_state().await);
-            deeds.append(&mut page.deeds);
-            if is_last || deeds.len() >= limit {
-                deeds.truncate(limit);
-                return Reply::Executions(Box::new(Page { deeds, ..Page::default() }));
+            entries.append(&mut page.deeds);
+            if is_last || entries.len() >= limit {
+                entries.truncate(limit);
+                return Reply::Executions(Box::new(Page { deeds: entries, ..Page::default() }));
             }
         }
     }

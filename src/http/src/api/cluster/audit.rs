@@ -87,7 +87,7 @@ impl<'a> From<&'a AuditEntry> for AuditEntryView<'a> {
 impl ApiCall {
     /// Returns entries of the audit log before the entry `before`, newest first: those of `job`, or
     /// all.
-    pub(crate) async fn deeds(
+    pub(crate) async fn audit_entries(
         &self,
         job: Option<&JobName>,
         before: Option<ExecutionId>,
@@ -109,8 +109,8 @@ impl ApiCall {
         job: &JobName,
         now: Option<Arc<JobSpec>>,
     ) -> Result<Vec<Version>, ApiError> {
-        let deeds = self.deeds(Some(job), None, DEEDS_PAGE_MAX).await?;
-        let changes = deeds.into_iter().filter(|entry| entry.is_version());
+        let entries = self.audit_entries(Some(job), None, DEEDS_PAGE_MAX).await?;
+        let changes = entries.into_iter().filter(|entry| entry.is_version());
         let mut versions = Versions::new(now);
         let role = &self.caller.role;
         let changes = changes.filter_map(|entry| {
@@ -145,7 +145,7 @@ impl ApiCall {
         let mut looked = 0;
         while (found.len() as u64) < limit && looked < LOOK_MAX {
             let step = if by.is_some() || role.is_narrow() { DEEDS_PAGE_MAX } else { limit };
-            let page = self.deeds(job.as_ref(), before, step).await?;
+            let page = self.audit_entries(job.as_ref(), before, step).await?;
             looked += page.len() as u64;
             before = page.last().map(|entry| entry.id);
             let is_last = (page.len() as u64) < step;
@@ -194,9 +194,9 @@ pub(crate) fn without_hidden_version(role: &Role, mut entry: Arc<AuditEntry>) ->
 
 /// `GET /v1/audit`: the audit log. A restricted role reads the part that it manages.
 pub(crate) async fn all(asked: ApiCall) -> Result<Response, ApiError> {
-    let deeds = asked.audit().await?;
+    let entries = asked.audit().await?;
     let views: Vec<AuditEntryView<'_>> =
-        deeds.iter().map(|entry| AuditEntryView::from(&**entry)).collect();
+        entries.iter().map(|entry| AuditEntryView::from(&**entry)).collect();
     Ok(asked.answer_read(&views))
 }
 

@@ -57,7 +57,7 @@ const CHUNK_LEN: usize = 64 << 10;
 const CHUNKS_MAX: usize = 4;
 
 /// Number of audit log entries that are read at a time. Each can contain a whole job.
-const DEEDS_AT_ONCE: u64 = 100;
+const AUDIT_ENTRIES_AT_ONCE: u64 = 100;
 
 /// Number of attempts to read a page of the history before the backup is aborted, and the first
 /// pause between two attempts. The pause doubles each time.
@@ -469,11 +469,11 @@ async fn write_executions(
 async fn write_audit(asked: &ApiCall, to: &mut Writer) -> Result<(), Stop> {
     let mut before: Option<ExecutionId> = None;
     loop {
-        let select = Select::Deeds { of: Subject::Anything, before, limit: DEEDS_AT_ONCE };
-        let deeds = page(asked, &JobName::least(), select).await?.deeds;
-        let Some(last) = deeds.last() else { return Ok(()) };
+        let select = Select::Deeds { of: Subject::Anything, before, limit: AUDIT_ENTRIES_AT_ONCE };
+        let entries = page(asked, &JobName::least(), select).await?.deeds;
+        let Some(last) = entries.last() else { return Ok(()) };
         before = Some(last.id);
-        for entry in &deeds {
+        for entry in &entries {
             to.line(&Line::Change(Box::new((&**entry).into()))).await?;
         }
     }
