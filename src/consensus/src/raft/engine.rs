@@ -484,7 +484,7 @@ impl<M: Machine> Engine<M> {
 
     /// Returns the term of the vote and the last entry that are durable, for the peers to remember.
     pub fn footing(&self) -> DurablePosition {
-        self.store.footing()
+        self.store.durable_position()
     }
 
     /// Returns the log position that `peer` has confirmed to this server as its leader, and behind

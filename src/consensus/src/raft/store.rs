@@ -72,7 +72,7 @@ struct Inner {
     sync: Sync,
     doubt: Option<Doubt>,
     /// Term of the vote and last entry that are durable.
-    footing: DurablePosition,
+    durable_position: DurablePosition,
 }
 
 /// Limits of a log store.
@@ -111,7 +111,7 @@ struct Group {
     durable_below: u64,
     settles: bool,
     /// Term of the vote and last entry once this group is durable.
-    footing: DurablePosition,
+    durable_position: DurablePosition,
 }
 
 /// Reason why the records on disk are not a valid log.
@@ -175,7 +175,7 @@ impl LogStore {
             next_write: 1,
             sync,
             doubt: recovered.doubt,
-            footing: DurablePosition {
+            durable_position: DurablePosition {
                 was_cut: recovered.doubt.is_some(),
                 ..DurablePosition::default()
             },
@@ -189,7 +189,7 @@ impl LogStore {
                 }
             }
         }
-        inner.footing = inner.stands();
+        inner.durable_position = inner.stands();
         Ok(Self { inner: Arc::new(Mutex::new(inner)), work: WorkQueue::default() })
     }
 
@@ -204,7 +204,7 @@ impl LogStore {
             inner.truncate(last.index);
             inner.purge(last);
             // The snapshot is durable, and its entries may have been confirmed.
-            inner.footing = inner.stands();
+            inner.durable_position = inner.stands();
         }
     }
 
@@ -223,7 +223,7 @@ impl LogStore {
     pub(crate) fn share_committed(&self) {
         let inner = lock(&self.inner);
         if let (Some(reader), Some(committed), Some((term, index))) =
-            (&inner.reader, inner.committed, inner.footing.last)
+            (&inner.reader, inner.committed, inner.durable_position.last)
             && inner.get(index.0).is_some_and(|stored| term_of(&stored.log_id) == term)
         {
             reader.set_committed(index.min(index_of(&committed)));
@@ -264,7 +264,7 @@ impl LogStore {
         }
         let mut group = std::mem::take(&mut inner.open);
         let records = std::mem::take(&mut group.records);
-        group.footing = inner.stands();
+        group.durable_position = inner.stands();
         group.durable_below = inner.next_index();
         let write = inner.draw_write();
         inner.under_way = Some((write, group));
@@ -277,7 +277,7 @@ impl LogStore {
             let mut inner = lock(&self.inner);
             match inner.under_way.take() {
                 Some((id, group)) if id == write => {
-                    inner.footing = group.footing;
+                    inner.durable_position = group.durable_position;
                     inner.durable_below = group.durable_below;
                     inner.evict();
                     if group.settles {
@@ -359,8 +359,8 @@ impl LogStore {
     }
 
     /// Returns the term of the vote and the last entry that are durable.
-    pub(crate) fn footing(&self) -> DurablePosition {
-        lock(&self.inner).footing
+    pub(crate) fn durable_position(&self) -> DurablePosition {
+        lock(&self.inner).durable_position
     }
 
     /// Counts bytes that others have written to the log. They count until the entry after them is
@@ -605,7 +605,7 @@ impl Inner {
 
     /// Returns the term of the vote and the last entry, including those that are not durable yet.
     fn stands(&self) -> DurablePosition {
-        DurablePosition::new(self.vote, self.last(), self.footing.was_cut)
+        DurablePosition::new(self.vote, self.last(), self.durable_position.was_cut)
     }
 
     fn draw_write(&mut self) -> WriteId {

@@ -55,5 +55,5 @@ pub fn durable_position(
 ) -> Result<DurablePosition, String> {
     let limits = StoreLimits { batch_bytes: 0, cached_bytes: 0 };
     let store = LogStore::recover(recovered, log, limits, Sync::OnCompletion);
-    store.map(|store| store.footing()).map_err(|error| error.to_string())
+    store.map(|store| store.durable_position()).map_err(|error| error.to_string())
 }

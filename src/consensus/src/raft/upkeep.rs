@@ -310,7 +310,7 @@ impl<M: Machine> Engine<M> {
     /// busy. If all disks are slow, a transfer would only cost an election.
     fn has_faster_disk(&self, peer: NodeId) -> bool {
         let matched = self.status.followers.get(&peer).and_then(|follower| follower.matched);
-        let durable = self.store.footing().last.map(|(_, index)| index);
+        let durable = self.store.durable_position().last.map(|(_, index)| index);
         let is_ahead = matched > durable || durable >= self.status.last;
         is_ahead && self.net.append_time(peer) <= Host::unslowed(UNSYNCED_MAX / 2)
     }

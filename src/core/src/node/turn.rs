@@ -263,7 +263,7 @@ impl Node {
             | Message::Invite(_)
             | Message::SetBack { .. }
             | Message::Outlived { .. } => {}
-            Message::Footing(footing) => self.peers.on_footing(from, footing),
+            Message::Footing(position) => self.peers.on_durable_position(from, position),
             Message::Raft(message) => self.on_raft(from, message),
             Message::Formation(message) => self.peers.on_formation(now, from, message),
             Message::Dispatch(message) => self.on_dispatch(from, message),

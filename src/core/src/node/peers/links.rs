@@ -261,9 +261,9 @@ impl Links {
     }
 
     /// Sends to the other servers how far this server's vote and log are synced.
-    pub(super) fn send_footing(&mut self, footing: DurablePosition) {
-        self.me.footing = footing;
-        self.say_to_servers(&Message::Footing(footing));
+    pub(super) fn send_durable_position(&mut self, position: DurablePosition) {
+        self.me.footing = position;
+        self.say_to_servers(&Message::Footing(position));
     }
 
     /// Returns whether the other side is a server, or has not sent its Hello yet.
@@ -281,9 +281,9 @@ impl Links {
     }
 
     /// Records how far the vote and the log of a peer are synced.
-    pub(super) fn note_footing(&mut self, id: NodeId, footing: DurablePosition) {
+    pub(super) fn note_durable_position(&mut self, id: NodeId, position: DurablePosition) {
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.hello.footing = footing;
+            peer.hello.footing = position;
         }
     }
 

@@ -74,7 +74,7 @@ use crate::time::{Mono, Now, Wall};
 
 /// Interval at which peers are informed how far this server's disk has got. The message also shows
 /// that the session works.
-const FOOTING_EVERY: Duration = Duration::from_secs(1);
+const SEND_POSITION_EVERY: Duration = Duration::from_secs(1);
 
 /// Maximum number of gossip addresses that a node passes to its next incarnation.
 const JOIN_MAX: usize = 16;
@@ -144,7 +144,7 @@ pub(super) struct Peers {
     waiting_agents: WaitingAgents,
     dial_basis: Option<DialBasis>,
     /// When peers are informed next how far this server's disk has got.
-    footing_at: Mono,
+    send_position_at: Mono,
     /// Events of sessions that were not handled yet.
     events: VecDeque<LinkEvent>,
     effects: VecDeque<PeersEffect>,
@@ -181,7 +181,7 @@ impl Peers {
             foreign_clusters: ForeignClusters::default(),
             waiting_agents: WaitingAgents::new(),
             dial_basis: None,
-            footing_at: now,
+            send_position_at: now,
             events: VecDeque::new(),
             effects: VecDeque::new(),
             config,
@@ -417,9 +417,9 @@ impl Peers {
         }
         // The peers remember how far the disk of this server has got, and so notice if it is reset
         // to an earlier state.
-        if now >= self.footing_at {
-            self.footing_at = now + FOOTING_EVERY;
-            self.links.send_footing(engine.footing());
+        if now >= self.send_position_at {
+            self.send_position_at = now + SEND_POSITION_EVERY;
+            self.links.send_durable_position(engine.footing());
         }
     }
 
@@ -450,8 +450,8 @@ impl Peers {
     }
 
     /// Records how far the vote and the log of a peer are synced.
-    pub(super) fn on_footing(&mut self, from: NodeId, footing: DurablePosition) {
-        self.links.note_footing(from, footing);
+    pub(super) fn on_durable_position(&mut self, from: NodeId, position: DurablePosition) {
+        self.links.note_durable_position(from, position);
     }
 
     /// Announces to gossip that this node leaves for good.

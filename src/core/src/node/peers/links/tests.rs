@@ -145,16 +145,16 @@ fn a_later_boot_is_heard_and_an_earlier_or_repeated_one_is_told_that_it_was_set_
 fn log_state_is_sent_once_and_the_durable_position_each_time() {
     let mut pair = Pair::new(hello("a", 1, 1), hello("b", 1, 1));
     pair.meet();
-    let (standing, footing) = (pair.a.me.standing.clone(), pair.a.me.footing);
+    let (standing, position) = (pair.a.me.standing.clone(), pair.a.me.footing);
     let other = PeerLogState { trust: Trust::InDoubt, ..standing.clone() };
-    let further = DurablePosition { last: Some((Term(1), LogIndex(7))), ..footing };
+    let further = DurablePosition { last: Some((Term(1), LogIndex(7))), ..position };
     let now = Now { mono: Mono::from_micros(9), wall: Wall::from_micros(0) };
-    let mut frames = |standing: &PeerLogState, footing: DurablePosition| {
+    let mut frames = |standing: &PeerLogState, position: DurablePosition| {
         pair.a.send_standing(standing.clone());
-        pair.a.send_footing(footing);
+        pair.a.send_durable_position(position);
         take(&mut pair.b, now.mono, pair.a.flush(now), &Known::default()).len()
     };
-    assert_eq!(frames(&standing, footing), 1, "nothing has changed");
+    assert_eq!(frames(&standing, position), 1, "nothing has changed");
     assert_eq!(frames(&other, further), 2);
     assert_eq!(frames(&other, further), 1);
 }
@@ -293,19 +293,19 @@ fn former_ids_at_the_address_of_a_node_do_not_replace_its_session() {
     assert!(links.poll_timeout().is_some());
 }
 
-fn with(footing: (u64, u64), boot: u64, nonce: u64) -> Hello {
-    let (term, index) = footing;
+fn with(position: (u64, u64), boot: u64, nonce: u64) -> Hello {
+    let (term, index) = position;
     let last = Some((Term(term), LogIndex(index)));
-    let footing = DurablePosition { term: Term(term), last, was_cut: false };
-    Hello { footing, ..hello("a", boot, nonce) }
+    let position = DurablePosition { term: Term(term), last, was_cut: false };
+    Hello { footing: position, ..hello("a", boot, nonce) }
 }
 
 #[test]
 fn a_later_boot_that_holds_less_than_the_one_before_was_set_back() {
     let mut pair = Pair::new(with((3, 9), 5, 1), hello("b", 1, 1));
     pair.meet();
-    for (nonce, footing) in [(2, (2, 90)), (3, (3, 8))] {
-        pair.restart(with(footing, 6, nonce));
+    for (nonce, position) in [(2, (2, 90)), (3, (3, 8))] {
+        pair.restart(with(position, 6, nonce));
         let (at_a, at_b) = pair.meet();
         assert_eq!(seen(&at_a), Some(Boot(5)));
         assert!(!is_up(&at_b) && refusal(&at_b).unwrap().contains("is an older copy"));
@@ -319,7 +319,7 @@ fn what_a_node_says_of_its_disk_in_the_life_of_a_session_counts_and_so_does_what
     let mut pair = Pair::new(with((3, 9), 5, 1), hello("b", 1, 1));
     pair.meet();
     let id = pair.a.me().id;
-    pair.b.note_footing(id, with((3, 12), 5, 1).footing);
+    pair.b.note_durable_position(id, with((3, 12), 5, 1).footing);
     pair.restart(with((3, 11), 6, 2));
     assert_eq!(seen(&pair.meet().0), Some(Boot(5)));
     pair.known.promise = Some(Promise { term: Term(3), upto: Some((Term(3), LogIndex(20))) });
