@@ -261,14 +261,14 @@ impl<'a> Replay<'a> {
         let is_in_doubt = self.state.server(id).is_in_doubt;
         let mut reports = Vec::new();
         for peer in view.peers.ids() {
-            let expected = Report::of(peer, self.state.sender(peer, view.is_stale)).standing();
+            let expected = Report::of(peer, self.state.sender(peer, view.is_stale)).log_state();
             let is_earlier = view.is_stale && self.state.late.is_some_and(|it| it.id == peer);
             if is_in_doubt && !is_earlier && self.running().has(peer) {
-                if self.standing(peer).reach == Reach::Growing {
+                if self.log_state(peer).reach == Reach::Growing {
                     self.advance(peer, LEASE + HEARTBEAT);
                 }
-                if self.standing(peer) != expected {
-                    return Err(differs(format!("{peer} reports {:?}", self.standing(peer))));
+                if self.log_state(peer) != expected {
+                    return Err(differs(format!("{peer} reports {:?}", self.log_state(peer))));
                 }
             }
             reports.push((node_id(peer), expected));
@@ -277,7 +277,7 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    fn standing(&mut self, id: Id) -> PeerLogState {
+    fn log_state(&mut self, id: Id) -> PeerLogState {
         self.cluster.standing(node_id(id))
     }
 
@@ -303,9 +303,9 @@ impl<'a> Replay<'a> {
 
     /// Begins a new session at the leader, which forgets what is under way.
     fn reconnect(&mut self, from: Id, to: Id) -> Vec<Sent> {
-        let standing = self.standing(to);
+        let log_state = self.log_state(to);
         self.cluster.on_connected(node_id(from), node_id(to));
-        self.cluster.on_standing(node_id(from), node_id(to), standing);
+        self.cluster.on_standing(node_id(from), node_id(to), log_state);
         self.settle()
     }
 

@@ -72,7 +72,7 @@ impl Report {
         Self { is_in_doubt: server.is_in_doubt, end: (!is_growing).then(|| log.end()), membership }
     }
 
-    pub(super) fn standing(self) -> PeerLogState {
+    pub(super) fn log_state(self) -> PeerLogState {
         let voters = |(index, entry): (u8, u16)| {
             let (term, membership) = (Entry(entry).term(), Entry(entry).membership()?);
             let mut halves = vec![node_ids(membership.old), node_ids(membership.new)];
@@ -117,8 +117,8 @@ impl Rules {
         view.peers.ids().for_each(|id| key[id as usize] = report(id).key());
         key[me as usize] = own.key();
         self.outlooks.get((me, key), || {
-            let peers = view.peers.ids().map(|id| (node_id(id), report(id).standing()));
-            Arc::new((self.table.outlook)(node_id(me), &own.standing(), &peers.collect()))
+            let peers = view.peers.ids().map(|id| (node_id(id), report(id).log_state()));
+            Arc::new((self.table.outlook)(node_id(me), &own.log_state(), &peers.collect()))
         })
     }
 
@@ -160,7 +160,7 @@ impl Rules {
             let own = Report::of(me, server);
             let theirs = Report::of(candidate, state.sender(candidate, view.is_stale));
             self.promotions.get((me, [own.key(), theirs.key()], end), || {
-                let (own, theirs) = (own.standing(), theirs.standing());
+                let (own, theirs) = (own.log_state(), theirs.log_state());
                 (self.table.is_promoted_by)(node_id(me), &own, &theirs, reach(end))
             })
         }

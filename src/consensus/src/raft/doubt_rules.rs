@@ -115,7 +115,7 @@ pub fn outlook(
         return Err(Waiting::Voters(silent));
     }
     let is_sure = |id: &&NodeId| {
-        **id != me && peers.get(id).is_some_and(|standing| standing.trust == Trust::Sure)
+        **id != me && peers.get(id).is_some_and(|log_state| log_state.trust == Trust::Sure)
     };
     let is_quorum = |half: &BTreeSet<NodeId>| {
         quorum::is_reached(half.iter().filter(is_sure).count(), half.len())
@@ -145,7 +145,7 @@ pub fn latest_voters<'a>(
     own: &'a PeerLogState,
     peers: &'a BTreeMap<NodeId, PeerLogState>,
 ) -> Option<&'a Voters> {
-    let known = peers.values().chain([own]).filter_map(|standing| standing.membership.as_ref());
+    let known = peers.values().chain([own]).filter_map(|log_state| log_state.membership.as_ref());
     let is_unheard_of = |it: &Voters| {
         let lacks_it = |peer: &PeerLogState| peer.membership.as_ref() < Some(it);
         it.halves.iter().flatten().all(|id| peers.get(id).is_some_and(lacks_it))
@@ -173,7 +173,7 @@ fn can_win(candidate: NodeId, peers: &BTreeMap<NodeId, PeerLogState>) -> bool {
 mod tests {
     use super::*;
 
-    fn standing(trust: Trust, voters: &[&[u64]]) -> PeerLogState {
+    fn log_state(trust: Trust, voters: &[&[u64]]) -> PeerLogState {
         let half = |ids: &&[u64]| ids.iter().map(|id| NodeId(*id)).collect();
         let halves: Vec<BTreeSet<NodeId>> = voters.iter().map(half).collect();
         let index = LogIndex(halves.iter().map(|half| half.len() as u64).sum());
@@ -182,8 +182,9 @@ mod tests {
     }
 
     fn look(own: &[&[u64]], peers: &[(u64, Trust, &[&[u64]])]) -> Result<Reach, Waiting> {
-        let peers = peers.iter().map(|(id, trust, voters)| (NodeId(*id), standing(*trust, voters)));
-        outlook(NodeId(1), &standing(InDoubt, own), &peers.collect())
+        let peers =
+            peers.iter().map(|(id, trust, voters)| (NodeId(*id), log_state(*trust, voters)));
+        outlook(NodeId(1), &log_state(InDoubt, own), &peers.collect())
     }
 
     use Trust::{InDoubt, Sure};
@@ -230,10 +231,10 @@ mod tests {
 
     #[test]
     fn a_removal_counts_only_if_a_remaining_voter_may_have_it() {
-        let mut removed = standing(InDoubt, &[&[2]]);
+        let mut removed = log_state(InDoubt, &[&[2]]);
         removed.membership.as_mut().unwrap().index = LogIndex(9);
         let look = |other| outlook(NodeId(1), &removed, &BTreeMap::from([(NodeId(2), other)]));
-        assert_eq!(look(standing(Sure, &[&[1, 2], &[2]])), ANY);
+        assert_eq!(look(log_state(Sure, &[&[1, 2], &[2]])), ANY);
         assert_eq!(look(PeerLogState { trust: Sure, ..removed.clone() }), Err(Waiting::Leader));
         assert_eq!(outlook(NodeId(1), &removed, &BTreeMap::new()), Err(Waiting::Leader));
     }
@@ -241,29 +242,29 @@ mod tests {
     #[test]
     fn the_old_voters_count_until_a_remaining_one_has_the_end_of_the_change() {
         let end = Reach::Upto(Term(1), LogIndex(9));
-        let mut removed = PeerLogState { reach: end, ..standing(Sure, &[&[1, 2]]) };
+        let mut removed = PeerLogState { reach: end, ..log_state(Sure, &[&[1, 2]]) };
         removed.membership.as_mut().unwrap().index = LogIndex(9);
         let look = |before, other| {
             let peers = [(NodeId(2), other), (NodeId(3), removed.clone())];
-            outlook(NodeId(1), &standing(InDoubt, before), &peers.into())
+            outlook(NodeId(1), &log_state(InDoubt, before), &peers.into())
         };
-        assert_eq!(look(ABC, standing(InDoubt, ABC)), Ok(end));
-        assert_eq!(look(&[], standing(InDoubt, &[])), Ok(end));
+        assert_eq!(look(ABC, log_state(InDoubt, ABC)), Ok(end));
+        assert_eq!(look(&[], log_state(InDoubt, &[])), Ok(end));
         // Server 3 was a learner by the earlier membership, which only server 4 still has.
-        let before = standing(Sure, &[&[1, 2, 4]]);
-        let peers = [(2, standing(InDoubt, &[])), (3, removed.clone()), (4, before)];
+        let before = log_state(Sure, &[&[1, 2, 4]]);
+        let peers = [(2, log_state(InDoubt, &[])), (3, removed.clone()), (4, before)];
         let peers = peers.map(|(id, it)| (NodeId(id), it)).into();
-        assert_eq!(outlook(NodeId(1), &standing(InDoubt, &[]), &peers), ANY);
+        assert_eq!(outlook(NodeId(1), &log_state(InDoubt, &[]), &peers), ANY);
         let four: &[&[u64]] = &[&[1, 2, 3, 4]];
         let silent = Waiting::Voters(BTreeSet::from([NodeId(4)]));
-        assert_eq!(look(four, standing(InDoubt, four)), Err(silent));
+        assert_eq!(look(four, log_state(InDoubt, four)), Err(silent));
         assert_eq!(look(four, removed.clone()), Ok(end), "server 4 is no longer awaited");
     }
 
     #[test]
     fn the_old_voters_count_while_a_quorum_of_the_remaining_ones_lacks_the_end_of_the_change() {
-        let joint = standing(InDoubt, &[&[1, 2, 3, 4], &[1, 2, 3]]);
-        let mut ended = standing(InDoubt, ABC);
+        let joint = log_state(InDoubt, &[&[1, 2, 3, 4], &[1, 2, 3]]);
+        let mut ended = log_state(InDoubt, ABC);
         ended.membership.as_mut().unwrap().index = LogIndex(9);
         let look = |third: &PeerLogState| {
             let peers = [(NodeId(2), ended.clone()), (NodeId(3), third.clone())];
@@ -283,7 +284,7 @@ mod tests {
     #[test]
     fn a_candidate_needs_the_voters_that_it_knows_and_a_log_that_they_accept() {
         let at = |index, trust, voters| {
-            let mut it = standing(trust, voters);
+            let mut it = log_state(trust, voters);
             it.membership.as_mut().unwrap().index = LogIndex(index);
             PeerLogState { reach: Reach::Upto(Term(1), LogIndex(index)), ..it }
         };
@@ -302,13 +303,13 @@ mod tests {
     fn the_log_of_a_learner_that_is_being_promoted_does_not_count() {
         let end = |term| Reach::Upto(Term(term), LogIndex(7));
         let promoter =
-            PeerLogState { reach: end(1), ..standing(Sure, &[&[1, 2, 3], &[1, 2, 3, 4]]) };
+            PeerLogState { reach: end(1), ..log_state(Sure, &[&[1, 2, 3], &[1, 2, 3, 4]]) };
         let look = |trust, reach| {
-            let learner = PeerLogState { reach, ..standing(trust, ABC) };
-            let peers = [(2, standing(InDoubt, ABC)), (3, promoter.clone()), (4, learner)];
+            let learner = PeerLogState { reach, ..log_state(trust, ABC) };
+            let peers = [(2, log_state(InDoubt, ABC)), (3, promoter.clone()), (4, learner)];
             outlook(
                 NodeId(1),
-                &standing(InDoubt, ABC),
+                &log_state(InDoubt, ABC),
                 &peers.map(|it| (NodeId(it.0), it.1)).into(),
             )
         };
@@ -319,10 +320,10 @@ mod tests {
 
     #[test]
     fn the_longest_log_is_the_least_that_a_leader_has_to_hold() {
-        let with = |trust, reach| PeerLogState { reach, ..standing(trust, ABC) };
+        let with = |trust, reach| PeerLogState { reach, ..log_state(trust, ABC) };
         let look = |b, c| {
             let peers = BTreeMap::from([(NodeId(2), b), (NodeId(3), c)]);
-            outlook(NodeId(1), &standing(InDoubt, ABC), &peers)
+            outlook(NodeId(1), &log_state(InDoubt, ABC), &peers)
         };
         let (short, long) = (Reach::Upto(Term(2), LogIndex(9)), Reach::Upto(Term(3), LogIndex(4)));
         assert_eq!(look(with(Sure, short), with(InDoubt, long)), Ok(long));

@@ -94,7 +94,7 @@ impl Doubts {
     }
 
     pub(crate) fn is_in_doubt(&self, peer: NodeId) -> bool {
-        self.peers.get(&peer).is_some_and(|standing| standing.trust == Trust::InDoubt)
+        self.peers.get(&peer).is_some_and(|log_state| log_state.trust == Trust::InDoubt)
     }
 
     pub(crate) fn note_heartbeat(

@@ -60,14 +60,14 @@ impl<M: Machine> Engine<M> {
 
     /// Stores a peer's report about its log. It is valid until the next report or the end of the
     /// session.
-    pub fn on_standing(&mut self, peer: NodeId, standing: PeerLogState) {
+    pub fn on_standing(&mut self, peer: NodeId, log_state: PeerLogState) {
         self.quiet_at = None;
         if self.net.session(peer).is_none() {
             return;
         }
         let _entered = self.host.enter();
-        self.net.allow_reversion(peer, standing.trust);
-        if let (Trust::InDoubt, Some(raft)) = (standing.trust, self.raft()) {
+        self.net.allow_reversion(peer, log_state.trust);
+        if let (Trust::InDoubt, Some(raft)) = (log_state.trust, self.raft()) {
             // Without this, openraft would take for granted that the peer still holds what it
             // confirmed.
             self.host.spawn(async move {
@@ -75,7 +75,7 @@ impl<M: Machine> Engine<M> {
                 drop(raft.trigger().allow_next_revert(&peer, true).await);
             });
         }
-        self.doubts.peers.insert(peer, standing);
+        self.doubts.peers.insert(peer, log_state);
     }
 
     /// Returns whether `peer` has reported that it is in doubt.

@@ -73,7 +73,7 @@ pub(super) struct Process<M: Machine> {
     pub(super) pledging: Option<Option<Pledge>>,
     pub(super) leadership: Option<Leadership>,
     /// The state of the log that was last sent to the peers.
-    pub(super) standing: PeerLogState,
+    pub(super) log_state: PeerLogState,
     pub(super) seen: Seen,
     has_input: bool,
 }
@@ -283,7 +283,7 @@ impl<W: Workload> Cluster<W> {
         let seems_older = !self.has_lost_entries && promises.any(|it| engine.footing().breaks(&it));
         assert!(!seems_older, "recovery: {id:?} reports less than it has confirmed");
         self.servers[slot].process = Some(Box::new(Process {
-            standing: engine.standing(),
+            log_state: engine.standing(),
             engine,
             formation: None,
             pledging: None,
@@ -433,8 +433,8 @@ impl<W: Workload> Cluster<W> {
         }
         engine.run(clock);
         let effects: Vec<_> = std::iter::from_fn(|| engine.poll_effect()).collect();
-        let (status, standing) = (engine.status().clone(), engine.standing());
-        let has_news = std::mem::replace(&mut process.standing, standing.clone()) != standing;
+        let (status, log_state) = (engine.status().clone(), engine.standing());
+        let has_news = std::mem::replace(&mut process.log_state, log_state.clone()) != log_state;
         for effect in &effects {
             let is_status = matches!(effect, Effect::StatusChanged);
             let shown: &dyn std::fmt::Debug = if is_status { &status } else { effect };
@@ -447,7 +447,7 @@ impl<W: Workload> Cluster<W> {
         }
         if has_news {
             for peer in self.slots() {
-                self.send(slot, self.servers[peer].id, Frame::Standing(standing.clone()));
+                self.send(slot, self.servers[peer].id, Frame::LogState(log_state.clone()));
             }
         }
         self.occurs(

@@ -47,7 +47,7 @@ impl<W: Workload> Cluster<W> {
         let is_in_doubt = self.servers.iter().any(|it| it.disk.synced.doubt.is_some());
         let is_any_lost = self.slots().any(|slot| !self.exists(&NodeId(slot as u64 + 1)));
         let processes = self.servers.iter().filter_map(|it| it.process.as_ref());
-        let halves = processes.flat_map(|it| &it.standing.membership).flat_map(|it| &it.halves);
+        let halves = processes.flat_map(|it| &it.log_state.membership).flat_map(|it| &it.halves);
         (is_any_lost && (is_in_doubt || self.safety.halves.is_empty()))
             || (self.setup.is_contested() && self.founding.is_none())
             || !halves.chain(&self.safety.halves).all(|it| is_majority(it, |id| self.exists(id)))

@@ -18,7 +18,7 @@ pub enum Frame {
     /// A message of Raft.
     Raft(Message),
     /// The state of the sender's log, which it reports whenever that changes.
-    Standing(PeerLogState),
+    LogState(PeerLogState),
     /// A message of the bootstrap.
     Formation(formation::Message),
 }
@@ -101,7 +101,7 @@ impl<W: Workload> Cluster<W> {
                 process.seen.heard.insert(peer, now);
                 process.engine.on_message(clock, peer, message);
             }
-            Frame::Standing(standing) => process.engine.on_standing(peer, standing),
+            Frame::LogState(log_state) => process.engine.on_standing(peer, log_state),
             Frame::Formation(message) => {
                 process.formation.as_mut().expect("all pledge").on_message(now, peer, message);
             }
@@ -140,7 +140,7 @@ impl<W: Workload> Cluster<W> {
             }
             for (a, b) in ends {
                 self.hang_up(a, b);
-                let (peer, standing) = (self.servers[b].id, self.process(b).standing.clone());
+                let (peer, log_state) = (self.servers[b].id, self.process(b).log_state.clone());
                 let link = &mut self.links[a][b];
                 (link.session, link.last_arrival) = (Some(peer), Mono::ZERO);
                 link.sessions += 1;
@@ -148,7 +148,7 @@ impl<W: Workload> Cluster<W> {
                 let process = self.process(a);
                 process.seen.met.insert(peer);
                 process.engine.on_connected(peer);
-                process.engine.on_standing(peer, standing);
+                process.engine.on_standing(peer, log_state);
             }
         }
     }

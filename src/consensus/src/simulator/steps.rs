@@ -253,7 +253,7 @@ impl<W: Workload> Cluster<W> {
         }
         let (a, b, lane) = with.of(&Some(waiting(self)).filter(|it| !it.is_empty())?);
         // Reports about logs are never repeated, so they rely on their session.
-        let is_report = |(_, frame): &mut (Mono, Frame)| matches!(frame, Frame::Standing(_));
+        let is_report = |(_, frame): &mut (Mono, Frame)| matches!(frame, Frame::LogState(_));
         while let Some((_, report)) = self.links[a][b].lanes[lane].pop_front_if(is_report) {
             self.deliver(a, b, report);
         }

@@ -238,8 +238,8 @@ impl Node {
                 || (self.config.expect() == 1 && self.peers.seeks_only_itself())
         };
         let cluster = hello.cluster.filter(|_| hello.server || !is_founder());
-        let standing = hello.standing.clone();
-        self.replica.with(|engine| engine.on_standing(peer, standing));
+        let log_state = hello.standing.clone();
+        self.replica.with(|engine| engine.on_standing(peer, log_state));
         // A proposer that knows of a cluster never completes another one.
         let is_released = self.storage.is_only_pledged_to([self.peers.id(), peer]);
         if let Some(cluster) = cluster.filter(|it| is_released || self.storage.can_join(*it)) {
@@ -303,9 +303,9 @@ impl Node {
                 self.repair.on_message(now, from, message, &self.peers, &self.replica)
             }
             Message::Servers(servers) => self.peers.on_servers(from, servers),
-            Message::Standing(standing) => {
-                self.peers.on_standing(from, standing.clone());
-                self.replica.with(|engine| engine.on_standing(from, standing));
+            Message::Standing(log_state) => {
+                self.peers.on_log_state(from, log_state.clone());
+                self.replica.with(|engine| engine.on_standing(from, log_state));
             }
         }
     }

@@ -32,7 +32,7 @@ struct Workflow {
     name: String,
     link: String,
     steps: usize,
-    standing: &'static str,
+    state_label: &'static str,
     /// The name and the URL of each job that its steps run, and of each that they wait for.
     linked: [BTreeMap<String, String>; 2],
 }
@@ -44,8 +44,8 @@ impl Workflow {
             let links = steps.links().filter(|it| it.is_call == is_call);
             links.map(|it| (it.job.to_string(), link(&it.job))).collect()
         });
-        let (steps, standing) = (steps.all().len(), look.standing(job));
-        Self { name: name.to_string(), link: link(name), steps, standing, linked }
+        let (steps, state_label) = (steps.all().len(), look.state_label(job));
+        Self { name: name.to_string(), link: link(name), steps, state_label, linked }
     }
 }
 
@@ -91,16 +91,16 @@ impl Lines {
 }
 
 fn node(look: &Look, job: &Job, parents: Vec<(usize, &'static str)>) -> Node {
-    let (name, standing) = (&job.spec.name, look.standing(job));
-    let class = match standing {
-        "succeeded" | "running" | "failed" | "waiting" => standing,
+    let (name, state_label) = (&job.spec.name, look.state_label(job));
+    let class = match state_label {
+        "succeeded" | "running" | "failed" | "waiting" => state_label,
         "partly failed" | "missed" | "node down" => "failed",
         "paused" => "waiting",
         _ => "pending",
     };
     let text = match job.spec.rules().steps.all().len() {
-        0 => standing.to_owned(),
-        steps => format!("{standing}, {}", counted(steps as u64, "step")),
+        0 => state_label.to_owned(),
+        steps => format!("{state_label}, {}", counted(steps as u64, "step")),
     };
     let label = Label { link: Some(link(name)), opens: None, is_chosen: false, class, text };
     let (name, kind) = (name.to_string(), NodeKind::Plain);

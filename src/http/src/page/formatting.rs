@@ -256,7 +256,7 @@ pub(super) fn zone_of(state: &State, job: &Job) -> String {
 }
 
 /// Returns the status of a job as one word.
-pub(super) fn standing(state: &State, job: &Job) -> &'static str {
+pub(super) fn state_label(state: &State, job: &Job) -> &'static str {
     if state.live_of(job).any(|execution| execution.outcome == Outcome::Running) {
         "running"
     } else if job.spec.disabled {

@@ -129,7 +129,7 @@ struct Row {
     last: Option<(String, Moment)>,
     took: String,
     next: Option<Moment>,
-    standing: &'static str,
+    state_label: &'static str,
     owner: String,
     /// Each label with the URL of its jobs.
     labels: Vec<(String, String)>,
@@ -188,7 +188,7 @@ impl Row {
             }),
             took: took.map(|took| took.to_string()).unwrap_or_default(),
             next: job.next.map(Moment),
-            standing: look.standing(job),
+            state_label: look.state_label(job),
             owner: spec.owner.to_string(),
             labels: spec.metadata.iter().take(LABELS_MAX).map(label).collect(),
             marks,

@@ -312,10 +312,10 @@ impl Look {
     }
 
     /// Returns the status of a job in a word or two.
-    fn standing(&self, job: &Job) -> &'static str {
+    fn state_label(&self, job: &Job) -> &'static str {
         match self.view.state.open_of(job).any(|row| self.is_silent(row)) {
             true => "node down",
-            false => formatting::standing(&self.view.state, job),
+            false => formatting::state_label(&self.view.state, job),
         }
     }
 

@@ -252,12 +252,12 @@ impl Links {
     }
 
     /// Sends the state of this server's Raft log to the other servers, if it has changed.
-    pub(super) fn send_standing(&mut self, standing: PeerLogState) {
-        if self.me.standing == standing {
+    pub(super) fn send_log_state(&mut self, log_state: PeerLogState) {
+        if self.me.standing == log_state {
             return;
         }
-        self.me.standing = standing.clone();
-        self.say_to_servers(&Message::Standing(standing));
+        self.me.standing = log_state.clone();
+        self.say_to_servers(&Message::Standing(log_state));
     }
 
     /// Sends to the other servers how far this server's vote and log are synced.
@@ -288,9 +288,9 @@ impl Links {
     }
 
     /// Records the state of a peer's Raft log.
-    pub(super) fn note_standing(&mut self, id: NodeId, standing: PeerLogState) {
+    pub(super) fn note_log_state(&mut self, id: NodeId, log_state: PeerLogState) {
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.hello.standing = standing;
+            peer.hello.standing = log_state;
         }
     }
 

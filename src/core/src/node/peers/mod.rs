@@ -413,7 +413,7 @@ impl Peers {
         let Some(engine) = replica.engine() else { return };
         let is_unsure = self.raft.leader.is_none() || self.raft.doubt.is_some();
         if news.is_changed || news.is_reshaped || is_unsure {
-            self.links.send_standing(engine.standing());
+            self.links.send_log_state(engine.standing());
         }
         // The peers remember how far the disk of this server has got, and so notice if it is reset
         // to an earlier state.
@@ -445,8 +445,8 @@ impl Peers {
     }
 
     /// Records the state of a peer's Raft log.
-    pub(super) fn on_standing(&mut self, from: NodeId, standing: PeerLogState) {
-        self.links.note_standing(from, standing);
+    pub(super) fn on_log_state(&mut self, from: NodeId, log_state: PeerLogState) {
+        self.links.note_log_state(from, log_state);
     }
 
     /// Records how far the vote and the log of a peer are synced.

@@ -152,7 +152,7 @@ pub(crate) struct Wanted {
     narrow: Option<Narrow>,
     metadata: Vec<(String, String)>,
     text: Option<String>,
-    status: Option<Standing>,
+    status: Option<StatusFilter>,
     disabled: Option<bool>,
     sort: Sort,
     order: Order,
@@ -162,7 +162,7 @@ pub(crate) struct Wanted {
 
 /// The filter for the status of a job.
 #[derive(Clone, Copy)]
-enum Standing {
+enum StatusFilter {
     /// An execution of the job is running.
     Runs,
     /// The last run has ended with this status.
@@ -308,10 +308,10 @@ impl Wanted {
             && self.narrow.as_ref().is_none_or(|narrow| narrow.admits(state, job))
             && self.text.as_ref().is_none_or(says)
             && self.status.is_none_or(|status| match status {
-                Standing::Runs => {
+                StatusFilter::Runs => {
                     state.live_of(job).any(|execution| execution.outcome == Outcome::Running)
                 }
-                Standing::Ended(status) => status == job.status,
+                StatusFilter::Ended(status) => status == job.status,
             })
             && self.disabled.is_none_or(|disabled| disabled == spec.disabled)
     }
@@ -364,13 +364,13 @@ fn health(job: &Job) -> u8 {
     }
 }
 
-fn read_status(text: &str) -> Result<Standing, ApiError> {
-    Ok(Standing::Ended(match text {
+fn read_status(text: &str) -> Result<StatusFilter, ApiError> {
+    Ok(StatusFilter::Ended(match text {
         "success" => JobStatus::Success,
         "failed" => JobStatus::Failed,
         "partially_failed" => JobStatus::PartiallyFailed,
         "untriggered" => JobStatus::Untriggered,
-        "running" => return Ok(Standing::Runs),
+        "running" => return Ok(StatusFilter::Runs),
         _ => {
             return Err(invalid("status", text, &STATUSES.join(", ")));
         }

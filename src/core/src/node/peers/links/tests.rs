@@ -145,16 +145,16 @@ fn a_later_boot_is_heard_and_an_earlier_or_repeated_one_is_told_that_it_was_set_
 fn log_state_is_sent_once_and_the_durable_position_each_time() {
     let mut pair = Pair::new(hello("a", 1, 1), hello("b", 1, 1));
     pair.meet();
-    let (standing, position) = (pair.a.me.standing.clone(), pair.a.me.footing);
-    let other = PeerLogState { trust: Trust::InDoubt, ..standing.clone() };
+    let (log_state, position) = (pair.a.me.standing.clone(), pair.a.me.footing);
+    let other = PeerLogState { trust: Trust::InDoubt, ..log_state.clone() };
     let further = DurablePosition { last: Some((Term(1), LogIndex(7))), ..position };
     let now = Now { mono: Mono::from_micros(9), wall: Wall::from_micros(0) };
-    let mut frames = |standing: &PeerLogState, position: DurablePosition| {
-        pair.a.send_standing(standing.clone());
+    let mut frames = |log_state: &PeerLogState, position: DurablePosition| {
+        pair.a.send_log_state(log_state.clone());
         pair.a.send_durable_position(position);
         take(&mut pair.b, now.mono, pair.a.flush(now), &Known::default()).len()
     };
-    assert_eq!(frames(&standing, position), 1, "nothing has changed");
+    assert_eq!(frames(&log_state, position), 1, "nothing has changed");
     assert_eq!(frames(&other, further), 2);
     assert_eq!(frames(&other, further), 1);
 }
