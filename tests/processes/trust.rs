@@ -108,10 +108,10 @@ fn a_token_of_the_first_server_lets_an_agent_in() {
     let secret = json!({ "value": "hunter2", "jobs": ["t*"] }).to_string().into_bytes();
     let put = cluster.call(server, Method::PUT, "/v1/secrets/api", secret);
     assert_eq!(put.unwrap().status, 200);
-    let mut telling = job("@manually", ("kind", "agent"));
+    let mut outgoing = job("@manually", ("kind", "agent"));
     let command = "test '${secret:api}' = hunter2 && echo ${secret:api}";
-    telling["executor_config"] = json!({ "shell": "true", "command": command });
-    cluster.put_job(server, &telling);
+    outgoing["executor_config"] = json!({ "shell": "true", "command": command });
+    cluster.put_job(server, &outgoing);
     let ran = run().json();
     assert_eq!(ran["success"], true, "{ran}");
     assert_eq!(ran["executions"][0]["output"], "***\n", "{ran}");

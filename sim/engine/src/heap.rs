@@ -62,7 +62,7 @@ impl Heap {
         for Sent { from, to, packet } in todo.sent.drain(..) {
             let now = sim.now();
             let Fate { first, again } = sim.net().fate(from, to, &packet);
-            sim.tell_packet(from, to, &packet, first.map(|by| now + by));
+            sim.trace_packet(from, to, &packet, first.map(|by| now + by));
             if let Some(by) = again {
                 let packet = packet.clone();
                 self.push(now + by, Event::Packet { from, to, packet });

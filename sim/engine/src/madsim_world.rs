@@ -210,7 +210,7 @@ impl World {
         for Sent { from, to, packet } in todo.sent {
             let Fate { first, again } = sim.net().delay(from, to, &packet);
             // madsim decides when it arrives, so the log shows when it leaves.
-            sim.tell_packet(from, to, &packet, first.map(|by| now() + by));
+            sim.trace_packet(from, to, &packet, first.map(|by| now() + by));
             for by in [again, first].into_iter().flatten() {
                 self.orders[from].push(Order::Send { to, packet: packet.clone(), by });
             }

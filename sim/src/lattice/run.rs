@@ -165,11 +165,11 @@ pub fn run(options: &Options, out: &mut (dyn Write + Send)) -> io::Result<Summar
         let (summary, out) = &mut *lock(&shared);
         book(summary, options, case, outcome, out)?;
         match summary.ran().is_multiple_of(TELL_EVERY) {
-            true => tell(summary, all.len(), out),
+            true => print_result(summary, all.len(), out),
             false => Ok(()),
         }
     })?;
-    tell(&summary, all.len(), out)?;
+    print_result(&summary, all.len(), out)?;
     Ok(summary)
 }
 
@@ -323,7 +323,7 @@ fn replay(plan: &Path) -> String {
     format!("{} replay {}", crate::stored::simulator(), plan.display())
 }
 
-fn tell(summary: &Summary, of: usize, out: &mut dyn Write) -> io::Result<()> {
+fn print_result(summary: &Summary, of: usize, out: &mut dyn Write) -> io::Result<()> {
     let (ran, red) = (summary.ran(), summary.failures.len());
     let simulated = summary.simulated.as_secs_f64();
     let speed = simulated / summary.took.as_secs_f64().max(1e-9);

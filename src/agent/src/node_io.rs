@@ -121,7 +121,7 @@ pub struct TokioWorld {
     key_tasks: Option<mpsc::Sender<KeyTask>>,
     finders: BTreeMap<String, Finder>,
     /// Whether an event was published since the last turn.
-    has_told: bool,
+    has_published: bool,
     has_had_turn: bool,
     end: Option<End>,
 }
@@ -155,7 +155,7 @@ impl TokioWorld {
             vault: None,
             key_tasks: None,
             finders: BTreeMap::new(),
-            has_told: false,
+            has_published: false,
             has_had_turn: false,
             end: None,
         }
@@ -203,7 +203,7 @@ impl TokioWorld {
 
     /// Marks the events of the last turn with the last log entry that the node has applied.
     pub fn note_applied(&mut self, applied: Option<LogIndex>) {
-        if std::mem::take(&mut self.has_told) {
+        if std::mem::take(&mut self.has_published) {
             self.feed.note(applied.unwrap_or_default());
         }
     }
@@ -320,10 +320,10 @@ impl TokioWorld {
     }
 
     /// Sends a task to the archive. Only servers have one, and only servers have tasks for it.
-    fn ask(&mut self, tell: impl FnOnce(&Archive) -> Result<(), ArchiveStopped>) {
-        let told =
-            self.storage.as_ref().map_or(Err(ArchiveStopped), |storage| tell(&storage.archive));
-        if let Err(error) = told {
+    fn ask(&mut self, request: impl FnOnce(&Archive) -> Result<(), ArchiveStopped>) {
+        let result =
+            self.storage.as_ref().map_or(Err(ArchiveStopped), |storage| request(&storage.archive));
+        if let Err(error) = result {
             self.ready.push_back(Input::DiskFailed { reason: error.to_string() });
         }
     }
@@ -421,9 +421,9 @@ impl World for TokioWorld {
             Output::Renew(id, request) => self.exec.renew(id, request),
             Output::Keys(task) => drop(self.key_tasks.as_ref().map(|it| it.try_send(task))),
             Output::Kill { execution, reason } => self.exec.kill(execution, reason),
-            Output::Tell(telling) => match &self.notifier {
-                Some(notifier) => notifier.tell(*telling),
-                None => tracing::warn!(rule = telling.name, "this node cannot send notifications"),
+            Output::Tell(outgoing) => match &self.notifier {
+                Some(notifier) => notifier.tell(*outgoing),
+                None => tracing::warn!(rule = outgoing.name, "this node cannot send notifications"),
             },
             Output::ReadOutput { reader, question } => self.exec.read(reader, question),
             Output::Reply { id, reply } => {
@@ -439,7 +439,7 @@ impl World for TokioWorld {
                     self.net.learn(access);
                 }
                 self.feed.publish(event);
-                self.has_told = true;
+                self.has_published = true;
             }
             Output::Repair(task) => self.ask(|archive| archive.snapshots().repair(task)),
             Output::Restart => self.end = Some(End::Repaired),

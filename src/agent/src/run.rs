@@ -180,7 +180,7 @@ async fn live(
     let unconfined = confinement::find_unconfined(observed.clone(), Arc::clone(&auth));
     let http = http_config(config, &observed, auth, vault, notifier)?;
     let node_config = node_config(config, &data, known);
-    tell_start(config, &node_config, &data);
+    log_start(config, &node_config, &data);
     let (now, policy) = (World::now(&mut world), policy(config, &data, &executor));
     let offer = |rules| zone_rules::keep_offering(node.clone(), config.node_name.clone(), rules);
     let offer = policy.zone_rules.clone().map(offer);
@@ -217,7 +217,7 @@ async fn open_data(
     waiting: &mut Waiting<'_>,
     earlier_damage: u64,
 ) -> Result<Started, ExitError> {
-    recover_if_told(config)?;
+    recover_if_requested(config)?;
     let dir = DiskPath::real(&config.data_dir);
     let expects_peers = NodeConfig::expects_peers(role(config), joins(config));
     let open = || {
@@ -232,7 +232,7 @@ async fn open_data(
     Ok(started)
 }
 
-fn tell_rejoin(reason: &str, aside: &std::path::Path) {
+fn log_rejoin(reason: &str, aside: &std::path::Path) {
     tracing::warn!(
         reason,
         kept = %aside.display(),
@@ -240,7 +240,7 @@ fn tell_rejoin(reason: &str, aside: &std::path::Path) {
     );
 }
 
-fn tell_start(config: &AgentConfig, node: &NodeConfig, data: &DataDir) {
+fn log_start(config: &AgentConfig, node: &NodeConfig, data: &DataDir) {
     tracing::info!(
         node = %node.name,
         id = %node.id(),
@@ -433,7 +433,7 @@ fn what_follows(end: End, stop: Stop, data: DataDir, next: Signals) -> Result<Li
             if signals::take_restart() { Err(ExitError::Restart) } else { Ok(Life::Over) }
         }
         End::Reborn { reason, cluster, join } => {
-            tell_rejoin(&reason, &data.put_aside(cluster)?);
+            log_rejoin(&reason, &data.put_aside(cluster)?);
             Ok(Life::Again(next, join, damage))
         }
         End::Rehomed { cluster, join } => {
@@ -530,9 +530,9 @@ fn greet(config: &AgentConfig) {
 }
 
 /// Recovers from a lost quorum with Dkron's `raft/peers.json`, if the operator has left that file.
-fn recover_if_told(config: &AgentConfig) -> Result<(), ExitError> {
-    let told = recover_by_peers_file(&config.data_dir, &config.node_name)?;
-    if let Some((survey, cluster, aside)) = told {
+fn recover_if_requested(config: &AgentConfig) -> Result<(), ExitError> {
+    let recovered = recover_by_peers_file(&config.data_dir, &config.node_name)?;
+    if let Some((survey, cluster, aside)) = recovered {
         let index = |at: Option<Position>| at.map_or(0, |at| at.index.0);
         tracing::warn!(
             %cluster,

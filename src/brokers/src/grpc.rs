@@ -110,7 +110,7 @@ impl Connect for Connection {
         };
         let code = u8::try_from(i32::from(status.code())).unwrap_or(u8::MAX);
         if !settings.statuses.contains(&code) || status.source().is_some() {
-            return Err(tell(&status, &settings.statuses));
+            return Err(describe_error(&status, &settings.statuses));
         }
         if status.code() != Code::Ok {
             shown.push_str(&format!("status {code} {:?}: {}\n", status.code(), status.message()));
@@ -204,7 +204,7 @@ impl Connection {
             let answer = match answer {
                 Ok(answer) => answer,
                 Err(status) if status.code() == Code::Unimplemented => continue,
-                Err(status) => return Err(tell(&status, &[0])),
+                Err(status) => return Err(describe_error(&status, &[0])),
             };
             let answer = Answer::decode(answer).map_err(|error| error.to_string())?;
             return match (answer.files, answer.refusal) {
@@ -230,7 +230,7 @@ fn line(method: &MethodDescriptor, bytes: Bytes) -> Result<String, String> {
 }
 
 /// Describes why a call has failed.
-fn tell(status: &Status, expected: &[u8]) -> String {
+fn describe_error(status: &Status, expected: &[u8]) -> String {
     if status.source().is_some() {
         return format!("connection interrupted: {}", deepest(status));
     }

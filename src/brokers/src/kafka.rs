@@ -69,14 +69,14 @@ impl Connect for Connection {
             let files = ClientFiles { believes_anybody, ..ClientFiles::default() };
             client = client.tls_config(Arc::new(tls::client_of(&files)?));
         }
-        let client = client.build().await.map_err(|error| tell(&error))?;
+        let client = client.build().await.map_err(|error| describe_error(&error))?;
         Ok(Self { client, topics: BTreeMap::new(), turn: rand::random_range(0..1_024) })
     }
 
     async fn send(&mut self, settings: &MessageSettings) -> Result<String, String> {
         let name = &settings.place;
         if !self.topics.contains_key(name) {
-            let all = self.client.list_topics().await.map_err(|error| tell(&error))?;
+            let all = self.client.list_topics().await.map_err(|error| describe_error(&error))?;
             let found = all.into_iter().find(|topic| topic.name == *name);
             // A missing topic counts as one with partition 0: brokers that may create topics do so
             // on request.
@@ -97,7 +97,7 @@ impl Connect for Connection {
             Entry::Vacant(place) => {
                 let handling = UnknownTopicHandling::Retry;
                 let open = self.client.partition_client(name.clone(), partition, handling).await;
-                place.insert(open.map_err(|error| tell(&error))?)
+                place.insert(open.map_err(|error| describe_error(&error))?)
             }
         };
         let record = Record {
@@ -107,7 +107,8 @@ impl Connect for Connection {
             timestamp: Utc::now(),
         };
         let sent = open.produce(vec![record], Compression::NoCompression).await;
-        let offset = sent.map_err(|error| tell(&error))?.first().copied().unwrap_or_default();
+        let offset =
+            sent.map_err(|error| describe_error(&error))?.first().copied().unwrap_or_default();
         Ok(format!("{name}, partition {partition}, offset {offset}"))
     }
 
@@ -117,7 +118,7 @@ impl Connect for Connection {
     }
 }
 
-fn tell(error: &rskafka::client::error::Error) -> String {
+fn describe_error(error: &rskafka::client::error::Error) -> String {
     let mut cause: &dyn Error = error;
     while let Some(deeper) = cause.source() {
         cause = deeper;

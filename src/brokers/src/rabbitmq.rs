@@ -36,9 +36,9 @@ impl Connect for Connection {
         let network = Network::new(tokio.clone(), host);
         let runtime = Runtime::new(RuntimeParts::new(tokio, network));
         let connection = lapin::Connection::connect_uri_with_runtime(uri, properties, runtime);
-        let connection = connection.await.map_err(tell)?;
-        let channel = connection.create_channel().await.map_err(tell)?;
-        channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(tell)?;
+        let connection = connection.await.map_err(describe_error)?;
+        let channel = connection.create_channel().await.map_err(describe_error)?;
+        channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(describe_error)?;
         Ok(Self { connection, channel })
     }
 
@@ -54,7 +54,7 @@ impl Connect for Connection {
                 ..QueueDeclareOptions::default()
             };
             let made = self.channel.queue_declare(name.clone(), options, FieldTable::default());
-            made.await.map_err(tell)?;
+            made.await.map_err(describe_error)?;
         }
         let mut properties = BasicProperties::default().with_content_type(short(content_type)?);
         if *delivery_mode > 0 {
@@ -68,7 +68,7 @@ impl Connect for Connection {
         let options = BasicPublishOptions { mandatory, ..BasicPublishOptions::default() };
         let sent =
             self.channel.basic_publish(short(exchange)?, name, options, &settings.body, properties);
-        let confirmed = sent.await.map_err(tell)?.await.map_err(tell)?;
+        let confirmed = sent.await.map_err(describe_error)?.await.map_err(describe_error)?;
         if !confirmed.is_ack() {
             return Err("the server rejected the message".to_owned());
         }
@@ -78,7 +78,7 @@ impl Connect for Connection {
         if queue.is_some_and(|queue| queue.is_exclusive) {
             // Such a queue is deleted with the connection of its execution.
             let closed = self.connection.close(GOODBYE, ShortString::default());
-            closed.await.map_err(tell)?;
+            closed.await.map_err(describe_error)?;
         }
         Ok(match exchange.as_str() {
             "" => format!("queue {}, {} bytes", settings.place, settings.body.len()),
@@ -118,7 +118,7 @@ fn short(text: &str) -> Result<ShortString, String> {
     ShortString::try_new(text).map_err(|_| format!("a name is longer than 255 bytes: {text}"))
 }
 
-fn tell(error: lapin::Error) -> String {
+fn describe_error(error: lapin::Error) -> String {
     if let ErrorKind::IOError(cause) = error.kind() {
         return format!("cannot connect: {cause}");
     }

@@ -243,10 +243,10 @@ pub(crate) fn restore(args: &RestoreArgs, client: &ClusterClient) -> Result<(), 
     warn(&jobs);
     let failed = jobs.iter().filter(|job| job["result"] == "failed").count();
     client.show(&report, || {
-        let is_told = |job: &&Value| {
+        let is_listed = |job: &&Value| {
             job["result"] != "same" || job["caught_up"] == true || job["error"].is_string()
         };
-        let rows = jobs.iter().filter(is_told).map(|job| {
+        let rows = jobs.iter().filter(is_listed).map(|job| {
             let note = match (job["caught_up"] == true, args.dry_run) {
                 (false, _) => "",
                 (true, false) => "started now",
@@ -255,14 +255,14 @@ pub(crate) fn restore(args: &RestoreArgs, client: &ClusterClient) -> Result<(), 
             vec![text(job, "job"), text(job, "result"), format!("{note}{}", text(job, "error"))]
         });
         let rows: Vec<_> = rows.collect();
-        let told =
+        let listed =
             if rows.is_empty() { String::new() } else { table(&["JOB", "RESULT", "NOTE"], rows) };
         let how = if args.dry_run { "can be restored" } else { "restored" };
         let settings = counted(text(&report, "settings"), "setting", "settings");
         let (plan, undo) = (apply::plan_of_restore(&report), apply::how_to_undo(&report));
         let rest = left_out(&report);
         format!(
-            "{told}{plan}{} and {settings} {how}{undo}\n{rest}",
+            "{listed}{plan}{} and {settings} {how}{undo}\n{rest}",
             counted(jobs.len() - failed, "job", "jobs")
         )
     });

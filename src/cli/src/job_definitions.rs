@@ -76,10 +76,11 @@ pub(super) fn store(client: &ClusterClient, jobs: Vec<Value>) -> Result<Value, E
     if failed.is_empty() {
         return Ok(answer);
     }
-    let tell = |fate: &&Value| plain(&format!("{}: {}", text(fate, "job"), text(fate, "error")));
-    let told: Vec<String> = failed.iter().take(NAMED_MAX).map(tell).collect();
-    let (count, told) = (counted(failed.len(), "job was", "jobs were"), told.join("; "));
-    Err(ExitError::Environment(format!("{count} not saved: {told}")))
+    let describe =
+        |fate: &&Value| plain(&format!("{}: {}", text(fate, "job"), text(fate, "error")));
+    let errors: Vec<String> = failed.iter().take(NAMED_MAX).map(describe).collect();
+    let (count, errors) = (counted(failed.len(), "job was", "jobs were"), errors.join("; "));
+    Err(ExitError::Environment(format!("{count} not saved: {errors}")))
 }
 
 /// Returns the report of what [`store`] would change.

@@ -78,17 +78,17 @@ struct Group {
 }
 
 impl Disk {
-    /// Starts the thread. It calls `tell` with the result of each write, in order, and when the
+    /// Starts the thread. It calls `report` with the result of each write, in order, and when the
     /// disk becomes full or has space again. After a failed write it never calls it again.
     ///
     /// If the system cannot start a thread.
-    pub fn start(files: LogFiles, tell: Box<dyn Fn(DiskEvent) + Send>) -> io::Result<Self> {
+    pub fn start(files: LogFiles, report: Box<dyn Fn(DiskEvent) + Send>) -> io::Result<Self> {
         let (sender, receiver) = sync_channel(WAITING_MAX);
         let stopping = Arc::new(AtomicBool::new(false));
         let writer = Writer {
             files,
             receiver,
-            tell,
+            report,
             stopping: Arc::clone(&stopping),
             waiting: None,
             failed: None,
@@ -139,7 +139,7 @@ impl Disk {
 struct Writer {
     files: LogFiles,
     receiver: Receiver<Order>,
-    tell: Box<dyn Fn(DiskEvent) + Send>,
+    report: Box<dyn Fn(DiskEvent) + Send>,
     /// Whether to stop waiting for space on a full disk.
     stopping: Arc<AtomicBool>,
     /// The group that was received last.
@@ -171,7 +171,7 @@ impl Writer {
         while let Some(first) = self.receive() {
             if let Some(error) = self.failed.take() {
                 let (write, result) = (first.write, Err(error));
-                (self.tell)(DiskEvent::Written(Completion { write, result }));
+                (self.report)(DiskEvent::Written(Completion { write, result }));
                 return;
             }
             let groups = self.gather(first);
@@ -274,7 +274,7 @@ impl Writer {
         for write in writes {
             let failed = result.is_err();
             let result = std::mem::replace(&mut result, Ok(()));
-            (self.tell)(DiskEvent::Written(Completion { write, result }));
+            (self.report)(DiskEvent::Written(Completion { write, result }));
             if failed {
                 return Goes::No;
             }
@@ -300,7 +300,7 @@ impl Writer {
         }
         if self.space == Space::Full {
             self.space = Space::Free;
-            (self.tell)(DiskEvent::Free);
+            (self.report)(DiskEvent::Free);
         }
         Ok(Goes::On)
     }
@@ -309,7 +309,7 @@ impl Writer {
     fn wait_for_space(&mut self, reason: String) -> Goes {
         if self.space == Space::Free {
             self.space = Space::Full;
-            (self.tell)(DiskEvent::Full { reason });
+            (self.report)(DiskEvent::Full { reason });
         }
         std::thread::sleep(FULL_PAUSE);
         // The group can be given up when the process stops: it was not reported as durable.

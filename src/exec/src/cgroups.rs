@@ -148,7 +148,7 @@ impl Cgroups {
             let mover = tokio::spawn(run_cgroup.clone().fill(place, process, limits));
             run_cgroup.1.get_or_init(|| mover.abort_handle());
         } else if limits.processors.is_some() {
-            tell_unlimited("this node has no cgroups for jobs");
+            warn_unlimited("this node has no cgroups for jobs");
         }
         run_cgroup
     }
@@ -260,7 +260,7 @@ impl Cgroup {
         }
         if let Some(reason) = &self.place.unlimited {
             if limits.processors.is_some() {
-                tell_unlimited(reason);
+                warn_unlimited(reason);
             }
             return;
         }
@@ -403,9 +403,9 @@ fn place_of_groups() -> ProcResult<Option<PathBuf>> {
 }
 
 /// Logs once per process why `cpu_limit` has no effect here.
-fn tell_unlimited(reason: &str) {
-    static TOLD: Once = Once::new();
-    TOLD.call_once(|| tracing::warn!(reason, "cpu_limit has no effect on this node"));
+fn warn_unlimited(reason: &str) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| tracing::warn!(reason, "cpu_limit has no effect on this node"));
 }
 
 /// Enables the controllers for the groups in `dir`. For that the agent moves out of `dir` itself.

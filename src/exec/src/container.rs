@@ -23,7 +23,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use cronclave_jobs::executors::{ContainerSettings, Pull};
 use cronclave_jobs::model::execution::RunResult;
-use cronclave_net::outbound::{CONNECT_TIMEOUT, tell};
+use cronclave_net::outbound::{CONNECT_TIMEOUT, describe_error};
 use cronclave_scheduler::dispatch::agent::lost;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -188,11 +188,11 @@ impl Run<'_> {
         let Self { engine, name, .. } = self;
         let wait = format!("/containers/{name}/wait");
         let mut reading = Reading { taken: 0, heard: Instant::now(), is_behind: false };
-        let mut is_told = false;
+        let mut has_logged = false;
         loop {
             let copied = self.read(&mut reading, true).await;
             if let Err(refusal) = &copied
-                && !std::mem::replace(&mut is_told, true)
+                && !std::mem::replace(&mut has_logged, true)
             {
                 tracing::warn!(
                     container = name,
@@ -322,7 +322,7 @@ impl Run<'_> {
             };
             // The engine was reachable up to this moment, however long the container wrote nothing.
             reading.heard = Instant::now();
-            let Some(bytes) = chunk.map_err(tell)? else { return Ok(()) };
+            let Some(bytes) = chunk.map_err(describe_error)? else { return Ok(()) };
             let mut rest = &bytes[..];
             while let Some(written) = frames.next(&mut rest) {
                 let len = written.len() as u64;

@@ -6,7 +6,9 @@ use std::sync::{Arc, OnceLock};
 
 use cronclave_jobs::executors::HttpSettings;
 use cronclave_jobs::model::execution::RunResult;
-use cronclave_net::outbound::{Client, Clients, Redirects, Route, chunk, tell, with_body};
+use cronclave_net::outbound::{
+    Client, Clients, Redirects, Route, chunk, describe_error, with_body,
+};
 use cronclave_net::tls::ClientFiles;
 use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use cronclave_scheduler::dispatch::lease::TOKEN_VARIABLE;
@@ -159,7 +161,7 @@ fn request(client: &Client, settings: &HttpSettings) -> Result<Request, String> 
     for (name, value) in &settings.headers {
         request = request.header(name, value);
     }
-    with_body(request, &method, &settings.body).build().map_err(tell)
+    with_body(request, &method, &settings.body).build().map_err(describe_error)
 }
 
 /// Sends the request, and checks whether the answer is a success. Sets `note` if redirects matter.

@@ -75,7 +75,7 @@ impl Leftovers {
     /// Ends what is left of an execution, and returns the number of its processes.
     pub(super) async fn end(&self, execution: ExecutionId, leader: Option<Leader>) -> usize {
         let leader = leader.filter(|leader| leader.system == system());
-        let (begin, mut pause, mut is_told) = (Instant::now(), LOOK_EVERY, false);
+        let (begin, mut pause, mut has_logged) = (Instant::now(), LOOK_EVERY, false);
         let mut asked = BTreeSet::new();
         loop {
             let all = self.look().await;
@@ -92,8 +92,8 @@ impl Leftovers {
                     process.signal(Signal::SIGTERM);
                 }
             }
-            if passed >= PATIENCE && !is_told {
-                is_told = true;
+            if passed >= PATIENCE && !has_logged {
+                has_logged = true;
                 tracing::warn!(
                     %execution,
                     "cannot end a process of the previous agent process: its run stays open until \

@@ -18,7 +18,7 @@ use std::time::{Duration, SystemTime};
 
 use cronclave_jobs::executors::PodSettings;
 use cronclave_jobs::model::execution::{Outcome, RunResult};
-use cronclave_net::outbound::tell;
+use cronclave_net::outbound::describe_error;
 use cronclave_net::url::escape;
 use cronclave_providers::kube::{Kube, KubeError};
 use cronclave_schedule::format_go_duration;
@@ -178,7 +178,7 @@ impl Pods {
     /// Deletes a pod from before the agent's restart, and waits until it is gone. Returns the
     /// number of pods that were found: one or none.
     pub(super) async fn end(&self, namespace: &str, pod: &str) -> usize {
-        let (mut count, mut is_told) = (0, false);
+        let (mut count, mut has_logged) = (0, false);
         loop {
             match self.kube.ask(Method::GET, &place(namespace, pod), None).await {
                 Err(KubeError::Refused { status: StatusCode::NOT_FOUND, .. }) => return count,
@@ -188,7 +188,7 @@ impl Pods {
                         self.delete(namespace, pod).await;
                     }
                 }
-                Err(error) if !std::mem::replace(&mut is_told, true) => {
+                Err(error) if !std::mem::replace(&mut has_logged, true) => {
                     tracing::warn!(pod, %error, "cannot delete the pods of lost runs yet");
                 }
                 Err(error) => tracing::debug!(pod, %error, "no answer from Kubernetes"),
@@ -564,7 +564,7 @@ impl<'a> Run<'a> {
             };
             let chunk = tokio::select! {
                 biased;
-                chunk = stream.chunk() => chunk.map_err(tell),
+                chunk = stream.chunk() => chunk.map_err(describe_error),
                 () = quiet => Err("no new output".to_owned()),
             };
             let Some(bytes) = chunk.map_err(KubeError::Silent)? else { return Ok(()) };

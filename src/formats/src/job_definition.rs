@@ -69,8 +69,8 @@ fn expand_objects(fields: &mut Map<String, Value>, usual: Executor) -> Executor 
     let env = settings["env"].as_str().and_then(|env| executor.env_object(env));
     for key in object_settings().chain(env.map(|_| "env")) {
         let Some(text) = settings.get_mut(key) else { continue };
-        let told = text.as_str().and_then(|text| serde_json::from_str(text).ok());
-        *text = told.filter(Value::is_object).unwrap_or_else(|| text.take());
+        let parsed = text.as_str().and_then(|text| serde_json::from_str(text).ok());
+        *text = parsed.filter(Value::is_object).unwrap_or_else(|| text.take());
     }
     executor
 }

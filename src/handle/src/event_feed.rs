@@ -113,14 +113,14 @@ impl Feed {
         DKRON.observe(&event);
         let mut kept = self.kept();
         kept.last += 1;
-        let told = Arc::new(FeedEvent { number: kept.last, event, upto: AtomicU64::new(0) });
-        if is_trouble(&told.event) {
-            kept.troubles.push_back(Arc::clone(&told));
+        let published = Arc::new(FeedEvent { number: kept.last, event, upto: AtomicU64::new(0) });
+        if is_trouble(&published.event) {
+            kept.troubles.push_back(Arc::clone(&published));
             if kept.troubles.len() > TROUBLES_LEN {
                 kept.troubles.pop_front();
             }
         }
-        kept.events.push_back(Arc::clone(&told));
+        kept.events.push_back(Arc::clone(&published));
         if kept.events.len() > KEPT_LEN
             && let Some(dropped) = kept.events.pop_front()
         {
@@ -129,7 +129,7 @@ impl Feed {
             kept.since = upto.map(|upto| kept.since.unwrap_or_default().max(upto));
         }
         // It fails only if there are no listeners.
-        let _ = self.shared.sender.send(told);
+        let _ = self.shared.sender.send(published);
     }
 
     /// Returns the kept events about runs with problems, oldest first.
@@ -140,9 +140,9 @@ impl Feed {
     /// Records `applied` as the last applied log entry for all events that have none yet.
     pub fn note(&self, applied: LogIndex) {
         let kept = self.kept();
-        let is_new = |told: &&Arc<FeedEvent>| told.upto.load(Ordering::Relaxed) == 0;
-        for told in kept.events.iter().rev().take_while(is_new) {
-            told.upto.store(applied.0, Ordering::Relaxed);
+        let is_new = |published: &&Arc<FeedEvent>| published.upto.load(Ordering::Relaxed) == 0;
+        for published in kept.events.iter().rev().take_while(is_new) {
+            published.upto.store(applied.0, Ordering::Relaxed);
         }
     }
 
@@ -159,11 +159,11 @@ impl Feed {
         if after.0 < since {
             return true;
         }
-        let is_later = |told: &FeedEvent| match told.upto.load(Ordering::Relaxed) {
+        let is_later = |published: &FeedEvent| match published.upto.load(Ordering::Relaxed) {
             0 => true,
             upto => upto > after.0,
         };
-        kept.events.iter().any(|told| is_later(told) && concerns(&told.event))
+        kept.events.iter().any(|published| is_later(published) && concerns(&published.event))
     }
 
     /// Subscribes to all events from now on, and returns the kept ones after the number `after`.
@@ -172,7 +172,7 @@ impl Feed {
         let kept = self.kept();
         let after = after.unwrap_or(kept.last);
         let missed: VecDeque<_> =
-            kept.events.iter().filter(|told| told.number > after).cloned().collect();
+            kept.events.iter().filter(|published| published.number > after).cloned().collect();
         let has_gap = after > kept.last || missed.len() as u64 != kept.last - after;
         Listener { missed, has_gap, next: self.shared.sender.subscribe() }
     }
@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     fn numbers(events: &VecDeque<Arc<FeedEvent>>) -> Vec<u64> {
-        events.iter().map(|told| told.number).collect()
+        events.iter().map(|published| published.number).collect()
     }
 
     #[test]

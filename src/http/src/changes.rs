@@ -53,7 +53,7 @@ impl ApiCall {
         let change = async {
             loop {
                 match listener.next.recv().await {
-                    Ok(told) if concerns(&told.event) => return,
+                    Ok(published) if concerns(&published.event) => return,
                     Ok(_) => {}
                     Err(RecvError::Lagged(_)) => return,
                     Err(RecvError::Closed) => std::future::pending().await,

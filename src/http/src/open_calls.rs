@@ -47,7 +47,7 @@ struct OpenCall {
     /// Whether the client reconnects by itself and then misses no data.
     can_resume: bool,
     /// Time of the last data sent to the client, in milliseconds since the start of the server.
-    told: AtomicU64,
+    last_sent: AtomicU64,
     ends: Notify,
 }
 
@@ -67,19 +67,19 @@ impl OpenCalls {
         let now = self.now();
         let mut calls = self.calls();
         if calls.len() >= self.max {
-            let told = |call: &OpenCall| call.told.load(Ordering::Relaxed);
+            let last_sent = |call: &OpenCall| call.last_sent.load(Ordering::Relaxed);
             let quiet = calls.iter().filter(|(_, call)| call.can_resume);
-            let quiet = quiet.min_by_key(|(_, call)| told(call));
+            let quiet = quiet.min_by_key(|(_, call)| last_sent(call));
             let is_quiet = |call: &OpenCall| {
-                u128::from(now.saturating_sub(told(call))) >= QUIET_MIN.as_millis()
+                u128::from(now.saturating_sub(last_sent(call))) >= QUIET_MIN.as_millis()
             };
             let number = quiet.filter(|(_, call)| is_quiet(call)).map(|(number, _)| *number);
             let ended = number.and_then(|number| calls.remove(&number));
             ended.ok_or(ApiError::TooManyOpen(self.max))?.ends.notify_one();
         }
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let told = AtomicU64::new(now);
-        let call = Arc::new(OpenCall { can_resume, told, ends: Notify::new() });
+        let last_sent = AtomicU64::new(now);
+        let call = Arc::new(OpenCall { can_resume, last_sent, ends: Notify::new() });
         calls.insert(number, Arc::clone(&call));
         Ok(Counted { all: Arc::clone(self), number, call })
     }
@@ -117,8 +117,8 @@ impl Counted {
         self.call.ends.notified().await;
     }
 
-    fn note_told(&self) {
-        self.call.told.store(self.all.now(), Ordering::Relaxed);
+    fn note_sent(&self) {
+        self.call.last_sent.store(self.all.now(), Ordering::Relaxed);
     }
 }
 
@@ -248,7 +248,7 @@ impl Streamed {
                     // Comments only keep the connection open, so they do not count as data.
                     let is_news = piece.as_ref().is_ok_and(|piece| !piece.starts_with(b":"));
                     if let Some(open) = self.open.as_ref().filter(|_| is_news) {
-                        open.0.note_told();
+                        open.0.note_sent();
                     }
                     return Some(piece);
                 }
@@ -291,7 +291,7 @@ mod tests {
         let refused = begin(true).map(drop).unwrap_err();
         assert_eq!(refused, ApiError::TooManyOpen(3), "all of them are new");
         sleep(QUIET_MIN).await;
-        busy.note_told();
+        busy.note_sent();
         let new = begin(true).unwrap();
         quiet.ended().await;
         drop(quiet);

@@ -153,7 +153,7 @@ pub async fn chunk(answer: &mut Response) -> Result<Option<Bytes>, String> {
             [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|it| answer.headers().contains_key(it));
         let kind = root_cause(&error).downcast_ref().map(io::Error::kind);
         let is_end = !has_length && kind == Some(io::ErrorKind::UnexpectedEof);
-        if is_end { Ok(None) } else { Err(tell(error)) }
+        if is_end { Ok(None) } else { Err(describe_error(error)) }
     })
 }
 
@@ -170,7 +170,7 @@ pub async fn body(mut answer: Response) -> Result<Vec<u8>, String> {
 }
 
 /// Describes why there is no answer, without the address, which may contain a secret.
-pub fn tell(error: reqwest::Error) -> String {
+pub fn describe_error(error: reqwest::Error) -> String {
     let error = error.without_url();
     let what = if error.is_builder() {
         "invalid request"

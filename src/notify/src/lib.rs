@@ -127,10 +127,10 @@ impl Notifier {
     }
 
     /// Sends a notification, and reports the result to the node.
-    pub fn tell(&self, telling: OutgoingMessage) {
+    pub fn tell(&self, outgoing: OutgoingMessage) {
         let notifier = self.clone();
         self.parts.runtime.spawn(async move {
-            let result = notifier.attempt(&telling).await;
+            let result = notifier.attempt(&outgoing).await;
             if !result.error.is_empty() {
                 let (rule, reason) = (&result.rule, &result.error);
                 tracing::warn!(rule, reason, "a notification was not delivered");
@@ -144,37 +144,37 @@ impl Notifier {
     ///
     /// # Errors
     /// If it was not accepted for every recipient, with the reasons.
-    pub async fn send(&self, telling: &OutgoingMessage) -> Result<(), String> {
-        let DeliveryResult { sent, error, .. } = self.attempt(telling).await;
+    pub async fn send(&self, outgoing: &OutgoingMessage) -> Result<(), String> {
+        let DeliveryResult { sent, error, .. } = self.attempt(outgoing).await;
         let errors = sent.iter().flat_map(|message| &message.errors).map(ToString::to_string);
         let errors: Vec<String> = errors.chain((!error.is_empty()).then_some(error)).collect();
         if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
     }
 
-    async fn attempt(&self, telling: &OutgoingMessage) -> DeliveryResult {
+    async fn attempt(&self, outgoing: &OutgoingMessage) -> DeliveryResult {
         let mut sent = Vec::new();
         let late = |_| Err(format!("no answer within {} s", TIMEOUT.as_secs()));
-        let all = timeout(TIMEOUT, self.send_all(telling, &mut sent)).await.unwrap_or_else(late);
-        telling.result(sent, all.err().unwrap_or_default())
+        let all = timeout(TIMEOUT, self.send_all(outgoing, &mut sent)).await.unwrap_or_else(late);
+        outgoing.result(sent, all.err().unwrap_or_default())
     }
 
     /// Sends the messages of an attempt, and adds each one that does not fail to `sent`. Returns
     /// the first error.
     async fn send_all(
         &self,
-        telling: &OutgoingMessage,
+        outgoing: &OutgoingMessage,
         sent: &mut Vec<SentMessage>,
     ) -> Result<(), String> {
-        let (settings, secrets) = self.settings(telling).await?;
-        let to = telling.rule.settings.get("to");
+        let (settings, secrets) = self.settings(outgoing).await?;
+        let to = outgoing.rule.settings.get("to");
         let are_secret = to.is_some_and(|to| secret_refs::names(to).next().is_some());
         let mut messages = Vec::new();
-        for (only, notices) in telling.by_recipients() {
+        for (only, notices) in outgoing.by_recipients() {
             let recipients = Recipients { only, are_secret };
-            for notices in channel::messages(&telling.rule.channel, &settings, &notices) {
+            for notices in channel::messages(&outgoing.rule.channel, &settings, &notices) {
                 let (settings, secrets) = (&settings, &secrets);
                 messages.push(async move {
-                    let errors = self.send_one(telling, settings, secrets, &notices, recipients);
+                    let errors = self.send_one(outgoing, settings, secrets, &notices, recipients);
                     errors.await.map(|errors| SentMessage::new(&notices, errors))
                 });
             }
@@ -191,17 +191,17 @@ impl Notifier {
     /// Sends one message, and returns the recipients that did not get it.
     async fn send_one(
         &self,
-        telling: &OutgoingMessage,
+        outgoing: &OutgoingMessage,
         settings: &BTreeMap<String, String>,
         secrets: &[String],
         notices: &[Arc<Notice>],
         recipients: Recipients<'_>,
     ) -> Result<Vec<RecipientError>, String> {
-        let mut message = self.message(&telling.name, notices).await;
+        let mut message = self.message(&outgoing.name, notices).await;
         if let (None, Some(url)) = (&message.page, settings.get(channel::PAGE_URL)) {
             message.page = Some(url.trim().to_owned());
         }
-        if telling.rule.channel == channel::MAIL {
+        if outgoing.rule.channel == channel::MAIL {
             let mail = self
                 .mail
                 .as_ref()
@@ -213,8 +213,8 @@ impl Notifier {
         }
         // Only a rule that has sent mail before has deferred recipients.
         if recipients.only.is_none() {
-            let call = channel::call(&telling.rule.channel, settings, &message)?;
-            let http = match telling.is_of_team {
+            let call = channel::call(&outgoing.rule.channel, settings, &message)?;
+            let http = match outgoing.is_of_team {
                 true => remote_only::check(&call.url).and_then(|()| self.http_for_teams())?,
                 false => &self.parts.http,
             };
@@ -254,13 +254,13 @@ impl Notifier {
     /// Returns the settings of the rule with their secrets filled in, and these secrets.
     async fn settings(
         &self,
-        telling: &OutgoingMessage,
+        outgoing: &OutgoingMessage,
     ) -> Result<(BTreeMap<String, String>, Vec<String>), String> {
         let names: Vec<&str> =
-            telling.rule.settings.iter().flat_map(|(_, text)| secret_refs::names(text)).collect();
+            outgoing.rule.settings.iter().flat_map(|(_, text)| secret_refs::names(text)).collect();
         let mut known = BTreeMap::new();
         for name in names {
-            let value = if let Some(sealed) = telling.secrets.get(name) {
+            let value = if let Some(sealed) = outgoing.secrets.get(name) {
                 let opened = self.parts.vault.as_ref().and_then(|vault| vault.open(name, sealed));
                 opened.ok_or_else(|| format!("cannot decrypt the secret {name}: set it again"))?
             } else {
@@ -270,7 +270,7 @@ impl Notifier {
             known.insert(name, value);
         }
         let fill = |text: &str| secret_refs::fill(text, |name| known.get(name).map(String::as_str));
-        let settings = telling.rule.settings.iter();
+        let settings = outgoing.rule.settings.iter();
         let settings = settings.map(|(key, text)| (key.to_owned(), fill(text))).collect();
         Ok((settings, known.into_values().collect()))
     }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_net::outbound::{Client, Redirects, is_script_result, is_web_page, tell, with_body};
+use cronclave_net::outbound::{
+    Client, Redirects, describe_error, is_script_result, is_web_page, with_body,
+};
 use cronclave_net::tls;
 use reqwest::{Method, Response, StatusCode, Url};
 use tokio::time::timeout;
@@ -71,7 +73,7 @@ pub(super) async fn send(
         request = request.header(name, value);
     }
     let request = with_body(request.header("x-cronclave-id", id), &method, &call.body);
-    let mut request = request.build().map_err(tell)?;
+    let mut request = request.build().map_err(describe_error)?;
     for value in request.headers_mut().values_mut() {
         if has_secret(&String::from_utf8_lossy(value.as_bytes()), secrets) {
             value.set_sensitive(true);

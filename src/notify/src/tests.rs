@@ -196,7 +196,7 @@ async fn a_message_is_sent_with_its_secrets_and_the_node_hears_what_came_of_it()
     let notifier =
         Notifier::of_server(server, None, Some(vault), Client::new(calls), answers, runtime)
             .unwrap();
-    let telling = |path: &str| {
+    let outgoing = |path: &str| {
         let of =
             [("url", format!("{url}{path}?t=${{secret:token}}")), ("body", "{{.Title}}".into())];
         let rule = Notify {
@@ -209,21 +209,21 @@ async fn a_message_is_sent_with_its_secrets_and_the_node_hears_what_came_of_it()
             after_failures: None,
         };
         let notices = vec![notice("backup", Occasion::Missed, "")];
-        let telling = OutgoingMessage::new(&State::default(), "ops", &Arc::new(rule), notices);
-        OutgoingMessage { upto: 9, secrets: secrets.clone(), ..telling }
+        let outgoing = OutgoingMessage::new(&State::default(), "ops", &Arc::new(rule), notices);
+        OutgoingMessage { upto: 9, secrets: secrets.clone(), ..outgoing }
     };
-    notifier.tell(telling("/yes"));
+    notifier.tell(outgoing("/yes"));
     let Some(Input::Delivery(result)) = heard.recv().await else { panic!() };
     assert_eq!((result.rule.as_str(), result.upto, result.error.as_str()), ("ops", 9, ""));
     let (path, headers, body) = got.lock().unwrap()[0].clone();
     assert_eq!((path.as_str(), body.as_str()), ("/yes?t=hunter2", "backup was missed"));
     assert_eq!(headers["x-cronclave-id"], "7-1/missed");
-    let refused = notifier.send(&telling("/no")).await.unwrap_err();
+    let refused = notifier.send(&outgoing("/no")).await.unwrap_err();
     assert_eq!(refused, "status 403 Forbidden: not you");
     let empty = channel::Call { body: String::new(), ..hook(&url) };
     post::send(&post::client().unwrap(), &empty, "7", &[]).await.unwrap();
     assert_eq!(got.lock().unwrap()[2].1["content-length"], "0");
-    let missing = OutgoingMessage { secrets: BTreeMap::new(), ..telling("/yes") };
+    let missing = OutgoingMessage { secrets: BTreeMap::new(), ..outgoing("/yes") };
     assert!(notifier.send(&missing).await.unwrap_err().contains("the secret token does not exist"));
 }
 

@@ -182,21 +182,24 @@ impl Aws {
         }
         let request = request
             .header(CONTENT_TYPE, kind)
-            .header("x-amz-content-sha256", hex_sha256(&Ring, body.as_bytes()).map_err(tell)?)
+            .header(
+                "x-amz-content-sha256",
+                hex_sha256(&Ring, body.as_bytes()).map_err(describe_error)?,
+            )
             .body(());
         let (mut parts, ()) = request.map_err(|error| error.to_string())?.into_parts();
         let signer = RequestSigner::new(service, &self.region);
         let signer = self.signer.clone().with_request_signer(signer);
-        let unknown = |error| format!("no AWS credentials found: {}", tell(error));
+        let unknown = |error| format!("no AWS credentials found: {}", describe_error(error));
         signer.sign(&mut parts, None).await.map_err(unknown)?;
         let request = http::Request::from_parts(parts, Bytes::from(body));
-        let answer = self.context.http_send_as_string(request).await.map_err(tell)?;
+        let answer = self.context.http_send_as_string(request).await.map_err(describe_error)?;
         Ok((answer.status(), answer.into_body()))
     }
 
     fn address(&self, service: &str) -> String {
-        let told = || std::env::var("AWS_ENDPOINT_URL").ok().filter(|url| !url.is_empty());
-        if let Some(endpoint) = self.endpoint.clone().or_else(told) {
+        let configured = || std::env::var("AWS_ENDPOINT_URL").ok().filter(|url| !url.is_empty());
+        if let Some(endpoint) = self.endpoint.clone().or_else(configured) {
             return format!("{}/", endpoint.trim_end_matches('/'));
         }
         let domain =
@@ -222,8 +225,8 @@ async fn profile_region(context: &Context) -> Result<Option<String>, String> {
 
 /// Looks up the region in the environment, in `~/.aws/config`, then in the metadata of the machine.
 async fn region(context: &Context) -> Result<String, String> {
-    let told = ["AWS_REGION", "AWS_DEFAULT_REGION"].map(|name| context.env_var(name));
-    if let Some(region) = told.into_iter().flatten().find(|region| !region.is_empty()) {
+    let configured = ["AWS_REGION", "AWS_DEFAULT_REGION"].map(|name| context.env_var(name));
+    if let Some(region) = configured.into_iter().flatten().find(|region| !region.is_empty()) {
         return Ok(region);
     }
     if let Some(region) = profile_region(context).await? {
@@ -233,11 +236,11 @@ async fn region(context: &Context) -> Result<String, String> {
     match IMDSv2RegionProvider::new().resolve_region(context).await {
         Ok(Some(region)) => Ok(region),
         Ok(None) => Err(missing("AWS_EC2_METADATA_DISABLED is set")),
-        Err(error) => Err(missing(&tell(error))),
+        Err(error) => Err(missing(&describe_error(error))),
     }
 }
 
-fn tell(error: Error) -> String {
+fn describe_error(error: Error) -> String {
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(&error);
     while let Some(error) = cause {

@@ -166,7 +166,7 @@ impl Run<'_> {
                 self.cluster.give(host, Input::HistoryRead { id, page: Ok(Default::default()) });
             }
             Output::Reply { id, reply } => self.on_reply(id, &reply)?,
-            Output::Halt { reason } => self.tell(&[host], &format!("halts: {reason}")),
+            Output::Halt { reason } => self.note(&[host], &format!("halts: {reason}")),
             _ => {}
         }
         Ok(())
@@ -243,7 +243,7 @@ impl Run<'_> {
     }
 
     /// Records a fault of machines in words.
-    fn tell(&mut self, hosts: &[usize], text: &str) {
+    fn note(&mut self, hosts: &[usize], text: &str) {
         let text = format!("{} {text}", self.backup.names(hosts));
         self.record.faults.push((self.cluster.now(), text.trim().to_owned()));
     }

@@ -231,22 +231,22 @@ mod tests {
         };
         assert_eq!(names(before.lines(&metrics(7), "s1", true)), ["cronclave.leads 1"]);
         assert_eq!(names(before.lines(&metrics(9), "s1", false)), ["cronclave.leads 1"]);
-        let told = names(before.lines(&metrics(12), "s1", true));
-        assert_eq!(told, ["cronclave.leads 1", "cronclave.job_ended_runs_total 3"]);
+        let sent = names(before.lines(&metrics(12), "s1", true));
+        assert_eq!(sent, ["cronclave.leads 1", "cronclave.job_ended_runs_total 3"]);
         assert_eq!(names(before.lines(&metrics(12), "s1", true)), ["cronclave.leads 1"]);
     }
 
     #[test]
     fn parts_of_seconds_add_up() {
         let mut before = Before::default();
-        let told = [0.5, 1.1, 1.7, 2.6].map(|total| {
+        let sent = [0.5, 1.1, 1.7, 2.6].map(|total| {
             let mut metrics = metrics(0);
             metrics.0.truncate(1);
             metrics.0[0].kind = Kind::Counter;
             metrics.0[0].values[0].1 = Value::Real(total);
             before.lines(&metrics, "s1", true).iter().map(|line| real(line.value)).sum::<f64>()
         });
-        assert_eq!(told, [0.0, 0.0, 1.0, 1.0]);
+        assert_eq!(sent, [0.0, 0.0, 1.0, 1.0]);
     }
 
     #[test]

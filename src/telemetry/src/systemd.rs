@@ -25,9 +25,9 @@ pub async fn report(Observed { node, resources, .. }: Observed) {
     loop {
         if let (Some(status), Some(members)) = (status(&node).await, members(&node).await) {
             let found = problems(&node, &status, &members, &resources).await;
-            let told = tell(&status, &found);
+            let text = status_text(&status, &found);
             let stage = if status.is_stopping { NotifyState::Stopping } else { NotifyState::Ready };
-            notify(stage, &told);
+            notify(stage, &text);
         }
         sleep(interval()).await;
     }
@@ -59,7 +59,7 @@ fn interval() -> Duration {
 }
 
 /// Describes the status of the node briefly.
-fn tell(status: &NodeStatus, problems: &[Problem]) -> String {
+fn status_text(status: &NodeStatus, problems: &[Problem]) -> String {
     if status.is_stopping {
         return format!("stops when {} ended", counted(status.running, "run has", "runs have"));
     }

@@ -92,10 +92,10 @@ async fn gather(
     let (mut spans, mut until) = (Vec::new(), None);
     loop {
         let due = until.unwrap_or_else(|| Instant::now() + GATHERED_FOR);
-        let told = tokio::select! {
+        let published = tokio::select! {
             // The last events come before the stop.
             biased;
-            told = events.recv() => Some(told),
+            published = events.recv() => Some(published),
             Ok(called) = calls.recv() => {
                 if cluster.is_none() {
                     cluster = status(&node).await.and_then(|status| status.cluster);
@@ -106,13 +106,13 @@ async fn gather(
             Ok(()) = stop.changed() => break,
             () = sleep_until(due) => None,
         };
-        match told {
-            Some(Ok(told)) => {
-                if let Event::LeadershipWon(_) = &told.event {
+        match published {
+            Some(Ok(published)) => {
+                if let Event::LeadershipWon(_) = &published.event {
                     leads = true;
-                } else if let Event::LeadershipLost(_) = &told.event {
+                } else if let Event::LeadershipLost(_) = &published.event {
                     leads = false;
-                } else if let (Event::RunEnded(execution), true) = (&told.event, leads) {
+                } else if let (Event::RunEnded(execution), true) = (&published.event, leads) {
                     // A node that is starting may be the leader before it belongs to a cluster.
                     if cluster.is_none() {
                         cluster = status(&node).await.and_then(|status| status.cluster);

@@ -482,7 +482,7 @@ impl Checkers {
             self.step_runs.on_asked(op, request);
         }
         let judge = &mut self.judge;
-        self.execution_lists.on_asked(op, request, self.linearizability.told());
+        self.execution_lists.on_asked(op, request, self.linearizability.acknowledged());
         self.linearizability.on_asked(op, request);
         self.durability.on_asked(op, request);
         self.requests.on_asked(judge.at, op, self.disks.machine(via).id, request);

@@ -213,7 +213,7 @@ impl Sim {
         self.clients.open.insert(op, Open { requester, is_write, via, at: self.now });
         self.see(&Observation::Asked { op, via, request: &request });
         self.see_write(&request);
-        self.tell(via, || What::Client(format!("op-{}: {}", op.0, label(&request))));
+        self.trace_event(via, || What::Client(format!("op-{}: {}", op.0, label(&request))));
         let Some(host) = &mut self.machines[via].host else {
             return self.answered(op, &Answer::Unheard);
         };
@@ -276,7 +276,7 @@ impl Sim {
         if is_write {
             self.see_write_answer((via, at), answer);
         }
-        self.tell(via, || What::Client(format!("op-{}: {}", op.0, told(answer))));
+        self.trace_event(via, || What::Client(format!("op-{}: {}", op.0, describe_answer(answer))));
         let is_granted = match answer {
             Answer::Reply(Reply::Failed(_)) | Answer::Unheard | Answer::Lost | Answer::Silence => {
                 false
@@ -437,7 +437,7 @@ fn label(request: &Request) -> String {
     }
 }
 
-fn told(answer: &Answer) -> String {
+fn describe_answer(answer: &Answer) -> String {
     match answer {
         Answer::Reply(Reply::Failed(error)) => format!("failed: {error}"),
         Answer::Reply(Reply::Written(_)) => "done".to_owned(),

@@ -137,7 +137,7 @@ impl Sim {
         machine.fs.harm(path.as_path(), at, Harm::Bit(self.draws.crash.number(0..=7) as u8));
         machine.disk_faults.is_corrupt = true;
         let recovered = machine.read_disk();
-        self.tell_loss(host, last_entry(&recovery.recovered), recovered.as_ref());
+        self.trace_loss(host, last_entry(&recovery.recovered), recovered.as_ref());
         // The corrupt data is lost for this check. Others check whether it is missed.
         self.show_disk(host, recovered.as_ref(), Loss::Disk);
     }
@@ -168,7 +168,7 @@ impl Sim {
             let recovered = machine.read_disk();
             self.show_disk(host, recovered.as_ref(), Loss::Disk);
         }
-        self.tell(host, || What::Event(format!("{} is damaged at byte {at}", path.name())));
+        self.trace_event(host, || What::Event(format!("{} is damaged at byte {at}", path.name())));
     }
 
     /// Checks that a node has found no damage, and no difference from another server, unless the

@@ -20,7 +20,7 @@ pub(super) struct Mark {
     starts: u64,
     coverage: Coverage,
     /// Events that nodes have reported since: machine and name of the event.
-    told: BTreeSet<(usize, String)>,
+    reported: BTreeSet<(usize, String)>,
 }
 
 /// Returns whether an expectation is about events of nodes.
@@ -41,7 +41,7 @@ impl Sim {
             leader: leader.or(self.mark.leader),
             starts: self.starts,
             coverage: self.checkers.coverage().clone(),
-            told: BTreeSet::new(),
+            reported: BTreeSet::new(),
         };
         if leader.is_none() && self.marked_is_needed() {
             self.violated("leader at the fault", "there is no leader, but the plan marks it");
@@ -57,9 +57,9 @@ impl Sim {
     }
 
     /// Notes an event that a node reports.
-    pub(super) fn note_told(&mut self, index: usize, event: &Event) {
+    pub(super) fn note_reported(&mut self, index: usize, event: &Event) {
         if self.hears_events {
-            self.mark.told.insert((index, name_of(event)));
+            self.mark.reported.insert((index, name_of(event)));
         }
     }
 
@@ -86,15 +86,15 @@ impl Sim {
             }
             Expect::Event(target, name) => {
                 let index = self.target(*target);
-                let is_told = self.mark.told.contains(&(index, name.clone()));
-                self.expected(is_told, expect, || {
+                let is_reported = self.mark.reported.contains(&(index, name.clone()));
+                self.expected(is_reported, expect, || {
                     format!("n{} has reported no such event", index + 1)
                 });
             }
             Expect::NoEvent(target, name) => {
                 let index = self.target(*target);
-                let is_told = self.mark.told.contains(&(index, name.clone()));
-                self.expected(!is_told, expect, || format!("n{} has reported it", index + 1));
+                let is_reported = self.mark.reported.contains(&(index, name.clone()));
+                self.expected(!is_reported, expect, || format!("n{} has reported it", index + 1));
             }
             Expect::Starts(count) => {
                 let starts = self.starts - self.mark.starts;

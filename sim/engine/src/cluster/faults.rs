@@ -42,7 +42,7 @@ impl Sim {
         }
         let targets = action.targets();
         let first = targets.first().map(|&target| self.target(target));
-        self.tell_fault(first, action);
+        self.trace_fault(first, action);
         if action.befalls_machines() {
             self.something_befalls();
         }
@@ -167,7 +167,7 @@ impl Sim {
         self.bury(host, "its power fails");
         self.lose_power(host, keep);
         let recovered = self.machines[host].read_disk();
-        self.tell_loss(host, had, recovered.as_ref());
+        self.trace_loss(host, had, recovered.as_ref());
         self.show_disk(host, recovered.as_ref(), Loss::Unsynced);
     }
 
@@ -206,7 +206,7 @@ impl Sim {
         }
         self.ambush = None;
         let action = Action::Crash(Target::Host(host), keep);
-        self.tell_fault(Some(host), &action);
+        self.trace_fault(Some(host), &action);
         self.note_step(&action);
         if during == During::Lead {
             self.kill_and_reset(host);
@@ -555,8 +555,8 @@ impl Sim {
         action.to_string().split(' ').map(words).collect::<Vec<_>>().join(" ")
     }
 
-    fn tell_fault(&mut self, host: Option<usize>, action: &Action) {
+    fn trace_fault(&mut self, host: Option<usize>, action: &Action) {
         let text = self.in_numbers(action);
-        self.tell_at(host, || What::Fault(text));
+        self.trace_event_at(host, || What::Fault(text));
     }
 }

@@ -89,7 +89,9 @@ impl Sim {
         self.see(&Observation::Started(&start));
         self.checkers.on_launch(spec, host);
         self.keep_launch(start, spec);
-        self.tell(host, || What::Process(format!("{} of {} starts", spec.execution, spec.job)));
+        self.trace_event(host, || {
+            What::Process(format!("{} of {} starts", spec.execution, spec.job))
+        });
         self.serial += 1;
         let life = self.machines[host].life;
         let (job, is_step) = (spec.job.clone(), spec.run.is_step);
@@ -242,7 +244,9 @@ impl Sim {
         let is_heard = machine.host.is_some() && machine.life == process.life;
         let is_awaited = machine.host.is_some() && process.awaited == Some(machine.life);
         self.see(&Observation::Ended { execution, host, result: &result, is_heard });
-        self.tell(host, || What::Process(format!("{execution} ends, {}", result.outcome.as_str())));
+        self.trace_event(host, || {
+            What::Process(format!("{execution} ends, {}", result.outcome.as_str()))
+        });
         self.offer_to_aim(Trigger::End, host);
         if self.options.live_restore {
             self.machines[host].kept.insert(execution, result.clone());

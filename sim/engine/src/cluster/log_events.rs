@@ -31,13 +31,13 @@ impl Sim {
             self.ids.push((id, host));
             let name = self.name_of(id);
             if name != host_name(host) {
-                self.tell(host, || What::Event(format!("it is a new node, {name}")));
+                self.trace_event(host, || What::Event(format!("it is a new node, {name}")));
             }
         }
     }
 
     /// Logs the voters that a server knows, if it has reported a change.
-    pub(super) fn tell_voters(&mut self, host: usize) {
+    pub(super) fn trace_voters(&mut self, host: usize) {
         let Some(node) = &mut self.machines[host].host else { return };
         if !std::mem::take(&mut node.has_new_voters) || self.detail == Detail::Nothing {
             return;
@@ -52,11 +52,11 @@ impl Sim {
             (voters, learners) if learners.is_empty() => format!("voters: {voters}"),
             (voters, learners) => format!("voters: {voters}; learners: {learners}"),
         };
-        self.tell(host, || What::Event(text));
+        self.trace_event(host, || What::Event(text));
     }
 
     /// Logs the records that remove entries.
-    pub(super) fn tell_removals(&mut self, host: usize, records: &[Record]) {
+    pub(super) fn trace_removals(&mut self, host: usize, records: &[Record]) {
         for record in records {
             let text = match record {
                 Record::Truncate { from } => format!("drops the entries from {from} on"),
@@ -70,12 +70,12 @@ impl Sim {
                 | Record::Doubt(_)
                 | Record::Settled => continue,
             };
-            self.tell(host, || What::Event(format!("{OWN_LOG} {text}")));
+            self.trace_event(host, || What::Event(format!("{OWN_LOG} {text}")));
         }
     }
 
     /// Logs the entries up to `had` that a fault has taken from a disk.
-    pub(super) fn tell_loss(
+    pub(super) fn trace_loss(
         &mut self,
         host: usize,
         had: Option<LogIndex>,
@@ -85,7 +85,7 @@ impl Sim {
             && has < had
         {
             let first = has.0 + 1;
-            self.tell(host, || {
+            self.trace_event(host, || {
                 What::Event(format!("{OWN_LOG} loses the entries {first} to {had}"))
             });
         }

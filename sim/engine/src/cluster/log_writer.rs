@@ -101,7 +101,7 @@ impl Sim {
         // A rehearsal starts its processes itself.
         self.machines[index].has_all_starts = self.options.live_restore && self.diverted.is_none();
         let records = self.layer.records(records);
-        self.tell_removals(index, &records);
+        self.trace_removals(index, &records);
         self.check_stop(index, &records);
         if self.layer.completes_early() {
             self.give(index, Input::Persisted { write });

@@ -212,11 +212,11 @@ impl Sim {
     }
 
     /// Adds something that happened on a machine to the log of the run.
-    pub(super) fn tell(&mut self, host: usize, what: impl FnOnce() -> What) {
-        self.tell_at(Some(host), what);
+    pub(super) fn trace_event(&mut self, host: usize, what: impl FnOnce() -> What) {
+        self.trace_event_at(Some(host), what);
     }
 
-    pub(super) fn tell_at(&mut self, host: Option<usize>, what: impl FnOnce() -> What) {
+    pub(super) fn trace_event_at(&mut self, host: Option<usize>, what: impl FnOnce() -> What) {
         if self.detail == Detail::Nothing {
             return;
         }
@@ -228,7 +228,7 @@ impl Sim {
     }
 
     /// Adds a packet to the log of the run, with its arrival.
-    pub(crate) fn tell_packet(
+    pub(crate) fn trace_packet(
         &mut self,
         from: usize,
         to: usize,
@@ -238,7 +238,7 @@ impl Sim {
         if self.detail == Detail::Full {
             let label = packet.label().to_owned();
             let arrives = arrives.map(|at| Mono::ZERO + at.saturating_since(MONO_BEGIN));
-            self.tell(from, || What::Message { to, label, arrives });
+            self.trace_event(from, || What::Message { to, label, arrives });
         }
     }
 

@@ -46,7 +46,7 @@ const SLOW: Range = Range::micros(1_000_000, 30_000_000);
 const AGAIN_WITHIN: Duration = Duration::from_secs(110);
 
 /// Duration of a notification request, and how many of a million are rejected.
-const TELLING: Range = Range::micros(1_000, 900_000);
+const DELIVERY_TIME: Range = Range::micros(1_000, 900_000);
 const DEAF_PPM: u32 = 100_000;
 
 /// The error of a rejected request.
@@ -101,8 +101,12 @@ impl Sim {
 
     /// A server sends a notification. This takes a moment, and some are rejected. A server that
     /// dies meanwhile does not learn the result.
-    pub(super) fn tell_outside(&mut self, (host, life): (usize, u64), telling: &OutgoingMessage) {
-        let queue = (telling.name.clone(), telling.recipient.clone());
+    pub(super) fn deliver_notification(
+        &mut self,
+        (host, life): (usize, u64),
+        outgoing: &OutgoingMessage,
+    ) {
+        let queue = (outgoing.name.clone(), outgoing.recipient.clone());
         let streak = self.streaks.entry(queue).or_default();
         // Like all faults, those of receivers stop at the end of the plan.
         let has_faults = *streak < STREAK_MAX && self.now < self.end;
@@ -112,49 +116,56 @@ impl Sim {
         let (mut result, mut takes) = if self.options.deferrals == 0 {
             let may_refuse =
                 has_faults || (self.options.slow_receivers == 0 && self.now < self.end);
-            (self.call_webhook(telling, may_refuse, is_confirmed), self.draws.run.span(TELLING))
+            (
+                self.call_webhook(outgoing, may_refuse, is_confirmed),
+                self.draws.run.span(DELIVERY_TIME),
+            )
         } else {
-            (self.send_mail(telling, has_faults, is_confirmed), self.draws.mail.span(TELLING))
+            (
+                self.send_mail(outgoing, has_faults, is_confirmed),
+                self.draws.mail.span(DELIVERY_TIME),
+            )
         };
         if is_slow {
             takes = self.draws.mail.span(SLOW);
         } else if self.now >= self.end && self.options.alerts > 0 {
-            takes = Duration::from_micros(TELLING.from);
+            takes = Duration::from_micros(DELIVERY_TIME.from);
         }
         if !is_confirmed {
             if self.now + AGAIN_WITHIN < self.end && self.draws.mail.chance(300_000) {
                 return;
             }
-            result = Input::Delivery(Box::new(telling.result(Vec::new(), NO_ANSWER.to_owned())));
+            result = Input::Delivery(Box::new(outgoing.result(Vec::new(), NO_ANSWER.to_owned())));
         }
-        self.checkers.on_message(host, telling, (self.wall(), self.wall() + takes));
+        self.checkers.on_message(host, outgoing, (self.wall(), self.wall() + takes));
         self.after(takes, Event::Told { host, life, result: Box::new(result) });
     }
 
     fn call_webhook(
         &mut self,
-        telling: &OutgoingMessage,
+        outgoing: &OutgoingMessage,
         may_refuse: bool,
         is_confirmed: bool,
     ) -> Input {
         let is_taken = !self.draws.run.chance(DEAF_PPM) || !may_refuse;
         if is_taken {
-            let (rule, notices, receipts) = (&telling.name, &telling.notices, &[Receipt::Accepted]);
+            let (rule, notices, receipts) =
+                (&outgoing.name, &outgoing.notices, &[Receipt::Accepted]);
             self.see(&Observation::Taken { rule, is_confirmed, notices, receipts });
         }
         let refusal = if is_taken { "" } else { NO_ANSWER }.to_owned();
-        Input::Told { rule: telling.name.clone(), upto: telling.upto, refusal }
+        Input::Told { rule: outgoing.name.clone(), upto: outgoing.upto, refusal }
     }
 
     /// Sends the letters of an attempt. Each of them can fail by itself.
     fn send_mail(
         &mut self,
-        telling: &OutgoingMessage,
+        outgoing: &OutgoingMessage,
         has_faults: bool,
         is_confirmed: bool,
     ) -> Input {
         let (mut sent, mut error) = (Vec::new(), "");
-        for (only, notices) in telling.by_recipients() {
+        for (only, notices) in outgoing.by_recipients() {
             // Two letters, as for jobs with different owners.
             let is_first = |notice: &Arc<Notice>| notice.execution.claim.0.is_multiple_of(2);
             let letters: [Vec<_>; 2] = notices.into_iter().partition::<Vec<_>, _>(is_first).into();
@@ -163,13 +174,13 @@ impl Sim {
                     error = NO_ANSWER;
                 } else {
                     let (letter, receipts) = self.send_letter(notices, only, has_faults);
-                    let (rule, receipts) = (&telling.name, &receipts);
+                    let (rule, receipts) = (&outgoing.name, &receipts);
                     self.see(&Observation::Taken { rule, is_confirmed, notices, receipts });
                     sent.push(letter);
                 }
             }
         }
-        Input::Delivery(Box::new(telling.result(sent, error.to_owned())))
+        Input::Delivery(Box::new(outgoing.result(sent, error.to_owned())))
     }
 
     fn send_letter(

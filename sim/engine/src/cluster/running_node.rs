@@ -191,7 +191,7 @@ impl Sim {
         machine.apply_changes();
         self.voter_changes.on_down(host);
         self.control.push(super::Control::Down(host));
-        self.tell(host, || What::Down { why: why.to_owned() });
+        self.trace_event(host, || What::Down { why: why.to_owned() });
         self.note_broken_off(&dead);
         self.see_fall(host, dead.shown.role == Some(Role::Leader));
         for op in dead.open.into_values() {
@@ -300,7 +300,7 @@ impl Sim {
             self.spinning(index, next);
         }
         self.send_all(index);
-        self.tell_voters(index);
+        self.trace_voters(index);
         self.show_status(index);
         self.show_applied(index);
         self.check_false_alarms(index);
@@ -393,7 +393,7 @@ impl Sim {
             && (before.role, before.term, before.leader) != (shown.role, shown.term, shown.leader);
         if is_news || (self.options.is_server(index) && before.applied != shown.applied) {
             let leader = shown.leader.and_then(|id| self.host_with_id(id));
-            self.tell(index, || What::Stands {
+            self.trace_event(index, || What::Stands {
                 is_news,
                 role: shown.role.unwrap_or_default(),
                 term: shown.term,
@@ -519,13 +519,13 @@ impl Sim {
         if matches!(event, Told::LevelRaised { level, .. } if level.0 > begun) {
             self.checkers.note(Situation::LevelRaised);
         }
-        self.note_told(index, event);
+        self.note_reported(index, event);
         if let (Told::VotersChanged { .. }, Some(node)) = (event, &mut self.machines[index].host) {
             node.has_new_voters = true;
         } else if let Told::JobStored(job) = event {
-            self.tell(index, || What::Event(format!("{event}: {}", words::job(&job.spec))));
+            self.trace_event(index, || What::Event(format!("{event}: {}", words::job(&job.spec))));
         } else {
-            self.tell(index, || What::Event(event.to_string()));
+            self.trace_event(index, || What::Event(event.to_string()));
         }
     }
 
@@ -573,7 +573,7 @@ impl Sim {
             Output::Renew(id, request) => self.renew_lease(index, id, request),
             Output::Kill { execution, reason } => self.kill_process(index, execution, reason),
             Output::ReadOutput { reader, question } => self.read_output(index, reader, question),
-            Output::Tell(telling) => self.tell_outside((index, life), &telling),
+            Output::Tell(outgoing) => self.deliver_notification((index, life), &outgoing),
             Output::Reply { id, reply } => {
                 let host = self.machines[index].host.as_mut();
                 if let Some(op) = host.and_then(|host| host.open.remove(&id)) {
@@ -606,7 +606,9 @@ impl Sim {
         self.check_data_kept(index, reason);
         self.check_end(index, true);
         self.end(index);
-        self.tell(index, || What::Event(format!("it starts again with an empty disk: {reason}")));
+        self.trace_event(index, || {
+            What::Event(format!("it starts again with an empty disk: {reason}"))
+        });
         let incarnation = self.draws.boot.any();
         let life = Box::new(NewIdentity { incarnation, cluster, join });
         self.after(NEW_IDENTITY_AFTER, Event::NewIdentity { host: index, life });
@@ -632,7 +634,7 @@ impl Sim {
             || Exemption::HaltOnBadDisk.allows(has_failed || machine.disk_faults.is_corrupt);
         machine.was_too_old = is_too_old.then_some(machine.boots);
         self.see(&Observation::Halted { host: index, reason, is_excused });
-        self.tell(index, || What::Event(format!("it halts: {reason}")));
+        self.trace_event(index, || What::Event(format!("it halts: {reason}")));
         self.end(index);
     }
 

@@ -179,7 +179,9 @@ impl Sim {
         self.snapshots_installed += 1;
         self.checkers.on_installed(index);
         self.see_snapshot(index, Origin::Installed);
-        self.tell(index, || What::Event(format!("installs a snapshot of entries up to {last}")));
+        self.trace_event(index, || {
+            What::Event(format!("installs a snapshot of entries up to {last}"))
+        });
         if let Some(host) = &mut self.machines[index].host {
             host.is_installing = false;
             host.is_receiving = false;

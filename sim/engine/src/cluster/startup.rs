@@ -94,7 +94,7 @@ impl Sim {
             Ok(node) => node,
             Err(error) => return self.fail_to_boot(host, &error.to_string()),
         };
-        self.tell(host, || What::Up { boot: boots });
+        self.trace_event(host, || What::Up { boot: boots });
         self.note_id(host, id);
         // A server acknowledges nothing before it has stored a vote.
         self.protocol.on_boot(host, recovered.doubt.is_some() && recovered.vote.is_some());
@@ -158,7 +158,7 @@ impl Sim {
             .allows(disk_faults.fails_read || disk_faults.fails_sync || disk_faults.is_corrupt);
         self.see(&Observation::Halted { host, reason, is_excused });
         let why = reason.to_owned();
-        self.tell(host, || What::Down { why: format!("cannot start: {why}") });
+        self.trace_event(host, || What::Down { why: format!("cannot start: {why}") });
     }
 
     /// Opens the files of a node that starts. Returns them with the whole content of the log.
@@ -217,7 +217,9 @@ impl Sim {
         }
         let Some(reason) = rejoins else { return };
         self.checkers.note(Situation::CorruptRecordFound);
-        self.tell(host, || What::Event(format!("it starts again with an empty disk: {reason}")));
+        self.trace_event(host, || {
+            What::Event(format!("it starts again with an empty disk: {reason}"))
+        });
         if !Exemption::RejoinAfterLoss.allows(is_excused) {
             let name = host_name(host);
             self.violated(

@@ -79,7 +79,7 @@ fn show_run(plan: &Plan, show: &Show, replay: &str) -> u8 {
     match run_safely(plan, world, Look { detail, traced: show.traced, ..Look::default() }) {
         Ok(report) => {
             let violated_at = report.violation().map(|found| found.at);
-            let code = tell(report, show, &replay);
+            let code = print_result(report, show, &replay);
             print_link(violated_at);
             if code != 0 {
                 println!("replay: {replay}");
@@ -94,7 +94,7 @@ fn show_run(plan: &Plan, show: &Show, replay: &str) -> u8 {
     }
 }
 
-fn tell(mut report: Report, show: &Show, replay: &str) -> u8 {
+fn print_result(mut report: Report, show: &Show, replay: &str) -> u8 {
     report.story.options.push((REPLAY.to_owned(), replay.to_owned()));
     match show.log {
         LogLength::None => {}

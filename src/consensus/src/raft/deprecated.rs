@@ -12,7 +12,7 @@ use crate::id::LogIndex;
 use crate::time::Mono;
 
 impl<M: Machine> Engine<M> {
-    /// Like [`Engine::boot`], but entries up to and including `told` are
+    /// Like [`Engine::boot`], but entries up to and including `replay_through` are
     /// [replayed](Machine::replay).
     ///
     /// # Errors
@@ -22,10 +22,10 @@ impl<M: Machine> Engine<M> {
         config: EngineConfig,
         seed: u64,
         recovered: &Recovered,
-        told: Option<LogIndex>,
+        replay_through: Option<LogIndex>,
         now: Mono,
     ) -> Result<Self, BootError> {
-        let options = BootOptions::default().replaying_through(told);
+        let options = BootOptions::default().replaying_through(replay_through);
         Self::boot_with(config, seed, recovered, options, now)
     }
 
@@ -35,10 +35,16 @@ impl<M: Machine> Engine<M> {
         config: EngineConfig,
         seed: u64,
         (recovered, state): (&Recovered, &mut dyn Read),
-        told: Option<LogIndex>,
+        replay_through: Option<LogIndex>,
         now: Mono,
     ) -> Result<Self, BootError> {
-        Self::boot_with(config, seed, recovered, BootOptions::of_old_driver(told, state, None), now)
+        Self::boot_with(
+            config,
+            seed,
+            recovered,
+            BootOptions::of_old_driver(replay_through, state, None),
+            now,
+        )
     }
 
     #[doc(hidden)]
@@ -47,10 +53,16 @@ impl<M: Machine> Engine<M> {
         config: EngineConfig,
         seed: u64,
         (recovered, state, log): (&Recovered, &mut dyn Read, Option<LogReader>),
-        told: Option<LogIndex>,
+        replay_through: Option<LogIndex>,
         now: Mono,
     ) -> Result<Self, BootError> {
-        Self::boot_with(config, seed, recovered, BootOptions::of_old_driver(told, state, log), now)
+        Self::boot_with(
+            config,
+            seed,
+            recovered,
+            BootOptions::of_old_driver(replay_through, state, log),
+            now,
+        )
     }
 
     #[doc(hidden)]

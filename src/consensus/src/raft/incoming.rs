@@ -80,7 +80,7 @@ pub(super) struct Sender {
     pub(super) session: u64,
     pub(super) rpc: RpcId,
     pub(super) vote: Vote,
-    pub(super) told: Told,
+    pub(super) answered: Answered,
 }
 
 impl Sender {
@@ -93,7 +93,7 @@ impl Sender {
 
 /// Whether the sender has been told where to begin.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Told {
+pub(super) enum Answered {
     /// No: chunks from an earlier session are still being written.
     NotYet,
     Yes,

@@ -26,7 +26,7 @@ use openraft::rt::AsyncRuntime as _;
 use super::channels::lock;
 use super::effect::Effect;
 use super::engine::{Engine, Raft};
-use super::incoming::{Announced, Incoming, Receiving, Sender, Stage, Told};
+use super::incoming::{Announced, Answered, Incoming, Receiving, Sender, Stage};
 use super::machine::Machine;
 use super::message::{Message, RpcId};
 use super::network::Net;
@@ -64,8 +64,8 @@ impl<M: Machine> Engine<M> {
             self.decline(peer, session, announced, raft);
             return Ok(());
         }
-        let told = Told::Yes;
-        let sender = Sender { peer, session, rpc, vote, told };
+        let answered = Answered::Yes;
+        let sender = Sender { peer, session, rpc, vote, answered };
         self.tidy_incoming();
         match &self.incoming {
             Some(incoming) if incoming.file == file => return self.resume(sender, raft),
@@ -103,7 +103,7 @@ impl<M: Machine> Engine<M> {
         let received = match &incoming.stage {
             Stage::Receiving(receiving) if receiving.writing.is_empty() => receiving.written,
             Stage::Receiving(_) => {
-                sender.told = Told::NotYet;
+                sender.answered = Answered::NotYet;
                 *lock(&incoming.sender) = Some(sender);
                 return Ok(());
             }
@@ -131,9 +131,9 @@ impl<M: Machine> Engine<M> {
         else {
             return Ok(());
         };
-        let is_its = lock(sender)
-            .as_ref()
-            .is_some_and(|known| (known.peer, known.rpc) == (peer, rpc) && known.told == Told::Yes);
+        let is_its = lock(sender).as_ref().is_some_and(|known| {
+            (known.peer, known.rpc) == (peer, rpc) && known.answered == Answered::Yes
+        });
         if !is_its {
             // The sender has given this transfer up, or has begun another.
             return Ok(());
@@ -193,13 +193,13 @@ impl<M: Machine> Engine<M> {
             self.verify_incoming();
             return;
         }
-        let tell = lock(&incoming.sender).as_mut().is_some_and(|sender| {
+        let answers = lock(&incoming.sender).as_mut().is_some_and(|sender| {
             if is_quiet {
-                sender.told = Told::Yes;
+                sender.answered = Answered::Yes;
             }
-            sender.told == Told::Yes
+            sender.answered == Answered::Yes
         });
-        if tell {
+        if answers {
             incoming.ack(&self.net, end);
         }
     }

@@ -67,7 +67,7 @@ struct Inner<M> {
     /// Whether the next snapshot has to contain the history.
     needs_history: bool,
     /// The last entry whose reply was already delivered before a restart.
-    told: Option<LogIndex>,
+    replay_through: Option<LogIndex>,
 }
 
 /// A snapshot from the leader that is being made durable.
@@ -96,7 +96,7 @@ impl<M: Machine> StateMachine<M> {
         effects: Effects<M>,
         work: WorkQueue,
         snapshot: Option<Snapshot>,
-        told: Option<LogIndex>,
+        replay_through: Option<LogIndex>,
     ) -> Self {
         let inner = Inner {
             machine: M::default(),
@@ -108,7 +108,7 @@ impl<M: Machine> StateMachine<M> {
             installing: None,
             phase: Phase::Boot,
             needs_history: true,
-            told,
+            replay_through,
         };
         Self { inner: Arc::new(Mutex::new(inner)), tasks, effects, work }
     }
@@ -188,7 +188,7 @@ impl<M: Machine> StateMachine<M> {
         let (mut inner, index, term) = (lock(&self.inner), index_of(&id), term_of(&id));
         let reply = match payload {
             EntryPayload::Blank => None,
-            EntryPayload::Normal(Payload(bytes)) if Some(index) <= inner.told => {
+            EntryPayload::Normal(Payload(bytes)) if Some(index) <= inner.replay_through => {
                 inner.machine.replay(index, term, &bytes)
             }
             EntryPayload::Normal(Payload(bytes)) => {

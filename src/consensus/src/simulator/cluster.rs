@@ -273,9 +273,10 @@ impl<W: Workload> Cluster<W> {
                 self.safety.on_synced(id, &record);
             }
         }
-        let (seed, told) = (self.chance.below(u64::MAX), log.entries.get(2).map(|it| it.0));
+        let (seed, replay_through) =
+            (self.chance.below(u64::MAX), log.entries.get(2).map(|it| it.0));
         let reader = disk.readable.as_ref().map(|it| it.reader());
-        let options = BootOptions::default().replaying_through(told).with_log(reader);
+        let options = BootOptions::default().replaying_through(replay_through).with_log(reader);
         let engine = Engine::boot_with(self.setup.engine(id), seed, log, options, clock);
         let engine = engine.expect("recovery: the engine refuses its own log");
         let peers = self.servers.iter().filter_map(|it| it.process.as_ref());

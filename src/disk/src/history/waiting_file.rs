@@ -51,15 +51,15 @@ impl<B> WaitingFile<B> {
     }
 
     fn retry(&self, run: impl Fn(&B) -> io::Result<()>) -> io::Result<()> {
-        let mut told = false;
+        let mut has_logged = false;
         loop {
             let error = match run(&self.inner) {
                 Err(error) if is_full(&error) && self.patience.lasts() => error,
                 result => return result,
             };
-            if !told {
+            if !has_logged {
                 tracing::warn!(%error, "the disk is full: the execution history waits for space");
-                told = true;
+                has_logged = true;
             }
             std::thread::sleep(FULL_PAUSE);
         }

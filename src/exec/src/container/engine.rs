@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use cronclave_net::outbound::{self, tell};
+use cronclave_net::outbound::{self, describe_error};
 use cronclave_net::tls;
 use cronclave_net::tls::ClientFiles;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
@@ -65,12 +65,12 @@ impl Refusal {
     /// Sends a request, and returns the answer if it reports success.
     pub(super) async fn or(request: RequestBuilder) -> Result<Response, Self> {
         let sent = request.send().await;
-        let response = sent.map_err(|error| format!("Docker: {}", tell(error)))?;
+        let response = sent.map_err(|error| format!("Docker: {}", describe_error(error)))?;
         let status = response.status();
         if status.is_success() || status == StatusCode::NOT_MODIFIED {
             return Ok(response);
         }
-        let text = response.text().await.map_err(tell)?;
+        let text = response.text().await.map_err(describe_error)?;
         let said = serde_json::from_str::<Value>(&text).unwrap_or_default();
         let text = said["message"].as_str().map_or(text, str::to_owned);
         Err(Self { status: Some(status), text })
@@ -103,13 +103,13 @@ impl Engine {
             None => request,
         };
         // The answer to a wait ends when the container has ended.
-        Refusal::or(request).await?.bytes().await.map_err(tell)?;
+        Refusal::or(request).await?.bytes().await.map_err(describe_error)?;
         Ok(())
     }
 
     pub(super) async fn get(&self, path: &str, query: &[(&str, &str)]) -> Result<Value, Refusal> {
         let request = self.request(Method::GET, path)?.query(query);
-        Ok(Refusal::or(request).await?.json().await.map_err(tell)?)
+        Ok(Refusal::or(request).await?.json().await.map_err(describe_error)?)
     }
 
     /// Returns the current state of a container.
@@ -131,7 +131,7 @@ impl Engine {
     /// Ends and removes a container from before the agent's restart. Waits until the engine can do
     /// it. Returns the number of containers that still ran: one or none.
     pub(crate) async fn end(&self, name: &str) -> usize {
-        let (mut count, mut is_told) = (0, false);
+        let (mut count, mut has_logged) = (0, false);
         loop {
             count = count.max(usize::from(self.stop(name).await));
             let refusal = match timeout(ANSWER_TIMEOUT, self.remove(name)).await {
@@ -140,7 +140,7 @@ impl Engine {
                 Ok(Err(refusal)) => refusal.to_string(),
                 Err(_) => "no answer".to_owned(),
             };
-            if !std::mem::replace(&mut is_told, true) {
+            if !std::mem::replace(&mut has_logged, true) {
                 tracing::warn!(container = name, refusal, "cannot stop a container yet");
             }
             sleep(PAUSE).await;
@@ -193,7 +193,7 @@ fn connect(address: Option<&str>) -> Result<(Client, String), String> {
             ));
         }
     };
-    Ok((builder.build().map_err(tell)?, url))
+    Ok((builder.build().map_err(describe_error)?, url))
 }
 
 /// Decodes the frames in which the engine sends an output.

@@ -3,7 +3,7 @@
 use chrono::SecondsFormat;
 use cronclave_formats::wording::counted;
 use cronclave_handle::counters::RUNS;
-use cronclave_net::outbound::{Client, tell};
+use cronclave_net::outbound::{Client, describe_error};
 use cronclave_net::url::below;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -33,7 +33,7 @@ impl Elasticsearch {
         let answer = self.client.send(request.header("content-type", "application/x-ndjson")).await;
         let answer = match answer {
             Ok(answer) if answer.status().is_success() => {
-                answer.json::<Value>().await.map_err(tell)
+                answer.json::<Value>().await.map_err(describe_error)
             }
             Ok(answer) => {
                 self.urls.rotate_left(1);

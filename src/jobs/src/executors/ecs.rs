@@ -98,7 +98,7 @@ impl TaskSettings {
             Err(_) => Err(wrong("maxAttempts", text, "expected a whole number")),
         };
         let definition = match (setting(config, "taskdefBody"), text("taskdefName")) {
-            (Some(body), _) => Definition::Told(told(body)?),
+            (Some(body), _) => Definition::Told(parsed(body)?),
             (None, Some(name)) => Definition::Known(name),
             (None, None) => return Err(SettingsError::Missing("taskdefName")),
         };
@@ -134,7 +134,7 @@ impl TaskSettings {
 }
 
 /// Reads a task definition, which must have a container.
-fn told(text: &str) -> Result<Value, SettingsError> {
+fn parsed(text: &str) -> Result<Value, SettingsError> {
     let refuse = |cause: String| wrong("taskdefBody", text, cause);
     let body: Value = serde_json::from_str(text)
         .map_err(|error| refuse(format!("expected a task definition as JSON: {error}")))?;
@@ -211,16 +211,16 @@ mod tests {
         assert_eq!(known.command, ["echo", "Hello, from dkron"]);
         assert_eq!(known.environment, [("ENVIRONMENT".to_owned(), "variable".to_owned())]);
         assert!(!known.is_fargate && known.timeout.is_none());
-        let told = read(&[
+        let parsed = read(&[
             ("taskdefBody", r#"{"containerDefinitions": [{"name": "hello-world"}]}"#),
             ("fargate", "yes"),
             ("subnet", "subnet-1, subnet-2"),
             ("maxAttempts", "5000"),
         ])
         .unwrap();
-        assert!(told.is_fargate);
-        assert_eq!(told.subnets, ["subnet-1", "subnet-2"]);
-        assert_eq!(told.timeout, Some((Duration::from_secs(30_000), "8h20m0s".to_owned())));
+        assert!(parsed.is_fargate);
+        assert_eq!(parsed.subnets, ["subnet-1", "subnet-2"]);
+        assert_eq!(parsed.timeout, Some((Duration::from_secs(30_000), "8h20m0s".to_owned())));
     }
 
     #[test]

@@ -61,7 +61,7 @@ impl PodSettings {
     pub fn parse(config: &BTreeMap<String, String>) -> Result<Self, SettingsError> {
         let image = setting(config, "image");
         let mut pod = match (setting(config, "pod"), image) {
-            (Some(text), _) => told(text)?,
+            (Some(text), _) => parsed(text)?,
             (None, Some(_)) => json!({ "spec": { "containers": [{ "name": CONTAINER }] } }),
             (None, None) => return Err(SettingsError::Missing("image")),
         };
@@ -165,14 +165,14 @@ impl PodSettings {
 }
 
 /// Reads a pod: a manifest, the pod template of a Kubernetes job, or the content of `spec` alone.
-fn told(text: &str) -> Result<Value, SettingsError> {
+fn parsed(text: &str) -> Result<Value, SettingsError> {
     let refuse = |cause: String| wrong("pod", text, cause);
-    let mut told: Value = serde_json::from_str(text)
+    let mut parsed: Value = serde_json::from_str(text)
         .map_err(|error| refuse(format!("expected a pod as JSON: {error}")))?;
-    let (metadata, spec) = if told.get("containers").is_some() {
-        (Value::Null, told)
+    let (metadata, spec) = if parsed.get("containers").is_some() {
+        (Value::Null, parsed)
     } else {
-        let mut part = |name| told.get_mut(name).map(Value::take).unwrap_or_default();
+        let mut part = |name| parsed.get_mut(name).map(Value::take).unwrap_or_default();
         (part("metadata"), part("spec"))
     };
     let named = |container: &Value| container["name"].as_str().is_some_and(|name| !name.is_empty());

@@ -53,7 +53,7 @@ pub enum Processor {
 
 /// Processors of Dkron Pro that send notifications. Cronclave has notification rules for all jobs
 /// instead.
-const TELLING: [&str; 2] = ["email", "slack"];
+const NOTIFYING: [&str; 2] = ["email", "slack"];
 
 impl Named {
     /// Returns the settings of the built-in processor `name`, or `None` if there is none.
@@ -80,7 +80,7 @@ impl Named {
     /// If there is no such processor, or one of its settings is not valid.
     pub fn read(&self) -> Result<(Processor, bool), String> {
         let Self { name, config } = self;
-        if TELLING.contains(&name.as_str()) {
+        if NOTIFYING.contains(&name.as_str()) {
             return Err(format!(
                 "processor {name} is not supported: use a notification rule (cronclave notify \
                  --help)"

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use tower::util::MapRequestLayer;
 
 use super::redirects::{REDIRECTS_MAX, Redirects, Route};
-use super::{AGE_MAX, IDLE_MAX, builder, tell};
+use super::{AGE_MAX, IDLE_MAX, builder, describe_error};
 
 /// Number of writes to one host within a second that get a connection of their own.
 pub(super) const OWN_CONNECTIONS_MAX: usize = 20;
@@ -74,7 +74,7 @@ pub struct SendError {
 
 impl From<reqwest::Error> for SendError {
     fn from(error: reqwest::Error) -> Self {
-        Self { is_invalid: error.is_builder(), reason: tell(error) }
+        Self { is_invalid: error.is_builder(), reason: describe_error(error) }
     }
 }
 
@@ -108,7 +108,7 @@ impl Client {
         adjust: impl Fn(ClientBuilder) -> ClientBuilder + Send + Sync + 'static,
     ) -> Result<Self, String> {
         let builder = Box::new(move || adjust(builder(tls.clone())));
-        let (unpooled, now) = (builder().build().map_err(tell)?, Instant::now());
+        let (unpooled, now) = (builder().build().map_err(describe_error)?, Instant::now());
         let counts = HashMap::new();
         let pools = Pools { reads: None, writes: None, opened: now, counts, counted_since: now };
         Ok(Self(Arc::new(Parts { builder, unpooled, pools: Mutex::new(pools) })))

@@ -47,12 +47,12 @@ impl Bench {
             after_failures: None,
         });
         let notices = vec![notice("a", Occasion::Failure, "")];
-        let mut telling = OutgoingMessage::new(&State::default(), "ops", &rule, notices);
-        telling.secrets.insert("to".to_owned(), self.vault.close("to", "ada@a.test, full@a.test"));
+        let mut outgoing = OutgoingMessage::new(&State::default(), "ops", &rule, notices);
+        outgoing.secrets.insert("to".to_owned(), self.vault.close("to", "ada@a.test, full@a.test"));
         if !only.is_empty() {
-            telling.remaining.insert(telling.notices[0].id(), vec![only.to_owned()]);
+            outgoing.remaining.insert(outgoing.notices[0].id(), vec![only.to_owned()]);
         }
-        let mut result = self.notifier.attempt(&telling).await;
+        let mut result = self.notifier.attempt(&outgoing).await;
         assert_eq!((result.error.as_str(), result.sent.len()), ("", 1));
         (std::mem::take(&mut *self.asked.lock().unwrap()).join(" "), result.sent.remove(0).errors)
     }

@@ -51,10 +51,10 @@ impl Pods {
 
     /// Returns the addresses of the running pods.
     pub(super) async fn find(&self) -> Result<Vec<IpAddr>, String> {
-        let tell = |error: KubeError| error.to_string();
+        let describe_error = |error: KubeError| error.to_string();
         let namespace = match &self.namespace {
             Some(namespace) => namespace.clone(),
-            None => self.kube.namespace().map_err(tell)?,
+            None => self.kube.namespace().map_err(describe_error)?,
         };
         let path = format!(
             "/api/v1/namespaces/{}/pods?limit={PODS_MAX}&labelSelector={}&fieldSelector={}",
@@ -62,7 +62,7 @@ impl Pods {
             escape(&self.labels),
             escape(&self.fields),
         );
-        let list = self.kube.ask(Method::GET, &path, None).await.map_err(tell)?;
+        let list = self.kube.ask(Method::GET, &path, None).await.map_err(describe_error)?;
         let statuses = list["items"].as_array().into_iter().flatten().map(|pod| &pod["status"]);
         let running = statuses.filter(|status| status["phase"] == "Running");
         let field = if self.is_on_host { "hostIP" } else { "podIP" };

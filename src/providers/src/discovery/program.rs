@@ -54,16 +54,18 @@ mod tests {
 
     #[tokio::test]
     async fn one_that_fails_is_told_with_its_reason() {
-        let told = async |command: &str| find(command).await.unwrap_err();
+        let error_of = async |command: &str| find(command).await.unwrap_err();
         assert_eq!(
-            told("sh -c 'echo busy; echo no right >&2; exit 3'").await,
+            error_of("sh -c 'echo busy; echo no right >&2; exit 3'").await,
             "exit status: 3: no right"
         );
-        assert_eq!(told("true").await, "the program printed no address");
-        assert!(told("/no/such/program").await.starts_with("cannot run the program: No such file"));
-        assert!(told("nodes | head -1").await.contains("sh -c"));
-        assert!(told("").await.contains("a program"));
+        assert_eq!(error_of("true").await, "the program printed no address");
+        assert!(
+            error_of("/no/such/program").await.starts_with("cannot run the program: No such file")
+        );
+        assert!(error_of("nodes | head -1").await.contains("sh -c"));
+        assert!(error_of("").await.contains("a program"));
         assert!(Program::new("gcloud list --format 'value(networkIP)'").is_ok());
-        assert!(told("nodes 'a").await.contains("closing quote"));
+        assert!(error_of("nodes 'a").await.contains("closing quote"));
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cronclave_base::codec::text_encoding::plain;
 use cronclave_net::backoff::{Backoff, retry_after};
-use cronclave_net::outbound::{Clients, Redirects, body, tell};
+use cronclave_net::outbound::{Clients, Redirects, body, describe_error};
 use cronclave_net::tls::ClientFiles;
 use cronclave_net::url::below;
 use reqwest::StatusCode;
@@ -133,7 +133,8 @@ impl VaultStore {
                     request = request.header(name, value);
                 }
             }
-            let answer = client.follow(request.build().map_err(tell)?, Redirects::Cluster).await;
+            let answer =
+                client.follow(request.build().map_err(describe_error)?, Redirects::Cluster).await;
             let pause = match &answer {
                 // 412: a replica has not caught up yet.
                 Ok((answer, _)) => matches!(answer.status().as_u16(), 412 | 429 | 500..)

@@ -48,7 +48,7 @@ impl Run<'_> {
         match fault {
             Fault::Outage { hosts, ending, lasts } => {
                 let Some(hosts) = hosts.or_else(|| Some(vec![self.cluster.leader()?])) else {
-                    return self.tell(&[], "the fault of the leader has no effect: there is none");
+                    return self.note(&[], "the fault of the leader has no effect: there is none");
                 };
                 for host in hosts {
                     self.begin_outage(host, ending);
@@ -78,7 +78,7 @@ impl Run<'_> {
         };
         let list = |word: &str| word.split(',').map(name).collect::<Vec<_>>().join(",");
         let text = action.to_string().split(' ').map(list).collect::<Vec<_>>().join(" ");
-        self.tell(&[], &text);
+        self.note(&[], &text);
         if *action != Action::HealAll {
             return self.act(action);
         }
@@ -98,14 +98,14 @@ impl Run<'_> {
         };
         let role = if self.cluster.leader() == Some(host) { "(the leader) " } else { "" };
         self.holds[host] += 1;
-        self.tell(&[host], &format!("{role}{text}"));
+        self.note(&[host], &format!("{role}{text}"));
         self.act(&action);
     }
 
     pub(super) fn end_outage(&mut self, host: usize) {
         self.holds[host] -= 1;
         if self.holds[host] == 0 {
-            self.tell(&[host], "is started again");
+            self.note(&[host], "is started again");
             self.act(&Action::Restart(Target::Host(host)));
         }
     }

@@ -24,13 +24,13 @@ mod failed_starts;
 mod leases;
 mod links;
 mod lookups;
+mod notifications;
 mod old_levels;
 mod orders;
 mod pass;
 mod pauses;
 mod place;
 mod room;
-mod tell;
 mod young;
 
 use std::borrow::Cow;
@@ -47,11 +47,11 @@ use self::claim_pace::ClaimPace;
 pub use self::entry_size::in_entries;
 use self::leases::Leases;
 use self::lookups::Lookups;
+pub use self::notifications::OutgoingMessage;
+use self::notifications::{Flight, Remaining, Retry};
 use self::orders::OrderScan;
 use self::place::RestOfPass;
 use self::room::Room;
-pub use self::tell::OutgoingMessage;
-use self::tell::{Flight, Remaining, Retry};
 use super::message::{Message, Order, Progress, Report};
 use super::timing::Schedules;
 use crate::dispatch::agent::lost;
@@ -230,7 +230,7 @@ pub struct Leader {
     /// In which session and when nodes were last told to end cancelled executions.
     cancelled: BTreeMap<ExecutionId, (Option<SessionId>, Mono)>,
     /// Notifications that were sent and have no result in the log yet, by the names of their rules.
-    telling: BTreeMap<String, Flight>,
+    in_flight: BTreeMap<String, Flight>,
     /// The same for mail that was sent again to a deferred recipient.
     retrying: BTreeMap<String, Retry>,
     /// For each rule, the progress of its queued notifications that a cluster below
@@ -277,7 +277,7 @@ impl Leader {
             unplaced: BTreeMap::new(),
             back: BTreeMap::new(),
             cancelled: BTreeMap::new(),
-            telling: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             retrying: BTreeMap::new(),
             remaining: BTreeMap::new(),
         }
@@ -304,7 +304,7 @@ impl Leader {
         self.place_waiting(now, state, &settled, &mut step);
         self.order_open(now, state, nodes, &mut step);
         self.mark_overdue(now, state, &mut step);
-        self.tell_waiting(now, state, &mut step);
+        self.send_notifications(now, state, &mut step);
         self.retry_deferred(now, state, &mut step);
         step
     }

@@ -81,9 +81,9 @@ mod tests {
         let trace = TraceId::of(ClusterId(1), execution(7, 0));
         let spans: BTreeSet<u64> = runs.map(|run| trace.span(run)).collect();
         assert_eq!(spans.len(), 1_000);
-        let told = trace.parent(execution(7, 1));
-        assert_eq!((told.len(), &told[..3], &told[52..]), (55, "00-", "-01"));
-        assert_eq!(told[3..35], trace.to_string());
+        let header = trace.parent(execution(7, 1));
+        assert_eq!((header.len(), &header[..3], &header[52..]), (55, "00-", "-01"));
+        assert_eq!(header[3..35], trace.to_string());
         assert!(!trace.is_none() && TraceId::default().is_none());
     }
 }

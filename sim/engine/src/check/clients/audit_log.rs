@@ -40,7 +40,7 @@ impl AuditLog {
         entry: &Stamped,
         (model, steps): (&Model, &[Step]),
     ) {
-        let told: Vec<&AuditEntry> = applied
+        let entries: Vec<&AuditEntry> = applied
             .changes
             .iter()
             .filter_map(|change| match change {
@@ -49,9 +49,9 @@ impl AuditLog {
             })
             .collect();
         let Some(by) = entry.by.as_ref().filter(|_| applied.state.level() >= Level::ACCESS) else {
-            self.count.check(judge, told.is_empty(), || {
+            self.count.check(judge, entries.is_empty(), || {
                 format!(
-                    "the audit log has {told:?} for entry {}, which names no client",
+                    "the audit log has {entries:?} for entry {}, which names no client",
                     applied.index
                 )
             });
@@ -60,12 +60,15 @@ impl AuditLog {
         let is_its = |entry: &&AuditEntry| {
             (&entry.by.name, &entry.by.from, entry.id.claim) == (&by.name, &by.from, applied.index)
         };
-        self.count.check(judge, told.iter().all(is_its), || {
-            format!("entry {} is a write of {by:?}, but the audit log has {told:?}", applied.index)
+        self.count.check(judge, entries.iter().all(is_its), || {
+            format!(
+                "entry {} is a write of {by:?}, but the audit log has {entries:?}",
+                applied.index
+            )
         });
         for step in steps {
             let Step::Write { kind, job, fate, .. } = step else { continue };
-            let of_job = told.iter().filter(|entry| entry.job.as_ref() == Some(job));
+            let of_job = entries.iter().filter(|entry| entry.job.as_ref() == Some(job));
             // The pause of a deleted job ends with it.
             let of_job = of_job.filter(|it| (*kind, it.act) != (WriteKind::Delete, Act::Resume));
             let (acts, before): (Vec<Act>, Vec<_>) =

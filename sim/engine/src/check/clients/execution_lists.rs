@@ -65,11 +65,11 @@ impl ExecutionLists {
     }
 
     /// A client requests a list. `known` is the last entry that any client knows.
-    pub(crate) fn on_asked(&mut self, op: OpId, request: &Request, told: Option<LogIndex>) {
+    pub(crate) fn on_asked(&mut self, op: OpId, request: &Request, acknowledged: Option<LogIndex>) {
         if let Request::Executions { job, select, consistency: Consistency::Linearizable } = request
             && matches!(select, Select::One(_) | Select::Part { .. })
         {
-            let floor = told.unwrap_or_default();
+            let floor = acknowledged.unwrap_or_default();
             let question = Question { job: job.clone(), select: *select, floor };
             self.asked.insert(op, question);
         }

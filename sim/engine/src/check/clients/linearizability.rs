@@ -30,7 +30,7 @@ pub(crate) struct Linearizability {
     /// sent.
     floors: BTreeMap<OpId, Option<LogIndex>>,
     /// The last entry that any client knows.
-    told: Option<LogIndex>,
+    acknowledged: Option<LogIndex>,
     /// All changes of job definitions.
     changes: Vec<Change>,
     /// Reads of states that are not known to be committed.
@@ -64,7 +64,7 @@ impl Linearizability {
             count: Count::new("linearizability"),
             asked: BTreeMap::new(),
             floors: BTreeMap::new(),
-            told: None,
+            acknowledged: None,
             changes: Vec::new(),
             waiting: VecDeque::new(),
             jobs: BTreeSet::new(),
@@ -74,14 +74,14 @@ impl Linearizability {
     pub(crate) fn on_asked(&mut self, op: OpId, request: &Request) {
         let is_fresh_read = matches!(request, Request::Read(Consistency::Linearizable));
         if matches!(request, Request::Write(_) | Request::WriteBy(..)) {
-            self.floors.insert(op, self.told);
+            self.floors.insert(op, self.acknowledged);
         }
-        self.asked.insert(op, Asked { floor: self.told, is_fresh_read });
+        self.asked.insert(op, Asked { floor: self.acknowledged, is_fresh_read });
     }
 
     /// Returns the last entry that any client knows.
-    pub(crate) fn told(&self) -> Option<LogIndex> {
-        self.told
+    pub(crate) fn acknowledged(&self) -> Option<LogIndex> {
+        self.acknowledged
     }
 
     /// A client got an answer. `upto` is the last applied entry.
@@ -97,7 +97,7 @@ impl Linearizability {
             Answer::Reply(Reply::View(view)) => self.on_view(judge, op, &asked, view, upto),
             Answer::Reply(Reply::Written(applied)) => {
                 let position = position_of(applied);
-                self.told = self.told.max(position);
+                self.acknowledged = self.acknowledged.max(position);
             }
             Answer::Reply(
                 Reply::Executions(_)
@@ -132,7 +132,7 @@ impl Linearizability {
                     say(asked.floor)
                 )
             });
-            self.told = self.told.max(view.applied);
+            self.acknowledged = self.acknowledged.max(view.applied);
         }
         let applied = view.state.applied();
         self.count.check(judge, applied <= view.applied, || {

@@ -91,24 +91,24 @@ impl ProbeResult<'_> {
         let sum = |of: fn(&Tally) -> usize| self.tallies.values().map(of).sum::<usize>();
         let (written, read) = (sum(|tally| tally.written), sum(|tally| tally.read));
         let silent = sum(|tally| tally.silent);
-        let told = self.told(written, read);
+        let summary = self.summary(written, read);
         let mut found = Vec::new();
         match self.wanted {
             Expectation::Progress => {
                 if written < GRANTED_MIN || read < GRANTED_MIN {
-                    found.push(format!("too few requests succeed at {told}"));
+                    found.push(format!("too few requests succeed at {summary}"));
                 }
                 if self.started == 0 && self.can_start {
-                    found.push(format!("no process starts at {told}"));
+                    found.push(format!("no process starts at {summary}"));
                 }
             }
             Expectation::Still | Expectation::ReadOnly => {
                 if written > 0 || (read > 0 && self.wanted == Expectation::Still) {
-                    found.push(format!("requests succeed without a quorum at {told}"));
+                    found.push(format!("requests succeed without a quorum at {summary}"));
                 }
                 if self.started > 0 && !self.works_elsewhere {
                     let started = self.started;
-                    found.push(format!("{started} processes start without a quorum: {told}"));
+                    found.push(format!("{started} processes start without a quorum: {summary}"));
                 }
             }
             Expectation::Full => {
@@ -116,13 +116,13 @@ impl ProbeResult<'_> {
                 let all = Tally { read: half, full: half, ..Tally::default() };
                 if self.hosts.iter().any(|host| self.tallies.get(host) != Some(&all)) {
                     found.push(format!(
-                        "not every write is rejected because of the full disk at {told}"
+                        "not every write is rejected because of the full disk at {summary}"
                     ));
                 }
             }
             Expectation::Writes => {
                 if written < self.made / 2 {
-                    found.push(format!("not every write succeeds at {told}"));
+                    found.push(format!("not every write succeeds at {summary}"));
                 }
             }
             Expectation::Either => {}
@@ -130,11 +130,11 @@ impl ProbeResult<'_> {
         let checker = self.wanted.checker();
         let found = found.into_iter().filter_map(|text| Some((checker?, text)));
         let silence = (silent > 0)
-            .then(|| ("answers", format!("{silent} requests got no answer in time: {told}")));
+            .then(|| ("answers", format!("{silent} requests got no answer in time: {summary}")));
         found.chain(silence).collect()
     }
 
-    fn told(&self, written: usize, read: usize) -> String {
+    fn summary(&self, written: usize, read: usize) -> String {
         let hosts: Vec<String> = self.hosts.iter().map(|host| format!("n{}", host + 1)).collect();
         format!(
             "{}, from {} on: {written} writes and {read} reads succeeded: {:?}",

@@ -67,12 +67,14 @@ impl Views {
                 continue;
             };
             let rows = std::slice::from_ref(execution);
-            let told = explain(state, job, rows, execution.due, state.last_stamp());
-            let names_it =
-                told.answer.contains(&execution.id.to_string()) || !execution.reason.is_empty();
-            let holds = told.is_due && told.rows == rows && told.answer.contains(&execution.reason);
+            let explanation = explain(state, job, rows, execution.due, state.last_stamp());
+            let names_it = explanation.answer.contains(&execution.id.to_string())
+                || !execution.reason.is_empty();
+            let holds = explanation.is_due
+                && explanation.rows == rows
+                && explanation.answer.contains(&execution.reason);
             self.count.check(judge, holds && names_it, || {
-                format!("{execution:?} is explained: {told:?}")
+                format!("{execution:?} is explained: {explanation:?}")
             });
         }
         if applied.index.0.is_multiple_of(LOOK_EVERY) {

@@ -25,7 +25,7 @@ struct World {
     names: BTreeMap<String, Vec<SocketAddr>>,
     cut: BTreeSet<(SocketAddr, SocketAddr)>,
     loss_percent: u32,
-    told: Vec<Vec<RosterEffect>>,
+    seen_effects: Vec<Vec<RosterEffect>>,
     sent: u64,
 }
 
@@ -71,7 +71,7 @@ impl World {
             names: BTreeMap::new(),
             cut: BTreeSet::new(),
             loss_percent: 0,
-            told: Vec::new(),
+            seen_effects: Vec::new(),
             sent: 0,
         }
     }
@@ -90,7 +90,7 @@ impl World {
         let roster = Roster::new(config, self.rng.random(), self.now);
         if at == self.rosters.len() {
             self.rosters.push(None);
-            self.told.push(Vec::new());
+            self.seen_effects.push(Vec::new());
         }
         self.rosters[at] = Some(roster);
     }
@@ -130,7 +130,7 @@ impl World {
                 | RosterEffect::Renewed(_)
                 | RosterEffect::JoinFailed { .. }
                 | RosterEffect::Rejected { .. }
-                | RosterEffect::Left => self.told[at].push(effect),
+                | RosterEffect::Left => self.seen_effects[at].push(effect),
             }
         }
     }
@@ -261,10 +261,10 @@ fn nodes_stay_known_to_each_other_for_an_hour_without_a_false_alarm() {
     let mut world = World::of(5, 5);
     world.loss_percent = 2;
     world.run_until(30 * SEC, World::is_complete);
-    world.told.iter_mut().for_each(Vec::clear);
+    world.seen_effects.iter_mut().for_each(Vec::clear);
     world.sent = 0;
     world.run_for(3_600 * SEC);
-    assert!(world.told.iter().all(Vec::is_empty), "{:?}", world.told);
+    assert!(world.seen_effects.iter().all(Vec::is_empty), "{:?}", world.seen_effects);
     assert!(world.sent < 5 * 3_600 * 8, "{} datagrams in an hour", world.sent);
 }
 
@@ -292,7 +292,11 @@ fn a_restart_under_a_higher_boot_takes_the_place_of_the_old_life() {
     world.start(3, again.clone());
     world.run_until(10 * SEC, World::is_complete);
     assert_eq!(world.roster(0).member(id(3)).map(|member| member.boot), Some(Boot(2)));
-    assert!(!world.told[0].iter().any(|told| matches!(told, RosterEffect::Down(_))));
+    assert!(
+        !world.seen_effects[0]
+            .iter()
+            .any(|seen_effects| matches!(seen_effects, RosterEffect::Down(_)))
+    );
 
     world.stop(3);
     world.run_until(20 * SEC, World::is_complete);
@@ -344,7 +348,7 @@ fn a_name_that_resolves_late_is_tried_until_it_does() {
     world.start(0, config(0, &[]));
     world.start(1, config(1, &["later"]));
     world.run_for(300 * SEC);
-    let failed: Vec<_> = world.told[1].iter().collect();
+    let failed: Vec<_> = world.seen_effects[1].iter().collect();
     let reason = "no such name".to_owned();
     assert_eq!(failed, [&RosterEffect::JoinFailed { join: "later".to_owned(), reason }]);
     assert_eq!(world.roster(1).unanswered(), ["cannot resolve later: no such name"]);
@@ -374,8 +378,8 @@ fn two_halves_that_declared_each_other_dead_heal() {
     world.run_for(600 * SEC);
     world.cut.clear();
     world.run_until(60 * SEC, World::is_complete);
-    let is_renewed = |told: &RosterEffect| matches!(told, RosterEffect::Renewed(_));
-    assert!(world.told.iter().flatten().any(is_renewed));
+    let is_renewed = |seen_effects: &RosterEffect| matches!(seen_effects, RosterEffect::Renewed(_));
+    assert!(world.seen_effects.iter().flatten().any(is_renewed));
 }
 
 #[test]
@@ -387,7 +391,7 @@ fn who_leaves_is_gone_for_all_at_once_and_silent_itself() {
     world.drain(4);
     world.run_until(3 * SEC, |world| (0..4).all(|at| !world.roster(at).is_alive(id(4))));
     world.run_for(SEC);
-    assert_eq!(world.told[4].last(), Some(&RosterEffect::Left));
+    assert_eq!(world.seen_effects[4].last(), Some(&RosterEffect::Left));
     assert_eq!(world.roster(4).poll_timeout(), None);
 }
 
@@ -406,8 +410,11 @@ fn two_founded_clusters_that_meet_stay_apart() {
         assert_eq!(seen, [id(other)]);
         assert!(world.roster(n).rejected_count() > 2);
     }
-    let rejected = world.told[0].iter().filter(|told| {
-        matches!(told, RosterEffect::Rejected { reason: DatagramError::OtherCluster { .. }, .. })
+    let rejected = world.seen_effects[0].iter().filter(|seen_effects| {
+        matches!(
+            seen_effects,
+            RosterEffect::Rejected { reason: DatagramError::OtherCluster { .. }, .. }
+        )
     });
     assert!(rejected.count() <= 2 * 3, "once a minute for each of two senders");
 }
@@ -495,7 +502,7 @@ fn the_same_seed_gives_the_same_datagrams() {
         let mut world = World::of(seed, 4);
         world.loss_percent = 10;
         world.run_for(60 * SEC);
-        (world.sent, world.rng.random::<u64>(), format!("{:?}", world.told))
+        (world.sent, world.rng.random::<u64>(), format!("{:?}", world.seen_effects))
     };
     assert_eq!(trace(43), trace(43));
     assert_ne!(trace(43), trace(44));

@@ -60,7 +60,7 @@ impl Lead {
         };
         if context.state.cluster().is_none() && !introduced.is_settling {
             introduced.is_settling = true;
-            self.tell_zone_at_founding();
+            self.propose_zone_at_bootstrap();
             let timezone = self.config.timezone.clone();
             self.propose_own(wall, Command::Settings { timezone }, Own::Settle);
             self.propose_own(wall, Command::Found { cluster }, Own::Settle);
@@ -115,7 +115,7 @@ impl Lead {
         for (name, rule) in self.policy.notify.clone() {
             if context.state.outlet(&name).is_none_or(|queue| queue.rule != rule) {
                 let rule = ClusterRule::Notify { name, rule: Some(rule) };
-                self.propose_own(wall, Command::Rule(rule), Own::Told);
+                self.propose_own(wall, Command::Rule(rule), Own::Notifications);
             }
         }
     }
@@ -137,7 +137,7 @@ impl Lead {
                 "deleting a notification rule, because the leader does not have its setting"
             );
             let rule = ClusterRule::Notify { name: name.to_owned(), rule: None };
-            self.propose_own(wall, Command::Rule(rule), Own::Told);
+            self.propose_own(wall, Command::Rule(rule), Own::Notifications);
         }
     }
 }

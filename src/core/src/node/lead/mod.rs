@@ -184,7 +184,7 @@ struct Leading {
     node_news: known_nodes::Proposed,
     pending: PendingChanges,
     /// Delivery results of notifications that are not yet in the log.
-    told: Vec<DeliveryResult>,
+    delivery_results: Vec<DeliveryResult>,
     confirmation: Confirmation,
 }
 
@@ -337,7 +337,7 @@ impl Lead {
                 introduced: Introduced::default(),
                 node_news: known_nodes::Proposed::default(),
                 pending: PendingChanges::default(),
-                told: Vec::new(),
+                delivery_results: Vec::new(),
                 confirmation: Confirmation::Idle,
             });
             self.effects.push_back(LeadEffect::ReadIndex(READ_FRESH));

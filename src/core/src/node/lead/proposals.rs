@@ -57,7 +57,7 @@ pub(super) enum Own {
     Mark,
     EndPauses,
     Pass,
-    Told,
+    Notifications,
     Nodes,
 }
 
@@ -78,7 +78,7 @@ impl Own {
             | Self::EndPauses
             | Self::Pass
             | Self::Nodes
-            | Self::Told => 0,
+            | Self::Notifications => 0,
         }
     }
 }
@@ -211,7 +211,7 @@ impl Lead {
             (Own::Raise, _) => leading.introduced.on_raised(is_taken),
             (Own::ZoneRules, _) => leading.introduced.offers_zone_rules = is_taken,
             (Own::SetClock { from, to }, _) => self.on_clock_set(is_taken.then_some((from, to))),
-            (Own::Overdue | Own::Told, _)
+            (Own::Overdue | Own::Notifications, _)
             | (
                 Own::Claim
                 | Own::Report { .. }

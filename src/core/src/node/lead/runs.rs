@@ -82,15 +82,16 @@ impl Lead {
     /// Proposes the delivery results of notifications. A result waits while its rule is being
     /// deleted: behind the deletion it could count for a new rule of the same name.
     fn propose_delivery_results(&mut self, context: &Context<'_>, wall: Wall) {
-        let Some(Leading { stage: Fresh::Yes(leader), pending, told, .. }) = &mut self.leading
+        let Some(Leading { stage: Fresh::Yes(leader), pending, delivery_results, .. }) =
+            &mut self.leading
         else {
             return;
         };
-        let results = told.extract_if(.., |result| !pending.deletes_rule(&result.rule));
+        let results = delivery_results.extract_if(.., |result| !pending.deletes_rule(&result.rule));
         let commands: Vec<Command> =
             results.filter_map(|result| leader.on_delivery(context.state, result)).collect();
         for command in commands {
-            self.propose_own(wall, command, Own::Told);
+            self.propose_own(wall, command, Own::Notifications);
         }
     }
 
@@ -159,7 +160,7 @@ impl Lead {
             self.send_dispatch(to, Dispatch::Cancel { term, execution, reason });
         }
         step.tellings.iter().for_each(|message| self.unanswered.on_sent(now.mono, message));
-        let tellings = step.tellings.into_iter().map(|telling| Output::Tell(Box::new(telling)));
+        let tellings = step.tellings.into_iter().map(|outgoing| Output::Tell(Box::new(outgoing)));
         self.effects.extend(tellings.map(LeadEffect::Output));
     }
 
@@ -186,7 +187,7 @@ impl Lead {
         if let Some(result) = self.unanswered.on_result(result)
             && let Some(leading) = &mut self.leading
         {
-            leading.told.push(result);
+            leading.delivery_results.push(result);
             leading.look = leading.look.max(Look::Jobs);
         }
     }

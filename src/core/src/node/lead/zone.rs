@@ -9,7 +9,7 @@ use crate::node::replica::Replica;
 
 impl Lead {
     /// Reports, when this node founds a cluster, that jobs do not run on the machine's local time.
-    pub(super) fn tell_zone_at_founding(&mut self) {
+    pub(super) fn propose_zone_at_bootstrap(&mut self) {
         if let ZoneOrigin::Machine(machine) = &self.policy.zone {
             let zone = &self.config.timezone;
             let text = format!(

@@ -34,7 +34,7 @@ pub(super) struct DialOut {
     /// On an agent: when it gives its connection up.
     leaves_at: Option<Mono>,
     /// On a server: the servers that it has named last.
-    told: Servers,
+    announced: Servers,
 }
 
 impl DialOut {
@@ -87,8 +87,8 @@ impl Peers {
             (*id, self.hello_of(*id).map_or(&server.addr, |hello| &hello.peer_addr).clone())
         };
         let servers: Servers = self.raft.members.iter().map(addr).collect();
-        if servers != self.dial_out.told {
-            self.dial_out.told = servers;
+        if servers != self.dial_out.announced {
+            self.dial_out.announced = servers;
             let agents: Vec<NodeId> = self.linked().map(|(id, _)| *id).collect();
             agents.into_iter().for_each(|agent| self.name_servers(agent));
         }
@@ -97,7 +97,7 @@ impl Peers {
     /// Names the servers to a node, if it dials out.
     pub(super) fn name_servers(&mut self, to: NodeId) {
         if self.get(to).is_some_and(|peer| peer.hello.dials_out) {
-            self.links.send(to, Message::Servers(self.dial_out.told.clone()));
+            self.links.send(to, Message::Servers(self.dial_out.announced.clone()));
         }
     }
 }

@@ -132,7 +132,7 @@ impl Leadership {
     /// Returns what an agent concludes from a server's message about the leader. The agent accepts
     /// a leader whose term is not older than the term it knows. It accepts that there is no leader
     /// only from the leader itself, because a follower that receives nothing cannot know.
-    fn told(
+    fn on_report(
         &self,
         from: NodeId,
         term: Term,
@@ -214,7 +214,7 @@ impl Peers {
         if self.leadership.follows_raft {
             self.leadership.on_word(from, term, leads);
             self.learn_raft_leader(now, replica);
-        } else if let Some((term, leader)) = self.leadership.told(from, term, leader) {
+        } else if let Some((term, leader)) = self.leadership.on_report(from, term, leader) {
             self.learn_leader(term, leader);
         }
         if let Some(watch) = &watch
@@ -457,11 +457,11 @@ mod tests {
     #[test]
     fn an_agent_believes_the_leader_alone_that_nobody_leads() {
         let mut known = leadership();
-        assert_eq!(known.told(A, Term(2), Some(B)), Some((Term(2), Some(B))));
+        assert_eq!(known.on_report(A, Term(2), Some(B)), Some((Term(2), Some(B))));
         assert!(known.learn(Mono::ZERO, Term(2), Some(B)));
-        assert_eq!(known.told(A, Term(2), None), None);
-        assert_eq!(known.told(A, Term(1), Some(A)), None, "an older term");
-        assert_eq!(known.told(B, Term(2), None), Some((Term(2), None)));
+        assert_eq!(known.on_report(A, Term(2), None), None);
+        assert_eq!(known.on_report(A, Term(1), Some(A)), None, "an older term");
+        assert_eq!(known.on_report(B, Term(2), None), Some((Term(2), None)));
     }
 
     #[test]

@@ -534,7 +534,7 @@ impl Links {
         let objection = objection.or_else(|| self.objection(&hello, known(hello.id)));
         self.note_older_copy(&hello, objection.as_ref());
         if let Some(objection) = objection {
-            let (reason, message) = objection.tell(hello.boot);
+            let (reason, message) = objection.into_refusal(hello.boot);
             let who = format!("{} at {}", hello.name, hello.peer_addr);
             events.push(LinkEvent::Refused(format!("rejected {who}: {reason}")));
             self.say(session, message);

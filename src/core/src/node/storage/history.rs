@@ -60,7 +60,7 @@ pub(crate) struct HistoryQueue {
     upto: Option<LogIndex>,
     pace: Pace,
     /// The pace that was reported last.
-    told: Pace,
+    reported_pace: Pace,
     /// Since when changes wait without any progress of the store.
     waits_since: Option<Mono>,
 }
@@ -187,7 +187,7 @@ impl HistoryQueue {
         } else if self.bytes + proposed <= limit(Limit::BacklogBytes, BACKLOG_MAX) / 2 {
             self.pace = Pace::KeepsUp;
         }
-        let before = std::mem::replace(&mut self.told, self.pace);
+        let before = std::mem::replace(&mut self.reported_pace, self.pace);
         (before != self.pace).then_some(self.pace)
     }
 }

@@ -119,16 +119,16 @@ async fn next(
     asked: &ApiCall,
 ) -> Option<Sent> {
     loop {
-        let told = match listener.missed.pop_front() {
-            Some(told) => told,
+        let published = match listener.missed.pop_front() {
+            Some(published) => published,
             None => match listener.next.recv().await {
-                Ok(told) => told,
+                Ok(published) => published,
                 Err(RecvError::Lagged(_)) => return Some(gap()),
                 Err(RecvError::Closed) => return None,
             },
         };
-        if let Some(sent) = sent(life, &told, wanted)
-            && is_for(asked, &told.event).await
+        if let Some(sent) = sent(life, &published, wanted)
+            && is_for(asked, &published.event).await
         {
             return Some(sent);
         }
@@ -141,12 +141,13 @@ fn gap() -> Sent {
         .data("{\"text\":\"events are missing here: read the lists again\"}")
 }
 
-fn sent(life: u64, told: &Arc<FeedEvent>, wanted: &Wanted) -> Option<Sent> {
-    let (name, mut data) = shown(&told.event).filter(|it| wanted.admits(it.0, &told.event))?;
+fn sent(life: u64, published: &Arc<FeedEvent>, wanted: &Wanted) -> Option<Sent> {
+    let (name, mut data) =
+        shown(&published.event).filter(|it| wanted.admits(it.0, &published.event))?;
     if let Value::Object(fields) = &mut data {
-        fields.insert("text".to_owned(), Value::from(told.event.to_string()));
+        fields.insert("text".to_owned(), Value::from(published.event.to_string()));
     }
-    let id = format!("{life}-{}", told.number);
+    let id = format!("{life}-{}", published.number);
     Some(Sent::default().id(id).event(name).data(data.to_string()))
 }
 

@@ -248,8 +248,8 @@ pub(crate) async fn test(
         owner_email: String::new(),
         event: None,
     };
-    let telling = OutgoingMessage::new(&view.state, &name, &rule, vec![Arc::new(notice)]);
-    notifier.send(&telling).await.map_err(ApiError::Conflict)?;
+    let outgoing = OutgoingMessage::new(&view.state, &name, &rule, vec![Arc::new(notice)]);
+    notifier.send(&outgoing).await.map_err(ApiError::Conflict)?;
     Ok(asked.answer(StatusCode::OK, &Done { status: "sent" }))
 }
 

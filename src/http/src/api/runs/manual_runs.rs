@@ -238,7 +238,9 @@ async fn wait_for_end(
 async fn next_end(first: ExecutionId, listener: &mut Listener) {
     loop {
         match listener.next.recv().await {
-            Ok(told) if matches!(&told.event, Event::RunEnded(row) if row.group == first) => return,
+            Ok(published) if matches!(&published.event, Event::RunEnded(row) if row.group == first) => {
+                return;
+            }
             Ok(_) => {}
             // The end of the run may be among the missed events.
             Err(RecvError::Lagged(_)) => return,

@@ -2,6 +2,7 @@ mod absences;
 mod away;
 mod clock;
 mod leases;
+mod notifications;
 mod orders;
 #[cfg(feature = "planted-faults")]
 mod overload;
@@ -11,7 +12,6 @@ mod sizes;
 mod slots;
 mod steps;
 mod teams;
-mod tell;
 mod young;
 mod zone_rules;
 
@@ -114,7 +114,7 @@ impl Bench {
 }
 
 /// Returns the decision of a claim, the number of its scheduled times, and the last of them.
-fn told(claim: &Claim) -> (&str, u64, i64) {
+fn summary(claim: &Claim) -> (&str, u64, i64) {
     let span = claim.span();
     let plan = match &claim.plan {
         Plan::Run(_) | Plan::Force(_) | Plan::With { .. } | Plan::Asked(_) => "run",
@@ -125,8 +125,8 @@ fn told(claim: &Claim) -> (&str, u64, i64) {
     (plan, span.count, span.last.as_secs())
 }
 
-fn all_told(claims: &[Claim]) -> Vec<(&str, u64, i64)> {
-    claims.iter().map(told).collect()
+fn summaries(claims: &[Claim]) -> Vec<(&str, u64, i64)> {
+    claims.iter().map(summary).collect()
 }
 
 fn reason(claim: &Claim) -> &str {
@@ -144,17 +144,17 @@ fn the_newest_due_instant_runs_at_once_and_the_late_ones_one_after_the_other() {
     let mut bench = Bench::new(&[("alpha", &[])]);
     bench.put("@every 10s", &[]);
     bench.pass(Duration::from_secs(35));
-    assert_eq!(all_told(&bench.claim()), [("wait", 2, 1_020), ("run", 1, 1_030)]);
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_010)]);
-    assert_eq!(all_told(&bench.claim()), [], "a late one runs");
+    assert_eq!(summaries(&bench.claim()), [("wait", 2, 1_020), ("run", 1, 1_030)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_010)]);
+    assert_eq!(summaries(&bench.claim()), [], "a late one runs");
     let wake = bench.step().wake.unwrap();
     assert!(wake <= bench.now.mono + Duration::from_secs(5));
     bench.pass(Duration::from_secs(5));
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_040)], "beside it, what is due now");
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_040)], "beside it, what is due now");
     bench.finish(1_010);
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_020)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_020)]);
     bench.finish(1_020);
-    assert_eq!(all_told(&bench.claim()), []);
+    assert_eq!(summaries(&bench.claim()), []);
     assert_eq!(bench.job().late.spans, []);
 }
 
@@ -165,11 +165,11 @@ fn after_a_long_rest_a_few_claims_decide_millions_of_instants() {
     let rest = 60 * 86_400;
     bench.pass(Duration::from_secs(rest));
     let now = bench.now.wall.as_secs();
-    assert_eq!(all_told(&bench.claim()), [("wait", rest - 1, now - 1), ("run", 1, now)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", rest - 1, now - 1), ("run", 1, now)]);
     let claims = bench.claim();
-    assert_eq!(all_told(&claims), [("miss", rest - 3_601, now - 3_601)]);
+    assert_eq!(summaries(&claims), [("miss", rest - 3_601, now - 3_601)]);
     assert!(reason(&claims[0]).contains("misfire grace of 3600 s"), "{claims:?}");
-    assert_eq!(all_told(&bench.claim()), [("run", 1, now - 3_600)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, now - 3_600)]);
     assert_eq!(bench.job().late.count(), 3_599);
 }
 
@@ -179,14 +179,14 @@ fn a_late_instant_that_does_not_get_its_turn_within_its_grace_is_missed() {
     bench.put("@every 20m", &[]);
     bench.pass(MINUTE * 60);
     bench.claim();
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 2_200)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 2_200)]);
     bench.pass(MINUTE * 20);
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 5_800)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 5_800)]);
     bench.pass(MINUTE * 20);
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 7_000)]);
-    assert_eq!(all_told(&bench.claim()), [], "the second is late by an hour and may still run");
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 7_000)]);
+    assert_eq!(summaries(&bench.claim()), [], "the second is late by an hour and may still run");
     bench.pass(Duration::from_secs(1));
-    assert_eq!(all_told(&bench.claim()), [("miss", 1, 3_400)]);
+    assert_eq!(summaries(&bench.claim()), [("miss", 1, 3_400)]);
 }
 
 #[test]
@@ -194,18 +194,18 @@ fn with_concurrency_forbid_only_the_newest_instant_runs() {
     let mut bench = Bench::new(&[("alpha", &[])]);
     bench.put_as("@every 10s", &[], Concurrency::Forbid);
     bench.pass(Duration::from_secs(35));
-    assert_eq!(all_told(&bench.claim()), [("wait", 2, 1_020), ("run", 1, 1_030)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", 2, 1_020), ("run", 1, 1_030)]);
     let claims = bench.claim();
-    assert_eq!(all_told(&claims), [("skip", 2, 1_020)]);
+    assert_eq!(summaries(&claims), [("skip", 2, 1_020)]);
     assert!(reason(&claims[0]).contains("due again"), "{claims:?}");
     // Without a node none of them can run. When a node is back, the newest runs.
     bench.nodes[0].session = None;
     bench.finish(1_030);
     bench.pass(Duration::from_secs(25));
-    assert_eq!(all_told(&bench.claim()), [("wait", 3, 1_060)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", 3, 1_060)]);
     bench.nodes[0].session = Some(SessionId(2));
-    assert_eq!(all_told(&bench.claim()), [("skip", 2, 1_050)]);
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_060)]);
+    assert_eq!(summaries(&bench.claim()), [("skip", 2, 1_050)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_060)]);
 }
 
 #[test]
@@ -237,17 +237,17 @@ fn what_is_later_than_the_misfire_grace_is_missed_and_not_silent() {
     let mut bench = Bench::new(&[("alpha", &[])]);
     bench.put("@every 30m", &[]);
     bench.pass(MINUTE * 100);
-    assert_eq!(all_told(&bench.claim()), [("wait", 2, 4_600), ("run", 1, 6_400)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", 2, 4_600), ("run", 1, 6_400)]);
     let claims = bench.claim();
-    assert_eq!(all_told(&claims), [("miss", 1, 2_800)]);
+    assert_eq!(summaries(&claims), [("miss", 1, 2_800)]);
     assert!(reason(&claims[0]).contains("4200 s late, more than the misfire grace"));
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 4_600)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 4_600)]);
     bench.pass(MINUTE * 1_000);
     bench.nodes[0].session = None;
     bench.put("@every 61m", &[]);
     bench.pass(MINUTE * 121);
     let claims = bench.claim();
-    assert_eq!(told(&claims[0]), ("wait", 1, 70_660), "none is silent: {claims:?}");
+    assert_eq!(summary(&claims[0]), ("wait", 1, 70_660), "none is silent: {claims:?}");
 }
 
 #[test]
@@ -391,9 +391,9 @@ fn before_a_job_is_changed_everything_that_was_due_is_claimed_and_waits_no_longe
     assert_eq!(overdue(&mut bench), Some(Vec::new()));
     bench.pass(Duration::from_secs(25));
     let claims = overdue(&mut bench).unwrap();
-    assert_eq!(all_told(&claims), [("wait", 1, 1_010), ("run", 1, 1_020)]);
+    assert_eq!(summaries(&claims), [("wait", 1, 1_010), ("run", 1, 1_020)]);
     bench.nodes[0].session = None;
-    assert_eq!(all_told(&overdue(&mut bench).unwrap()), [("wait", 2, 1_020)]);
+    assert_eq!(summaries(&overdue(&mut bench).unwrap()), [("wait", 2, 1_020)]);
     bench.step();
     assert_eq!(overdue(&mut bench), Some(Vec::new()), "they are under way");
     bench.pass(Duration::from_secs(10));
@@ -410,17 +410,17 @@ fn while_an_older_version_is_there_each_instant_is_claimed_by_itself() {
     let change = |bench: &mut Bench| {
         bench.leader.claim_before_change(bench.now, &bench.state, &job, &bench.nodes).unwrap()
     };
-    assert_eq!(all_told(&change(&mut bench)), [("run", 1, 1_010), ("run", 1, 1_020)]);
+    assert_eq!(summaries(&change(&mut bench)), [("run", 1, 1_010), ("run", 1, 1_020)]);
     let session = bench.nodes[0].session.take();
     assert_eq!(bench.claim(), [], "they wait for a node");
-    assert_eq!(all_told(&change(&mut bench)), [("miss", 1, 1_010), ("miss", 1, 1_020)]);
+    assert_eq!(summaries(&change(&mut bench)), [("miss", 1, 1_010), ("miss", 1, 1_020)]);
     bench.nodes[0].session = session;
     let claims = bench.claim();
-    assert_eq!(all_told(&claims), [("run", 1, 1_010), ("run", 1, 1_020)]);
+    assert_eq!(summaries(&claims), [("run", 1, 1_010), ("run", 1, 1_020)]);
     assert_eq!(Command::Claim(claims).level(), Level::FIRST);
     bench.pass(MINUTE * 61);
     let claims = bench.claim();
-    assert_eq!(told(&claims[0]), ("miss", 1, 1_030));
+    assert_eq!(summary(&claims[0]), ("miss", 1, 1_030));
     assert_eq!(Command::Claim(claims).level(), Level::FIRST);
 }
 
@@ -438,7 +438,7 @@ fn a_job_that_is_late_over_and_over_has_a_bounded_number_of_ranges() {
     bench.pass(Duration::from_secs(2));
     let claims = bench.claim();
     let now = bench.now.wall.as_secs();
-    assert_eq!(all_told(&claims), [("miss", 1, now - 1), ("run", 1, now)]);
+    assert_eq!(summaries(&claims), [("miss", 1, now - 1), ("run", 1, now)]);
     assert!(reason(&claims[0]).contains("too many late runs"), "{claims:?}");
 }
 
@@ -449,7 +449,7 @@ fn a_change_waits_for_claims_that_an_earlier_change_has_made_void() {
     bench.pass(Duration::from_secs(9));
     let before = bench.now;
     bench.pass(Duration::from_millis(1_500));
-    assert_eq!(all_told(&bench.step().claims), [("run", 1, 1_010)]);
+    assert_eq!(summaries(&bench.step().claims), [("run", 1, 1_010)]);
     // The changed job was applied before those claims.
     let now = std::mem::replace(&mut bench.now, before);
     bench.put("@every 1s", &[]);

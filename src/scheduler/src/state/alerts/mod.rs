@@ -101,7 +101,7 @@ impl Alerts {
 
     /// Records the result of a message with the notifications of `rule` before the number `upto`.
     /// `refusal` is the error, or empty if the message was sent.
-    pub(crate) fn told(
+    pub(crate) fn settle_queue(
         &mut self,
         (now, level): (Wall, Level),
         rule: &str,

@@ -82,7 +82,7 @@ impl State {
             (AuditedAs::Runs(claims), Applied::Claimed(results)) => {
                 for (claim, result) in claims.iter().zip(results) {
                     if let (Trigger::Manual, Ok(rows)) = (claim.trigger, result) {
-                        note(Act::Run, Some(&claim.job), told(*rows), None);
+                        note(Act::Run, Some(&claim.job), describe_run(*rows), None);
                     }
                 }
             }
@@ -164,7 +164,7 @@ type Audited<'a> = (Act, Option<&'a JobName>, String);
 /// The definition of a job before a change, if the job existed.
 type Spec = Option<Arc<JobSpec>>;
 
-fn told(rows: Rows) -> String {
+fn describe_run(rows: Rows) -> String {
     match rows.fate {
         Fate::Starts => rows.first.to_string(),
         Fate::Waits => format!("{}, which waits", rows.first),

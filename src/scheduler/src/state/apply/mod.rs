@@ -180,7 +180,7 @@ impl State {
                 self.alerts.record_delivery((turn.stamp, self.level), result)
             }
             Command::Told { rule, upto, refusal } => {
-                self.alerts.told((turn.stamp, self.level), rule, *upto, refusal)
+                self.alerts.settle_queue((turn.stamp, self.level), rule, *upto, refusal)
             }
             Command::Batch(edits) => self.batch(turn, edits),
             Command::ZoneRules { update, .. } => self.set_zone_rules(turn, update),

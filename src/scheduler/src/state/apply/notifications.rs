@@ -55,7 +55,7 @@ impl State {
 
     fn publish(&mut self, now: Wall, event: &RunEvent<'_>) {
         let RunEvent { spec, row, .. } = *event;
-        let rules = self.outlets().filter(|(name, _)| self.may_tell(name, &spec.name));
+        let rules = self.outlets().filter(|(name, _)| self.may_notify(name, &spec.name));
         let found = rules.filter_map(|(name, queue)| {
             let (occasion, alert) = self.reaction(queue, event);
             let mut notice =
@@ -179,7 +179,7 @@ impl State {
             self.alerts.set_alert(&name, job, None);
             if let Some(notice) = notice {
                 self.alerts.push(&name, notice, self.level);
-            } else if let Some(to) = to.filter(|to| self.may_tell(&name, to)) {
+            } else if let Some(to) = to.filter(|to| self.may_notify(&name, to)) {
                 self.alerts.set_alert(&name, to, Some(alert));
             }
         }

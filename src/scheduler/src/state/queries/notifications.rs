@@ -19,7 +19,7 @@ impl State {
     }
 
     /// Returns whether a rule may hear of a job. That of a team hears only of the team's jobs.
-    pub(crate) fn may_tell(&self, rule: &str, job: &JobName) -> bool {
+    pub(crate) fn may_notify(&self, rule: &str, job: &JobName) -> bool {
         !self.teams().is_foreign(rule, job.as_str())
     }
 }

@@ -38,7 +38,7 @@ impl Bench {
     }
 
     /// Returns the unsent notifications of a rule, each with its job.
-    fn untold(&self, name: &str) -> Vec<String> {
+    fn unsent(&self, name: &str) -> Vec<String> {
         let queue = self.outlet(name);
         let waiting = queue.waiting.iter();
         waiting.map(|notice| format!("{} {}", notice.job, notice.occasion)).collect()
@@ -96,12 +96,12 @@ fn a_rule_hears_of_what_it_wants_to_of_its_jobs() {
     }
     let right = ["start", "success", "start", "failure", "start", "lost", "start", "recovery"];
     let right = right.map(|occasion| format!("db-save {occasion}"));
-    assert_eq!(all.untold("a"), right, "the most exact that it wants to hear");
+    assert_eq!(all.unsent("a"), right, "the most exact that it wants to hear");
     let mut some = bench(&[Occasion::Recovery, Occasion::Lost], &[]);
     for outcome in [Outcome::Succeeded, Outcome::Failed, Outcome::Lost, Outcome::Succeeded] {
         some.run_to("web", outcome);
     }
-    assert_eq!(some.untold("a"), ["web lost", "web recovery"]);
+    assert_eq!(some.unsent("a"), ["web lost", "web recovery"]);
     some.check_image();
 }
 
@@ -119,19 +119,19 @@ fn rule_waits_for_failures_in_a_row_and_recovers_only_from_those_it_has_sent() {
     let rows = bench.claim("web", Trigger::Manual, Plan::Run(vec![target("n1")])).unwrap();
     bench.run(Command::Cancel { execution: rows.first, reason: "enough".to_owned() });
     bench.finish(rows.first, Failed);
-    assert!(bench.untold("a").is_empty());
+    assert!(bench.unsent("a").is_empty());
     bench.check_image();
     for outcome in [Failed, Failed, Succeeded, Failed] {
         bench.run_to("web", outcome);
     }
-    assert_eq!(bench.untold("a"), ["web failure", "web failure", "web recovery"]);
+    assert_eq!(bench.unsent("a"), ["web failure", "web failure", "web recovery"]);
     assert!(bench.outlet("a").waiting[0].reason.starts_with("3 failures in a row: "));
 
     let mut pausing = spec("db-save");
     pausing.set_rules(Rules { pause_after_failures: Some(1), ..Rules::default() });
     bench.put(pausing);
     bench.run_to("db-save", Failed);
-    assert_eq!(bench.untold("a")[3..], ["db-save failure"], "no third failure would come");
+    assert_eq!(bench.unsent("a")[3..], ["db-save failure"], "no third failure would come");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn a_missed_instant_is_told_and_a_cancelled_run_is_not() {
     let rows = bench.claim("web", Trigger::Manual, Plan::Run(vec![target("n1")])).unwrap();
     bench.run(Command::Cancel { execution: rows.first, reason: "enough".to_owned() });
     bench.finish(rows.first, Outcome::Failed);
-    assert_eq!(bench.untold("a"), ["web missed"]);
+    assert_eq!(bench.unsent("a"), ["web missed"]);
     assert_eq!(bench.outlet("a").waiting[0].reason, "no node matches");
 }
 
@@ -217,11 +217,11 @@ fn a_run_that_is_late_and_then_takes_too_long_is_told_of_twice() {
     for _ in 0..2 {
         bench.at(106).run(Command::Mark(vec![(run, late)]));
     }
-    assert_eq!(bench.untold("a"), ["web late"]);
+    assert_eq!(bench.unsent("a"), ["web late"]);
     bench.run(Command::Started { execution: run, at: secs(106) });
     let overdue = Marks { is_overdue: true, ..late };
     bench.at(167).run(Command::Mark(vec![(run, overdue)]));
-    assert_eq!(bench.untold("a"), ["web late", "web overdue"]);
+    assert_eq!(bench.unsent("a"), ["web late", "web overdue"]);
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn retry_of_a_late_attempt_that_never_started_is_not_announced_again() {
     let retry = bench.state.open().next().unwrap().id;
     bench.at(107).run(Command::Started { execution: retry, at: secs(107) });
     assert!(bench.state.open_execution(retry).unwrap().course.marks.is_late);
-    assert_eq!(bench.untold("a"), ["web late"]);
+    assert_eq!(bench.unsent("a"), ["web late"]);
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn what_waits_to_be_told_stays_when_its_rule_is_changed() {
     bench.told(1, "status 500");
     let other = rule(&[Occasion::Success], &[]);
     bench.notify("a", Some(Arc::clone(&other)));
-    assert_eq!(bench.untold("a"), ["web failure"]);
+    assert_eq!(bench.unsent("a"), ["web failure"]);
     let queue = bench.outlet("a");
     assert_eq!((&queue.rule, &queue.trouble), (&other, &None), "it may be another address");
 }
@@ -312,7 +312,7 @@ fn lost_execution_that_has_succeeded_announces_no_failure() {
             bench.finish(ids[0], outcome);
             bench.finish(ids[1], outcome);
         }
-        bench.untold("a")
+        bench.unsent("a")
     };
     assert_eq!(announced(Level::KNOWN), ["web lost", "web recovery"]);
     assert_eq!(announced(Level(8)), ["web lost", "web failure", "web recovery"], "as in 0.4");

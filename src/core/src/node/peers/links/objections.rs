@@ -23,7 +23,7 @@ pub(super) enum Objection {
 
 impl Objection {
     /// Returns the reason, and the message for the node, which is in boot `boot`.
-    pub(super) fn tell(self, boot: Boot) -> (String, Message) {
+    pub(super) fn into_refusal(self, boot: Boot) -> (String, Message) {
         match self {
             Self::Refused(reason) => (reason.clone(), Message::Refused(reason)),
             Self::OlderServer => {

@@ -65,21 +65,21 @@ fn a_due_instant_waits_for_its_node_as_long_as_its_grace_allows() {
         bench.put_db("@every 24h", false, 0, Rules { misfire, ..Rules::default() });
         bench.leave(0);
         bench.pass(MINUTE * 24 * 60);
-        assert_eq!(all_told(&bench.claim()), [("wait", 1, 87_400)]);
+        assert_eq!(summaries(&bench.claim()), [("wait", 1, 87_400)]);
         assert_eq!(bench.job().late.reason, "no node that answers matches the tags role=db");
         bench.pass(grace.unwrap_or(MINUTE * 60));
-        assert_eq!(all_told(&bench.claim()), []);
+        assert_eq!(summaries(&bench.claim()), []);
         let before = bench.state.clone();
         bench.pass(SECOND);
         let claims = bench.claim();
-        assert_eq!(all_told(&claims), [("miss", 1, 87_400)]);
+        assert_eq!(summaries(&claims), [("miss", 1, 87_400)]);
         let text = reason(&claims[0]);
         assert!(text.contains("misfire grace") && text.contains("role=db"), "{text}");
         // If the node had come back one second earlier, the job would have run.
         bench.state = before;
         bench.now = Now { mono: bench.now.mono, wall: bench.now.wall - SECOND };
         bench.come_back(0);
-        assert_eq!(all_told(&bench.claim()), [("run", 1, 87_400)]);
+        assert_eq!(summaries(&bench.claim()), [("run", 1, 87_400)]);
         assert_eq!(bench.job().late.reason, "");
     }
 }
@@ -91,12 +91,12 @@ fn a_job_says_how_long_it_waits_for_a_node() {
     bench.put_db("@every 10s", false, 0, Rules { node_wait, ..Rules::default() });
     bench.leave(0);
     bench.pass(SECOND * 10);
-    assert_eq!(all_told(&bench.claim()), [("wait", 1, 1_010)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", 1, 1_010)]);
     bench.pass(SECOND * 25);
-    assert_eq!(all_told(&bench.claim()), [("wait", 2, 1_030)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", 2, 1_030)]);
     bench.pass(SECOND * 5);
     let claims = bench.claim();
-    assert_eq!(all_told(&claims), [("wait", 1, 1_040), ("miss", 1, 1_010)]);
+    assert_eq!(summaries(&claims), [("wait", 1, 1_040), ("miss", 1, 1_010)]);
     let text =
         "it could not start within 30 s (node_wait): no node that answers matches the tags role=db";
     assert_eq!(reason(&claims[1]), text);
@@ -109,19 +109,19 @@ fn what_is_late_does_not_end_with_a_short_absence_of_its_node() {
     bench.put_db("@every 1m", false, 0, Rules { node_wait, ..Rules::default() });
     bench.pass(MINUTE * 10);
     bench.claim();
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_060)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_060)]);
     bench.finish(1_060);
     bench.leave(0);
-    assert_eq!(all_told(&bench.claim()), []);
+    assert_eq!(summaries(&bench.claim()), []);
     bench.pass(SECOND * 29);
-    assert_eq!(all_told(&bench.claim()), []);
+    assert_eq!(summaries(&bench.claim()), []);
     bench.come_back(0);
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_120)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_120)]);
     bench.finish(1_120);
     bench.leave(0);
-    assert_eq!(all_told(&bench.claim()), []);
+    assert_eq!(summaries(&bench.claim()), []);
     bench.pass(SECOND * 30);
-    assert_eq!(all_told(&bench.claim()), [("miss", 7, 1_540)]);
+    assert_eq!(summaries(&bench.claim()), [("miss", 7, 1_540)]);
 }
 
 #[test]

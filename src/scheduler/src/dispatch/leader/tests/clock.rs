@@ -52,14 +52,14 @@ fn what_waits_and_lies_ahead_after_a_step_back_runs_when_its_time_comes() {
     let mut bench = Bench::new(&[("n1", &[])]);
     bench.put(TENTHS, &[ROLE]);
     bench.pass(Duration::from_secs(25));
-    assert_eq!(all_told(&bench.claim_all()), [("wait", 2, 1_020)]);
+    assert_eq!(summaries(&bench.claim_all()), [("wait", 2, 1_020)]);
     bench.set_clock(1_005);
     assert_eq!((bench.late(), bench.claim_all()), (vec![], vec![]));
     bench.nodes[0].tags = BTreeMap::from([(ROLE.0.into(), ROLE.1.into())]);
     for due in [1_010, 1_020, 1_030] {
         assert_eq!(bench.claim_all(), []);
         bench.pass(Duration::from_secs(10));
-        assert_eq!(all_told(&bench.claim_all()), [("run", 1, due)]);
+        assert_eq!(summaries(&bench.claim_all()), [("run", 1, due)]);
     }
 }
 
@@ -69,19 +69,19 @@ fn a_range_that_a_step_back_parts_is_late_up_to_there() {
     bench.put(TENTHS, &[]);
     bench.pass(Duration::from_secs(55));
     assert_eq!(
-        all_told(&bench.claim_all()),
+        summaries(&bench.claim_all()),
         [("wait", 4, 1_040), ("run", 1, 1_050), ("run", 1, 1_010)]
     );
     bench.set_clock(1_035);
     // 1,010 still runs, and 1,030 is the newest that is due now.
-    assert_eq!(all_told(&bench.claim_all()), [("wait", 1, 1_020), ("run", 1, 1_030)]);
+    assert_eq!(summaries(&bench.claim_all()), [("wait", 1, 1_020), ("run", 1, 1_030)]);
     bench.finish(1_010);
-    assert_eq!(all_told(&bench.claim_all()), [("run", 1, 1_020)]);
+    assert_eq!(summaries(&bench.claim_all()), [("run", 1, 1_020)]);
     bench.pass(Duration::from_secs(30));
     // 1,050 has already run.
-    assert_eq!(all_told(&bench.claim_all()), [("wait", 1, 1_040), ("run", 1, 1_060)]);
+    assert_eq!(summaries(&bench.claim_all()), [("wait", 1, 1_040), ("run", 1, 1_060)]);
     bench.finish(1_020);
-    assert_eq!(all_told(&bench.claim_all()), [("run", 1, 1_040)]);
+    assert_eq!(summaries(&bench.claim_all()), [("run", 1, 1_040)]);
 }
 
 /// Saves a job that waits 30 seconds for a node.
@@ -106,7 +106,7 @@ fn an_interval_waits_as_long_as_before_the_step() {
     assert_eq!(bench.claim_all(), []);
     bench.pass(Duration::from_secs(16));
     let missed = bench.claim_all();
-    assert_eq!(all_told(&missed), [("wait", 2, 40), ("miss", 1, 10)]);
+    assert_eq!(summaries(&missed), [("wait", 2, 40), ("miss", 1, 10)]);
 }
 
 #[test]
@@ -115,9 +115,9 @@ fn patience_with_a_missing_node_does_not_grow_when_the_clock_is_put_back() {
     put_impatient(&mut bench, TENTHS);
     bench.set_clock(505);
     bench.pass(Duration::from_secs(6));
-    assert_eq!(all_told(&bench.claim_all()), [("wait", 1, 510)]);
+    assert_eq!(summaries(&bench.claim_all()), [("wait", 1, 510)]);
     bench.pass(Duration::from_secs(30));
-    assert_eq!(all_told(&bench.claim_all())[1], ("miss", 1, 510));
+    assert_eq!(summaries(&bench.claim_all())[1], ("miss", 1, 510));
 }
 
 #[test]

@@ -47,8 +47,8 @@ fn after_its_start_a_node_waits_for_the_others_before_it_claims() {
     };
     assert_eq!(change(&mut bench), None);
     bench.pass(patience.settle);
-    assert_eq!(all_told(&change(&mut bench).unwrap()), [("run", 1, 1_010)]);
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_010)]);
+    assert_eq!(summaries(&change(&mut bench).unwrap()), [("run", 1, 1_010)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_010)]);
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn after_a_rest_a_step_looks_at_some_jobs_and_the_next_ones_at_the_others() {
     let mut jobs = Vec::new();
     for _ in 0..2 {
         let claims = bench.claim();
-        let runs = claims.iter().filter(|claim| told(claim) == ("run", 1, 173_800)).count();
+        let runs = claims.iter().filter(|claim| summary(claim) == ("run", 1, 173_800)).count();
         newest += runs;
         jobs.push(runs);
     }

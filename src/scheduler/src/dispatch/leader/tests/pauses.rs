@@ -39,8 +39,8 @@ fn a_pause_covers_the_times_before_its_end_however_late_it_is_ended() {
         assert_eq!(runs.collect::<Vec<_>>(), [1_060, 1_070]);
         bench.pass(Duration::from_secs(65));
         assert_eq!(bench.end_pauses(), None);
-        assert_eq!(told(&bench.claim()[0]), ("skip", 5, 1_050));
-        assert_eq!(told(&bench.claim()[0]), ("run", 1, 1_060));
+        assert_eq!(summary(&bench.claim()[0]), ("skip", 5, 1_050));
+        assert_eq!(summary(&bench.claim()[0]), ("run", 1, 1_060));
     }
 }
 
@@ -87,7 +87,7 @@ fn more_pauses_than_are_remembered_end_together_without_late_runs() {
         bench.end_pauses();
         claims.extend(bench.claim());
     }
-    assert_eq!(claims.iter().map(told).collect::<Vec<_>>(), [("skip", 2, 1_050); 400]);
+    assert_eq!(claims.iter().map(summary).collect::<Vec<_>>(), [("skip", 2, 1_050); 400]);
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn times_in_a_pause_are_skipped_however_many_jobs_are_resumed_together() {
     let image: State = crate::codec::decode("state", &crate::codec::encode(&bench.state)).unwrap();
     assert!(image == bench.state);
     let claims = Vec::from_iter((0..30).flat_map(|_| bench.claim()));
-    assert_eq!(all_told(&claims), [("skip", 2, 1_050); 800]);
+    assert_eq!(summaries(&claims), [("skip", 2, 1_050); 800]);
 }
 
 impl Bench {
@@ -131,7 +131,7 @@ fn pause_of_a_label_or_the_cluster_outlasts_many_others_until_its_times_are_skip
         bench.pass(MINUTE);
         bench.apply(Command::Rule(ClusterRule::Resume { scope }));
         bench.toggle_pause(&other, 600);
-        assert_eq!(all_told(&bench.claim()), [("skip", 2, 1_050)]);
+        assert_eq!(summaries(&bench.claim()), [("skip", 2, 1_050)]);
         bench.toggle_pause(&other, 600);
         assert_eq!(bench.state.pauses().at(&bench.job().spec, Wall::from_secs(1_025)), None);
     }
@@ -162,7 +162,7 @@ fn wrong_date_ends_no_pause_and_leaves_nothing_in_the_future() {
         bench.now.wall = right + day * 400;
         bench.pass(lasts);
         let run = bench.claim().pop().unwrap();
-        assert_eq!(told(&run).0, "run");
+        assert_eq!(summary(&run).0, "run");
         bench.claim();
         bench.end_pauses();
         assert_eq!(bench.state.pauses().is_empty(), is_ended);

@@ -68,9 +68,9 @@ fn only_the_latest_instant_runs_late_where_the_job_wants_that() {
     bench.put("@every 10s", &[]);
     bench.misfire(CatchUp::Latest, None);
     bench.pass(Duration::from_secs(300));
-    assert_eq!(all_told(&bench.claim()), [("wait", 29, 1_290), ("run", 1, 1_300)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", 29, 1_290), ("run", 1, 1_300)]);
     let claims = bench.claim();
-    assert_eq!(all_told(&claims), [("miss", 29, 1_290)]);
+    assert_eq!(summaries(&claims), [("miss", 29, 1_290)]);
     assert_eq!(reason(&claims[0]), "misfire latest: it was due again before it could run");
 }
 
@@ -80,10 +80,10 @@ fn nothing_runs_late_where_the_job_wants_that_but_what_a_change_of_the_leader_de
     bench.put("@every 10s", &[]);
     bench.misfire(CatchUp::None, None);
     bench.pass(Duration::from_secs(14));
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_010)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_010)]);
     bench.pass(Duration::from_secs(22));
     let claims = bench.claim();
-    assert_eq!(all_told(&claims), [("miss", 2, 1_030)]);
+    assert_eq!(summaries(&claims), [("miss", 2, 1_030)]);
     assert!(reason(&claims[0]).contains("misfire grace of 5 s"), "{claims:?}");
 }
 
@@ -93,9 +93,9 @@ fn no_more_run_late_than_the_job_wants_and_these_are_the_newest() {
     bench.put("@every 10s", &[]);
     bench.misfire(CatchUp::All, Some(3));
     bench.pass(Duration::from_secs(300));
-    assert_eq!(all_told(&bench.claim()), [("wait", 29, 1_290), ("run", 1, 1_300)]);
-    assert_eq!(all_told(&bench.claim()), [("miss", 26, 1_260)]);
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_270)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", 29, 1_290), ("run", 1, 1_300)]);
+    assert_eq!(summaries(&bench.claim()), [("miss", 26, 1_260)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_270)]);
 }
 
 #[test]
@@ -104,13 +104,13 @@ fn what_is_late_waits_until_it_is_known_how_much_else_is() {
     bench.put("@every 10s", &[]);
     bench.misfire(CatchUp::All, Some(3));
     bench.pass(Duration::from_secs(35));
-    assert_eq!(all_told(&bench.claim()), [("wait", 2, 1_020), ("run", 1, 1_030)]);
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_010)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", 2, 1_020), ("run", 1, 1_030)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_010)]);
     bench.finish(1_010);
     bench.pass(Duration::from_secs(40));
-    assert_eq!(all_told(&bench.claim()), [("wait", 3, 1_060), ("run", 1, 1_070)]);
-    assert_eq!(all_told(&bench.claim()), [("miss", 1, 1_020)]);
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_040)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", 3, 1_060), ("run", 1, 1_070)]);
+    assert_eq!(summaries(&bench.claim()), [("miss", 1, 1_020)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_040)]);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn the_clusters_rule_holds_where_the_job_has_none() {
     bench.apply(Command::Rule(ClusterRule::Misfire(misfire)));
     bench.pass(Duration::from_secs(60));
     bench.claim();
-    assert_eq!(all_told(&bench.claim()), [("miss", 5, 1_050)]);
+    assert_eq!(summaries(&bench.claim()), [("miss", 5, 1_050)]);
 }
 
 #[test]
@@ -138,13 +138,13 @@ fn one_row_stands_for_all_that_was_due_in_a_pause() {
         bench.claim();
         bench.apply(Command::Rule(pause));
         bench.pass(Duration::from_secs(100));
-        assert_eq!(all_told(&bench.claim()), []);
+        assert_eq!(summaries(&bench.claim()), []);
         bench.apply(Command::Rule(ClusterRule::Resume { scope }));
         bench.pass(Duration::from_secs(10));
         let claims = bench.claim();
-        assert_eq!(all_told(&claims), [("skip", 10, 1_110)]);
+        assert_eq!(summaries(&claims), [("skip", 10, 1_110)]);
         assert!(reason(&claims[0]).ends_with(": repair"), "{claims:?}");
-        assert_eq!(all_told(&bench.claim()), [("run", 1, 1_120)]);
+        assert_eq!(summaries(&bench.claim()), [("run", 1, 1_120)]);
     }
 }
 
@@ -155,7 +155,7 @@ fn what_was_put_off_before_its_pause_was_in_the_log_is_skipped_too() {
     bench.pass(Duration::from_secs(10));
     let (job, nodes) = (bench.job().clone(), bench.nodes.clone());
     let claims = bench.leader.claim_before_change(bench.now, &bench.state, &job, &nodes).unwrap();
-    assert_eq!(all_told(&claims), [("wait", 1, 1_010)]);
+    assert_eq!(summaries(&claims), [("wait", 1, 1_010)]);
     let scope = Scope::Cluster;
     let pause = ClusterRule::Pause {
         scope: scope.clone(),
@@ -167,7 +167,7 @@ fn what_was_put_off_before_its_pause_was_in_the_log_is_skipped_too() {
     bench.pass(Duration::from_secs(1));
     bench.apply(Command::Rule(ClusterRule::Resume { scope }));
     let claims = bench.claim();
-    assert_eq!(all_told(&claims), [("skip", 1, 1_010)]);
+    assert_eq!(summaries(&claims), [("skip", 1, 1_010)]);
     assert!(reason(&claims[0]).ends_with(": repair"), "{claims:?}");
 }
 
@@ -187,12 +187,12 @@ fn what_was_due_in_a_pause_is_skipped_after_an_instant_that_nobody_had_claimed()
         if is_changed {
             let (job, nodes) = (bench.job().clone(), bench.nodes.clone());
             let claims = bench.leader.claim_before_change(bench.now, &bench.state, &job, &nodes);
-            assert_eq!(all_told(&claims.unwrap()), [late, paused, newest]);
+            assert_eq!(summaries(&claims.unwrap()), [late, paused, newest]);
             continue;
         }
-        assert_eq!(all_told(&bench.claim()), [late]);
-        assert_eq!(all_told(&bench.claim()), [paused]);
-        assert_eq!(all_told(&bench.claim()), [newest, ("run", 1, 1_010)]);
+        assert_eq!(summaries(&bench.claim()), [late]);
+        assert_eq!(summaries(&bench.claim()), [paused]);
+        assert_eq!(summaries(&bench.claim()), [newest, ("run", 1, 1_010)]);
     }
 }
 
@@ -209,7 +209,7 @@ fn of_several_pauses_each_holds_for_what_was_due_in_it() {
     }
     let (job, nodes) = (bench.job().clone(), bench.nodes.clone());
     let claims = bench.leader.claim_before_change(bench.now, &bench.state, &job, &nodes).unwrap();
-    assert_eq!(all_told(&claims), [("skip", 3, 1_030)]);
+    assert_eq!(summaries(&claims), [("skip", 3, 1_030)]);
     assert!(reason(&claims[0]).contains("label db"), "{claims:?}");
 }
 
@@ -237,7 +237,7 @@ fn a_paused_job_can_be_changed_after_its_zone_or_calendar() {
             let (job, nodes) = (bench.job().clone(), bench.nodes.clone());
             let claims = bench.leader.claim_before_change(bench.now, &bench.state, &job, &nodes);
             let claims = claims.expect("the change does not wait for the end of the pause");
-            assert_eq!(all_told(&claims[1..]), [("skip", 3, 1_030)]);
+            assert_eq!(summaries(&claims[1..]), [("skip", 3, 1_030)]);
             bench.apply(Command::Claim(claims));
             assert_eq!(bench.job().next, Some(Wall::from_secs(1_040)));
         }
@@ -446,8 +446,8 @@ fn an_instant_that_waited_gives_way_to_one_that_is_due_with_it() {
     bench.misfire(CatchUp::Latest, None);
     let session = bench.nodes[0].session.take();
     bench.pass(Duration::from_secs(10));
-    assert_eq!(all_told(&bench.claim()), [("wait", 1, 1_010)]);
+    assert_eq!(summaries(&bench.claim()), [("wait", 1, 1_010)]);
     bench.nodes[0].session = session;
     bench.pass(Duration::from_secs(10));
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_020), ("miss", 1, 1_010)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_020), ("miss", 1, 1_010)]);
 }

@@ -433,7 +433,7 @@ fn scheduled_run_waits(level: Level, more: &Value, late: u64) -> Bench {
     let schedule = more["schedule"].as_str().unwrap_or("@at 1970-01-01T00:16:50Z");
     bench.put_with(schedule, |it| JobSpec { schedule: it.schedule, ..spec });
     bench.pass(Duration::from_secs(10 + late));
-    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_010)]);
+    assert_eq!(summaries(&bench.claim()), [("run", 1, 1_010)]);
     bench
 }
 

@@ -103,7 +103,7 @@ pub(super) struct Flight {
     /// When the rule had last sent a message successfully before this one.
     last_success: Option<Wall>,
     /// Number of sent notices of the rule if this message is accepted.
-    told_after: u64,
+    sent_after: u64,
     until: Mono,
     /// The last notice in the message.
     last: Option<Arc<Notice>>,
@@ -118,9 +118,9 @@ impl Flight {
     /// one: below level 9 a full queue drops them.
     fn is_unsettled(&self, queue: &NotificationQueue) -> bool {
         let has_succeeded = queue.begin >= self.upto && queue.last != self.last_success;
-        let is_told = queue.told >= self.told_after;
+        let is_sent = queue.told >= self.sent_after;
         let is_saved = self.failed_under.as_ref().is_some_and(|it| !Arc::ptr_eq(it, &queue.rule));
-        !(has_succeeded || is_told || is_saved) && tries(queue) == self.tries
+        !(has_succeeded || is_sent || is_saved) && tries(queue) == self.tries
     }
 
     /// Returns whether the rule was deleted since the message was sent. A new rule of the same name
@@ -146,7 +146,7 @@ impl Leader {
             // It names its notices, so it cannot count for others.
             return Some(Command::Delivery(Box::new(result)));
         }
-        if !self.on_told(state, &result.rule, result.upto) {
+        if !self.on_delivered(state, &result.rule, result.upto) {
             return None;
         }
         let is_recorded = state.level() >= Level::DEFERRED_MAIL;
@@ -155,7 +155,7 @@ impl Leader {
         }
         if result.error.is_empty() {
             self.remaining.remove(&result.rule);
-        } else if let Some(flight) = self.telling.get_mut(&result.rule) {
+        } else if let Some(flight) = self.in_flight.get_mut(&result.rule) {
             flight.failed_under = state.outlet(&result.rule).map(|it| Arc::clone(&it.rule));
         }
         Some(if is_recorded && !result.is_whole() {
@@ -167,8 +167,8 @@ impl Leader {
 
     /// Handles the delivery result for the notices of `rule` before the number `upto`. Returns
     /// whether it belongs into the log: it does not if the rule was deleted meanwhile.
-    pub(super) fn on_told(&mut self, state: &State, rule: &str, upto: u64) -> bool {
-        match self.telling.get_mut(rule).filter(|flight| flight.upto == upto) {
+    pub(super) fn on_delivered(&mut self, state: &State, rule: &str, upto: u64) -> bool {
+        match self.in_flight.get_mut(rule).filter(|flight| flight.upto == upto) {
             Some(flight) => {
                 flight.has_result = true;
                 !flight.is_orphan(state.outlet(rule))
@@ -180,8 +180,8 @@ impl Leader {
 
     /// Sends the notices that wait, one message of each rule at a time. The next message of a rule
     /// follows when the log contains the delivery result.
-    pub(super) fn tell_waiting(&mut self, now: Now, state: &State, step: &mut Step) {
-        self.telling.retain(|name, flight| {
+    pub(super) fn send_notifications(&mut self, now: Now, state: &State, step: &mut Step) {
+        self.in_flight.retain(|name, flight| {
             let queue = state.outlet(name);
             // The result for a deleted rule is awaited, so that it is not taken for a later one.
             let is_open = match flight.is_orphan(queue) {
@@ -192,7 +192,7 @@ impl Leader {
         });
         self.remaining.retain(|name, _| state.outlet(name).is_some());
         for (name, queue) in state.outlets() {
-            if let Some(flight) = self.telling.get(name) {
+            if let Some(flight) = self.in_flight.get(name) {
                 wake_at(step, flight.until);
                 continue;
             }
@@ -208,22 +208,22 @@ impl Leader {
                 upto,
                 tries: tries(queue),
                 last_success: queue.last,
-                told_after: queue.told + notices.len() as u64,
+                sent_after: queue.told + notices.len() as u64,
                 until: now.mono + PATIENCE,
                 last: notices.last().cloned(),
                 has_result: false,
                 failed_under: None,
             };
-            self.telling.insert(name.clone(), flight);
-            let mut telling =
+            self.in_flight.insert(name.clone(), flight);
+            let mut outgoing =
                 OutgoingMessage { upto, ..OutgoingMessage::new(state, name, &queue.rule, notices) };
             if let Some(remaining) = self.remaining.get_mut(name) {
-                let notices = &mut telling.notices;
+                let notices = &mut outgoing.notices;
                 remaining.retain(|id, _| notices.iter().any(|notice| notice.id() == *id));
                 notices.retain(|notice| !remaining.get(&notice.id()).is_some_and(Vec::is_empty));
-                telling.remaining.clone_from(remaining);
+                outgoing.remaining.clone_from(remaining);
             }
-            step.tellings.push(telling);
+            step.tellings.push(outgoing);
         }
     }
 

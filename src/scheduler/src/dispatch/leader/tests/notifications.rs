@@ -31,7 +31,7 @@ impl Bench {
 
     /// Takes a step, and returns the number of notices in its message.
     fn tells(&mut self) -> Option<usize> {
-        self.step().tellings.first().map(|telling| telling.notices.len())
+        self.step().tellings.first().map(|outgoing| outgoing.notices.len())
     }
 
     fn told(&mut self, upto: u64, refusal: &str) {
@@ -53,22 +53,22 @@ impl Bench {
 
     /// Takes a step, and returns its only attempt.
     fn attempt(&mut self) -> OutgoingMessage {
-        let [telling] = self.step().tellings.try_into().unwrap();
-        telling
+        let [outgoing] = self.step().tellings.try_into().unwrap();
+        outgoing
     }
 
     /// Records the result of an attempt.
-    fn report(&mut self, telling: &OutgoingMessage, sent: Vec<SentMessage>, error: &str) {
-        let result = telling.result(sent, error.to_owned());
+    fn report(&mut self, outgoing: &OutgoingMessage, sent: Vec<SentMessage>, error: &str) {
+        let result = outgoing.result(sent, error.to_owned());
         let command = self.leader.on_delivery(&self.state, result).unwrap();
         assert!(command.level() <= self.state.level(), "{command}");
         self.apply(command);
     }
 
     /// Records that an attempt has reached all recipients except the `deferred` ones.
-    fn defer(&mut self, telling: &OutgoingMessage, deferred: &[&str]) {
+    fn defer(&mut self, outgoing: &OutgoingMessage, deferred: &[&str]) {
         let errors = deferred.iter().map(|to| RecipientError::deferred(to, "450")).collect();
-        self.report(telling, vec![SentMessage::new(&telling.notices, errors)], "");
+        self.report(outgoing, vec![SentMessage::new(&outgoing.notices, errors)], "");
     }
 }
 
@@ -132,9 +132,9 @@ fn the_result_for_a_deleted_rule_does_not_count_for_a_new_one_of_its_name() {
     bench.notify(Duration::ZERO);
     bench.fail(1);
     assert_eq!(bench.tells(), None, "the two results could not be told apart");
-    assert!(!bench.leader.on_told(&bench.state, "ops", 1));
+    assert!(!bench.leader.on_delivered(&bench.state, "ops", 1));
     assert_eq!(bench.tells(), Some(1));
-    assert!(bench.leader.on_told(&bench.state, "ops", 1));
+    assert!(bench.leader.on_delivered(&bench.state, "ops", 1));
 }
 
 #[test]
@@ -149,14 +149,14 @@ fn full_queue_keeps_its_backoff_and_its_results() {
         let upto = bench.step().tellings[0].upto;
         bench.fail(2);
         assert_eq!(bench.tells(), None, "one message is on its way");
-        assert!(bench.leader.on_told(&bench.state, "ops", upto));
+        assert!(bench.leader.on_delivered(&bench.state, "ops", upto));
         bench.told(upto, "status 500");
         bench.fail(2);
         assert_eq!(bench.tells(), None, "the receiver has just failed");
         bench.pass(Duration::from_secs(5));
         let upto = bench.step().tellings[0].upto;
         bench.fail(2);
-        assert!(bench.leader.on_told(&bench.state, "ops", upto));
+        assert!(bench.leader.on_delivered(&bench.state, "ops", upto));
         bench.told(upto, "");
         let queue = bench.state.outlet("ops").unwrap();
         assert_eq!((&queue.trouble, queue.dropped), (&None, 6));
@@ -166,8 +166,8 @@ fn full_queue_keeps_its_backoff_and_its_results() {
 }
 
 /// Returns the recipients of each message of an attempt, and its number of notices.
-fn messages(telling: &OutgoingMessage) -> Vec<String> {
-    let groups = telling.by_recipients().into_iter();
+fn messages(outgoing: &OutgoingMessage) -> Vec<String> {
+    let groups = outgoing.by_recipients().into_iter();
     groups.map(|(to, of)| format!("{} {}", to.map_or("all", |to| &to[0]), of.len())).collect()
 }
 
