@@ -10,14 +10,14 @@ use crate::cluster::Cluster;
 use crate::server::Call;
 use crate::store::{Operation, Request, RequestId};
 
-const FOUNDERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+const FIRST_VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const NEWCOMER: NodeId = NodeId(4);
 
 pub(crate) fn run() -> Result {
     let mut cluster = Cluster::default();
-    cluster.start(FOUNDERS[0])?.initialize(&FOUNDERS);
-    cluster.start(FOUNDERS[1])?;
-    cluster.start(FOUNDERS[2])?;
+    cluster.start(FIRST_VOTERS[0])?.initialize(&FIRST_VOTERS);
+    cluster.start(FIRST_VOTERS[1])?;
+    cluster.start(FIRST_VOTERS[2])?;
 
     cluster.call(&write(1, "greeting", Operation::Put("hello".to_owned())))?;
     let append = write(2, "greeting", Operation::Append(", world".to_owned()));

@@ -9,7 +9,7 @@ use super::delays::Delays;
 use super::disk::{Disk, LOG, TRANSFERS};
 use super::fixtures::Chance;
 use super::gossip::Gossip;
-use super::members::{Founding, Leadership};
+use super::members::{Bootstrap, Leadership};
 use super::network::{Frame, Link, Tamper};
 use super::replicas::Reference;
 use super::safety::{Safety, Seen};
@@ -112,7 +112,7 @@ pub(crate) struct Cluster<W: Workload> {
     pub(crate) delays: Option<Delays>,
     pub(crate) tamper: Option<Tamper>,
     pub(super) gossip: Gossip,
-    pub(super) founding: Founding,
+    pub(super) bootstrap: Bootstrap,
     pub(super) safety: Safety,
     pub(super) reference: Reference<W::Machine>,
     /// Whether safety, the replicas and the invariant are checked.
@@ -151,7 +151,7 @@ impl<W: Workload> Cluster<W> {
             delays: None,
             tamper: None,
             gossip: Gossip::new(&setup),
-            founding: Founding::default(),
+            bootstrap: Bootstrap::default(),
             safety: Safety::default(),
             reference: Reference::default(),
             is_checked: true,
@@ -293,7 +293,7 @@ impl<W: Workload> Cluster<W> {
             has_input: true,
         }));
         self.gossip.start(self.now, id, boot);
-        self.begin_founding(slot, seed);
+        self.begin_bootstrap(slot, seed);
         self.connect();
     }
 
@@ -420,7 +420,7 @@ impl<W: Workload> Cluster<W> {
 
     /// Runs one server, checks it, and carries out its effects.
     pub(super) fn turn(&mut self, slot: usize) {
-        self.run_founding(slot);
+        self.run_bootstrap(slot);
         let (id, clock) = (self.servers[slot].id, self.clock(slot));
         let Some(process) = &mut self.servers[slot].process else { return };
         (self.turns, process.has_input) = (self.turns + 1, false);

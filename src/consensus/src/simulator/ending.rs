@@ -49,7 +49,7 @@ impl<W: Workload> Cluster<W> {
         let processes = self.servers.iter().filter_map(|it| it.process.as_ref());
         let halves = processes.flat_map(|it| &it.log_state.membership).flat_map(|it| &it.halves);
         (is_any_lost && (is_in_doubt || self.safety.halves.is_empty()))
-            || (self.setup.is_contested() && self.founding.is_none())
+            || (self.setup.is_contested() && self.bootstrap.is_none())
             || !halves.chain(&self.safety.halves).all(|it| is_majority(it, |id| self.exists(id)))
     }
 

@@ -22,7 +22,7 @@ use crate::time::Mono;
 const REVIEW_EVERY: Duration = Duration::from_millis(50);
 
 /// The proposal with which the cluster was initialized.
-pub(super) type Founding = Option<Proposal>;
+pub(super) type Bootstrap = Option<Proposal>;
 
 /// The autopilot of a leader, and the facts by which its steps are judged.
 pub(super) struct Leadership {
@@ -52,27 +52,28 @@ impl<W: Workload> Cluster<W> {
             id,
             name: name_of(id),
             addr: String::new(),
-            expect: if slot < setup.founders { setup.founders } else { setup.others_expect } as u32,
-            cluster: self.founding.as_ref().and_then(|it| has_entries.then_some(it.cluster)),
+            expect: if slot < setup.first_voters { setup.first_voters } else { setup.others_expect }
+                as u32,
+            cluster: self.bootstrap.as_ref().and_then(|it| has_entries.then_some(it.cluster)),
             virgin: !has_entries && log.vote.is_none(),
         }
     }
 
-    pub(super) fn begin_founding(&mut self, slot: usize, seed: u64) {
+    pub(super) fn begin_bootstrap(&mut self, slot: usize, seed: u64) {
         let me = self.candidate(slot);
         if self.setup.pledges {
             let start = if seed.is_multiple_of(2) { Start::Alone } else { Start::Joining };
             let pledge = self.servers[slot].disk.pledge.clone();
             self.process(slot).formation = Some(Formation::new(me, start, pledge, seed, self.now));
         } else if me.id == NodeId(1) && me.virgin {
-            let founders = (1..=self.setup.founders as u64).map(NodeId);
-            let members = founders.map(|id| (id, (name_of(id), String::new()))).collect();
+            let first_voters = (1..=self.setup.first_voters as u64).map(NodeId);
+            let members = first_voters.map(|id| (id, (name_of(id), String::new()))).collect();
             self.initialize(slot, &Proposal { cluster: ClusterId(1), proposer: me.id, members });
         }
     }
 
     fn initialize(&mut self, slot: usize, proposal: &Proposal) {
-        let first = self.founding.get_or_insert_with(|| proposal.clone());
+        let first = self.bootstrap.get_or_insert_with(|| proposal.clone());
         if first != proposal {
             let is_apart = proposal.members.keys().all(|id| !first.members.contains_key(id));
             assert!(is_apart, "bootstrap: a server belongs to two clusters");
@@ -82,7 +83,7 @@ impl<W: Workload> Cluster<W> {
         self.process(slot).engine.initialize(members);
     }
 
-    pub(super) fn run_founding(&mut self, slot: usize) {
+    pub(super) fn run_bootstrap(&mut self, slot: usize) {
         let process = self.servers[slot].process.as_mut();
         let Some(mut formation) = process.and_then(|it| it.formation.take()) else { return };
         if !formation.is_over() {

@@ -36,7 +36,7 @@ impl Choices {
 pub(super) struct Setup {
     pub(super) servers: usize,
     /// Number of the first voters.
-    pub(super) founders: usize,
+    pub(super) first_voters: usize,
     /// Whether the servers found the cluster by pledges. Otherwise the first one just does it.
     pub(super) pledges: bool,
     /// The `bootstrap-expect` of the servers that are no founders.
@@ -55,10 +55,10 @@ pub(super) struct Setup {
 
 impl Setup {
     /// Returns default settings, with fixed founders and without gossip.
-    pub(super) fn plain(servers: usize, founders: usize, seed: u64) -> Self {
+    pub(super) fn plain(servers: usize, first_voters: usize, seed: u64) -> Self {
         Self {
             servers,
-            founders,
+            first_voters,
             pledges: false,
             others_expect: 0,
             gossip: None,
@@ -80,16 +80,16 @@ impl Setup {
     }
 
     pub(super) fn read(bytes: [u8; SETUP_LEN]) -> Self {
-        let [mut size, mut founding, mut members, mut files, mut log, mut more, ..] =
+        let [mut size, mut bootstrap, mut members, mut files, mut log, mut more, ..] =
             bytes.map(|byte| Choices(byte.into()));
         let servers: usize = size.of(&SIZES);
-        let founders = servers.saturating_sub(size.of(&[0, 0, 0, 0, 1, 1, 2, 4])).max(1);
+        let first_voters = servers.saturating_sub(size.of(&[0, 0, 0, 0, 1, 1, 2, 4])).max(1);
         let profile = members.of(&[Profile::Local, Profile::Local, Profile::Lan, Profile::Wan]);
         Self {
             servers,
-            founders,
-            pledges: founding.one_in(6),
-            others_expect: founding.of(&[0, founders, founders, servers]),
+            first_voters,
+            pledges: bootstrap.one_in(6),
+            others_expect: bootstrap.of(&[0, first_voters, first_voters, servers]),
             gossip: members.one_in(4).then_some(profile),
             grace: Duration::from_millis(members.of(&[300, 3_600_000])),
             segment_len: files.of(&[1 << 20, 300]),
@@ -111,7 +111,7 @@ impl Setup {
 
     /// Returns whether more servers want to found the cluster than the founders expect.
     pub(super) fn is_contested(&self) -> bool {
-        self.pledges && self.founders < self.servers && self.others_expect > 0
+        self.pledges && self.first_voters < self.servers && self.others_expect > 0
     }
 
     pub(super) fn engine(&self, id: NodeId) -> EngineConfig {

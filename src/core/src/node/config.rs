@@ -71,7 +71,7 @@ pub enum NodeRole {
 impl NodeConfig {
     /// Returns whether only other servers can keep this one from founding a cluster. A server that
     /// would found one alone, although it has nodes to join, listens to agents as well.
-    pub(super) fn is_founder(&self) -> bool {
+    pub(super) fn may_bootstrap(&self) -> bool {
         self.expect() > 1 || self.expect() == 1 && self.join.is_empty()
     }
 

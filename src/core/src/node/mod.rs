@@ -218,13 +218,13 @@ impl Node {
         let (storage, mut agent) = Storage::recover(recovered)?;
         agent.start(now.mono);
         let replica = Replica::boot(&config, &mut rng, recovered, options, now.mono)?;
-        let is_virgin = recovered.vote.is_none()
+        let is_empty_log = recovered.vote.is_none()
             && recovered.entries.is_empty()
             && replica.raft().last.is_none()
             && recovered.snapshot.is_none()
             && recovered.purged.is_none();
         let peers =
-            Peers::new(Arc::clone(&config), &storage, &replica, is_virgin, &mut rng, now.mono);
+            Peers::new(Arc::clone(&config), &storage, &replica, is_empty_log, &mut rng, now.mono);
         let clients = Clients::new(&config);
         let lead = Lead::new(Arc::clone(&config), rng, now.mono);
         let doubt = replica.raft().doubt.map(|doubt| Output::Event(Event::InDoubt(doubt)));
@@ -316,7 +316,7 @@ impl Node {
         [
             (self.replica.poll_timeout(), Timer::Consensus),
             (self.peers.gossip_timeout(), Timer::Gossip),
-            (self.peers.founding_timeout(), Timer::Formation),
+            (self.peers.bootstrap_timeout(), Timer::Formation),
             (self.peers.links_timeout(), Timer::Links),
             (self.lead.poll_timeout(), Timer::Schedule),
             (self.clients.poll_timeout(), Timer::Request),

@@ -233,11 +233,11 @@ impl Node {
     fn on_hello(&mut self, peer: NodeId) {
         let Some(hello) = self.peers.get(peer).map(|entry| &entry.hello) else { return };
         // Agents outlive the servers of their cluster, and must not keep new ones from starting.
-        let is_founder = || {
-            self.config.is_founder()
+        let may_bootstrap = || {
+            self.config.may_bootstrap()
                 || (self.config.expect() == 1 && self.peers.seeks_only_itself())
         };
-        let cluster = hello.cluster.filter(|_| hello.server || !is_founder());
+        let cluster = hello.cluster.filter(|_| hello.server || !may_bootstrap());
         let log_state = hello.standing.clone();
         self.replica.with(|engine| engine.on_standing(peer, log_state));
         // A proposer that knows of a cluster never completes another one.
@@ -357,7 +357,9 @@ impl Node {
         self.settle();
         self.lead.on_raft(now, self.replica.raft(), news);
         self.settle();
-        if let Some(cluster) = self.storage.founded().filter(|_| self.replica.is_founded()) {
+        if let Some(cluster) =
+            self.storage.bootstrapped().filter(|_| self.replica.is_bootstrapped())
+        {
             self.belong_to(cluster);
         }
         if (news.has_applied || news.is_changed)

@@ -96,7 +96,9 @@ impl Trust {
         }
         let key = SubjectPublicKeyInfo::from_der(&ask.key).map_err(text)?;
         let cluster = match self.node.get() {
-            Some(node) if !is_founder(node, ask).await => Some((node, self.read(node).await?)),
+            Some(node) if !waits_for_bootstrap(node, ask).await => {
+                Some((node, self.read(node).await?))
+            }
             Some(_) | None => None,
         };
         let is_member = cluster
@@ -174,7 +176,7 @@ impl Trust {
 }
 
 /// Returns whether a server asks for which this one waits to bootstrap. There is no log without it.
-async fn is_founder(node: &Client, ask: &Ask) -> bool {
+async fn waits_for_bootstrap(node: &Client, ask: &Ask) -> bool {
     let waits = |reply| matches!(reply, Reply::Status(it) if it.observed.founders > 1);
     ask.grant.is_some_and(|(grant, _)| grant.role == Role::Server && !grant.is_stored())
         && waits(node.request(Request::Status).await)

@@ -297,13 +297,13 @@ impl Peers {
     pub(in crate::node) fn leave(&mut self) {
         self.links.update_me(|me| me.left = true);
         self.leadership.follows_raft = false;
-        self.founding.on_left();
+        self.bootstrap.on_left();
     }
 
     /// Returns a text for operators that says what is missing while there is no leader.
     pub(in crate::node) fn missing(&self, replica: &Replica) -> String {
         let mut text = match replica.is_server() {
-            true => self.founding.waiting_for().unwrap_or_else(|| self.missing_voters()),
+            true => self.bootstrap.waiting_for().unwrap_or_else(|| self.missing_voters()),
             false => self.missing_servers(),
         };
         if let Some(doubts) = self.doubts(replica) {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`links`] | sessions: the connections to make, and the messages to accept |
 //! | [`Roster`] | live nodes, by gossip |
-//! | [`founding`] | the founding of a cluster |
+//! | [`bootstrap`] | the founding of a cluster |
 //! | [`leadership`] | the current leader, and what is missing without one |
 //! | [`health`] | which nodes are healthy, and which cannot be reached |
 //! | [`stalled_leader`] | a leader that sends heartbeats without a quorum |
@@ -19,9 +19,9 @@
 //! and facts to store. It handles one event of a session at a time, so that each message finds the
 //! node as the event before has left it.
 
+mod bootstrap;
 mod dial_out;
 mod foreign_clusters;
-mod founding;
 pub(super) mod health;
 mod invitation;
 mod keys;
@@ -47,9 +47,9 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
+use self::bootstrap::Bootstrap;
 use self::dial_out::DialOut;
 use self::foreign_clusters::ForeignClusters;
-use self::founding::Founding;
 use self::health::MissingSessions;
 pub(super) use self::invitation::Invitation;
 use self::keys::KeyUpkeep;
@@ -130,7 +130,7 @@ pub(super) struct Peers {
     raft: Arc<Status>,
     links: Links,
     roster: Roster,
-    founding: Founding,
+    bootstrap: Bootstrap,
     leadership: Leadership,
     stalled_leader: StalledLeader,
     missing_sessions: MissingSessions,
@@ -151,18 +151,18 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// Starts without sessions. `is_virgin` says whether Raft has never written anything.
+    /// Starts without sessions. `is_empty_log` says whether Raft has never written anything.
     pub(super) fn new(
         config: Arc<NodeConfig>,
         storage: &Storage,
         replica: &Replica,
-        is_virgin: bool,
+        is_empty_log: bool,
         rng: &mut StdRng,
         now: Mono,
     ) -> Self {
-        let mut me = hello(&config, storage.cluster(), is_virgin, rng.random());
+        let mut me = hello(&config, storage.cluster(), is_empty_log, rng.random());
         (me.standing, me.footing) = replica.log_state();
-        let founding = Founding::new(&config, &me, storage.pledge(), rng.random(), now);
+        let bootstrap = Bootstrap::new(&config, &me, storage.pledge(), rng.random(), now);
         let mut roster = Roster::new(roster_config(&config, &me), rng.random(), now);
         roster.remember_servers(storage.servers().iter().filter_map(|addr| addr.parse().ok()));
         Self {
@@ -170,7 +170,7 @@ impl Peers {
             raft: Arc::clone(replica.raft()),
             links: Links::new(me, storage.met().clone(), rng.random()),
             roster,
-            founding,
+            bootstrap,
             leadership: Leadership::new(now, config.is_server()),
             stalled_leader: StalledLeader::default(),
             missing_sessions: MissingSessions::default(),
@@ -387,17 +387,17 @@ impl Peers {
     /// Records that this node belongs to `cluster`, which is not durable yet.
     pub(super) fn belong_to(&mut self, cluster: ClusterId) {
         self.roster.set_cluster(cluster);
-        self.founding.on_founded(cluster);
+        self.bootstrap.on_bootstrapped(cluster);
     }
 
     /// Continues the founding of a cluster, because the pledge is durable.
     pub(super) fn on_pledged(&mut self, now: Mono) {
-        self.founding.on_pledged(now);
+        self.bootstrap.on_pledged(now);
     }
 
     /// Handles a message about the founding of a cluster.
     pub(super) fn on_formation(&mut self, now: Mono, from: NodeId, message: formation::Message) {
-        self.founding.on_message(now, from, message);
+        self.bootstrap.on_message(now, from, message);
     }
 
     /// Learns the Raft status, and informs the other nodes about what has changed in it.
@@ -464,7 +464,7 @@ impl Peers {
         self.now = now;
         let mut acted = self.run_links();
         acted |= !self.me().dials_out && self.run_roster(replica);
-        acted | self.run_founding()
+        acted | self.run_bootstrap()
     }
 
     fn run_links(&mut self) -> bool {
@@ -636,8 +636,8 @@ impl Peers {
     }
 
     /// Returns when [`Peers::run`] has to be called for the founding of a cluster.
-    pub(super) fn founding_timeout(&self) -> Option<Mono> {
-        self.founding.poll_timeout()
+    pub(super) fn bootstrap_timeout(&self) -> Option<Mono> {
+        self.bootstrap.poll_timeout()
     }
 
     /// Returns when [`Peers::run_notices`] has to be called.
@@ -670,7 +670,7 @@ impl Peers {
     }
 }
 
-fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_virgin: bool, nonce: u64) -> Hello {
+fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_empty_log: bool, nonce: u64) -> Hello {
     Hello {
         id: config.id(),
         name: config.name.clone(),
@@ -681,7 +681,7 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_virgin: bool, nonce
         version: config.version.clone(),
         cluster,
         expect: config.expect(),
-        virgin: is_virgin,
+        virgin: is_empty_log,
         standing: PeerLogState::default(),
         footing: DurablePosition::default(),
         gossip_addr: config.gossip_addr.to_string(),

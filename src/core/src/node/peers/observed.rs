@@ -26,7 +26,8 @@ impl Peers {
     /// its execution history is written too slowly.
     pub(in crate::node) fn observed(&self, replica: &Replica, history_behind: bool) -> Observed {
         let silent = self.silent_voters();
-        let is_founded = self.roster.cluster().is_some() || self.founding.waiting_for().is_none();
+        let is_bootstrapped =
+            self.roster.cluster().is_some() || self.bootstrap.waiting_for().is_none();
         let clocks = self.leadership.watched().map_or(&[][..], |watch| &watch.clocks);
         let names = |ids: &[NodeId]| {
             let mut names: Vec<NodeName> = ids.iter().map(|&id| self.name_of(id)).collect();
@@ -65,7 +66,7 @@ impl Peers {
             silent: names(&silent),
             clocks: clocks.iter().map(|&(id, ahead)| (self.name_of(id), ahead)).collect(),
             holding: self.holding(replica),
-            founders: if is_founded { 0 } else { self.config.expect() },
+            founders: if is_bootstrapped { 0 } else { self.config.expect() },
             history_behind,
             catch_up_left: replica.catch_up_left(),
             division: self.division(replica),

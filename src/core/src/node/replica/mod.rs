@@ -199,7 +199,7 @@ impl Replica {
     }
 
     /// Returns whether the first entry of a cluster that this server has founded is durable.
-    pub(super) fn is_founded(&self) -> bool {
+    pub(super) fn is_bootstrapped(&self) -> bool {
         !self.raft.voters.is_empty() && self.raft.unsynced_since.is_none()
     }
 

@@ -123,7 +123,7 @@ impl Storage {
     }
 
     /// Returns the cluster that the node has helped to found and does not belong to yet.
-    pub(super) fn founded(&self) -> Option<ClusterId> {
+    pub(super) fn bootstrapped(&self) -> Option<ClusterId> {
         match &self.facts.pledge {
             Some(Pledge::Sealed(proposal)) if self.facts.cluster.is_none() => {
                 Some(proposal.cluster)
@@ -350,9 +350,9 @@ mod tests {
         assert!(!storage.is_only_pledged_to([NodeId(1), NodeId(2)]));
         assert!(storage.can_join(ClusterId(1)) && !storage.can_join(ClusterId(2)));
         assert!(storage.is_bound_elsewhere(ClusterId(2)));
-        assert_eq!(storage.founded(), Some(ClusterId(1)));
+        assert_eq!(storage.bootstrapped(), Some(ClusterId(1)));
         storage.keep_cluster(ClusterId(1));
-        assert_eq!(storage.founded(), None, "it belongs to it");
+        assert_eq!(storage.bootstrapped(), None, "it belongs to it");
         assert!(!storage.can_join(ClusterId(1)));
     }
 

@@ -11,13 +11,13 @@ use crate::time::Mono;
 
 /// The part of a server in the founding of its cluster. An agent has none.
 #[derive(Debug)]
-pub(super) struct Founding {
+pub(super) struct Bootstrap {
     formation: Option<Formation>,
     /// The version of the links that the formation has seen last.
     seen: Option<u64>,
 }
 
-impl Founding {
+impl Bootstrap {
     pub(super) fn new(
         config: &NodeConfig,
         me: &Hello,
@@ -29,15 +29,15 @@ impl Founding {
         let formation = config
             .is_server()
             .then(|| Formation::new(candidate(me), start, pledge.cloned(), seed, now));
-        let mut founding = Self { formation, seen: None };
+        let mut bootstrap = Self { formation, seen: None };
         if let Some(cluster) = me.cluster {
-            founding.on_founded(cluster);
+            bootstrap.on_bootstrapped(cluster);
         }
-        founding
+        bootstrap
     }
 
     /// Records that this server belongs to `cluster`.
-    pub(super) fn on_founded(&mut self, cluster: ClusterId) {
+    pub(super) fn on_bootstrapped(&mut self, cluster: ClusterId) {
         if let Some(formation) = &mut self.formation {
             formation.founded(cluster);
         }
@@ -73,11 +73,11 @@ impl Founding {
 
 impl Peers {
     /// Does the work for the founding that is due. Returns whether there was any.
-    pub(super) fn run_founding(&mut self) -> bool {
-        let Some(formation) = &mut self.founding.formation else { return false };
+    pub(super) fn run_bootstrap(&mut self) -> bool {
+        let Some(formation) = &mut self.bootstrap.formation else { return false };
         let version = self.links.version();
-        if self.founding.seen != Some(version) || !formation.is_over() {
-            self.founding.seen = Some(version);
+        if self.bootstrap.seen != Some(version) || !formation.is_over() {
+            self.bootstrap.seen = Some(version);
             let is_server = |peer: &Peer| peer.session.is_some() && peer.hello.server;
             let servers = self.links.peers().filter(|(_, peer)| is_server(peer));
             let servers: Vec<Candidate> = servers.map(|(_, peer)| candidate(&peer.hello)).collect();
