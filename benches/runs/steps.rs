@@ -11,7 +11,7 @@ use super::callbacks::Setup;
 use super::cluster::{Cluster, micros, poll};
 
 const CHAIN: usize = 200;
-const ELEMENTS: usize = 1_000;
+const ITEMS: usize = 1_000;
 const AT_ONCE: usize = 10;
 
 /// Prints what workflows take, beside the time of their processes alone.
@@ -38,13 +38,13 @@ pub(crate) fn measure(program: Option<&Path>) {
         "{:<46} {median:.1} ms, p99 {p99:.1} ms",
         "  from the end of a step to the next start"
     );
-    let all: Vec<usize> = (0..ELEMENTS).collect();
+    let all: Vec<usize> = (0..ITEMS).collect();
     let wide = json!([{
         "name": "each", "for_each": all, "at_once": AT_ONCE, "executor_config": command,
     }]);
     let (took, _) = run(&cluster, "wide", wide);
-    let what = format!("{ELEMENTS} elements, {AT_ONCE} at once");
-    println!("{what:<46} {took:<20.2?} {:.2?}", alone(ELEMENTS, AT_ONCE));
+    let what = format!("{ITEMS} elements, {AT_ONCE} at once");
+    println!("{what:<46} {took:<20.2?} {:.2?}", alone(ITEMS, AT_ONCE));
 }
 
 /// Runs a workflow, and returns how long it took and its newest executions.

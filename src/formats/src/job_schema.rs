@@ -202,7 +202,7 @@ fn step(job: &Value) -> Value {
     }
     let condition = object(&condition);
     let conditions = json!({ "anyOf": [condition, { "type": "array", "items": condition }] });
-    let elements = json!({ "anyOf": [{ "type": "array" }, object(&source)] });
+    let items = json!({ "anyOf": [{ "type": "array" }, object(&source)] });
     let run_on = choice(["success", "failure", "completion", "always"]);
     let result = object(&json!({ "pointer": text(), "trusted": trusted() }));
     let result = json!({ "anyOf": [text(), result] });
@@ -214,7 +214,7 @@ fn step(job: &Value) -> Value {
         "run_on": described(run_on, "How its parents must end for it to run."),
         "if": described(conditions, "The step is left out unless these comparisons hold."),
         "may_fail": described(boolean(), "Whether its failure counts as a success."),
-        "for_each": described(elements, "The list for whose items it runs."),
+        "for_each": described(items, "The list for whose items it runs."),
         "at_once": described(number(), "The most items, or nodes, at the same time."),
         "same_node_as": described(text(), "The step on whose nodes it runs."),
         "undoes": described(list(), "The steps that a rerun has to do again after it."),

@@ -138,11 +138,11 @@ impl Backup {
             patience: Patience::default(),
         };
         let has_steps = file.lines.iter().any(|(key, job)| key == "job" && job["steps"].is_array());
-        let elements = steps::element_counts(executions(if has_steps { &text } else { &[] }));
+        let items = steps::item_counts(executions(if has_steps { &text } else { &[] }));
         for (key, value) in &file.lines {
             let name = value["name"].as_str().unwrap_or_default();
             backup
-                .add(key, value, &elements)
+                .add(key, value, &items)
                 .map_err(|why| format!("{key} {name:?} of the backup: {why}"))?;
         }
         if let Some(grace) = given(&options.misfire_grace).next() {
@@ -194,7 +194,7 @@ impl Backup {
         &mut self,
         key: &str,
         value: &Value,
-        elements: &BTreeMap<String, usize>,
+        items: &BTreeMap<String, usize>,
     ) -> Result<(), String> {
         let rule = |rule: Option<ClusterRule>| rule.ok_or("it is not valid");
         match key {
@@ -214,7 +214,7 @@ impl Backup {
                 return Err(format!("a rehearsal has at most {JOBS_MAX} jobs"));
             }
             "job" => {
-                let spec = read_job(value, &self.zones(), elements)?;
+                let spec = read_job(value, &self.zones(), items)?;
                 // Older backups have no anchor. The last scheduled time has the same phase.
                 let anchor = time(value, "anchor").or_else(|| time(value, "cursor"));
                 let anchor = anchor.unwrap_or(self.taken_at);
@@ -377,10 +377,10 @@ impl Backup {
 fn read_job(
     value: &Value,
     zones: &Zones,
-    elements: &BTreeMap<String, usize>,
+    items: &BTreeMap<String, usize>,
 ) -> Result<JobSpec, String> {
     let (mut job, name) = (value.clone(), value["name"].as_str().unwrap_or_default());
-    let count = |step: &str| elements.get(&steps::key(name, Some(step))).copied().unwrap_or(1);
+    let count = |step: &str| items.get(&steps::key(name, Some(step))).copied().unwrap_or(1);
     steps::simplify(&mut job, count, real_tag);
     let text = job.to_string();
     let read = json::parse_job_with_plugins(text.as_bytes(), &Plugins::Any, &|spec| {

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 /// Changes the steps in the JSON of a job so that they need nothing that a simulation lacks.
-/// `elements` returns how many elements a step had in its last run, and `tag` changes a tag.
+/// `items` returns how many elements a step had in its last run, and `tag` changes a tag.
 ///
 /// An `if` on a result holds, and a step without a node becomes a process on any node.
 pub(super) fn simplify(
     job: &mut Value,
-    elements: impl Fn(&str) -> usize,
+    items: impl Fn(&str) -> usize,
     tag: impl Fn(&str, &str) -> (String, String),
 ) {
     job.as_object_mut().and_then(|fields| fields.remove("step_defaults"));
@@ -32,7 +32,7 @@ pub(super) fn simplify(
         conditions.retain(|condition| condition["result"].is_null());
         step.insert("if".to_owned(), Value::Array(conditions));
         if step.get("for_each").is_some_and(|list| list["result"].is_string()) {
-            let count = elements(step.get("name").and_then(Value::as_str).unwrap_or_default());
+            let count = items(step.get("name").and_then(Value::as_str).unwrap_or_default());
             step.insert("for_each".to_owned(), (0..count).collect());
         }
         if let Some(Value::Object(tags)) = step.get_mut("tags") {
@@ -48,7 +48,7 @@ pub(super) fn key(job: &str, step: Option<&str>) -> String {
 }
 
 /// Returns the number of elements of each step in its newest run, by its [`key`].
-pub(super) fn element_counts(executions: impl Iterator<Item = Value>) -> BTreeMap<String, usize> {
+pub(super) fn item_counts(executions: impl Iterator<Item = Value>) -> BTreeMap<String, usize> {
     let mut newest: BTreeMap<String, (i64, usize)> = BTreeMap::new();
     for row in
         executions.filter(|it| !it["item"].is_null() && it["attempt"] == 1 && it["round"] == 1)

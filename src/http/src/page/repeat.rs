@@ -53,7 +53,7 @@ struct Choice {
 }
 
 /// Returns how many elements of a pending step run again, if it keeps some.
-fn elements(progress: &StepProgress) -> Option<String> {
+fn items(progress: &StepProgress) -> Option<String> {
     let again = progress.parts.iter().filter(|part| part.status != StepStatus::Succeeded).count();
     let all = progress.parts.iter().filter(|part| part.item.is_some()).count() as u64;
     (all > 0).then(|| format!("{} of {}", number(again as u64), number(all)))
@@ -76,7 +76,7 @@ fn label((step, progress): (&Step, &StepProgress), is_planned: bool, link: Strin
     let (class, text) = match (is_planned, progress.status == StepStatus::Pending) {
         (false, _) => (class, word.to_owned()),
         (true, false) => ("pending", format!("kept: {word}")),
-        (true, true) => ("again", format!("runs {}", elements(progress).unwrap_or("again".into()))),
+        (true, true) => ("again", format!("runs {}", items(progress).unwrap_or("again".into()))),
     };
     Label { link: Some(link), opens: None, class, text, is_chosen: false }
 }
@@ -130,7 +130,7 @@ pub(super) async fn show(
     let steps =
         steps.filter_map(|at| shown.step(at)).filter(|it| it.1.status == StepStatus::Pending);
     let again: Vec<(String, String)> =
-        steps.map(|(step, it)| (step.name.clone(), elements(it).unwrap_or_default())).collect();
+        steps.map(|(step, it)| (step.name.clone(), items(it).unwrap_or_default())).collect();
     page(&Repeat {
         frame: look.frame("jobs", &format!("Rerun {}, run {}", run.job, run.id), here.clone()),
         starts: starts.into_iter().flatten().collect(),

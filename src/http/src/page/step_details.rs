@@ -29,7 +29,7 @@ pub(super) struct Details {
     pub(super) link: String,
     /// The output that is shown.
     pub(super) log: Option<Log>,
-    pub(super) has_elements: bool,
+    pub(super) has_items: bool,
     pub(super) rows: Vec<Row>,
     pub(super) pager: Pager,
 }
@@ -114,7 +114,7 @@ impl Row {
     }
 
     /// Returns the row of an element with these executions, which may not be all.
-    fn of_element(
+    fn of_item(
         execution: &Execution,
         (step, part): (&Step, &Part),
         own: &[&Execution],
@@ -159,14 +159,14 @@ impl Details {
         params: &Params,
         now: Wall,
     ) -> Result<Self, ApiError> {
-        let has_elements = step.for_each.is_some() && !progress.parts.is_empty();
-        let count = if has_elements { progress.parts.len() } else { executions.len() };
+        let has_items = step.for_each.is_some() && !progress.parts.is_empty();
+        let count = if has_items { progress.parts.len() } else { executions.len() };
         let mut pager =
             Pager::new(&run_link(&execution.job, execution.id), params, &[], ROWS, count)?;
         for link in [&mut pager.before, &mut pager.after].into_iter().flatten() {
             link.push_str(&format!("&step={}#step", step.name));
         }
-        let rows: Vec<Row> = if has_elements {
+        let rows: Vec<Row> = if has_items {
             let mut by_part: BTreeMap<_, Vec<&Execution>> = BTreeMap::new();
             for execution in executions {
                 let key = execution
@@ -181,7 +181,7 @@ impl Details {
             parts.sort_by_key(|(_, part)| first.map(|status| part.status != status));
             let row = |(place, part): &(usize, &Part)| {
                 let own = by_part.get(&Some((*place, part.item.as_ref().map(Datum::json))));
-                Row::of_element(execution, (step, part), own.map_or(&[], Vec::as_slice), now)
+                Row::of_item(execution, (step, part), own.map_or(&[], Vec::as_slice), now)
             };
             parts[pager.range.clone()].iter().map(row).collect()
         } else {
@@ -194,7 +194,7 @@ impl Details {
         let mut all = executions.iter().filter_map(|row| Log::of(row));
         let wanted = params.value("execution").and_then(|id| id.parse().ok());
         let named = all.clone().chain(of_rows.clone()).find(|log| Some(log.id) == wanted);
-        let log = named.or_else(|| match (has_elements, progress.status == StepStatus::Failed) {
+        let log = named.or_else(|| match (has_items, progress.status == StepStatus::Failed) {
             (true, _) => of_rows.clone().next(),
             (false, true) => Log::of_failure(executions),
             (false, false) => all.next_back(),
@@ -205,7 +205,7 @@ impl Details {
         let (run, start) = (run_link(&execution.job, execution.id), pager.range.start);
         let page = if start == 0 { String::new() } else { format!("&_start={start}") };
         let link = format!("{run}?step={}{page}&execution=", step.name);
-        Ok(Self { link, log, has_elements, rows, pager })
+        Ok(Self { link, log, has_items, rows, pager })
     }
 
     /// Returns whether a row already gives this reason.

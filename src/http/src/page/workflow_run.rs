@@ -95,7 +95,7 @@ struct StepRow {
     markable: Option<String>,
     mark: Mark,
     /// The state of its elements, such as "1 of 3 failed"; empty without elements.
-    elements: String,
+    items: String,
     /// The earlier round from which it was kept.
     kept_from: Option<u32>,
     /// The number of its executions in all rounds.
@@ -189,7 +189,7 @@ impl<'a> Round<'a> {
             markable: (has_failed && !self.record.outcome.is_open())
                 .then(|| Vec::from_iter(step.results.keys().cloned()).join(",")),
             mark: Mark::of(step, progress.status).or_lost(progress.is_lost()).with(all),
-            elements: if step.for_each.is_some() { elements(progress) } else { String::new() },
+            items: if step.for_each.is_some() { items(progress) } else { String::new() },
             kept_from: Some(progress.round).filter(|round| (1..self.run.round).contains(round)),
             executions: all.len(),
             node: last
@@ -225,7 +225,7 @@ impl<'a> Round<'a> {
 }
 
 /// Says how many elements of a step have failed, or else how many have succeeded.
-fn elements(progress: &StepProgress) -> String {
+fn items(progress: &StepProgress) -> String {
     let count = |status| progress.parts.iter().filter(|it| it.status == status).count() as u64;
     match (progress.parts.len() as u64, count(StepStatus::Failed)) {
         (0, _) => String::new(),
@@ -236,12 +236,12 @@ fn elements(progress: &StepProgress) -> String {
 
 impl StepRow {
     fn label(&self, is_chosen: bool) -> Label {
-        let (Mark { class, word }, elements) = (self.mark, &self.elements);
-        let text = match (word, elements.rsplit(' ').next().unwrap_or_default()) {
+        let (Mark { class, word }, items) = (self.mark, &self.items);
+        let text = match (word, items.rsplit(' ').next().unwrap_or_default()) {
             (_, "") => word.to_owned(),
-            ("succeeded", "done") | ("failed", "failed") => elements.clone(),
-            ("failed, allowed", "failed") => format!("{elements}, allowed"),
-            _ => format!("{word}, {elements}"),
+            ("succeeded", "done") | ("failed", "failed") => items.clone(),
+            ("failed, allowed", "failed") => format!("{items}, allowed"),
+            _ => format!("{word}, {items}"),
         };
         Label { link: Some(self.link.clone()), opens: self.opens.clone(), class, text, is_chosen }
     }

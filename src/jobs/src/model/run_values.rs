@@ -65,18 +65,18 @@ impl Datum {
     }
 
     /// Returns the elements, if the value is a list or a text that has a JSON list.
-    pub(crate) fn elements(&self, rules: ValueRules) -> Option<Vec<Self>> {
+    pub(crate) fn items(&self, rules: ValueRules) -> Option<Vec<Self>> {
         let (json, numbers) = match rules {
             ValueRules::Exact | ValueRules::Booleans => ExactNumbers::take(&self.text()),
             ValueRules::Rounded => (self.text(), ExactNumbers::default()),
         };
-        let elements: Vec<Value> = serde_json::from_str(&json).ok()?;
-        Some(elements.iter().map(|element| Self::exact(element, &numbers)).collect())
+        let items: Vec<Value> = serde_json::from_str(&json).ok()?;
+        Some(items.iter().map(|item| Self::exact(item, &numbers)).collect())
     }
 
     /// Returns the list of these values.
-    pub(crate) fn list<'a>(elements: impl Iterator<Item = &'a Self>) -> Self {
-        Self(format!("[{}]", elements.map(Self::json).collect::<Vec<_>>().join(",")))
+    pub(crate) fn list<'a>(items: impl Iterator<Item = &'a Self>) -> Self {
+        Self(format!("[{}]", items.map(Self::json).collect::<Vec<_>>().join(",")))
     }
 }
 

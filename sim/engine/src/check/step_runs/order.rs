@@ -70,7 +70,7 @@ impl StepRuns {
             {
                 // One entry can give a step its further nodes, and then cancel it.
                 wrong_decision(round, step, records)
-                    .or_else(|| wrong_element(round, (step, records), place, &run.params))
+                    .or_else(|| wrong_item(round, (step, records), place, &run.params))
                     .or_else(|| (place.round == 1).then(|| wrong_branch(round, step, records))?)
             } else {
                 None
@@ -271,7 +271,7 @@ fn wrong_decision(round: &Round, step: &Step, records: &StepRecords) -> Option<S
 }
 
 /// Checks that an execution has its element of the list, and that no element is left out.
-fn wrong_element(
+fn wrong_item(
     round: &Round,
     (step, records): (&Step, &StepRecords),
     place: &StepExecution,
@@ -281,7 +281,7 @@ fn wrong_element(
     let is_new = records.parts.values().all(|part| !part.is_kept);
     // A repeat continues with the list of the earlier round.
     let list = step.for_each.as_ref().filter(|_| is_whole && is_new)?;
-    let elements = if let Elements::Written(all) = list {
+    let items = if let Elements::Written(all) = list {
         all.iter().map(Datum::text).collect()
     } else if let Elements::Of(Source::Param(name)) = list {
         texts(&params.get(name)?.text())
@@ -298,9 +298,9 @@ fn wrong_element(
         return None;
     };
     let item = place.item.as_ref().map(Datum::text);
-    (elements.len() != records.part_count || elements.get(place.part) != item.as_ref()).then(|| {
+    (items.len() != records.part_count || items.get(place.part) != item.as_ref()).then(|| {
         let (at, count) = (place.part, records.part_count);
-        format!("has {item:?} as element {at} of {count}, but the list is {elements:?}")
+        format!("has {item:?} as element {at} of {count}, but the list is {items:?}")
     })
 }
 

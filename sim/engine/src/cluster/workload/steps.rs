@@ -27,7 +27,7 @@ struct Drawn {
     before: BTreeSet<usize>,
     has_no_results: bool,
     is_link: bool,
-    has_elements: bool,
+    has_items: bool,
     has_many_nodes: bool,
 }
 
@@ -115,8 +115,8 @@ impl Client<'_> {
             let from = if spec.is_some_and(|it| it.is_workflow()) { "/s0" } else { "" };
             step["results"] = json!({ "id": from, "count": from, "list": from });
         }
-        own.has_elements = is_call && self.happens(15);
-        if own.has_elements {
+        own.has_items = is_call && self.happens(15);
+        if own.has_items {
             step["for_each"] = json!(["eu", "us"]);
         }
         (step["executor"], step["executor_config"]) =
@@ -147,7 +147,7 @@ impl Client<'_> {
         }
         step["results"] = json!(["id", "count", "list"]);
         let giver = self.one_of(givers);
-        let single = giver.filter(|at| !drawn[*at].has_elements && !drawn[*at].has_many_nodes);
+        let single = giver.filter(|at| !drawn[*at].has_items && !drawn[*at].has_many_nodes);
         if self.happens(20) {
             step["if"] = match single {
                 Some(at) => json!({ "result": format!("s{at}.count"), "above": 0, "or": 1 }),
@@ -162,7 +162,7 @@ impl Client<'_> {
         }
         match (self.draws.number(0..=9), giver) {
             (0..=2, _) => {
-                own.has_elements = true;
+                own.has_items = true;
                 let name = if single.is_some() { "list" } else { "id" };
                 step["for_each"] = match giver.filter(|_| self.happens(60)) {
                     Some(at) => json!({ "result": format!("s{at}.{name}") }),
@@ -179,13 +179,13 @@ impl Client<'_> {
                 let count = self.pick(&["", ":2"]);
                 step["tags"] = self.tags(count);
             }
-            (5 | 6, Some(at)) if !drawn[at].has_elements && !drawn[at].is_link => {
+            (5 | 6, Some(at)) if !drawn[at].has_items && !drawn[at].is_link => {
                 own.has_many_nodes = drawn[at].has_many_nodes;
                 step["same_node_as"] = json!(format!("s{at}"));
             }
             _ => {}
         }
-        if (own.has_elements || own.has_many_nodes) && self.happens(70) {
+        if (own.has_items || own.has_many_nodes) && self.happens(70) {
             step["at_once"] = json!(self.draws.number(1..=2));
         }
     }

@@ -176,9 +176,9 @@ impl Param {
                 json!(date(&text()?).ok_or_else(|| wrong("a date such as 2026-12-24"))?)
             }
             ParamType::List => {
-                let elements = elements(value).ok_or_else(|| wrong("a list of texts"))?;
-                self.check_range(elements.len(), " elements long")?;
-                json!(self.read_texts(elements, steps)?)
+                let items = items(value).ok_or_else(|| wrong("a list of texts"))?;
+                self.check_range(items.len(), " elements long")?;
+                json!(self.read_texts(items, steps)?)
             }
         };
         Ok(Datum::from(&read))
@@ -249,7 +249,7 @@ impl Param {
         let mut fields = Fields::in_lower_case(object.into_iter().collect());
         let (kind, default) = (fields.text("type")?, fields.take("default"));
         let of = fields.take("of").or_else(|| fields.take("choices"));
-        let of = of.map(|of| elements(&of).ok_or_else(|| expected("of", "a list", &of)));
+        let of = of.map(|of| items(&of).ok_or_else(|| expected("of", "a list", &of)));
         let of = of.transpose()?.unwrap_or_default();
         let kind = match &default {
             _ if !kind.trim().is_empty() => ParamType::parse(&kind, "type")?,
@@ -324,13 +324,13 @@ fn date(text: &str) -> Option<String> {
 }
 
 /// Reads a list of texts: a list, a JSON list in a text, or a text with commas or line ends.
-fn elements(value: &Value) -> Option<Vec<String>> {
-    if let Value::Array(elements) = value {
-        return elements.iter().filter(|it| !it.is_null()).map(values::text_of).collect();
+fn items(value: &Value) -> Option<Vec<String>> {
+    if let Value::Array(items) = value {
+        return items.iter().filter(|it| !it.is_null()).map(values::text_of).collect();
     }
     let text = values::text_of(value)?;
     if text.trim_start().starts_with('[') {
-        return elements(&Value::Array(serde_json::from_str(&text).ok()?));
+        return items(&Value::Array(serde_json::from_str(&text).ok()?));
     }
     let parts = text.split([',', '\n']).map(str::trim).filter(|part| !part.is_empty());
     Some(parts.map(str::to_owned).collect())

@@ -39,7 +39,7 @@ pub const STEPS_MAX: usize = 256;
 pub const ELEMENTS_MAX: usize = 1_000;
 
 /// The number of elements that run at the same time if a step has no `at_once`.
-pub(crate) const ELEMENTS_AT_ONCE: u32 = 10;
+pub(crate) const ITEMS_AT_ONCE: u32 = 10;
 
 /// How long an approval waits if it has no `timeout`.
 const APPROVAL_WAIT: Duration = Duration::from_secs(86_400);

@@ -6,7 +6,7 @@ use super::{Edition, PARTS_MAX, Part, StepProgress, StepStatus, WorkflowRun};
 use crate::executors::references::{self, Kinds, Subject};
 use crate::id::NodeName;
 use crate::model::options::steps::{
-    ELEMENTS_AT_ONCE, ELEMENTS_MAX, Elements, Source, Step, StepRunOn,
+    ELEMENTS_MAX, Elements, ITEMS_AT_ONCE, Source, Step, StepRunOn,
 };
 use crate::model::run_values::ValueRules;
 use crate::model::text_ends::head;
@@ -183,7 +183,7 @@ impl WorkflowRun {
             _ if !self.steps[at].parts.is_empty() => return Ok(self.steps[at].parts.clone()),
             None => return Ok(vec![Part::default()]),
             Some(Elements::Written(items)) => items.clone(),
-            Some(Elements::Of(source)) => self.value(source)?.elements(rules).ok_or_else(|| {
+            Some(Elements::Of(source)) => self.value(source)?.items(rules).ok_or_else(|| {
                 format!("for_each needs a JSON list such as [\"a\", \"b\"], but {source} is none")
             })?,
         };
@@ -209,7 +209,7 @@ impl WorkflowRun {
     fn advance_parts(&mut self, step: &Step, at: usize, now: Wall, events: &mut Vec<Event>) {
         let count = |status| self.steps[at].parts.iter().filter(|it| it.status == status).count();
         let (active, pending) = (count(StepStatus::Active), count(StepStatus::Pending));
-        let most = step.at_once.unwrap_or(ELEMENTS_AT_ONCE).max(1) as usize;
+        let most = step.at_once.unwrap_or(ITEMS_AT_ONCE).max(1) as usize;
         let is_cancelled = self.is_cancelled(step);
         let room = if is_cancelled { pending } else { most.saturating_sub(active).min(pending) };
         if room == 0 && active > 0 {

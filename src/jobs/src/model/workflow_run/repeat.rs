@@ -188,7 +188,7 @@ impl WorkflowRun {
             if done > 0 {
                 let list = results
                     .get(name)
-                    .and_then(|it| it.elements(ValueRules::Exact))
+                    .and_then(|it| it.items(ValueRules::Exact))
                     .filter(|it| it.len() == all);
                 let list = list.ok_or_else(|| {
                     format!("give the result {name} as a JSON list for all {all} items or nodes")

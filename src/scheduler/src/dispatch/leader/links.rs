@@ -221,13 +221,13 @@ fn params_of(
 ) -> Result<Values, String> {
     let mut given = Values::new();
     for (name, mut value) in link.params().unwrap_or_default() {
-        let elements = if let Value::Array(all) = &mut value {
+        let items = if let Value::Array(all) = &mut value {
             &mut all[..]
         } else {
             std::slice::from_mut(&mut value)
         };
-        for element in elements {
-            if let Value::String(text) = element {
+        for item in items {
+            if let Value::String(text) = item {
                 *text = filled(state, execution, text)?;
             }
         }

@@ -74,10 +74,10 @@ impl Condition {
         let mut datum = |field| fields.take(field).as_ref().map(Datum::from);
         let (is, not, or) = (datum("is"), datum("not"), datum("or"));
         let (above, below, list) = (datum("above"), datum("below"), datum("in"));
-        let elements = |list: Datum| {
-            list.elements(ValueRules::Exact).ok_or_else(|| expected("in", "a list", &list.value()))
+        let items = |list: Datum| {
+            list.items(ValueRules::Exact).ok_or_else(|| expected("in", "a list", &list.value()))
         };
-        let any_of = list.map(elements).transpose()?;
+        let any_of = list.map(items).transpose()?;
         fields.check_rest("param, result, is, not, in, above, below, or")?;
         for (field, bound) in [("above", &above), ("below", &below)] {
             if let Some(bound) = bound.as_ref().filter(|bound| bound.number().is_none()) {

@@ -122,11 +122,7 @@ fn step(
         run_on: StepRunOn::parse(&fields.text("run_on")?, "run_on")?,
         conditions: conditions.map_err(|error| error.of("if"))?,
         may_fail: fields.flag("may_fail")?,
-        for_each: fields
-            .take("for_each")
-            .map(elements)
-            .transpose()
-            .map_err(|it| it.of("for_each"))?,
+        for_each: fields.take("for_each").map(items).transpose().map_err(|it| it.of("for_each"))?,
         at_once: Some(fields.count("at_once")?).filter(|count| *count > 0),
         same_node_as: same_node.first().copied(),
         undoes,
@@ -158,7 +154,7 @@ fn own(fields: &mut Fields) -> Result<Own, SpecError> {
     })
 }
 
-fn elements(value: Value) -> Result<Elements, SpecError> {
+fn items(value: Value) -> Result<Elements, SpecError> {
     let Value::Array(all) = value else {
         if !value.is_object() {
             return Err(expected("it", "a list, or an object with param or result", &value));
@@ -236,7 +232,7 @@ impl Steps {
             [one] => Some(one.shown()),
             all => Some(all.iter().map(Condition::shown).collect()),
         };
-        let for_each = step.for_each.as_ref().map(|elements| match elements {
+        let for_each = step.for_each.as_ref().map(|items| match items {
             Elements::Written(all) => all.iter().map(Datum::value).collect(),
             Elements::Of(source) => value::object([source.shown()]),
         });
