@@ -3,9 +3,9 @@
 //! The progress of the steps of a run is in its record, and so in [`Runs`](super::runs::Runs).
 
 mod check;
-pub(super) mod first_jobs;
 pub(crate) mod joins;
 mod old_levels;
+pub(super) mod root_jobs;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -16,8 +16,8 @@ use crate::id::JobName;
 use crate::model::access::Role;
 use crate::model::job::JobSpec;
 use crate::state::State;
-use crate::state::flows::first_jobs::FIRST_JOBS_MAX;
 use crate::state::flows::joins::Parents;
+use crate::state::flows::root_jobs::ROOT_JOBS_MAX;
 use crate::time::Wall;
 
 /// Reasons for which a job cannot have these parents.
@@ -184,7 +184,7 @@ impl State {
     pub fn too_many_first_jobs(&self, spec: &JobSpec) -> Option<String> {
         (self.flows.firsts().contains_key(&spec.name) && self.flows.is_first(&spec.name)).then(|| {
             format!(
-                "the job runs after more than {FIRST_JOBS_MAX} jobs without parents: a later job \
+                "the job runs after more than {ROOT_JOBS_MAX} jobs without parents: a later job \
                  with several parents treats it as independent of them"
             )
         })

@@ -3,7 +3,7 @@
 //! **Invariants**
 //! - Between log entries `firsts` holds the first jobs of exactly the jobs
 //!   with parents, sorted by name. It is derived from the jobs.
-//! - A job that would have more than [`FIRST_JOBS_MAX`] is its own first job.
+//! - A job that would have more than [`ROOT_JOBS_MAX`] is its own first job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::state::catalog::Catalog;
 
 /// The most first jobs of one job. Each of its runs names a run of each of them, so this keeps the
 /// cost of a workflow linear.
-pub(crate) const FIRST_JOBS_MAX: usize = 256;
+pub(crate) const ROOT_JOBS_MAX: usize = 256;
 
 impl Flows {
     /// Returns the first jobs of a job. A job without parents is its own.
@@ -59,7 +59,7 @@ impl Flows {
         let all: BTreeSet<&JobName> = each.iter().flat_map(|firsts| firsts.iter()).collect();
         Some(match all.len() {
             count if count == widest.len() => Arc::clone(widest),
-            count if count > FIRST_JOBS_MAX => Arc::from([job.clone()]),
+            count if count > ROOT_JOBS_MAX => Arc::from([job.clone()]),
             _ => all.into_iter().cloned().collect(),
         })
     }
