@@ -47,7 +47,7 @@ impl State {
             let mut backfill = Backfill::new(turn.draw_id(), plan, turn.stamp);
             backfill.rerun = part;
             self.flows.store_backfill(Arc::new(backfill));
-            turn.stirred.insert(plan.job.clone());
+            turn.backfills_to_advance.insert(plan.job.clone());
         }
         Ok(Applied::Claimed(vec![Ok(Rows { first, count: 0, fate: Fate::Starts })]))
     }
@@ -127,7 +127,7 @@ impl State {
             }
         }
         self.flows.store_backfill(Arc::new(backfill));
-        turn.stirred.insert(job.clone());
+        turn.backfills_to_advance.insert(job.clone());
         // The executions of a run have no lower ids than the run.
         let rows = cancelled.first().into_iter().flat_map(|first| self.runs.open().range(*first..));
         let rows = rows.map(|(_, execution)| execution);
@@ -164,7 +164,7 @@ impl State {
                 backfill.reason = "other nodes are still missing".to_owned();
             }
             self.flows.store_backfill(Arc::new(backfill));
-            turn.stirred.insert(execution.job.clone());
+            turn.backfills_to_advance.insert(execution.job.clone());
             turn.reruns.extend(rerun);
             if let Some((rerun, planned)) = rerun.zip(planned) {
                 return has_succeeded
@@ -189,7 +189,7 @@ impl State {
         }
         loop {
             self.note_amendments(turn);
-            if let Some(name) = turn.stirred.pop_first() {
+            if let Some(name) = turn.backfills_to_advance.pop_first() {
                 let active = self.backfill_of(&name).filter(|it| !it.status.has_ended());
                 let rerun = active.and_then(|it| it.rerun_id());
                 turn.reruns.extend(rerun);

@@ -80,7 +80,7 @@ impl State {
         let running = self.backfills().filter(|it| it.status == BackfillStatus::Running);
         for mut backfill in running.map(|it| Backfill::clone(it)).collect::<Vec<_>>() {
             backfill.stop("its next times may have run before the recovery".to_owned());
-            turn.stirred.insert(backfill.plan.job.clone());
+            turn.backfills_to_advance.insert(backfill.plan.job.clone());
             self.flows.store_backfill(Arc::new(backfill));
         }
     }

@@ -128,7 +128,11 @@ impl State {
         self.follow_all(turn);
         // An ephemeral job may have been deleted by the end of its steps.
         self.update_firsts(turn);
-        debug_assert!(turn.stirred.is_empty(), "the backfills of {:?} wait", turn.stirred);
+        debug_assert!(
+            turn.backfills_to_advance.is_empty(),
+            "the backfills of {:?} wait",
+            turn.backfills_to_advance
+        );
         if let Some((by, before)) = audited {
             self.audit(turn, by, &entry.command, &applied, before);
         }

@@ -278,7 +278,7 @@ impl State {
             backfill.take_planned_run(execution.time());
             backfill.reason = "a scheduled time has got another result meanwhile".to_owned();
             self.flows.store_backfill(Arc::new(backfill));
-            turn.stirred.insert(execution.job.clone());
+            turn.backfills_to_advance.insert(execution.job.clone());
         }
     }
 }

@@ -70,7 +70,7 @@ impl State {
     /// Has the backfill of a job look whether it can go on.
     fn stir(&self, turn: &mut Turn, job: &JobName) {
         if self.backfill_of(job).is_some() {
-            turn.stirred.insert(job.clone());
+            turn.backfills_to_advance.insert(job.clone());
         }
     }
 }
@@ -95,7 +95,8 @@ impl State {
         self.take_open(id).inspect(|execution| {
             self.stir(turn, &execution.job);
             turn.calls.extend(execution.caller().map(|it| it.step));
-            turn.stirred.extend(self.backfill_awaiting(execution).map(|it| it.plan.job.clone()));
+            turn.backfills_to_advance
+                .extend(self.backfill_awaiting(execution).map(|it| it.plan.job.clone()));
         })
     }
 

@@ -61,7 +61,7 @@ impl State {
             turn.edits.clear();
             turn.rewired.clear();
             turn.rewired_early.clear();
-            turn.stirred.clear();
+            turn.backfills_to_advance.clear();
         }
         result
     }

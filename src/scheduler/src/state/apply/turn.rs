@@ -56,7 +56,7 @@ pub(crate) struct Turn {
     /// The result of an update of the first jobs that a rename has brought forward.
     pub(super) rewired_early: BTreeMap<JobName, bool>,
     /// The jobs whose backfills have to look whether they can go on.
-    pub(super) stirred: BTreeSet<JobName>,
+    pub(super) backfills_to_advance: BTreeSet<JobName>,
     /// The reruns that have to look whether they can go on.
     pub(super) reruns: BTreeSet<ExecutionId>,
     /// The only children that follow each mark, and each ended run of a rerun.
