@@ -175,14 +175,17 @@ impl<'a> Action<'a> {
     }
 
     /// Returns the action of an edit: that of the call which makes it on its own.
-    fn of_edit(Edit { before, after, progress, .. }: &'a Edit) -> Self {
+    fn of_edit(Edit { before, after, progress, source }: &'a Edit) -> Self {
         let is_toggle = |new: &JobSpec| {
             let is_rest_same =
                 |old: &JobSpec| *old == JobSpec { disabled: old.disabled, ..new.clone() };
             progress.is_none() && before.job().is_some_and(|old| is_rest_same(old))
         };
         match &after.definition {
-            Definition::Job(job, Some(spec)) if is_toggle(spec) => Self::OnJob(Rank::Operator, job),
+            Definition::Job(job, Some(spec)) if is_toggle(spec) => {
+                // Editors see the YAML text as the definition of the job, so only they may set it.
+                Self::OnJob(if source.is_some() { Rank::Editor } else { Rank::Operator }, job)
+            }
             Definition::Job(_, Some(spec)) => Self::Save(spec),
             Definition::Job(job, None) => Self::Delete(job),
             Definition::Pause(scope, _) => Self::OnPause(scope),

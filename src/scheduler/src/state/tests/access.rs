@@ -1,7 +1,8 @@
 //! Tests of tokens, roles and expelled agents.
 
 use super::*;
-use crate::model::access::{Access, AccessChange, Rank, Role as Rights, Token};
+use crate::model::access::{Access, AccessChange, Denial, Rank, Role as Rights, Token};
+use crate::model::definitions::{Edit, Item};
 use crate::state::command::ClusterRule;
 use crate::state::level::Level;
 
@@ -98,4 +99,20 @@ fn whoever_may_look_at_some_jobs_sees_nothing_of_the_others() {
     let runs: Vec<&str> = seen.open().map(|execution| execution.job.as_str()).collect();
     assert_eq!((jobs, runs), (vec!["db-save"], vec!["db-save"]));
     assert_eq!(bench.state.seen_by(&Rights::whole(Rank::Viewer)), bench.state);
+}
+
+#[test]
+fn an_operator_may_disable_a_job_but_not_set_its_yaml_text() {
+    let mut bench = Bench::default();
+    bench.put(spec("a"));
+    let old = Arc::clone(&bench.job("a").spec);
+    let disabled = Arc::new(JobSpec { disabled: true, ..(*old).clone() });
+    for new in [Arc::clone(&old), disabled] {
+        let edit = Edit::new(Item::from(Arc::clone(&old)), new.into());
+        let with_text = Edit { source: Some("# A comment".into()), ..edit.clone() };
+        let check = |rank, edit| bench.state.check_edit(&Rights::whole(rank), edit);
+        assert_eq!(check(Rank::Operator, &edit), Ok(()));
+        assert_eq!(check(Rank::Operator, &with_text), Err(Denial::Rank(Rank::Editor)));
+        assert_eq!(check(Rank::Editor, &with_text), Ok(()));
+    }
 }
