@@ -117,6 +117,10 @@ impl From<Fault> for Detection {
             | Fault::TeamJobUnconfined => by(&["teams"]).plan("scenarios/teams_at_work"),
             Fault::RuleHearsOfAllTeams => by(&["notices"]).plan("scenarios/teams_at_work"),
             Fault::TeamsTakeNoTurns => by(&["teams", "runs"]).plan("scenarios/teams_at_one_slot"),
+            Fault::LargeChangeStaysInTheCopy => {
+                by(&["transactions"]).plan("scenarios/large_change_outside_the_turn")
+            }
+            Fault::LargePendingChangeIgnored => by(&["run ledger"]),
             Fault::CutOffVoterCounts => by(&["progress"])
                 .plan("scenarios/followers_cut_off_from_each_other")
                 .seen_in(CRONCLAVE),

@@ -100,6 +100,10 @@ faults! {
         FailuresAddUp = "failures-add-up",
         /// Small runs take every slot that becomes free, while a large one waits.
         LargeRunStarves = "large-run-starves",
+        /// A large change is applied to a copy of the state, which does not replace the state.
+        LargeChangeStaysInTheCopy = "large-change-stays-in-the-copy",
+        /// The leader overlooks the jobs of a large change that is in its log and not yet applied.
+        LargePendingChangeIgnored = "large-pending-change-ignored",
         /// A run of low priority waits as long as any of higher priority does.
         LowPriorityStarves = "low-priority-starves",
         /// A new run takes a free slot for which an older one waits.
