@@ -24,7 +24,7 @@ pub(super) fn all(size: usize) -> Vec<Experiment> {
 }
 
 /// Returns all sets of at least one server and at most as many as tolerated.
-fn tolerable(size: usize) -> impl Iterator<Item = Places> {
+pub(super) fn tolerable(size: usize) -> impl Iterator<Item = Places> {
     let most = tolerated(size);
     Places::all(size).subsets().filter(move |set| !set.is_empty() && set.len() <= most)
 }

@@ -24,6 +24,7 @@
 //! | `sets` | sets of places, and partitions |
 //! | `script` | builds the plan of an experiment |
 //! | `crash`, `partition`, `shapes`, `disks` | the experiments |
+//! | `table` | the table of `make quorum`, and its experiments with lost files for every set |
 //! | `planted` | experiments with a known fault in the code, which has to be noticed |
 //! | `run` | runs the experiments: [`run()`] |
 //! | `page` | the result as a page: [`page()`] |
@@ -83,6 +84,8 @@ pub enum Kind {
     D1,
     /// Disks are taken out and put back.
     D2,
+    /// Files are missing, truncated or older.
+    D3,
     /// Logs are corrupt.
     D4,
     /// Disks are full, or syncs fail.
@@ -93,7 +96,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::C1,
         Self::C1Staggered,
         Self::C2,
@@ -108,6 +111,7 @@ impl Kind {
         Self::P7,
         Self::D1,
         Self::D2,
+        Self::D3,
         Self::D4,
         Self::D5,
         Self::D6,
@@ -130,6 +134,7 @@ impl Kind {
             Self::P7 => "P7",
             Self::D1 => "D1",
             Self::D2 => "D2",
+            Self::D3 => "D3",
             Self::D4 => "D4",
             Self::D5 => "D5",
             Self::D6 => "D6",
@@ -159,6 +164,7 @@ impl Kind {
             }
             Self::D1 => "as many disks as tolerated wiped or set back, also with the last entry",
             Self::D2 => "one disk more is replaced by an empty one; then one is put back",
+            Self::D3 => "files are missing, truncated or older, also those with the last entry",
             Self::D4 => "logs are corrupt, at the end or before",
             Self::D5 => "disks are full; syncs fail",
             Self::D6 => "disks hang",
@@ -206,8 +212,8 @@ pub enum Slice {
 /// Returns the experiments, always the same in the same order.
 pub fn experiments(slice: Slice) -> Vec<Experiment> {
     let of_size =
-        |size| crash::all(size).into_iter().chain(partition::all(size)).chain(disks::all(size));
-    let all: Vec<Experiment> = (1..=SIZE_MAX).flat_map(of_size).collect();
+        |size| [crash::all, partition::all, disks::all, table::lost_files].map(|all| all(size));
+    let all: Vec<Experiment> = (1..=SIZE_MAX).flat_map(of_size).flatten().collect();
     match slice {
         Slice::Whole => all,
         Slice::Test => {

@@ -19,7 +19,7 @@ use crate::planted::{Subject, Suite};
 use crate::shrink::run_safely;
 
 /// Number of experiments after which the progress is printed.
-const TELL_EVERY: usize = 100;
+const PROGRESS_EVERY: usize = 100;
 
 /// Options for a run of the lattice.
 #[derive(Clone, Debug)]
@@ -164,7 +164,7 @@ pub fn run(options: &Options, out: &mut (dyn Write + Send)) -> io::Result<Summar
         let outcome = run_case(case, options)?;
         let (summary, out) = &mut *lock(&shared);
         book(summary, options, case, outcome, out)?;
-        match summary.ran().is_multiple_of(TELL_EVERY) {
+        match summary.ran().is_multiple_of(PROGRESS_EVERY) {
             true => print_result(summary, all.len(), out),
             false => Ok(()),
         }

@@ -3,12 +3,13 @@
 //! With as many failed servers as tolerated, the leader among them, the others work. With one more,
 //! the cluster stops. In both cases every checker watches that nothing is lost or invented.
 
-use cronclave_sim_engine::plan::{Action, Disk, Files, Flaw, Keep, Part, Place, Plan, Target, Way};
+use cronclave_sim_engine::plan::{Action, Disk, Files, Flaw, Keep, Part, Place, Target, Way};
 use cronclave_sim_engine::run::World;
 
-use super::disks::{NOTICED, SWAPPED};
+use super::disks::{NOTICED, SWAPPED, holders, tolerable};
 use super::script::Script;
 use super::sets::{Places, quorum, tolerated};
+use super::{Experiment, Kind};
 use crate::stored::{self, QUORUM, quorum_plans};
 
 /// A way in which servers fail: a column of the table.
@@ -63,15 +64,19 @@ pub fn verify(size: usize, outage: Outage) -> Result<Cell, String> {
     let (everyone, most) = (Places::all(size), tolerated(size));
     let stops_with = ((size, outage) != (1, Outage::Wiped)).then_some(most + 1);
     let script = |part: &str| Script::new(format!("table/n{size}/{outage:?}/{part}"), size);
-    let mut plans = vec![within(script("within"), everyone, most, outage)];
-    plans.extend(stops_with.map(|count| beyond(script("beyond"), everyone, count, outage)));
+    let mut scripts = vec![within(script("within"), everyone, everyone.first(most), outage)];
+    if let Some(count) = stops_with {
+        scripts.push(beyond(script("beyond"), everyone, everyone.first(count), outage));
+    }
     if most > 0 && matches!(outage, Outage::Wiped | Outage::FilesLost) {
-        plans.push(only_copies(script("only-copies"), size, outage));
+        let held = everyone.first(quorum(size));
+        let failed = held.without(Places::one(0)).first(most);
+        scripts.push(only_copies(script("only-copies"), everyone, held, failed, outage));
     }
     if outage == Outage::BitRot {
-        plans.push(rot_while_running(script("running"), everyone));
+        scripts.push(rot_while_running(script("running"), everyone));
     }
-    for plan in plans {
+    for plan in scripts.into_iter().map(Script::into_plan) {
         let verdict = stored::judge(&plan, World::Madsim, "replay FILE");
         verdict.map_err(|error| format!("{error}\nFILE:\n{plan}"))?;
     }
@@ -81,15 +86,36 @@ pub fn verify(size: usize, outage: Outage) -> Result<Cell, String> {
     Ok(Cell { works_with: most, stops_with })
 }
 
-fn within(mut script: Script, everyone: Places, count: usize, outage: Outage) -> Plan {
-    let failed = everyone.first(count);
-    fail(&mut script, failed, outage);
-    script.progress(everyone.without(failed));
-    script.into_plan()
+/// D3: the experiments of the column "files lost", for every set of servers.
+pub(super) fn lost_files(size: usize) -> Vec<Experiment> {
+    let (everyone, most, outage) = (Places::all(size), tolerated(size), Outage::FilesLost);
+    let script = |name: String| Script::new(format!("D3/n{size}/{name}"), size);
+    let mut all = Vec::new();
+    for set in tolerable(size) {
+        let script = within(script(format!("lost{set}")), everyone, set, outage);
+        all.push(Experiment::within(Kind::D3, size, script));
+    }
+    for (held, set) in holders(size).filter(|(_, set)| set.len() == most && !set.has(0)) {
+        let script =
+            only_copies(script(format!("held{held}/lost{set}")), everyone, held, set, outage);
+        all.push(Experiment::within(Kind::D3, size, script));
+    }
+    for set in everyone.subsets_of(most + 1) {
+        let script = beyond(script(format!("beyond{set}")), everyone, set, outage);
+        all.push(Experiment::beyond(Kind::D3, size, script));
+    }
+    all
 }
 
-fn beyond(mut script: Script, everyone: Places, count: usize, outage: Outage) -> Plan {
-    let failed = everyone.first(count);
+/// No more servers fail than tolerated, and the others have to work.
+fn within(mut script: Script, everyone: Places, failed: Places, outage: Outage) -> Script {
+    fail(&mut script, failed, outage);
+    script.progress(everyone.without(failed));
+    script
+}
+
+/// More servers fail than tolerated, and the cluster has to stop.
+fn beyond(mut script: Script, everyone: Places, failed: Places, outage: Outage) -> Script {
     let loses_data = matches!(outage, Outage::BitRot | Outage::Wiped | Outage::FilesLost);
     if loses_data {
         script.crash(failed, Keep::All);
@@ -106,15 +132,19 @@ fn beyond(mut script: Script, everyone: Places, count: usize, outage: Outage) ->
         script.each(failed, Action::SetBack);
         script.wait(SWAPPED);
     }
-    script.into_plan()
+    script
 }
 
-/// The last writes are on exactly a quorum. As many of its servers as tolerated lose data, and the
-/// leader crashes. They must not elect a leader with the servers that never had these writes.
-fn only_copies(mut script: Script, size: usize, outage: Outage) -> Plan {
-    let (everyone, leader) = (Places::all(size), Places::one(0));
-    let held = everyone.first(quorum(size));
-    let failed = held.without(leader).first(tolerated(size));
+/// The last writes are only on the quorum `held`. Its followers `failed` lose data, and the leader
+/// crashes. They must not elect a leader with the servers that never had these writes.
+fn only_copies(
+    mut script: Script,
+    everyone: Places,
+    held: Places,
+    failed: Places,
+    outage: Outage,
+) -> Script {
+    let leader = Places::one(0);
     script.each(failed, Action::Image);
     script.part(&[held, everyone.without(held)]);
     script.progress(held);
@@ -129,12 +159,12 @@ fn only_copies(mut script: Script, size: usize, outage: Outage) -> Plan {
     script.still(everyone.without(leader));
     script.heal(everyone);
     script.progress(everyone.without(failed));
-    script.into_plan()
+    script
 }
 
 /// A bit flips in each file of all servers while they run. They repair that before they restart, so
 /// none of them counts as failed.
-fn rot_while_running(mut script: Script, everyone: Places) -> Plan {
+fn rot_while_running(mut script: Script, everyone: Places) -> Script {
     // The history is rebuilt from the log, so it has to be first.
     for parts in [&[Part::History][..], &[Part::Log, Part::Superblock, Part::NodeFile]] {
         for part in parts {
@@ -145,7 +175,7 @@ fn rot_while_running(mut script: Script, everyone: Places) -> Plan {
     script.crash(everyone, Keep::All);
     script.restart(everyone);
     script.progress(everyone);
-    script.into_plan()
+    script
 }
 
 /// Lets servers fail. Those that lose data start again.
