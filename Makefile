@@ -19,6 +19,7 @@ WASM := wasm32-unknown-unknown
 TEST = $(CARGO) test --locked --features sim
 # The same for simulations, and incremental after an edit.
 SIM_TEST = CARGO="$(CARGO)" sim/test.sh
+BUILD_SIMULATOR = CARGO="$(CARGO)" sim/simulator.sh
 SIMULATOR = $(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim
 # Builds target/debug/cronclave as `test` does. `cargo build` would choose other features of libraries, and build them again.
 BUILD = $(TEST) -q --no-run --test processes
@@ -46,7 +47,7 @@ lab-serve: lab ## Serve a simulated cluster that you can break in the browser
 	python3 -m http.server --directory "$(LAB_DIR)" --bind $(LAB_HOST) 8642
 
 quorum: ## Verify quorum size and failure tolerance of 1 to 7 servers
-	$(SIM_TEST) -q --no-run --test simulations
+	$(BUILD_SIMULATOR)
 	$(SIMULATOR) quorum
 
 engine: N = 5
@@ -87,7 +88,7 @@ sim: ## Run simulated clusters (SEED=1 N=20)
 
 # With the simulator that the tests have built. Its options go into WITH.
 replay: ## Show the log of one simulation (SEED=7, or PLAN=FILE)
-	$(SIM_TEST) -q --no-run --test simulations
+	$(BUILD_SIMULATOR)
 	$(SIMULATOR) $(if $(PLAN),replay $(PLAN),run $(SEED)) $(or $(WITH),--log short)
 
 engine-replay: ## Show the trace of one simulation of `make engine` (SEED=7)
@@ -100,7 +101,7 @@ hunt: ## Search for violations under all faults (MINUTES=30 JOBS=2)
 	program=$$($(AUTO) --build) && "$$program" $(HUNT)
 
 PAGE ?= docs/internals/quorum.md
-lattice: ## Try each set of crashes, partitions and lost disks, and write the page on quorums
+lattice: ## Try the failures of `make quorum` on each set of servers, and write the page on quorums
 	$(SIM) lattice --jobs $(JOBS) --page $(PAGE)
 
 bugs: ## Write the page of found bugs from the comments in sim/corpus
