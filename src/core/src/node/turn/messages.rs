@@ -1,0 +1,103 @@
+//! The part of a turn that passes each message of a peer, or of this node, to the part it is for.
+
+use crate::consensus;
+use crate::dispatch::message::Message as Dispatch;
+use crate::id::NodeId;
+use crate::node::Node;
+use crate::node::peers::message::Message;
+
+impl Node {
+    pub(super) fn on_message(&mut self, from: NodeId, message: Message) {
+        let now = self.now.mono;
+        let is_leader = self.peers.leader() == Some(from);
+        match message {
+            // The sessions have handled these.
+            Message::Hello(_)
+            | Message::Refused(_)
+            | Message::Invite(_)
+            | Message::SetBack { .. }
+            | Message::Outlived { .. } => {}
+            Message::Footing(position) => self.peers.on_durable_position(from, position),
+            Message::Raft(message) => self.on_raft(from, message),
+            Message::Formation(message) => self.peers.on_formation(now, from, message),
+            Message::Dispatch(message) => self.on_dispatch(from, message),
+            Message::Leads { term, leader, watch } => {
+                self.peers.on_leads(now, from, term, leader, watch, &self.replica);
+            }
+            Message::Forward { id, write, by } => {
+                self.ask_lead(|lead, context| lead.on_forward(context, from, id, &write, by));
+            }
+            Message::Forwarded { id, result } => self.clients.on_forwarded(now, id, result),
+            Message::ReadIndex { id } => {
+                self.ask_lead(|lead, context| lead.on_read_index(context, from, id));
+            }
+            Message::ReadIndexIs { id, index } => self.clients.on_read_index_is(now, id, index),
+            Message::Leave => self.ask_lead(|lead, context| lead.on_leave_wish(context, from)),
+            // The leader's heartbeats may end before it has committed the removal.
+            Message::Removed if is_leader || self.peers.leader().is_none() => {
+                self.lifecycle.on_removed(now, &self.agent)
+            }
+            Message::Needed(reason) if is_leader => self.lifecycle.on_needed(reason),
+            Message::Retire if is_leader => self.lifecycle.on_retire(now, &self.agent),
+            // Only the leader can say that.
+            Message::Removed | Message::Needed(_) | Message::Retire => {}
+            Message::Dismiss { id, member, is_forced } => {
+                self.ask_lead(|lead, context| {
+                    lead.on_dismiss(context, from, id, &member, is_forced)
+                });
+            }
+            Message::Dismissed { id, result } => self.clients.on_dismissed(now, id, result),
+            Message::AskOutput { id, question } => self.clients.on_ask_output(from, id, question),
+            Message::OutputIs { id, answer } => self.clients.on_output_is(from, id, answer),
+            Message::HandOver { id, to } => {
+                self.ask_lead(|lead, context| lead.on_hand_over(context, from, id, to.as_deref()));
+            }
+            Message::HandsOver { id, result } => self.clients.on_hands_over(now, id, result),
+            Message::Repair(message) => {
+                self.repair.on_message(now, from, message, &self.peers, &self.replica)
+            }
+            Message::Servers(servers) => self.peers.on_servers(from, servers),
+            Message::Standing(log_state) => {
+                self.peers.on_log_state(from, log_state.clone());
+                self.replica.with(|engine| engine.on_standing(from, log_state));
+            }
+        }
+    }
+
+    /// Handles a Raft message, if the sender belongs to the same cluster. Entries for whose history
+    /// changes this node has no room are dropped. The leader's next probe shows that.
+    fn on_raft(&mut self, from: NodeId, message: consensus::Message) {
+        let appends =
+            matches!(&message, consensus::Message::Append { entries, .. } if !entries.is_empty());
+        if appends && self.storage.history().is_full() {
+            return;
+        }
+        let now = self.now.mono;
+        if self.peers.is_in_our_cluster(from)
+            && self.peers.heeds(now, from, &message, &self.replica)
+        {
+            self.replica.with(|engine| engine.on_message(now, from, message));
+        }
+    }
+
+    pub(super) fn on_dispatch(&mut self, from: NodeId, message: Dispatch) {
+        match message {
+            // The leader repeats the order, and this node is fetching the key.
+            Dispatch::Order(order)
+                if !order.spec.secrets.is_empty() && !self.peers.has_key_of(from) => {}
+            Dispatch::Order(order) => self.agent.on_order(self.now.wall, order),
+            Dispatch::Ack(execution) => self.agent.on_ack(execution),
+            Dispatch::Report(report) => {
+                self.ask_lead(|lead, context| lead.on_report(context, from, report));
+            }
+            Dispatch::Cancel { term, execution, reason } => {
+                self.agent.on_cancel(term, execution, reason);
+            }
+            Dispatch::Inquire { term, execution } => self.agent.on_inquiry(term, execution),
+            Dispatch::Renewal { execution, request } => self.agent.on_renewal(execution, request),
+            Dispatch::Withdraw { term, execution, result } => {
+                self.agent.on_withdrawal(self.now.wall, term, execution, result);
+            }
+        }
+    }
+}
