@@ -49,7 +49,7 @@ impl Node {
             return;
         }
         self.peers.run_keys(self.now, &self.replica);
-        self.settle();
+        self.drain_effects();
         self.run_repair();
         // After all rounds, so that the records of Raft and of the agent share one sync.
         self.run_storage();
@@ -72,10 +72,10 @@ impl Node {
         acted |= self.run_clients();
         while let Some(message) = self.loopback.pop_front() {
             self.on_dispatch(self.peers.id(), message);
-            self.settle();
+            self.drain_effects();
             acted = true;
         }
-        self.run_notices();
+        self.run_timers();
         acted
     }
 
@@ -138,14 +138,14 @@ impl Node {
             Input::Shutdown { drain } => self.lifecycle.stop(now, drain, &self.agent),
         }
         // After each input, so that a message is handled before the end of its session is.
-        self.settle();
+        self.drain_effects();
     }
 
     /// Carries out the effects of the parts that were just asked for something, until there are no
     /// more. An effect may ask another part for something. What that part wants comes first,
     /// because the parts stand here in this order: those that are asked by others before those that
     /// ask. So everything happens in the order in which it was requested.
-    fn settle(&mut self) {
+    fn drain_effects(&mut self) {
         loop {
             if let Some(effect) = self.clients.poll_effect() {
                 self.on_clients(effect);
@@ -174,7 +174,7 @@ impl Node {
 
     fn run_peers(&mut self) -> bool {
         let acted = self.peers.run(self.now.mono, &self.replica);
-        self.settle();
+        self.drain_effects();
         acted
     }
 
@@ -242,8 +242,8 @@ impl Node {
         let log_state = hello.standing.clone();
         self.replica.with(|engine| engine.on_standing(peer, log_state));
         // A proposer that knows of a cluster never completes another one.
-        let is_released = self.storage.is_only_pledged_to([self.peers.id(), peer]);
-        if let Some(cluster) = cluster.filter(|it| is_released || self.storage.can_join(*it)) {
+        let is_pledge_void = self.storage.is_only_pledged_to([self.peers.id(), peer]);
+        if let Some(cluster) = cluster.filter(|it| is_pledge_void || self.storage.can_join(*it)) {
             self.belong_to(cluster);
         }
         self.lead.look_again();
@@ -257,13 +257,13 @@ impl Node {
     fn run_replica(&mut self) -> bool {
         let now = self.now.mono;
         let Some(news) = self.replica.run(now) else { return false };
-        if !self.note_level() {
+        if !self.adopt_cluster_level() {
             return false;
         }
         self.peers.on_raft(now, &self.replica, news);
-        self.settle();
+        self.drain_effects();
         self.lead.on_raft(now, self.replica.raft(), news);
-        self.settle();
+        self.drain_effects();
         if let Some(cluster) =
             self.storage.bootstrapped().filter(|_| self.replica.is_bootstrapped())
         {
@@ -273,14 +273,14 @@ impl Node {
             && let Some(access) = self.replica.new_access()
         {
             self.peers.on_access(now, access.clone());
-            self.settle();
+            self.drain_effects();
             self.event(Event::AccessKnown(access));
         }
         let mut acted = news.is_changed || news.has_applied;
         while let Some(effect) = self.replica.poll_effect() {
             acted = true;
             self.on_replica(effect);
-            self.settle();
+            self.drain_effects();
             if self.lifecycle.is_over() {
                 return false;
             }
@@ -290,7 +290,7 @@ impl Node {
 
     /// Learns the cluster's level. Returns false if this server does not support it. Then it halts
     /// at once, so that no effects of the entries after the change of the level leave it.
-    fn note_level(&mut self) -> bool {
+    fn adopt_cluster_level(&mut self) -> bool {
         let Some(level) = self.replica.level().filter(|level| *level != self.peers.level()) else {
             return true;
         };
@@ -436,8 +436,8 @@ impl Node {
         self.replica.with(|engine| engine.on_disk_free());
         self.peers.update_me(|me| me.disk_full = false);
         self.peers.learn_raft_leader(self.now.mono, &self.replica);
-        self.settle();
-        if self.leads() {
+        self.drain_effects();
+        if self.is_ready_leader() {
             // Executions that ended meanwhile were reported to a leader that could not record it.
             self.peers.send_leader();
             self.agent.report_all();
@@ -454,7 +454,7 @@ impl Node {
         self.event(event);
         if has_caught_up {
             self.lead.hear_reports();
-            self.settle();
+            self.drain_effects();
         }
         true
     }
@@ -498,7 +498,7 @@ impl Node {
 
     fn run_lead(&mut self) -> bool {
         let acted = self.lead.is_due(self.now.mono) && self.ask_lead(Lead::run);
-        self.settle();
+        self.drain_effects();
         acted
     }
 
@@ -540,7 +540,7 @@ impl Node {
     }
 
     /// Returns whether this node is the leader, with an up-to-date state and a clock.
-    fn leads(&mut self) -> bool {
+    fn is_ready_leader(&mut self) -> bool {
         self.lead.is_elected() && self.ask_lead(Lead::leads)
     }
 
@@ -553,13 +553,13 @@ impl Node {
         if let Some(error) = self.lifecycle.refusal(&request, self.replica.is_server()) {
             return self.reply(id, Reply::Failed(error));
         }
-        let leaves = matches!(request, Request::Leave);
+        let is_leave = matches!(request, Request::Leave);
         let (me, raft) = (self.peers.id(), self.replica.raft());
         let may_vote = self.replica.is_server() && self.storage.bound_to().is_some();
-        if leaves && !self.lifecycle.on_leave(now, id, (me, may_vote), raft, &self.agent) {
+        if is_leave && !self.lifecycle.on_leave(now, id, (me, may_vote), raft, &self.agent) {
             return;
         }
-        if self.clients.on_request(now, id, request, &self.peers, &self.replica) && leaves {
+        if self.clients.on_request(now, id, request, &self.peers, &self.replica) && is_leave {
             self.lifecycle.await_removal(id);
         }
     }
@@ -567,7 +567,7 @@ impl Node {
     fn run_clients(&mut self) -> bool {
         let now = self.now.mono;
         let mut acted = self.clients.run(now, &self.replica, &self.peers);
-        self.settle();
+        self.drain_effects();
         let leader = self.peers.leader();
         for id in self.clients.waiting(now, leader) {
             let ready = match leader == Some(self.peers.id()) {
@@ -575,10 +575,10 @@ impl Node {
                 false => Ready::ForAll,
             };
             acted |= self.clients.pass_on(now, id, ready, &self.peers);
-            self.settle();
+            self.drain_effects();
         }
         acted |= self.clients.expire_readers(now, &self.peers);
-        self.settle();
+        self.drain_effects();
         acted
     }
 
@@ -622,11 +622,11 @@ impl Node {
     fn run_lifecycle(&mut self) {
         let now = self.now.mono;
         let ending = self.lifecycle.run(now, &self.agent, &self.storage);
-        self.settle();
+        self.drain_effects();
         if let Some(ending) = ending {
-            let leads = self.leads() && self.replica.raft().voters.len() > 1;
+            let leads = self.is_ready_leader() && self.replica.raft().voters.len() > 1;
             self.lifecycle.end_if_idle(now, ending, leads, &self.agent, &self.storage);
-            self.settle();
+            self.drain_effects();
         }
     }
 
@@ -645,14 +645,14 @@ impl Node {
         }
     }
 
-    fn run_notices(&mut self) {
+    fn run_timers(&mut self) {
         let now = self.now.mono;
         self.agent.on_timeout(now);
         self.peers.run_notices(now, self.lifecycle.is_running(), &self.replica);
-        self.settle();
+        self.drain_effects();
         self.lead.forget_old(now);
         self.lead.check_zone(&self.peers, &self.replica);
-        self.settle();
+        self.drain_effects();
     }
 
     /// Sends a message to a node, which may be this one.

@@ -9,7 +9,7 @@ use crate::node::peers::message::Message;
 impl Node {
     pub(super) fn on_message(&mut self, from: NodeId, message: Message) {
         let now = self.now.mono;
-        let is_leader = self.peers.leader() == Some(from);
+        let is_from_leader = self.peers.leader() == Some(from);
         match message {
             // The sessions have handled these.
             Message::Hello(_)
@@ -34,11 +34,11 @@ impl Node {
             Message::ReadIndexIs { id, index } => self.clients.on_read_index_is(now, id, index),
             Message::Leave => self.ask_lead(|lead, context| lead.on_leave_wish(context, from)),
             // The leader's heartbeats may end before it has committed the removal.
-            Message::Removed if is_leader || self.peers.leader().is_none() => {
+            Message::Removed if is_from_leader || self.peers.leader().is_none() => {
                 self.lifecycle.on_removed(now, &self.agent)
             }
-            Message::Needed(reason) if is_leader => self.lifecycle.on_needed(reason),
-            Message::Retire if is_leader => self.lifecycle.on_retire(now, &self.agent),
+            Message::Needed(reason) if is_from_leader => self.lifecycle.on_needed(reason),
+            Message::Retire if is_from_leader => self.lifecycle.on_retire(now, &self.agent),
             // Only the leader can say that.
             Message::Removed | Message::Needed(_) | Message::Retire => {}
             Message::Dismiss { id, member, is_forced } => {
@@ -67,9 +67,9 @@ impl Node {
     /// Handles a Raft message, if the sender belongs to the same cluster. Entries for whose history
     /// changes this node has no room are dropped. The leader's next probe shows that.
     fn on_raft(&mut self, from: NodeId, message: consensus::Message) {
-        let appends =
+        let has_entries =
             matches!(&message, consensus::Message::Append { entries, .. } if !entries.is_empty());
-        if appends && self.storage.history().is_full() {
+        if has_entries && self.storage.history().is_full() {
             return;
         }
         let now = self.now.mono;

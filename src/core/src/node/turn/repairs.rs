@@ -23,7 +23,7 @@ impl Node {
             self.peers.update_me(|me| (me.storage, me.short_of_room) = (health, is_short));
             self.lead.look_again();
         }
-        self.settle();
+        self.drain_effects();
     }
 
     pub(super) fn on_repair(&mut self, effect: RepairEffect) {

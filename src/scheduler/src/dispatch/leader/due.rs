@@ -45,10 +45,10 @@ const CATCH_UPS_MAX: usize = 32;
 const LONG_SPAN: Duration = Duration::from_secs(86_400);
 
 /// Maximum number of jobs with late scheduled times to check in one step.
-const LATE_LOOKS_MAX: usize = 4_096;
+const LATE_CHECKS_MAX: usize = 4_096;
 
 /// Pause before the others are checked.
-const LATE_LOOKS_EVERY: Duration = Duration::from_millis(50);
+const LATE_CHECKS_EVERY: Duration = Duration::from_millis(50);
 
 /// Pause between two steps that pass jobs of overloaded nodes, in which the node does other work.
 const SWEEP_PAUSE: Duration = Duration::from_millis(1);
@@ -110,7 +110,7 @@ impl Leader {
         if state.level() < Level::LATE {
             self.claim_each_due(now, state, &mut batch, step);
         } else if self.backlog.is_any_full() {
-            self.claim_past_overload(now, state, &mut batch, step);
+            self.claim_during_overload(now, state, &mut batch, step);
         } else {
             self.sweep = Sweep::default();
             for job in
@@ -128,8 +128,8 @@ impl Leader {
         let claims = batch.claims;
         // `claim_before_change` needs to know up to which time each job has proposed claims.
         for claim in &claims {
-            let begun = (claim.revision, claim.due);
-            let (_, last) = self.claiming.entry(claim.job.clone()).or_insert(begun);
+            let initial = (claim.revision, claim.due);
+            let (_, last) = self.claiming.entry(claim.job.clone()).or_insert(initial);
             *last = claim.span().last.max(*last);
         }
         self.pace.on_batch(now.mono, claims.len());
@@ -141,7 +141,7 @@ impl Leader {
 
     /// Claims the due runs whose nodes are not overloaded. The others stay due until they are too
     /// late: then they become late runs, which are recorded as missed.
-    fn claim_past_overload(
+    fn claim_during_overload(
         &mut self,
         now: Now,
         state: &State,
@@ -157,7 +157,10 @@ impl Leader {
             // The next step continues, also if this one claims nothing.
             wake_at(step, now.mono + SWEEP_PAUSE);
             let may_run = !gate.holds(&self.backlog, &job.spec, Urgency::Due);
-            if may_run || job.next.is_some_and(|next| next + self.rule(state, job).grace < now.wall)
+            if may_run
+                || job
+                    .next
+                    .is_some_and(|next| next + self.misfire_rule(state, job).grace < now.wall)
             {
                 let span =
                     self.claim_newest(now, state, job, batch.nodes, &mut batch.claims, may_run);
@@ -181,24 +184,25 @@ impl Leader {
             return Some(claims);
         }
         let nodes = &*self.settled(state, nodes);
-        let is_settled = now.mono >= self.booted + self.patience.settle && !state.is_recovering();
+        let can_decide = now.mono >= self.booted + self.patience.settle && !state.is_recovering();
         if state.level() < Level::LATE {
-            return self.claim_each_before_change(now, state, job, nodes).filter(|_| is_settled);
+            return self.claim_each_before_change(now, state, job, nodes).filter(|_| can_decide);
         }
-        let under_way = self.claiming.get(&job.spec.name);
-        if under_way.is_some_and(|(revision, _)| *revision != job.revision) {
+        let proposed = self.claiming.get(&job.spec.name);
+        if proposed.is_some_and(|(revision, _)| *revision != job.revision) {
             // The proposed claims are void, because the job was changed before they came into the
             // log.
             return None;
         }
-        let asked = if is_settled { None } else { job.next.filter(|next| *next <= job.cursor) };
-        if let Some(claimed) = under_way.map(|(_, last)| *last).or(asked) {
+        let stale_next =
+            if can_decide { None } else { job.next.filter(|next| *next <= job.cursor) };
+        if let Some(claimed) = proposed.map(|(_, last)| *last).or(stale_next) {
             // The proposed claims are in the log before the change. They are complete if nothing
             // was due since.
             let next = self.schedules.next_after(state, job, claimed);
             return Some(claims).filter(|_| next.is_none_or(|next| next > now.wall));
         }
-        if !is_settled {
+        if !can_decide {
             return None;
         }
         let mut job = job.clone();
@@ -244,21 +248,22 @@ impl Leader {
         let pause = state.pauses().first_between(&job.spec, first, now.wall);
         let until = pause.map_or(now.wall, |from| from - TICK);
         let (span, next) = self.schedules.span(state, job, first, until);
-        let rule = self.rule(state, job);
-        if let Some(reason) = too_late(now.wall, span, rule.grace) {
-            let reason = with_absence(reason, &state.first_step_of(job), nodes);
+        let rule = self.misfire_rule(state, job);
+        if let Some(reason) = too_late_reason(now.wall, span, rule.grace) {
+            let reason = with_no_node_reason(reason, &state.first_step_of(job), nodes);
             let Span { last, count, .. } = span;
             claims.push(claim(job, first, next, Plan::MissAll { last, count, reason }));
             return Some(span);
         }
         // Such a time runs as a late one, when the history has been read.
         if job.spec.rules().depends_on_past {
-            let placed = &state.first_step_of(job).spec;
-            let reason = match !placed.is_workflow() && matching(placed, nodes).0.is_empty() {
-                true => no_node_for(placed, nodes),
+            let first_step = &state.first_step_of(job).spec;
+            let reason = match !first_step.is_workflow() && matching(first_step, nodes).0.is_empty()
+            {
+                true => no_node_for(first_step, nodes),
                 false => AWAITS_PAST.to_owned(),
             };
-            claims.push(claim(job, first, next, put_off(job, span, reason)));
+            claims.push(claim(job, first, next, wait_or_miss(job, span, reason)));
             return Some(span);
         }
         // The times after this span may have run already (if the clock was set back), or be
@@ -267,25 +272,25 @@ impl Leader {
             || next.is_some_and(|next| next <= now.wall)
             || self.awaits_nodes(now, state, (&job.spec, span.last + rule.grace), nodes).is_some()
         {
-            claims.push(claim(job, first, next, put_off(job, span, String::new())));
+            claims.push(claim(job, first, next, wait_or_miss(job, span, String::new())));
             return Some(span);
         }
         let targets = self.choose_for(state, job, nodes);
-        let (is_run, targets) = (targets.is_some(), targets.unwrap_or_default());
-        if is_run && span.count == 1 {
+        let (has_nodes, targets) = (targets.is_some(), targets.unwrap_or_default());
+        if has_nodes && span.count == 1 {
             claims.push(claim(job, first, next, Plan::Run(targets)));
             return Some(span);
         }
-        if is_run {
+        if has_nodes {
             // Several times are due. The earlier ones become late first, because the claims of a
             // job are applied in the order of their times.
             let (late, newest) = self.schedules.span(state, job, first, span.last - TICK);
-            claims.push(claim(job, first, newest, put_off(job, late, String::new())));
+            claims.push(claim(job, first, newest, wait_or_miss(job, late, String::new())));
             claims.push(claim(job, span.last, next, Plan::Run(targets)));
         } else {
             // No node fits. The times become late, so that they still run if one appears in time.
             let reason = no_node_for(&state.first_step_of(job).spec, nodes);
-            claims.push(claim(job, first, next, put_off(job, span, reason)));
+            claims.push(claim(job, first, next, wait_or_miss(job, span, reason)));
         }
         Some(span)
     }
@@ -298,25 +303,27 @@ impl Leader {
         let is_late =
             |name: &JobName| state.job(name).is_some_and(|job| !job.late.spans.is_empty());
         self.unmatched.retain(|name, _| is_late(name));
-        let newer: BTreeMap<JobName, Option<Wall>> =
+        let just_claimed: BTreeMap<JobName, Option<Wall>> =
             batch.claims.iter().map(|claim| (claim.job.clone(), claim.next)).collect();
         // A scan continues where the last one had to stop, so that the last jobs get their turn.
         let from = std::mem::replace(&mut self.late_next, JobName::least());
-        let (mut gate, mut in_vain) = (Gate::new(state, batch.nodes), 0);
-        for (looks, job) in state.late_from(&from).enumerate() {
-            if batch.size.is_full(&batch.claims) || looks >= limit(Limit::Looks, LATE_LOOKS_MAX) {
+        let (mut gate, mut undecided) = (Gate::new(state, batch.nodes), 0);
+        for (checked, job) in state.late_from(&from).enumerate() {
+            if batch.size.is_full(&batch.claims) || checked >= limit(Limit::Looks, LATE_CHECKS_MAX)
+            {
                 self.late_next = job.spec.name.clone();
-                wake_at(step, now.mono + LATE_LOOKS_EVERY);
+                wake_at(step, now.mono + LATE_CHECKS_EVERY);
                 break;
             }
-            let claim = self.claim_oldest(now, state, job, (batch.nodes, &mut gate), &newer, step);
-            in_vain += usize::from(claim.is_none());
+            let claim =
+                self.claim_oldest(now, state, job, (batch.nodes, &mut gate), &just_claimed, step);
+            undecided += usize::from(claim.is_none());
             batch.claims.extend(claim);
         }
-        self.late_at = now.mono + pause_after_scan(in_vain);
+        self.late_at = now.mono + pause_after_scan(undecided);
     }
 
-    /// Decides about the oldest late times of `job`, if it is time for that. `newer` contains the
+    /// Decides about the oldest late times of `job`, if it is time for that. `just_claimed` contains the
     /// jobs with due times that were decided in this step, each with its next time.
     fn claim_oldest<'a>(
         &mut self,
@@ -324,7 +331,7 @@ impl Leader {
         state: &State,
         job: &'a Job,
         (nodes, gate): (&[NodeView], &mut Gate<'a>),
-        newer: &BTreeMap<JobName, Option<Wall>>,
+        just_claimed: &BTreeMap<JobName, Option<Wall>>,
         step: &mut Step,
     ) -> Option<Claim> {
         spend(1);
@@ -334,16 +341,17 @@ impl Leader {
         }
         // The claim that made it late was already proposed when the pause came into the log.
         if let Some((until, why)) = skipped_from(state, job, oldest.first, now.wall) {
-            let (span, next) = self.part(state, job, oldest, until);
+            let (span, next) = self.span_until(state, job, oldest, until);
             return Some(claim(job, oldest.first, next, why.plan(span)));
         }
-        let rule = self.rule(state, job);
+        let rule = self.misfire_rule(state, job);
         let grace = rule.grace;
         // Before the reasons to wait below, so that a time which is held back is missed on time.
         if now.wall.saturating_since(oldest.first) > grace {
-            let (span, next) = self.part(state, job, oldest, now.wall - grace - TICK);
-            let (reason, Span { last, count, .. }) = (too_late(now.wall, span, grace)?, span);
-            let reason = with_absence(reason, &state.first_step_of(job), nodes);
+            let (span, next) = self.span_until(state, job, oldest, now.wall - grace - TICK);
+            let (reason, Span { last, count, .. }) =
+                (too_late_reason(now.wall, span, grace)?, span);
+            let reason = with_no_node_reason(reason, &state.first_step_of(job), nodes);
             let held = self.held_by_past((now, state), job, (oldest.first, false), step);
             let held = held.filter(|why| *why != HeldByPast::Unread);
             let reason = reason + &held.map(|why| format!(": {why}")).unwrap_or_default();
@@ -352,34 +360,34 @@ impl Leader {
         // Only the newest scheduled time of all may still run, if it has waited for a node.
         let is_due_again = job.next.is_some_and(|next| next > job.cursor && next <= now.wall);
         let is_newest = oldest.last == job.cursor && !is_due_again;
-        if let Some(why) = rule.only_newest(job)
+        if let Some(why) = rule.superseded_reason(job)
             && !(is_newest && oldest.count == 1)
         {
             // Newer due times are decided first: in this step, or in the next if this one is full.
-            if is_due_again && !newer.contains_key(&job.spec.name) {
+            if is_due_again && !just_claimed.contains_key(&job.spec.name) {
                 return None;
             }
             let until = if is_newest { oldest.last - TICK } else { oldest.last };
-            let (span, next) = self.part(state, job, oldest, until);
+            let (span, next) = self.span_until(state, job, oldest, until);
             return Some(claim(job, oldest.first, next, why.plan(span)));
         }
-        let is_open = is_due_again || newer.contains_key(&job.spec.name);
-        if rule.max.is_some() && is_open {
+        let has_newer_times = is_due_again || just_claimed.contains_key(&job.spec.name);
+        if rule.max.is_some() && has_newer_times {
             // After that decision more times may be late, and then this one may not run any more.
             return None;
         }
         if let Some(max) = rule.max.filter(|max| job.late.count() > u64::from(*max)) {
             return Some(self.miss_excess(state, job, oldest, max));
         }
-        let too_late = oldest.first + grace + TICK;
+        let missed_at = oldest.first + grace + TICK;
         // The leader has to wake when the grace ends. At the last time that a clock can show, the
         // sum is not in the future, and waking at once would be a busy loop.
-        if now.wall < too_late {
-            wake_at(step, now.mono + too_late.saturating_since(now.wall));
+        if now.wall < missed_at {
+            wake_at(step, now.mono + missed_at.saturating_since(now.wall));
         }
         // Late runs of a job start one at a time, and only after its newest due time is decided.
         // That can take several steps, if a pause divides the due times.
-        let next = newer.get(&job.spec.name).copied().flatten();
+        let next = just_claimed.get(&job.spec.name).copied().flatten();
         if state.runs_late(job) || next.is_some_and(|next| next <= now.wall) {
             return None;
         }
@@ -387,10 +395,10 @@ impl Leader {
             return None;
         }
         if gate.holds(&self.backlog, &job.spec, Urgency::Late) {
-            wake_at(step, now.mono + LATE_LOOKS_EVERY);
+            wake_at(step, now.mono + LATE_CHECKS_EVERY);
             return None;
         }
-        if let Some(until) = self.awaits_nodes(now, state, (&job.spec, too_late), nodes) {
+        if let Some(until) = self.awaits_nodes(now, state, (&job.spec, missed_at), nodes) {
             wake_at(step, until);
             return None;
         }
@@ -407,10 +415,10 @@ impl Leader {
         debug_assert!(job.late.count() > u64::from(max));
         let excess = job.late.count() - u64::from(max);
         let (span, next) = match oldest.count <= excess {
-            true => self.part(state, job, oldest, oldest.last),
+            true => self.span_until(state, job, oldest, oldest.last),
             false => self.schedules.first_of(state, job, oldest, excess),
         };
-        let why = Why::Missed(Reason::TooManyLate(max).to_string());
+        let why = NoRunReason::Missed(Reason::TooManyLate(max).to_string());
         claim(job, oldest.first, next, why.plan(span))
     }
 
@@ -424,24 +432,30 @@ impl Leader {
         step: &mut Step,
     ) -> Option<Claim> {
         let oldest = *job.late.spans.first()?;
-        let placed = &state.first_step_of(job).spec;
-        let wait = placed.rules().node_wait?;
+        let first_step = &state.first_step_of(job).spec;
+        let wait = first_step.rules().node_wait?;
         // If a node was available until now, the late times have not waited for one yet.
         let had_node = ["", AWAITS_PAST].contains(&job.late.reason.as_str());
         let since = if had_node { now.mono } else { self.since };
         let since = *self.unmatched.entry(job.spec.name.clone()).or_insert(since);
-        let patience = shown_at(now, since).max(oldest.first) + wait;
-        if now.wall < patience {
-            wake_at(step, now.mono + patience.saturating_since(now.wall));
+        let give_up_at = shown_at(now, since).max(oldest.first) + wait;
+        if now.wall < give_up_at {
+            wake_at(step, now.mono + give_up_at.saturating_since(now.wall));
             return None;
         }
-        let (Span { last, count, .. }, next) = self.part(state, job, oldest, now.wall - wait);
-        let reason = node_wait_expired(wait, &no_node_for(placed, nodes));
+        let (Span { last, count, .. }, next) = self.span_until(state, job, oldest, now.wall - wait);
+        let reason = node_wait_expired(wait, &no_node_for(first_step, nodes));
         Some(claim(job, oldest.first, next, Plan::MissAll { last, count, reason }))
     }
 
     /// Returns the times of `span` up to and including `until`, and the next one after them.
-    fn part(&mut self, state: &State, job: &Job, span: Span, until: Wall) -> (Span, Option<Wall>) {
+    fn span_until(
+        &mut self,
+        state: &State,
+        job: &Job,
+        span: Span,
+        until: Wall,
+    ) -> (Span, Option<Wall>) {
         if until >= span.last {
             // A claim that is applied before this one may add times to the span.
             return (span, self.schedules.late_after(state, job, span.last));
@@ -450,28 +464,28 @@ impl Leader {
     }
 
     /// Returns the rules for late runs of this job.
-    fn rule(&mut self, state: &State, job: &Job) -> Rule {
+    fn misfire_rule(&mut self, state: &State, job: &Job) -> MisfireRule {
         let Misfire { policy, max, .. } = state.misfire_of(&job.spec);
         let wait = WaitKind::Scheduled { window: self.schedules.grace(state, job) };
         let grace = deadline(state, job.spec.rules().misfire, wait, self.patience.misfire_grace);
-        Rule { policy: policy.unwrap_or_default(), grace, max }
+        MisfireRule { policy: policy.unwrap_or_default(), grace, max }
     }
 }
 
 /// The rules for late runs of a job.
-struct Rule {
+struct MisfireRule {
     policy: CatchUp,
     grace: Duration,
     max: Option<u32>,
 }
 
 /// The reason why late times do not run.
-enum Why {
+enum NoRunReason {
     Skipped(String),
     Missed(String),
 }
 
-impl Why {
+impl NoRunReason {
     fn plan(self, Span { last, count, .. }: Span) -> Plan {
         match self {
             Self::Skipped(reason) => Plan::SkipAll { last, count, reason },
@@ -480,32 +494,34 @@ impl Why {
     }
 }
 
-impl Rule {
+impl MisfireRule {
     /// Returns why a late time does not run if a later one is due, or `None` if it does.
-    fn only_newest(&self, job: &Job) -> Option<Why> {
+    fn superseded_reason(&self, job: &Job) -> Option<NoRunReason> {
         if let how @ (Concurrency::Forbid | Concurrency::Replace) = job.spec.concurrency
             && !job.spec.rules().depends_on_past
         {
-            return Some(Why::Skipped(Reason::DueAgain("concurrency", how.as_str()).to_string()));
+            return Some(NoRunReason::Skipped(
+                Reason::DueAgain("concurrency", how.as_str()).to_string(),
+            ));
         }
         let text = Reason::DueAgain("misfire", self.policy.as_str()).to_string();
-        (self.policy != CatchUp::All).then_some(Why::Missed(text))
+        (self.policy != CatchUp::All).then_some(NoRunReason::Missed(text))
     }
 }
 
 /// Returns until when times are skipped, and why, if `due` lies in a pause, or in the period before
 /// a recovery in which the lost cluster may have run it.
-fn skipped_from(state: &State, job: &Job, due: Wall, now: Wall) -> Option<(Wall, Why)> {
+fn skipped_from(state: &State, job: &Job, due: Wall, now: Wall) -> Option<(Wall, NoRunReason)> {
     // A client of the lost cluster may have ended the pause.
     if let Some(until) = state.in_doubt_until(job).filter(|until| due <= *until) {
-        return Some((until, Why::Skipped(MAY_HAVE_RUN.to_owned())));
+        return Some((until, NoRunReason::Skipped(MAY_HAVE_RUN.to_owned())));
     }
     let pause = state.pauses().at(&job.spec, due)?;
-    Some((pause.until.map_or(now, |until| until - TICK), Why::Skipped(pause.explain())))
+    Some((pause.until.map_or(now, |until| until - TICK), NoRunReason::Skipped(pause.explain())))
 }
 
 /// Returns the reason if even the last time of the span is too late to run.
-fn too_late(now: Wall, span: Span, grace: Duration) -> Option<String> {
+fn too_late_reason(now: Wall, span: Span, grace: Duration) -> Option<String> {
     let late = now.saturating_since(span.last);
     let at_least = if span.count > 1 { "at least " } else { "" };
     let (secs, max) = (late.as_secs(), grace.as_secs());
@@ -514,7 +530,7 @@ fn too_late(now: Wall, span: Span, grace: Duration) -> Option<String> {
 }
 
 /// Adds to the reason that no node fits, if that is so.
-fn with_absence(reason: String, job: &Job, nodes: &[NodeView]) -> String {
+fn with_no_node_reason(reason: String, job: &Job, nodes: &[NodeView]) -> String {
     match matching(&job.spec, nodes).0.iter().any(|it| it.limits.can_hold(job.spec.slots())) {
         true => reason,
         false => format!("{reason}: {}", no_node_for(&job.spec, nodes)),
@@ -523,7 +539,7 @@ fn with_absence(reason: String, job: &Job, nodes: &[NodeView]) -> String {
 
 /// Returns a plan that lets the times wait, or marks them as missed if the job already has too many
 /// late ranges.
-fn put_off(job: &Job, Span { first, last, count }: Span, reason: String) -> Plan {
+fn wait_or_miss(job: &Job, Span { first, last, count }: Span, reason: String) -> Plan {
     if job.late.spans.len() < limit(Limit::LateRanges, SPANS_MAX) || job.joins_late(first) {
         return Plan::Wait { last, count, reason };
     }
