@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use super::backlog::{Gate, Sweep, Urgency};
 use super::entry_size::EntrySize;
-use super::lookups::{AWAITS_PAST, HeldByPast};
+use super::lookups::{AWAITS_PAST, HeldByPast, is_waiting_for_node};
 use super::place::node_wait_expired;
 use super::{
     CLAIMS_MAX, Leader, NodeView, Step, matching, no_node_for, pause_after_scan, shown_at, wake_at,
@@ -435,8 +435,7 @@ impl Leader {
         let first_step = &state.first_step_of(job).spec;
         let wait = first_step.rules().node_wait?;
         // If a node was available until now, the late times have not waited for one yet.
-        let had_node = ["", AWAITS_PAST].contains(&job.late.reason.as_str());
-        let since = if had_node { now.mono } else { self.since };
+        let since = if is_waiting_for_node(&job.late) { self.since } else { now.mono };
         let since = *self.unmatched.entry(job.spec.name.clone()).or_insert(since);
         let give_up_at = shown_at(now, since).max(oldest.first) + wait;
         if now.wall < give_up_at {

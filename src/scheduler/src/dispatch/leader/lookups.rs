@@ -13,6 +13,7 @@ use crate::history::query::{Page, Query, Select};
 use crate::id::{ExecutionId, JobName, LogIndex, RequestId};
 
 use crate::model::job::Job;
+use crate::model::late_times::Late;
 use crate::state::State;
 use crate::time::{Mono, Now, TICK, Wall};
 use crate::verdict::recorded::TimeRecords;
@@ -235,3 +236,9 @@ pub(super) enum HeldByPast {
 /// The reason with which each scheduled time of a job with `depends_on_past` waits at first.
 pub(super) const AWAITS_PAST: &str =
     "depends_on_past: the previous scheduled time has to succeed or be made up";
+
+/// Returns whether the newest late time of a job found no node when it was due. The leader stores
+/// only one other reason for a wait, [`AWAITS_PAST`].
+pub(super) fn is_waiting_for_node(late: &Late) -> bool {
+    !late.reason.is_empty() && late.reason != AWAITS_PAST
+}
