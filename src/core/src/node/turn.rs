@@ -1,8 +1,8 @@
 //! One turn of a node: what each part gets, and where its effects go.
 //!
-//! This is the only place where one part reaches another. [`Node::turn`] lets each part run, and
-//! the functions after it follow in the same order: `run_...` asks a part to act, and `on_...`
-//! carries out its effects.
+//! The parts of a node never change each other. They queue effects, and only this module carries
+//! them out. [`Node::turn`] lets each part run, and the functions after it follow in the same
+//! order: `run_...` asks a part to act, and `on_...` handles an input or an effect.
 //!
 //! The parts are `peers` (sessions and gossip), `replica` (Raft and the replicated state), `agent`
 //! (this node's executions), `lead` (the work of a leader), `clients` (open requests), `storage`
@@ -30,9 +30,11 @@ use crate::id::{ClusterId, LogIndex, NodeId, RequestId, WriteId};
 use crate::state::delivery::DeliveryResult;
 
 impl Node {
-    /// Handles the inputs, lets the parts act until none has anything left to do, and collects what
-    /// leaves once in a turn.
+    /// Handles the inputs, and lets the parts act until none has anything left to do. Writes and
+    /// frames are handed to the driver at the end, so that they are batched.
     pub(super) fn turn(&mut self) {
+        // Before the inputs: with the time of the last turn, the agent could take an expired lease
+        // for valid and start its process.
         self.agent.set_now(self.now.mono);
         while let Some(input) = self.inputs.pop_front() {
             self.on_input(input);
@@ -54,6 +56,7 @@ impl Node {
         // After all rounds, so that the records of Raft and of the agent share one sync.
         self.run_storage();
         let written = self.storage.take_written();
+        // Raft shares the log file with these records, and has to know its whole size.
         self.replica.with(|engine| engine.count_others(written));
         // After the storage, which may have a stalled disk to announce.
         self.outputs.extend(self.peers.flush(self.now));
@@ -67,6 +70,7 @@ impl Node {
         // Before the leader and the clients, so that they see the entries that are committed now.
         acted |= self.run_replica();
         acted |= self.run_agent();
+        // Before the leader, which claims no runs while the history is behind.
         acted |= self.watch_history();
         acted |= self.run_lead();
         acted |= self.run_clients();
@@ -106,6 +110,8 @@ impl Node {
             }
             Input::WorkDone(done) => self.replica.with(|engine| engine.on_work_done(done)),
             Input::HistoryKept { upto } => self.storage.history_mut().on_kept(upto),
+            // The leader and the clients read from the same store, so the id says whose answer it
+            // is.
             Input::HistoryRead { id, page } if self.lead.is_reading(id) => {
                 self.lead.on_history_read(id, page);
             }
@@ -141,10 +147,10 @@ impl Node {
         self.drain_effects();
     }
 
-    /// Carries out the effects of the parts that were just asked for something, until there are no
-    /// more. An effect may ask another part for something. What that part wants comes first,
-    /// because the parts stand here in this order: those that are asked by others before those that
-    /// ask. So everything happens in the order in which it was requested.
+    /// Carries out queued effects until none is left. An effect of one part may call another part,
+    /// which then queues effects of its own. So the loop starts from the top after each effect, and
+    /// looks first at the parts that the others call: the consequences of an effect come before the
+    /// next one, as they would with direct calls.
     fn drain_effects(&mut self) {
         loop {
             if let Some(effect) = self.clients.poll_effect() {
@@ -192,8 +198,9 @@ impl Node {
             PeersEffect::Down(peer) => {
                 let now = self.now.mono;
                 self.replica.with(|engine| {
-                    // Voters count their turns in an early election from now. An idle engine has an
-                    // older time, by which all turns would have come at once.
+                    // If the peer was the leader, the voters stand for election one after the
+                    // other, with delays that count from now. By the old time of an idle engine,
+                    // all these delays would be over at once.
                     engine.set_now(now);
                     engine.on_disconnected(peer);
                 });
@@ -233,7 +240,8 @@ impl Node {
     /// belong to yet.
     fn on_hello(&mut self, peer: NodeId) {
         let Some(hello) = self.peers.get(peer).map(|entry| &entry.hello) else { return };
-        // Agents outlive the servers of their cluster, and must not keep new ones from starting.
+        // Agents may outlive all servers of their cluster. A server that can bootstrap therefore
+        // ignores the cluster of an agent, or it would wait for servers that are gone.
         let may_bootstrap = || {
             self.config.may_bootstrap()
                 || (self.config.expect() == 1 && self.peers.seeks_only_itself())
@@ -241,7 +249,8 @@ impl Node {
         let cluster = hello.cluster.filter(|_| hello.server || !may_bootstrap());
         let log_state = hello.standing.clone();
         self.replica.with(|engine| engine.on_standing(peer, log_state));
-        // A proposer that knows of a cluster never completes another one.
+        // A pledge to bootstrap keeps this node out of other clusters. But a proposer that knows of
+        // a cluster never completes its own bootstrap, so a pledge to it no longer binds.
         let is_pledge_void = self.storage.is_only_pledged_to([self.peers.id(), peer]);
         if let Some(cluster) = cluster.filter(|it| is_pledge_void || self.storage.can_join(*it)) {
             self.belong_to(cluster);
@@ -264,6 +273,8 @@ impl Node {
         self.drain_effects();
         self.lead.on_raft(now, self.replica.raft(), news);
         self.drain_effects();
+        // A new cluster is joined only when its first log entry is durable. Before that, a crash
+        // would leave a member that has no Raft configuration.
         if let Some(cluster) =
             self.storage.bootstrapped().filter(|_| self.replica.is_bootstrapped())
         {
@@ -281,6 +292,8 @@ impl Node {
             acted = true;
             self.on_replica(effect);
             self.drain_effects();
+            // An entry that this server cannot read halts it. The effects of later entries come
+            // from a state that lacks that one, so they must not be carried out.
             if self.lifecycle.is_over() {
                 return false;
             }
@@ -288,8 +301,9 @@ impl Node {
         acted
     }
 
-    /// Learns the cluster's level. Returns false if this server does not support it. Then it halts
-    /// at once, so that no effects of the entries after the change of the level leave it.
+    /// Adopts the cluster's level, which says what features its log may use. Returns false if this
+    /// server is too old for it. Then it halts at once, before any effects of later entries are
+    /// carried out.
     fn adopt_cluster_level(&mut self) -> bool {
         let Some(level) = self.replica.level().filter(|level| *level != self.peers.level()) else {
             return true;
@@ -325,6 +339,8 @@ impl Node {
             Effect::Applied { index, reply } => self.on_applied(index, reply),
             Effect::Proposed { id, result } => {
                 let result = result.map(drop);
+                // A local client needs only the failure from here. A success reaches it with the
+                // command's result, in `on_applied`.
                 if !self.lead.on_proposed(id, result)
                     && let Err(error) = result
                 {
@@ -350,16 +366,17 @@ impl Node {
 
     fn on_applied(&mut self, index: LogIndex, outcome: Outcome) {
         self.lead.look_at_jobs(self.replica.raft());
-        // Entries that were in the log at the start are not reported again.
+        // A restart replays the log, which must not repeat the events of its entries.
         if self.replica.is_new(index) {
             self.outputs.extend(outcome.events(index).into_iter().map(Output::Event));
         }
-        // Also for those entries: the history is not synced for each, so a crash may have lost
-        // them.
+        // Replayed entries do go to the history: it is not synced for each entry, so a crash may
+        // have lost their changes.
         self.storage.history_mut().push(index, outcome.changes);
         if let Some((before, state)) = outcome.tick {
             self.begin_comparison(index, before, state);
         }
+        // Without an id no client waits: the entry is the leader's own, or could not be decoded.
         let Some(id) = outcome.id else {
             if let Err(Unread { error, is_newer }) = outcome.applied {
                 let error = error.to_string();
@@ -386,7 +403,7 @@ impl Node {
             self.storage.probe_if_idle(now);
         }
         self.outputs.extend(self.storage.flush(self.replica.applied(), &self.agent));
-        // A server without its snapshot is about to start again, so it has to get no runs either.
+        // A server that lacks its snapshot is about to restart, so it must not get runs either.
         let is_stalled = self.storage.watch_disk(now) || self.replica.lacks_snapshot();
         if is_stalled != self.peers.me().disk_stalled {
             self.peers.update_me(|me| me.disk_stalled = is_stalled);
@@ -419,6 +436,7 @@ impl Node {
     fn on_disk_full(&mut self, reason: String) {
         if self.storage.on_full(reason.clone()) {
             self.event(Event::DiskFull(reason));
+            // An order has to be in the journal before its process starts, and now it cannot be.
             self.agent.hold();
             self.replica.with(|engine| engine.on_disk_full());
             self.peers.update_me(|me| me.disk_full = true);
@@ -453,6 +471,7 @@ impl Node {
         let has_caught_up = event == Event::HistoryCaughtUp;
         self.event(event);
         if has_caught_up {
+            // The leader has dropped results meanwhile, so the nodes have to send them again.
             self.lead.hear_reports();
             self.drain_effects();
         }
@@ -482,8 +501,8 @@ impl Node {
                     self.outputs.push_back(Output::Renew(id, request))
                 }
                 agent::Effect::Report(report) => {
-                    // Without a leader it is dropped. The agent reports all again when one is
-                    // known.
+                    // Without a leader the report can be dropped, because the agent repeats all
+                    // reports when one is known.
                     if let Some(leader) = self.peers.leader_for_reports() {
                         self.send_dispatch(leader, Dispatch::Report(report));
                     }
@@ -519,6 +538,7 @@ impl Node {
             LeadEffect::Change(step) => self.replica.change_voters(step),
             LeadEffect::Announce(term) => {
                 self.peers.announce_lead(term);
+                // The other nodes report when they get the announcement. This one gets none.
                 self.agent.report_all();
             }
             LeadEffect::Watched(watch) => self.peers.watch_as_leader(watch),
@@ -526,7 +546,7 @@ impl Node {
         }
     }
 
-    /// Asks the leader's part of this node for something. It sees the other parts as they are now.
+    /// Calls the part `lead` with a read-only view of the other parts.
     pub(super) fn ask_lead<T>(&mut self, ask: impl FnOnce(&mut Lead, &Context<'_>) -> T) -> T {
         let state = self.replica.shared_state().unwrap_or_default();
         let context = Context {
@@ -546,6 +566,7 @@ impl Node {
 
     fn on_request(&mut self, id: RequestId, request: Request) {
         let now = self.now.mono;
+        // Without its snapshot a server has no state to answer from.
         if self.replica.lacks_snapshot() && !matches!(request, Request::Status | Request::Members) {
             let why = "this server waits for the snapshot of another one".to_owned();
             return self.reply(id, Reply::Failed(RequestError::NoLeader(why)));
@@ -555,6 +576,8 @@ impl Node {
         }
         let is_leave = matches!(request, Request::Leave);
         let (me, raft) = (self.peers.id(), self.replica.raft());
+        // The server's own log may be behind, so it can be a voter without knowing it. Then the
+        // leader has to remove it first, or the quorum would count a server that is gone.
         let may_vote = self.replica.is_server() && self.storage.bound_to().is_some();
         if is_leave && !self.lifecycle.on_leave(now, id, (me, may_vote), raft, &self.agent) {
             return;
@@ -570,6 +593,8 @@ impl Node {
         self.drain_effects();
         let leader = self.peers.leader();
         for id in self.clients.waiting(now, leader) {
+            // Only a local leader can be asked in advance. A remote one that is not ready refuses
+            // the request.
             let ready = match leader == Some(self.peers.id()) {
                 true => self.ask_lead(Lead::ready),
                 false => Ready::ForAll,
@@ -624,6 +649,7 @@ impl Node {
         let ending = self.lifecycle.run(now, &self.agent, &self.storage);
         self.drain_effects();
         if let Some(ending) = ending {
+            // A leader waits a moment for its successor, unless no other voter could be one.
             let leads = self.is_ready_leader() && self.replica.raft().voters.len() > 1;
             self.lifecycle.end_if_idle(now, ending, leads, &self.agent, &self.storage);
             self.drain_effects();
@@ -664,8 +690,8 @@ impl Node {
         }
     }
 
-    /// Sends a message about an execution to a node. What this node tells itself waits for the end
-    /// of the round, when everything that belongs to the same step has been sent.
+    /// Sends a message about an execution to a node. A message to this node itself is handled at
+    /// the end of the round, after the other effects of the same step.
     fn send_dispatch(&mut self, to: NodeId, message: Dispatch) {
         if to == self.peers.id() {
             self.loopback.push_back(message);

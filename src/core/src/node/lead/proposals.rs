@@ -1,4 +1,4 @@
-//! The proposals of this node as a leader that have no result yet, and who waits for each.
+//! The leader's proposals that have no result yet, and the nodes that wait for them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,6 +105,8 @@ impl Proposals {
 
     /// Records that `from` waits for the result of a write.
     pub(super) fn on_forwarded(&mut self, id: CommandId, from: NodeId) {
+        // Bounded, because peers choose the ids. Beyond the limit the write is still proposed, but
+        // gets no answer from here.
         if self.forwarded.len() < OPEN_MAX {
             self.forwarded.insert(id, from);
         }
@@ -137,6 +139,8 @@ impl Lead {
         by: Option<Arc<Author>>,
     ) {
         let id = self.proposals.open(own);
+        // The entry carries no id. The state uses ids to carry out the repeated write of a client
+        // only once, and the leader derives its own commands anew instead of repeating them.
         let payload = encode(&Stamped { stamp, id: None, command, by });
         self.effects.push_back(LeadEffect::Propose { id, payload });
     }
@@ -154,8 +158,8 @@ impl Lead {
         None
     }
 
-    /// Handles the answer of the log to a proposal: accepted, or not for this reason. Returns false
-    /// if it was neither a proposal of the node itself nor one for another server.
+    /// Handles Raft's result for a proposal: `Ok` if it is committed and applied. Returns false for
+    /// the failed write of a local client, which the caller has to answer.
     pub(in crate::node) fn on_proposed(
         &mut self,
         id: CommandId,
@@ -165,7 +169,7 @@ impl Lead {
             self.on_own_proposed(own, result.is_ok());
             return true;
         }
-        // What was accepted is answered when it is applied.
+        // A successful write is answered in `on_applied`, which has the command's result.
         let Err(error) = result else { return true };
         self.on_settled(id);
         let Some(to) = self.proposals.take_forwarded(id) else { return false };
@@ -186,6 +190,8 @@ impl Lead {
     }
 
     fn on_own_proposed(&mut self, own: Own, is_taken: bool) {
+        // Before the check for leadership: the result is committed, so the acknowledgement is right
+        // even if this node has been deposed since.
         if let Own::Report { execution, ack: Some(to), .. } = own
             && is_taken
         {
@@ -194,10 +200,13 @@ impl Lead {
         }
         let Some(leading) = &mut self.leading else { return };
         leading.is_refused |= !is_taken;
-        // Runs change no nodes, of which there may be thousands to look at.
+        // Entries about runs change no nodes, so the check of all nodes can be left out. There may
+        // be thousands.
         let is_of_runs =
             matches!(own, Own::Claim | Own::Report { .. } | Own::Place | Own::Mark | Own::Pass);
         leading.look = if is_of_runs { leading.look.max(Look::Jobs) } else { Look::Everything };
+        // Also after a failure, or the leader would wait for this proposal for the rest of its
+        // term. It derives from the state what is still to do.
         match (own, &mut leading.stage) {
             (Own::Claim, Fresh::Yes(leader)) => leader.on_claimed(),
             (Own::Report { execution, .. }, Fresh::Yes(leader)) => leader.on_reported(execution),

@@ -26,8 +26,8 @@ use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
 use crate::time::{Now, Wall};
 
-/// The nodes that can run jobs, and the version of the peers, the teams and the known nodes for
-/// which this list was made.
+/// A cached list of the nodes that can run jobs. It is valid while the version of the peers, the
+/// teams and the known nodes are those that are stored with it.
 #[derive(Debug, Default)]
 pub(super) struct Nodes(Option<(u64, Teams, KnownNodes, Arc<[NodeView]>)>);
 
@@ -68,7 +68,8 @@ fn list(peers: &Peers, state: &State) -> Vec<NodeView> {
     let others = others.filter(|peer| peer.hello.cluster == me.cluster);
     let others = others.filter(|peer| same_region(&peer.hello.tags));
     // A node whose disk hangs can neither start an execution nor report a result. It counts as
-    // unreachable, so that what no longer runs there becomes lost, and does not hold up its job.
+    // unreachable, so that executions which no longer run there become lost, and do not block their
+    // jobs.
     let others = others.map(|peer| {
         let is_stalled = peers.reported_ailment(peer.hello.id) == Some(Ailment::DiskStalled);
         view(&peer.hello, peer.team.as_deref(), if is_stalled { None } else { peer.session })
@@ -80,7 +81,7 @@ fn list(peers: &Peers, state: &State) -> Vec<NodeView> {
 
 impl Lead {
     /// Proposes the delivery results of notifications. A result waits while its rule is being
-    /// deleted: behind the deletion it could count for a new rule of the same name.
+    /// deleted: after the deletion in the log, it could count for a new rule of the same name.
     fn propose_delivery_results(&mut self, context: &Context<'_>, wall: Wall) {
         let Some(Leading { stage: Fresh::Yes(leader), pending, delivery_results, .. }) =
             &mut self.leading
@@ -114,13 +115,15 @@ impl Lead {
         let end_pauses = leader.end_pauses(now, state, &mut step);
         let pass = leader.continue_pass(now, state, &step);
         if !step.placements.is_empty() {
-            // A pending change of a job precedes this entry in the log, and its nodes were chosen
-            // by the old definition.
+            // If a change of the job is proposed but not applied, it precedes this entry in the
+            // log. The placement would then apply to the new definition, with nodes chosen for the
+            // old one.
             let row_of = |placement: &Placement| state.cancellable(placement.execution);
             step.placements.retain(|placement| {
                 row_of(placement).is_some_and(|execution| !pending.is_changing(&execution.job))
             });
             if step.placements.is_empty() {
+                // Nothing is proposed, so no answer of the log would unblock the next batch.
                 leader.on_placed();
             }
         }
@@ -181,8 +184,8 @@ impl Lead {
         self.effects.push_back(LeadEffect::Dispatch { to, message });
     }
 
-    /// A notification was delivered, or not. The result goes into the log as soon as the leader can
-    /// write, because later leaders learn it only from there.
+    /// Handles the delivery result of a notification. It goes into the log as soon as the leader
+    /// can write, because later leaders learn it only from there.
     pub(in crate::node) fn on_delivery(&mut self, result: DeliveryResult) {
         if let Some(result) = self.unanswered.on_result(result)
             && let Some(leading) = &mut self.leading
@@ -206,11 +209,14 @@ impl Lead {
     }
 
     fn record_report(&mut self, context: &Context<'_>, from: NodeId, report: Report) {
-        // An entry that is not applied yet may have moved the execution to this node.
+        // A leader with a full disk cannot record the report. One whose state is not up to date
+        // cannot judge it: an entry that is not applied yet may have moved the execution to the
+        // sender.
         if context.storage.full().is_some() || !self.is_fresh() {
             return;
         }
         let execution = report.execution;
+        // Without this check, any node could end the executions of others, or forge their results.
         if context.state.node_of(execution).is_some_and(|node| node != from) {
             let name = context.peers.name_of(from);
             let reason = format!("it reported on an execution of another node: {name}");
@@ -223,8 +229,9 @@ impl Lead {
             Progress::Unstarted => return self.on_unstarted(context, from, execution),
             Progress::NeedsLease(_) | Progress::Leased { .. } => return,
         };
-        // If an execution was claimed and is not open, its end is already recorded. A later claim
-        // may be that of a successor of this leader, so only a committed entry acknowledges it.
+        // If the claim is applied and no result is awaited, the end is already recorded, and only
+        // the acknowledgement was lost. A claim beyond the applied state proves nothing: a newer
+        // leader may have made it, and the node would forget a result that nobody has recorded.
         let is_claimed = Some(execution.claim) <= context.state.applied();
         if has_ended && is_claimed && !context.state.awaits_end(execution) {
             return self.send_dispatch(from, Dispatch::Ack(execution));
@@ -235,6 +242,8 @@ impl Lead {
         }
         let live = context.state.live_execution(execution);
         let mut cancelled = context.state.cancel_of_lost(execution);
+        // A node with a stalled disk counts as unreachable, but its processes may still run. These
+        // reports keep them from being given up as lost.
         if !has_ended
             && context.state.awaits_end(execution)
             && context.peers.reported_ailment(from) == Some(Ailment::DiskStalled)
@@ -243,14 +252,15 @@ impl Lead {
             leader.on_heard(context.now.mono + self.skipped, execution);
             cancelled = cancelled.or(live.and_then(|it| it.course.cancelled.as_ref()));
         }
-        // Its node did not count as reachable. This is repeated with each report of its start.
+        // `dispatch` sends no cancel for a lost execution or to an unreachable node. So the cancel
+        // answers each report that the process still runs.
         if let Some(reason) = cancelled.filter(|_| !has_ended)
             && context.peers.get(from).is_none_or(|peer| peer.hello.level >= Level::RULES)
         {
             let (term, reason) = (context.raft().term, reason.clone());
             self.send_dispatch(from, Dispatch::Cancel { term, execution, reason });
         }
-        // Nodes repeat all starts every few seconds.
+        // Nodes repeat all starts every few seconds, which must not add log entries.
         if !has_ended && live.is_some_and(|execution| execution.outcome == Outcome::Running) {
             if let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading {
                 leader.on_running(execution);
@@ -266,7 +276,8 @@ impl Lead {
             self.propose_news(wall, news);
         }
         if let Some(command) = command {
-            // The node forgets an acknowledged result, so the answer waits for the entry.
+            // The node forgets an acknowledged result, so the acknowledgement has to wait until the
+            // entry is committed.
             let ack = has_ended.then_some(from);
             self.propose_own(wall, command, Own::Report { execution, ack, bytes });
         }

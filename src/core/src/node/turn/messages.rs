@@ -11,7 +11,7 @@ impl Node {
         let now = self.now.mono;
         let is_from_leader = self.peers.leader() == Some(from);
         match message {
-            // The sessions have handled these.
+            // `peers` has handled these already, because they concern the session.
             Message::Hello(_)
             | Message::Refused(_)
             | Message::Invite(_)
@@ -33,13 +33,14 @@ impl Node {
             }
             Message::ReadIndexIs { id, index } => self.clients.on_read_index_is(now, id, index),
             Message::Leave => self.ask_lead(|lead, context| lead.on_leave_wish(context, from)),
-            // The leader's heartbeats may end before it has committed the removal.
+            // This is also accepted without a known leader: the heartbeats to a removed server may
+            // end before its removal is committed.
             Message::Removed if is_from_leader || self.peers.leader().is_none() => {
                 self.lifecycle.on_removed(now, &self.agent)
             }
             Message::Needed(reason) if is_from_leader => self.lifecycle.on_needed(reason),
             Message::Retire if is_from_leader => self.lifecycle.on_retire(now, &self.agent),
-            // Only the leader can say that.
+            // Only the leader decides about membership, so other senders are ignored.
             Message::Removed | Message::Needed(_) | Message::Retire => {}
             Message::Dismiss { id, member, is_forced } => {
                 self.ask_lead(|lead, context| {
@@ -64,9 +65,11 @@ impl Node {
         }
     }
 
-    /// Handles a Raft message, if the sender belongs to the same cluster. Entries for whose history
-    /// changes this node has no room are dropped. The leader's next probe shows that.
+    /// Handles a Raft message, if the sender belongs to the same cluster.
     fn on_raft(&mut self, from: NodeId, message: consensus::Message) {
+        // More entries would add to the history changes that already wait for the disk. The
+        // leader's next probe finds that they are missing. Heartbeats still pass, so that this
+        // causes no election.
         let has_entries =
             matches!(&message, consensus::Message::Append { entries, .. } if !entries.is_empty());
         if has_entries && self.storage.history().is_full() {
@@ -82,7 +85,8 @@ impl Node {
 
     pub(super) fn on_dispatch(&mut self, from: NodeId, message: Dispatch) {
         match message {
-            // The leader repeats the order, and this node is fetching the key.
+            // The execution would fail, because this node cannot decrypt its secrets yet. It is
+            // fetching the key, and the leader repeats the order.
             Dispatch::Order(order)
                 if !order.spec.secrets.is_empty() && !self.peers.has_key_of(from) => {}
             Dispatch::Order(order) => self.agent.on_order(self.now.wall, order),
