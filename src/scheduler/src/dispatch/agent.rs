@@ -297,8 +297,10 @@ impl Agent {
             self.effects.extend(report.map(Effect::Report));
             return;
         }
-        // The setting was lowered since the leader has chosen this node.
+        // `max-runs` may have been lowered since the leader chose this node. Such an order would
+        // never fit, so it is accepted and fails, instead of being refused again and again.
         let too_small = self.max_runs.filter(|max| *max < order.slots.unwrap_or(1));
+        // A refusal is not reported: the execution stays open, and the leader repeats its order.
         let refusal = if order.term < self.term_max {
             Some("it comes from an earlier leader")
         } else if execution <= self.forgotten_max && self.forgotten.contains(&execution) {
@@ -364,6 +366,7 @@ impl Agent {
         self.term_max = term;
         match self.journal.get(&execution) {
             Some(Entry { stage: Stage::Starting(_), .. }) => {
+                // No process exists yet that could be killed. `on_journaled` ends it instead.
                 self.cancelled.insert(execution, failed(reason));
             }
             Some(Entry { stage: Stage::Running, .. }) => {
@@ -380,6 +383,8 @@ impl Agent {
     /// Answers a leader's question about an execution. A result is reported by the outbox.
     #[doc(hidden)]
     pub fn on_inquiry(&mut self, term: Term, execution: ExecutionId) {
+        // The leader acts on the answer, so a delayed order of an earlier leader must not start the
+        // execution afterwards.
         self.term_max = self.term_max.max(term);
         let progress = match self.journal.get(&execution) {
             None => Progress::Unstarted,
@@ -408,7 +413,8 @@ impl Agent {
                 self.cancelled.insert(execution, result);
             }
             Some(_) => self.on_inquiry(term, execution),
-            // The leader repeats it if that is needed.
+            // The journal cannot take it now, or it has already ended. The leader repeats the
+            // withdrawal if it is still needed.
             None if self.held
                 || self.journal.len() >= JOURNAL_LEN_MAX
                 || self.forgotten.contains(&execution) => {}
@@ -427,6 +433,8 @@ impl Agent {
         match fact {
             Fact::Starting { execution, .. } => self.on_journaled(execution),
             Fact::Ended { execution, .. } => {
+                // Only now may the result be reported, and the driver drop its own copy. Earlier, a
+                // crash could have lost it.
                 let Some(entry) = self.journal.get_mut(&execution) else { return };
                 if let Stage::Ending(result) = &entry.stage {
                     entry.stage = Stage::Ended(result.clone());
@@ -458,6 +466,8 @@ impl Agent {
         let stage = std::mem::replace(&mut entry.stage, Stage::Running);
         match (stage, cancelled) {
             (Stage::Starting(_), Some(result)) => self.on_finished(execution, result),
+            // During a long sync the cluster may have given the execution up. It is removed without
+            // a result, so that it can still start if the leader repeats the order.
             (Stage::Starting(spec), None) if is_outdated || self.leases.forbid_start(&spec) => {
                 self.remove(execution);
                 self.effects
@@ -470,6 +480,7 @@ impl Agent {
                 let reason = "its node was stopped before it started";
                 self.on_finished(execution, failed(reason.to_owned()));
             }
+            // A withdrawal writes both facts at once, so the entry can be past this stage already.
             (running @ (Stage::Running | Stage::Ending(_) | Stage::Ended(_)), _) => {
                 entry.stage = running
             }
@@ -479,6 +490,7 @@ impl Agent {
     /// Records the result of a process that has ended or could not be started.
     pub fn on_finished(&mut self, execution: ExecutionId, result: RunResult) {
         let Some(entry) = self.journal.get_mut(&execution) else { return };
+        // Only the first result counts, because it may be on its way to the leader already.
         if entry.stage == Stage::Running {
             let result = self.outbox.fit(result);
             self.outbox.hold(execution, &result);
@@ -490,6 +502,7 @@ impl Agent {
 
     /// Handles the leader's confirmation that the end of this execution is committed.
     pub fn on_ack(&mut self, execution: ExecutionId) {
+        // Any other entry has to stay: its process may still run, or its result is not durable.
         if matches!(self.journal.get(&execution), Some(Entry { stage: Stage::Ended(_), .. })) {
             self.forget(execution);
             self.effects.push_back(Effect::Persist(Fact::Acknowledged(execution)));
@@ -500,6 +513,7 @@ impl Agent {
     fn forget(&mut self, execution: ExecutionId) {
         self.remove(execution);
         self.outbox.forget(execution);
+        // A copy of the order may still be on its way, and the journal no longer stops it.
         self.forgotten.push_back(execution);
         self.forgotten_max = self.forgotten_max.max(execution);
         if self.forgotten.len() > FORGOTTEN_MAX {
@@ -545,6 +559,7 @@ impl Agent {
 
     fn report_starts(&mut self) {
         let running = self.journal.iter().filter(|(_, entry)| entry.stage == Stage::Running);
+        // Executions with a lease report their start with each request for a renewal.
         let running = running.filter(|(id, _)| !self.leases.has(**id));
         let reports = running.filter_map(|(&id, entry)| report_of(id, entry));
         self.effects.extend(reports.map(Effect::Report));

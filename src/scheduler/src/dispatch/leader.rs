@@ -291,6 +291,8 @@ impl Leader {
     /// Returns the actions that are due at `now`, whose wall clock is the cluster's clock.
     pub fn step(&mut self, now: Now, state: &State, nodes: &[NodeView]) -> Step {
         let mut step = Step::default();
+        // After a recovery, it is not known yet which scheduled times the lost cluster may have
+        // run. Anything that started now could run twice.
         if state.is_recovering() {
             return step;
         }
@@ -299,6 +301,8 @@ impl Leader {
         self.settle_absences(now, state, nodes, &mut step);
         // Late starts get an entry of their own, because they change the room for other runs.
         self.is_placing |= !step.placements.is_empty();
+        // A node that is back gets no new runs until it has said which of its lost executions still
+        // run. Executions that it already has are not held up, so `order_open` sees all nodes.
         let settled = self.settled(state, nodes);
         self.claim_due(now, state, &settled, &mut step);
         self.place_waiting(now, state, &settled, &mut step);
@@ -309,7 +313,7 @@ impl Leader {
         step
     }
 
-    /// The claims that were proposed are applied, or the log did not accept them.
+    /// Allows the next batch of claims. To be called when the last one is applied, or has failed.
     pub fn on_claimed(&mut self) {
         self.claiming.clear();
     }
@@ -337,7 +341,8 @@ impl Leader {
         job: &Job,
         nodes: &[NodeView],
     ) -> Option<Claim> {
-        // The manual run of a workflow waits for its nodes.
+        // A workflow gets its nodes step by step, so its manual run is accepted without any, and
+        // waits for them.
         let is_workflow = job.spec.is_workflow();
         let targets = if is_workflow {
             Vec::new()
@@ -377,6 +382,8 @@ impl Leader {
     }
 
     fn end(&mut self, execution: ExecutionId, result: RunResult, step: &mut Step) {
+        // The state shows the execution as open until its end is applied, so each step until then
+        // would propose that end again.
         if self.reporting.insert((execution, true)) {
             step.lost.push((execution, result));
         }
@@ -394,7 +401,8 @@ impl Leader {
         self.reporting.insert((execution, ended)).then_some(command)
     }
 
-    /// A proposed report is applied, or the log did not accept it.
+    /// Allows further reports on an execution. To be called when a proposed one is applied, or has
+    /// failed.
     pub fn on_reported(&mut self, execution: ExecutionId) {
         self.reporting.remove(&(execution, false));
         self.reporting.remove(&(execution, true));
@@ -413,7 +421,8 @@ fn available<'a>(nodes: impl Iterator<Item = &'a NodeView>) -> Vec<&'a NodeView>
     let is_there =
         |node: &&NodeView| node.session.is_some() && !node.stopping && !node.limits.is_drained;
     let mut found: Vec<&NodeView> = nodes.filter(is_there).collect();
-    // If all matching disks are full, the order waits until there is room.
+    // Nodes with full disks are chosen only if there are no others. Then the order waits until
+    // there is room.
     let has_space = |node: &&NodeView| !node.disk_full;
     if found.iter().any(has_space) {
         found.retain(has_space);
@@ -432,8 +441,8 @@ pub fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
     old_levels::too_old_among(spec, &found).unwrap_or_else(|| no_match(spec, nodes))
 }
 
-/// Returns what the clock of `now` would have shown at `at`, which is earlier. The clock may have
-/// been set since, so what it really showed then can be different.
+/// Returns the wall time of the earlier instant `at`, counted back from `now`. If the clock was set
+/// in between, this differs from what it showed then.
 fn shown_at(now: Now, at: Mono) -> Wall {
     now.wall - now.mono.saturating_since(at)
 }

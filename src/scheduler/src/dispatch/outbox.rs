@@ -45,7 +45,8 @@ pub(super) struct Outbox {
     len: u64,
     /// Durable results that have to be reported, in order. Some may be acknowledged by now.
     waiting: VecDeque<ExecutionId>,
-    /// The reported results, each with the number of its first report since it counted as lost.
+    /// The reported results, each with the sequence number of its report. It gets a new number only
+    /// after it has counted as lost.
     reported: BTreeMap<ExecutionId, u64>,
     reported_len: u64,
     last_report: u64,
@@ -91,6 +92,7 @@ impl Outbox {
 
     /// Returns the next result to report, if there is one and not too much is on its way.
     pub(super) fn report(&mut self) -> Option<ExecutionId> {
+        // The limit is checked before a result is added, so that even the largest one gets through.
         while self.reported_len < limit(Limit::ReportedBytes, REPORTED_LEN_MAX) {
             let execution = self.waiting.pop_front()?;
             if let Some(len) = self.lens.get(&execution)
@@ -116,17 +118,21 @@ impl Outbox {
     /// find that out.
     pub(super) fn on_timeout(&mut self) -> Option<ExecutionId> {
         self.silent_timeouts += 1;
+        // A few bytes are cheap to repeat. Many are repeated only after a long silence, because
+        // they would slow down a link that may be the cause of the delay.
         if self.silent_timeouts >= SILENT_TIMEOUTS_MAX || self.reported_len <= REPEATED_LEN_MAX {
             self.report_again();
             return None;
         }
-        // The leader proposes results in their order, so it has dropped the overtaken ones.
+        // The leader proposes results in the order of their reports. So if a later one is
+        // acknowledged, it has dropped the earlier ones that are still here.
         let overtaken = self.reported.extract_if(.., |_, number| *number < self.last_acknowledged);
         for (execution, _) in overtaken {
             self.reported_len -= self.lens.get(&execution).unwrap_or(&0);
             self.waiting.push_back(execution);
         }
-        // If the leader has dropped all, the acknowledgement of the latest one shows that.
+        // If the leader has dropped all, nothing overtakes them. So the latest is repeated as a
+        // probe: its acknowledgement marks the others as overtaken.
         let latest = self.reported.iter().max_by_key(|(_, number)| **number);
         latest.filter(|_| self.silent_timeouts > 1).map(|(id, _)| *id)
     }

@@ -1,9 +1,9 @@
 //! Decides about due runs: which start, which wait, and which are missed or skipped.
 //!
-//! The newest scheduled time of a job is decided at once, so that nothing delays the present runs.
-//! Earlier ones are [late](crate::model::late_times). They are decided beside it: those that run do
-//! so one after the other, the rest is recorded as ranges. So the work of a step and the number of
-//! log entries depend on the number of jobs, and not on how long the cluster was down.
+//! The newest scheduled time of a job is decided at once, so that no backlog delays it. Earlier
+//! ones are [late](crate::model::late_times), and are decided separately: they run one after the
+//! other, or are recorded as missed in whole ranges. So the work of a step and the number of log
+//! entries depend on the number of jobs, and not on how long the cluster was down.
 //!
 //! A *step* is one pass of the leader over the state, and not a step of a workflow. A *claim* is
 //! its decision about scheduled times of one job, which counts once the log has committed it. A
@@ -47,10 +47,11 @@ const LONG_SPAN: Duration = Duration::from_secs(86_400);
 /// Maximum number of jobs with late scheduled times to check in one step.
 const LATE_CHECKS_MAX: usize = 4_096;
 
-/// Pause before the others are checked.
+/// Pause before the remaining jobs with late scheduled times are checked.
 const LATE_CHECKS_EVERY: Duration = Duration::from_millis(50);
 
-/// Pause between two steps that pass jobs of overloaded nodes, in which the node does other work.
+/// Pause between two steps that scan the due jobs during an overload, so that the leader's node can
+/// do other work.
 const SWEEP_PAUSE: Duration = Duration::from_millis(1);
 
 /// The claims of one step.
@@ -58,8 +59,9 @@ pub(super) struct Batch<'a> {
     pub(super) nodes: &'a [NodeView],
     pub(super) claims: Vec<Claim>,
     size: EntrySize,
-    /// The number of jobs with several due times, and of those that were costly to count.
+    /// The number of jobs with several due times.
     catch_ups: usize,
+    /// The number of those whose due times were costly to count.
     costly: usize,
 }
 
@@ -85,6 +87,7 @@ impl<'a> Batch<'a> {
 }
 
 impl Leader {
+    /// Puts the next batch of claims into `step`: first for due times, then for late ones.
     pub(super) fn claim_due(
         &mut self,
         now: Now,
@@ -107,11 +110,13 @@ impl Leader {
             return;
         }
         let mut batch = Batch::new(nodes);
+        // Some servers may be too old to read claims for ranges, so each time gets its own.
         if state.level() < Level::LATE {
             self.claim_each_due(now, state, &mut batch, step);
         } else if self.backlog.is_any_full() {
             self.claim_during_overload(now, state, &mut batch, step);
         } else {
+            // The next overload has to begin its scan with the jobs that have waited longest.
             self.sweep = Sweep::default();
             for job in
                 state.due_in_turns(now.wall, CLAIMS_MAX).iter().filter_map(|it| state.job(it))
@@ -123,7 +128,8 @@ impl Leader {
                 batch.count(job, span);
             }
         }
-        // Late times get the room that is left in the batch, so they never displace a present run.
+        // Late times get the room that is left in the batch, so they never delay a run that is on
+        // time.
         self.claim_late(now, state, &mut batch, step);
         let claims = batch.claims;
         // `claim_before_change` needs to know up to which time each job has proposed claims.
@@ -154,7 +160,7 @@ impl Leader {
                 break;
             }
             self.sweep.pass(job);
-            // The next step continues, also if this one claims nothing.
+            // If all these jobs have to wait, no entry is applied that would cause the next step.
             wake_at(step, now.mono + SWEEP_PAUSE);
             let may_run = !gate.holds(&self.backlog, &job.spec, Urgency::Due);
             if may_run
@@ -185,6 +191,7 @@ impl Leader {
         }
         let nodes = &*self.settled(state, nodes);
         let can_decide = now.mono >= self.booted + self.patience.settle && !state.is_recovering();
+        // Some servers may be too old to read claims for ranges.
         if state.level() < Level::LATE {
             return self.claim_each_before_change(now, state, job, nodes).filter(|_| can_decide);
         }
@@ -194,6 +201,8 @@ impl Leader {
             // log.
             return None;
         }
+        // A `next` at or before the cursor only asks for a new calculation. If that shows nothing
+        // due, the change need not wait until the leader can decide.
         let stale_next =
             if can_decide { None } else { job.next.filter(|next| *next <= job.cursor) };
         if let Some(claimed) = proposed.map(|(_, last)| *last).or(stale_next) {
@@ -211,6 +220,8 @@ impl Leader {
             self.claim_newest(now, state, &job, nodes, &mut claims, true);
             job.next = claims.last().and_then(|claim| claim.next);
         }
+        // The copy of the job advances as the state will when these claims are applied. A pause can
+        // divide the due times, so one call may not cover them all.
         while let Some(span) = self.claim_newest(now, state, &job, nodes, &mut claims, true) {
             let next = claims.last().and_then(|claim| claim.next);
             (job.cursor, job.next) = (span.last, next);
@@ -233,7 +244,8 @@ impl Leader {
         spend(1);
         let first = job.next.filter(|due| *due <= now.wall)?;
         if first <= job.cursor {
-            // `next` is no scheduled time here. It only asks the leader to calculate the next one.
+            // This time is already decided. Servers evaluate no schedules when they apply an entry,
+            // so they leave such a `next` for the leader to replace. The claim does only that.
             let next = self.schedules.next_after(state, job, job.cursor);
             let plan = Plan::Wait { last: first, count: 1, reason: String::new() };
             claims.push(claim(job, first, next, plan));
@@ -255,7 +267,8 @@ impl Leader {
             claims.push(claim(job, first, next, Plan::MissAll { last, count, reason }));
             return Some(span);
         }
-        // Such a time runs as a late one, when the history has been read.
+        // The result of the previous time has to be read from the history, which takes more than
+        // one step. So the time becomes late, and runs from there.
         if job.spec.rules().depends_on_past {
             let first_step = &state.first_step_of(job).spec;
             let reason = match !first_step.is_workflow() && matching(first_step, nodes).0.is_empty()
@@ -266,8 +279,9 @@ impl Leader {
             claims.push(claim(job, first, next, wait_or_miss(job, span, reason)));
             return Some(span);
         }
-        // The times after this span may have run already (if the clock was set back), or be
-        // skipped because of a pause. Then the newest due time follows in the next step.
+        // The span may end before the newest due time: at a pause, or at times that ran before the
+        // clock was set back. That time has to go first, in the next step, so the span becomes
+        // late. It also does while its nodes are overloaded or still connecting.
         if !may_run
             || next.is_some_and(|next| next <= now.wall)
             || self.awaits_nodes(now, state, (&job.spec, span.last + rule.grace), nodes).is_some()
@@ -302,6 +316,7 @@ impl Leader {
         }
         let is_late =
             |name: &JobName| state.job(name).is_some_and(|job| !job.late.spans.is_empty());
+        // A job's next wait for a node must not count from the start of an earlier one.
         self.unmatched.retain(|name, _| is_late(name));
         let just_claimed: BTreeMap<JobName, Option<Wall>> =
             batch.claims.iter().map(|claim| (claim.job.clone(), claim.next)).collect();
@@ -320,11 +335,12 @@ impl Leader {
             undecided += usize::from(claim.is_none());
             batch.claims.extend(claim);
         }
+        // Many jobs that only wait must not be scanned again in every step.
         self.late_at = now.mono + pause_after_scan(undecided);
     }
 
-    /// Decides about the oldest late times of `job`, if it is time for that. `just_claimed` contains the
-    /// jobs with due times that were decided in this step, each with its next time.
+    /// Decides about the oldest late times of `job`, unless they have to wait. `just_claimed`
+    /// contains the jobs that already have a claim in this step, each with its next time.
     fn claim_oldest<'a>(
         &mut self,
         now: Now,
@@ -339,7 +355,8 @@ impl Leader {
         if state.pauses().of(&job.spec).is_some() {
             return None;
         }
-        // The claim that made it late was already proposed when the pause came into the log.
+        // A time in a pause can be late too, if the claim that made it so was proposed before the
+        // pause was applied. It has to be skipped all the same.
         if let Some((until, why)) = skipped_from(state, job, oldest.first, now.wall) {
             let (span, next) = self.span_until(state, job, oldest, until);
             return Some(claim(job, oldest.first, next, why.plan(span)));
@@ -357,7 +374,8 @@ impl Leader {
             let reason = reason + &held.map(|why| format!(": {why}")).unwrap_or_default();
             return Some(claim(job, oldest.first, next, Plan::MissAll { last, count, reason }));
         }
-        // Only the newest scheduled time of all may still run, if it has waited for a node.
+        // Some policies let only a job's newest time run. A late time can be that one, for example
+        // if it has waited for a node.
         let is_due_again = job.next.is_some_and(|next| next > job.cursor && next <= now.wall);
         let is_newest = oldest.last == job.cursor && !is_due_again;
         if let Some(why) = rule.superseded_reason(job)
@@ -373,7 +391,7 @@ impl Leader {
         }
         let has_newer_times = is_due_again || just_claimed.contains_key(&job.spec.name);
         if rule.max.is_some() && has_newer_times {
-            // After that decision more times may be late, and then this one may not run any more.
+            // The newer times may become late too, and push this one over `misfire_max`.
             return None;
         }
         if let Some(max) = rule.max.filter(|max| job.late.count() > u64::from(*max)) {
@@ -410,7 +428,7 @@ impl Leader {
         self.miss_without_node(now, state, job, nodes, step)
     }
 
-    /// Misses those of the `oldest` late times that are too many for `misfire_max`.
+    /// Records as missed those of the `oldest` late times that exceed `misfire_max`.
     fn miss_excess(&mut self, state: &State, job: &Job, oldest: Span, max: u32) -> Claim {
         debug_assert!(job.late.count() > u64::from(max));
         let excess = job.late.count() - u64::from(max);
@@ -422,7 +440,7 @@ impl Leader {
         claim(job, oldest.first, next, why.plan(span))
     }
 
-    /// Misses the late times of `job` that have waited for a node for longer than `node_wait`.
+    /// Records as missed the late times of `job` that have had no node for longer than `node_wait`.
     fn miss_without_node(
         &mut self,
         now: Now,
@@ -434,7 +452,9 @@ impl Leader {
         let oldest = *job.late.spans.first()?;
         let first_step = &state.first_step_of(job).spec;
         let wait = first_step.rules().node_wait?;
-        // If a node was available until now, the late times have not waited for one yet.
+        // `node_wait` counts only time without a node. If the job had one when it became late, the
+        // wait begins now. Otherwise it begins with this term at the earliest, because nodes need
+        // time to reach a new leader.
         let since = if is_waiting_for_node(&job.late) { self.since } else { now.mono };
         let since = *self.unmatched.entry(job.spec.name.clone()).or_insert(since);
         let give_up_at = shown_at(now, since).max(oldest.first) + wait;
@@ -511,7 +531,8 @@ impl MisfireRule {
 /// Returns until when times are skipped, and why, if `due` lies in a pause, or in the period before
 /// a recovery in which the lost cluster may have run it.
 fn skipped_from(state: &State, job: &Job, due: Wall, now: Wall) -> Option<(Wall, NoRunReason)> {
-    // A client of the lost cluster may have ended the pause.
+    // Before the pauses: the lost cluster may have ended a pause that this state still has, and run
+    // the job. So the record must say that it may have run.
     if let Some(until) = state.in_doubt_until(job).filter(|until| due <= *until) {
         return Some((until, NoRunReason::Skipped(MAY_HAVE_RUN.to_owned())));
     }
@@ -528,7 +549,7 @@ fn too_late_reason(now: Wall, span: Span, grace: Duration) -> Option<String> {
     (late > grace).then_some(text)
 }
 
-/// Adds to the reason that no node fits, if that is so.
+/// Returns `reason`, followed by why no node can run the job if none can.
 fn with_no_node_reason(reason: String, job: &Job, nodes: &[NodeView]) -> String {
     match matching(&job.spec, nodes).0.iter().any(|it| it.limits.can_hold(job.spec.slots())) {
         true => reason,

@@ -33,7 +33,7 @@ const SECRETS_LEN_MAX: usize = 4 << 20;
 /// The executions that the next step has to look at.
 #[derive(Debug, Default)]
 pub(super) struct OrderScan {
-    /// From this time on it looks at all.
+    /// The time of the next scan of all executions.
     all_at: Mono,
     /// The newest execution that a step has looked at.
     newest: ExecutionId,
@@ -87,7 +87,10 @@ impl Leader {
         let sessions = nodes.iter().filter_map(|node| Some((node.id, (node.session?, node))));
         let view = AdmissionView::new(state, now.wall);
         let pass = &mut Pass { nodes, sessions: sessions.collect(), view };
+        // Only an unbroken silence makes executions lost.
         self.silent_since.retain(|node, _| !pass.sessions.contains_key(node));
+        // A waiting execution keeps its old id when it gets a node, so the scan of new ids below
+        // would not find it.
         self.order_scan.placing.extend(step.placements.iter().map(|it| it.execution));
         let placed = std::mem::take(&mut self.order_scan.placed);
         if now.mono >= self.order_scan.all_at {
@@ -175,10 +178,12 @@ impl Leader {
         step: &mut Step,
     ) {
         debug_assert_eq!(execution.node.as_ref().map(|it| it.id), Some(node.id));
-        // One whose failure is proposed must not start, even if it has got its slots meanwhile.
+        // If its failure is proposed, it must not start, even if it has got its slots meanwhile.
         if self.reporting.contains(&(execution.id, true)) {
             return;
         }
+        // An order is repeated early if the last one cannot have worked: its session has ended, the
+        // disk was full, or it lacked the lease that is granted now.
         self.order_scan.refused.extend(node.disk_full.then_some(execution.id));
         let has_room_again = !node.disk_full && self.order_scan.refused.remove(&execution.id);
         if let Some(&(to, at)) = self.sent.get(&execution.id)
@@ -204,7 +209,8 @@ impl Leader {
             };
             return self.refuse(now, (node, execution), result, step);
         };
-        // Without that wait it may have started already, so only its node can fail it.
+        // No order is sent for an execution that waits for slots, so the leader can fail it alone.
+        // Any other may have started, and has to go through `refuse`.
         if execution.phase() == Phase::WaitingForSlots {
             let needs = execution.slots();
             let Some(largest) = node.limits.max_runs.filter(|max| *max < needs) else {
@@ -218,6 +224,7 @@ impl Leader {
         }
         match self.launch_spec(state, &job, execution, node) {
             Ok(spec) => {
+                // Repeated orders must not count again, or the node would seem overloaded.
                 if self.sent.insert(execution.id, (session, now.mono)).is_none() {
                     self.backlog.add(state, execution);
                 }
@@ -230,7 +237,8 @@ impl Leader {
         }
     }
 
-    /// Ends an execution that must not start. If its order may be on its node, that has to do it.
+    /// Ends an execution that must not start. If an order may have reached its node, the node has
+    /// to end it, because only it knows whether the process has started.
     fn refuse(
         &mut self,
         now: Now,
@@ -239,6 +247,8 @@ impl Leader {
         step: &mut Step,
     ) {
         let id = execution.id;
+        // `sent` has only the orders of this term. Earlier leaders may have ordered all that was
+        // claimed before it.
         let may_be_ordered = Some(id.claim) <= self.inherited
             || self.sent.contains_key(&id)
             || execution.course.absence == Some(Absence::Silent);
@@ -246,7 +256,8 @@ impl Leader {
             true if old_levels::can_withdraw(node) => self.withdraw(now, (node, id), result, step),
             // Its node has been downgraded, and a supervisor may still hold the lease.
             true if self.leases.may_be_held(execution) => wake_at(step, now.mono + ORDER_REPEAT),
-            // An older node cannot say whether it has started it. Its result corrects a loss.
+            // An older node cannot say whether it has started the process. `Lost` is the only
+            // outcome that a real result can still replace.
             true => self.end(id, RunResult { outcome: Outcome::Lost, ..result }, step),
             false => self.end(id, result, step),
         }
@@ -336,7 +347,9 @@ impl Leader {
         step: &mut Step,
     ) {
         let reborn = |node: &NodeView| node.name == target.name && node.id != target.id;
-        // The new node may be on another machine, so it proves nothing for a lease.
+        // A node with the same name and a new id has lost its journal, so it will never report. But
+        // it may be on another machine, with the old process still running, so a lease has to
+        // expire all the same.
         let lease = execution.course.lease;
         if lease.is_none() && nodes.iter().any(|node| node.session.is_some() && reborn(node)) {
             let reason = "its node returned with an empty disk";

@@ -35,15 +35,15 @@ use crate::time::{Mono, Now};
 /// back.
 const LOOKS_MAX: usize = 4_096;
 
-/// Pause before the others are checked.
+/// Pause before the remaining waiting executions are checked.
 const LOOKS_EVERY: Duration = Duration::from_millis(50);
 
 /// Time after which a node that is back has reported everything that runs on it. It reports twice
 /// in this time.
 const HEARD_AFTER: Duration = Duration::from_secs(10);
 
-/// An attempt that waits for its node gives way this long before the next scheduled time of its
-/// job.
+/// A retry that waits for its node is given up this long before the next scheduled time of its job,
+/// so that it does not block that run.
 const GIVES_WAY_BEFORE: Duration = Duration::from_secs(1);
 
 /// Up to this many executions are checked in every step. More are checked less often, so that the
@@ -78,10 +78,11 @@ impl Deadline {
     }
 }
 
-/// Where the next step goes on, if one step could not look at all waiting executions.
+/// The position at which the next step continues, if one step could not check all waiting
+/// executions. A *pass* is one scan of all of them.
 ///
-/// It sees no more room than the earlier steps of the pass. Room that has become free meanwhile is
-/// given out by the next pass, since the executions before `from` have the first right to it.
+/// A step sees no more room than the earlier steps of the pass. Room that has become free meanwhile
+/// is given out by the next pass, since the executions before `from` have the first right to it.
 #[derive(Debug, Default)]
 pub(super) struct RestOfPass {
     from: Place,
@@ -89,7 +90,7 @@ pub(super) struct RestOfPass {
     full: Full,
 }
 
-/// One look at the waiting executions.
+/// The data of one scan of the waiting executions.
 struct Pass<'a> {
     nodes: &'a [NodeView],
     room: Room,
@@ -117,6 +118,8 @@ impl Pass<'_> {
     /// Takes slots on all of these nodes. If one has no room, they are reserved instead.
     fn take(&mut self, state: &State, nodes: &[&NodeView], slots: u32) -> Option<Vec<Target>> {
         if !nodes.iter().all(|node| self.room.has(state, node, slots)) {
+            // Without a reservation, smaller runs would take each slot that becomes free, and this
+            // one would never get enough.
             nodes.iter().for_each(|node| self.room.reserve(node));
             return None;
         }
@@ -135,11 +138,13 @@ impl Leader {
         nodes: &[NodeView],
         step: &mut Step,
     ) {
+        // The state does not show proposed placements yet, so their slots would be given out twice.
         if self.is_placing || state.level() < Level::RULES {
             return;
         }
         self.unplaced.retain(|id, _| state.open_execution(*id).is_some());
         self.back.retain(|id, _| state.open_execution(*id).is_some());
+        // Just after its start, a leader would choose among the few nodes that have connected.
         if now.mono < self.booted + self.patience.settle {
             return;
         }
@@ -165,6 +170,8 @@ impl Leader {
                 wake_at(step, now.mono + execution.not_before.saturating_since(now.wall));
                 continue;
             }
+            // The state does not show the runs that this batch starts, so `begun` has to enforce
+            // the concurrency policy among them.
             let is_alone =
                 job.spec.concurrency != Concurrency::Allow && !execution.course.is_forced;
             let has_turn = !(is_alone && begun.contains(&execution.job));
@@ -218,7 +225,7 @@ impl Leader {
             looks += 1;
             let Some(job) = &state.job_of(execution) else { continue };
             let deadline = self.deadline_of(state, job, execution);
-            // Behind a run with a later deadline, nothing else has looked at it.
+            // The scan skips the rest of a blocked queue, so it may never have reached this run.
             let queued = deadline.forbids_start(now.wall).then_some(Hold::QueuedBehindOthers);
             if deadline.has_passed(now, step)
                 && !size.is_full(&step.placements)
@@ -248,9 +255,11 @@ impl Leader {
         debug_assert!(record.not_before <= now.wall, "its backoff or its approval is not over");
         let (execution, nodes) = (record.id, pass.nodes);
         let give_up = |reason| Some(Placement::given_up(execution, reason));
+        // The `not_before` of an approval is its timeout, so it gets here only when that is over.
         if record.is_approval() {
             return give_up("nobody has decided before its timeout".to_owned());
         }
+        // The lost attempt has turned out to be running, and its retry must not run beside it.
         if let Some(before) = state.found_before(record) {
             self.watch(now, before, nodes, step);
             return None;
@@ -291,7 +300,9 @@ impl Leader {
             return None;
         }
         let found = self.find_room(now, state, (job, record), nodes, pass, step);
-        // The queue of a workflow has others with other tags, and a drain is not the same for all.
+        // A full node usually blocks the rest of the queue too. Not so for a workflow, whose queue
+        // has executions with other tags, and not if a node is drained, which some steps and called
+        // runs may still use.
         let may_pass = record.course.step.is_some() || record.caller().is_some();
         pass.is_queue_blocked &=
             !is_workflow && (!may_pass || pass.nodes.iter().all(|it| !it.limits.is_drained));
@@ -314,8 +325,9 @@ impl Leader {
         reason.and_then(give_up)
     }
 
-    /// Returns `Some` if `depends_on_past` keeps a rerun from beginning, with a reason if it is
-    /// given up. It must not wait for a person, because it would be in the way of that repair.
+    /// Returns `Some` if `depends_on_past` keeps a rerun from starting, with a reason if it is
+    /// given up. It does not wait for a user to rerun the previous time, because it would block
+    /// that very run.
     fn out_of_order(
         &mut self,
         at @ (now, state): (Now, &State),
@@ -377,8 +389,8 @@ impl Leader {
         targets
     }
 
-    /// Fails an execution that has waited for slots on its node for too long. A run in turns can
-    /// take any time.
+    /// Fails an execution that has waited for slots on its node for too long. Runs that `at_once`
+    /// spreads over time are exempt, because they can take any time.
     pub(super) fn watch_wait(
         &mut self,
         now: Now,
@@ -443,7 +455,7 @@ impl Leader {
         if !execution.is_retry() {
             return None;
         }
-        // A step holds up what its whole run does.
+        // A step blocks the same runs as its workflow does, so the rules of both count.
         let (own, job) = (job, &**state.job(&execution.job)?);
         let is_step = execution.course.step.is_some();
         let is_alone =
@@ -515,7 +527,8 @@ impl Leader {
         if state.level() < Level::FLEET {
             return self.choose_at_random(&found);
         }
-        // Of equal nodes, the one that the sequence begins with is chosen.
+        // The sort is stable, so without a random start the same one of equal nodes would always
+        // win.
         let first = (!found.is_empty()).then(|| self.rng.random_range(..found.len()))?;
         found.rotate_left(first);
         room.sort(state, job, &mut found);
@@ -538,6 +551,7 @@ impl Leader {
             return false;
         };
         let (known, since) = self.back.entry(attempt).or_insert((session, now.mono));
+        // The reports of the earlier session may be lost, so the wait begins again.
         if *known != session {
             (*known, *since) = (session, now.mono);
         }
@@ -557,6 +571,7 @@ impl Leader {
         step: &mut Step,
     ) {
         let Some(reason) = &execution.course.cancelled else { return };
+        // A cancel that was sent in an earlier session may be lost, so it is repeated at once.
         let sent = self.cancelled.get(&execution.id).filter(|(to, _)| *to == node.session);
         let again = sent.map(|(_, at)| *at + ORDER_REPEAT);
         if let Some(again) = again.filter(|again| now.mono < *again) {
@@ -595,13 +610,14 @@ impl Leader {
         self.is_marking = !step.marks.is_empty();
     }
 
-    /// The proposed placements are applied, or the log did not accept them.
+    /// Allows the next batch of placements. To be called when the last one is applied, or has
+    /// failed.
     pub fn on_placed(&mut self) {
         self.is_placing = false;
         self.order_scan.on_placed();
     }
 
-    /// The proposed marks are applied, or the log did not accept them.
+    /// Allows the next batch of marks. To be called when the last one is applied, or has failed.
     pub fn on_marked(&mut self) {
         self.is_marking = false;
     }
