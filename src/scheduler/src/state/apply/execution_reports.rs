@@ -31,15 +31,18 @@ impl State {
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
         let Some(execution) = self.open_execution(id) else {
+            // It may have been given up as lost, and then this report shows that it still runs.
             self.find_again(turn, id, at);
             return Ok(Applied::Started);
         };
-        // No order was sent for one that waits for slots.
+        // Only the first report counts. And an execution that waits for slots was never ordered, so
+        // it cannot have started.
         if execution.outcome == Outcome::Claimed && !execution.course.awaits_slots {
             let before = execution.course.marks;
             self.runs.edit(id, |execution| {
                 execution.outcome = Outcome::Running;
-                // `at` is by the node's clock, which may differ from the cluster's.
+                // `at` is by the node's clock, which may be wrong. So it is kept between the
+                // earliest possible start and now.
                 execution.started_at = Some(at.max(execution.not_before).min(turn.stamp));
                 execution.course.marks =
                     before.and(execution.course.expect.marks(execution, turn.stamp));
@@ -63,6 +66,8 @@ impl State {
     ) -> Result<Applied, Reject> {
         match result.outcome {
             Outcome::Succeeded | Outcome::Failed | Outcome::Lost => {}
+            // These say that nothing ran, which only holds for one that is not known to have
+            // started.
             Outcome::Skipped | Outcome::Missed if self.unstarted(id).is_some() => {}
             Outcome::Claimed
             | Outcome::Running
@@ -93,8 +98,10 @@ impl State {
         if let Some(execution) = self.remove_open(turn, id) {
             retry = self.close(turn, execution, result);
         } else if result.outcome == Outcome::Lost {
+            // Its loss is already recorded, and must not be counted or retried a second time.
             self.lose_again(id, result);
         } else if let Some(execution) = self.remove_lost(id) {
+            // The node is back with the real result, which replaces the recorded loss.
             self.note_amendment(turn, &execution);
             self.release_limits(&execution);
             self.correct(turn, execution, result);
@@ -115,6 +122,7 @@ impl State {
         let mut execution = book(execution, result, turn.stamp);
         self.capacity.spend_output(&mut execution, turn.stamp);
         self.notice_marks(turn.stamp, marks, &execution);
+        // The job was deleted while it ran, so there is no history to write to, and no retry.
         let Some(job) = self.job_of(&execution) else {
             self.leave_group(&execution);
             if execution.outcome == Outcome::Lost {

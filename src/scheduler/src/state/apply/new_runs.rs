@@ -1,4 +1,4 @@
-//! Runs that claims start: at scheduled times, and by hand.
+//! Applies claims, which start scheduled and manual runs.
 //!
 //! **Invariants**
 //! - A scheduled time at or before a job's cursor is never decided again. The cursor goes back only
@@ -65,6 +65,7 @@ impl State {
         let Asked { targets, is_forced, settings, request, id, is_hook, rest } = asked;
         let job = self.job(&claim.job).ok_or(Reject::JobNotFound)?;
         let (spec, key) = (Arc::clone(&job.spec), (job.created, id.clone()));
+        // Before the limit on webhook deliveries, so that a repeated request does not count twice.
         if let Some(first) = self.writes.request_ids().run_of(&key, turn.stamp) {
             return Ok(Rows { first, count: 1, fate: Fate::Known });
         }
@@ -159,16 +160,21 @@ impl State {
         // The leader places a run for certain nodes like one that has waited.
         let has_nodes = request.is_some_and(|it| !it.nodes.is_empty());
         let job = self.job(&claim.job).cloned().ok_or(Reject::JobNotFound)?;
+        // The job was changed between the proposal and this entry. The times and nodes of the claim
+        // were calculated for the old definition.
         if job.revision != claim.revision {
             return Err(Reject::StaleRevision(job.revision));
         }
         let span = claim.span();
+        // `advance` rejects a time that is already decided. This is what makes each time run once,
+        // even if two leaders have claimed it.
         let timeliness = match claim.trigger {
             Trigger::Schedule if span.last > turn.stamp => return Err(Reject::Early(turn.stamp)),
             Trigger::Schedule => self.advance(turn, &job, claim)?,
             Trigger::Manual => Timeliness::Present,
             Trigger::Retry | Trigger::Parent => return Err(Reject::RetryClaimed),
         };
+        // After a recovery, the lost cluster may have run these times, whatever the claim plans.
         if claim.trigger == Trigger::Schedule && Some(span.last) <= self.in_doubt_until(&job) {
             let rows = turn.pass(&job, span, Outcome::Skipped, MAY_HAVE_RUN);
             turn.edit_last_row(rows.first, |execution| execution.course.is_in_doubt = true);
@@ -178,8 +184,11 @@ impl State {
             Plan::Run(targets) => {
                 let time =
                     rerun_for.or_else(|| self.time_of_manual_child(turn, &job, claim.trigger));
+                // Admission is decided here and not by the leader, because earlier entries and
+                // claims may have started other runs since it chose the nodes.
                 let admission = self.admit_in_order(turn, &job, claim.trigger, time);
-                // The leader checks the previous time before it places a waiting run.
+                // A rerun with `depends_on_past` always waits: the previous result is in the
+                // history, which only the leader reads, before it places the run.
                 let waits = (admission != Admission::Start && !targets.is_empty())
                     || (rerun_for.is_some() && self.keeps_order(&job));
                 let rows = if let Admission::Skip(hold) = admission {
@@ -260,6 +269,8 @@ impl State {
     }
 
     fn open_all(&mut self, turn: &mut Turn, job: &Job, claim: &Claim, targets: &[Target]) -> Rows {
+        // The leader chose these nodes from an older state. If they cannot take the run now, it
+        // waits and is placed again.
         if AdmissionView::new(self, turn.stamp).admit_on(&job.spec, targets).is_some() {
             return self.open_waiting(turn, job, claim.trigger, claim.due, Cause::default());
         }

@@ -29,7 +29,8 @@ use crate::state::level::Level;
 use crate::state::queries::absences::AbsentNodes;
 use crate::time::Wall;
 
-/// Returns the turn of the execution on the node at `place`, if not all `targets` run at once.
+/// Returns the position of an execution in its run, if `at_once` lets only some of the `targets`
+/// run at the same time.
 pub(super) fn in_turn(job: &Job, place: u32, targets: &[Target]) -> Option<InTurn> {
     let at_once = job.spec.rules().at_once.filter(|most| (*most as usize) < targets.len())?;
     Some(InTurn::new(at_once, place))
@@ -49,6 +50,7 @@ impl State {
             return admission;
         }
         self.cancel_all(turn, job, "a later run of the job replaces it");
+        // The cancelled runs may still run, and other limits still apply, so it is checked again.
         AdmissionView::new(self, turn.stamp).admit_replacement(job)
     }
 
@@ -123,6 +125,8 @@ impl State {
         // The job may have got or lost its steps since the leader has decided.
         let is_outdated = placement.begins.is_some() != begins_workflow(&job, &execution);
         let starts = execution.is_retry() || needs_room_at_once(&job.spec, placement.targets.len());
+        // The leader decided on an older state, so all limits are checked again. If one applies,
+        // the execution keeps waiting, and the leader places it again later.
         let mut view = AdmissionView::new(self, self.last_stamp());
         if is_outdated
             || execution.is_approval()
@@ -136,6 +140,7 @@ impl State {
         for run in Vec::from_iter(self.yielding_runs(&execution).map(|it| it.id)) {
             self.capacity.take_places_back(run);
         }
+        // A retry belongs to a run whose start has already counted toward the quota.
         if !execution.is_retry() {
             // A rerun keeps its steps, also if the job has none any more.
             let keeps_steps = placement.begins.is_some() && self.level >= Level::MISSING_WORK;
@@ -160,6 +165,8 @@ impl State {
         }
         let mut execution = Arc::unwrap_or_clone(execution);
         execution.not_before = execution.not_before.max(turn.stamp);
+        // The waiting execution keeps its id and takes the first node. Each further node needs an
+        // execution of its own.
         for (place, target) in (1..).zip(others) {
             let mut other = Execution { id: turn.draw_id(), ..execution.clone() };
             self.assign(&mut other, &job.spec, target, starts);
@@ -311,7 +318,8 @@ impl State {
         Applied::Marked(changed)
     }
 
-    /// Gives an execution its node. Unless it `starts`, it waits there if the node has a limit.
+    /// Gives an execution its node. Unless it `starts` now, it waits for slots if the node has
+    /// `max-runs`.
     pub(super) fn assign(
         &self,
         execution: &mut Execution,
@@ -336,7 +344,8 @@ impl State {
         }
     }
 
-    /// Notes that the team of an execution has had its turn at the slots of a shared node.
+    /// Records that the execution's team has got slots on a shared node, so that other teams go
+    /// next.
     pub(super) fn spend_slots(&mut self, execution: &Execution, place: ExecutionId) {
         let is_contested = |node: &Target| {
             self.limits_of_target(node).max_runs.is_some()
