@@ -33,6 +33,7 @@ impl Node {
     /// Handles the inputs, and lets the parts act until none has anything left to do. Writes and
     /// frames are handed to the driver at the end, so that they are batched.
     pub(super) fn turn(&mut self) {
+        debug_assert!(!self.lifecycle.is_over(), "a node that has ended takes no more turns");
         // Before the inputs: with the time of the last turn, the agent could take an expired lease
         // for valid and start its process.
         self.agent.set_now(self.now.mono);
@@ -527,6 +528,7 @@ impl Node {
             LeadEffect::Send { to, message } => self.send(to, message),
             LeadEffect::Dispatch { to, message } => self.send_dispatch(to, message),
             LeadEffect::Propose { id, payload } => {
+                debug_assert!(self.replica.is_server(), "without Raft a proposal gets no answer");
                 self.replica.with(|engine| engine.propose(id, payload));
             }
             LeadEffect::ReadIndex(id) => self.replica.with(|engine| engine.read_index(id)),

@@ -310,6 +310,18 @@ impl Leader {
         self.mark_overdue(now, state, &mut step);
         self.send_notifications(now, state, &mut step);
         self.retry_deferred(now, state, &mut step);
+        debug_assert!(
+            step.claims.is_empty() || !self.claiming.is_empty(),
+            "proposed claims block the next batch"
+        );
+        debug_assert!(
+            step.placements.is_empty() || self.is_placing,
+            "proposed placements block the next batch"
+        );
+        debug_assert!(
+            step.orders.iter().all(|(_, it)| state.live_execution(it.spec.execution).is_some()),
+            "only committed executions are ordered"
+        );
         step
     }
 
@@ -382,6 +394,7 @@ impl Leader {
     }
 
     fn end(&mut self, execution: ExecutionId, result: RunResult, step: &mut Step) {
+        debug_assert!(!result.outcome.is_open(), "the state rejects a result that is not an end");
         // The state shows the execution as open until its end is applied, so each step until then
         // would propose that end again.
         if self.reporting.insert((execution, true)) {

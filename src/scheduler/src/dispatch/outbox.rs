@@ -87,6 +87,7 @@ impl Outbox {
 
     /// Marks a result as durable, so that it can be reported.
     pub(super) fn ready(&mut self, execution: ExecutionId) {
+        debug_assert!(self.lens.contains_key(&execution), "only a held result gets reported");
         self.waiting.push_back(execution);
     }
 
@@ -141,6 +142,7 @@ impl Outbox {
     pub(super) fn forget(&mut self, execution: ExecutionId) {
         let len = self.lens.remove(&execution).unwrap_or(0);
         self.len -= len;
+        debug_assert!(!self.lens.is_empty() || self.len == 0, "only held results count as bytes");
         if let Some(number) = self.reported.remove(&execution) {
             self.reported_len -= len;
             (self.last_acknowledged, self.silent_timeouts) =

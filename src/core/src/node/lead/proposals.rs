@@ -92,6 +92,7 @@ impl Proposals {
     fn open(&mut self, own: Own) -> CommandId {
         self.last += 1;
         let id = CommandId { node: self.me, boot: self.boot, seq: OWN_PROPOSAL | self.last };
+        debug_assert!(!self.own.contains_key(&id), "each proposal has an id of its own");
         self.bytes += own.bytes();
         self.own.insert(id, own);
         id
@@ -100,11 +101,16 @@ impl Proposals {
     fn close(&mut self, id: CommandId) -> Option<Own> {
         let own = self.own.remove(&id)?;
         self.bytes -= own.bytes();
+        debug_assert!(
+            !self.own.is_empty() || self.bytes == 0,
+            "only open proposals count as bytes"
+        );
         Some(own)
     }
 
     /// Records that `from` waits for the result of a write.
     pub(super) fn on_forwarded(&mut self, id: CommandId, from: NodeId) {
+        debug_assert_ne!(from, self.me, "local clients are answered without a message");
         // Bounded, because peers choose the ids. Beyond the limit the write is still proposed, but
         // gets no answer from here.
         if self.forwarded.len() < OPEN_MAX {
@@ -138,6 +144,10 @@ impl Lead {
         own: Own,
         by: Option<Arc<Author>>,
     ) {
+        debug_assert!(
+            !matches!(command, Command::Finished { .. }) || matches!(own, Own::Report { .. }),
+            "each proposed result counts toward the room in the history"
+        );
         let id = self.proposals.open(own);
         // The entry carries no id. The state uses ids to carry out the repeated write of a client
         // only once, and the leader derives its own commands anew instead of repeating them.

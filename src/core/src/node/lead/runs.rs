@@ -99,6 +99,8 @@ impl Lead {
     /// Claims the runs that are due, assigns the open ones to nodes, and sends orders and
     /// notifications. `wall` is the cluster's clock.
     pub(super) fn dispatch(&mut self, context: &Context<'_>, wall: Wall) {
+        debug_assert!(context.storage.full().is_none(), "a leader with a full disk starts nothing");
+        debug_assert!(!context.storage.history().is_behind(), "new runs wait for the history");
         self.propose_delivery_results(context, wall);
         let state = context.state;
         let nodes = self.nodes.of(context);
@@ -276,6 +278,11 @@ impl Lead {
             self.propose_news(wall, news);
         }
         if let Some(command) = command {
+            debug_assert_eq!(
+                has_ended,
+                matches!(command, Command::Finished { .. }),
+                "only the entry with the result may acknowledge it"
+            );
             // The node forgets an acknowledged result, so the acknowledgement has to wait until the
             // entry is committed.
             let ack = has_ended.then_some(from);

@@ -139,6 +139,7 @@ impl Leader {
             *last = claim.span().last.max(*last);
         }
         self.pace.on_batch(now.mono, claims.len());
+        debug_assert!(step.claims.is_empty(), "a step has only one batch of claims");
         step.claims = claims;
         if let Some(due) = state.next_due_after(now.wall) {
             wake_at(step, now.mono + due.saturating_since(now.wall));
@@ -223,6 +224,7 @@ impl Leader {
         // The copy of the job advances as the state will when these claims are applied. A pause can
         // divide the due times, so one call may not cover them all.
         while let Some(span) = self.claim_newest(now, state, &job, nodes, &mut claims, true) {
+            debug_assert!(span.first > job.cursor, "no scheduled time is claimed twice");
             let next = claims.last().and_then(|claim| claim.next);
             (job.cursor, job.next) = (span.last, next);
         }
@@ -241,6 +243,11 @@ impl Leader {
         may_run: bool,
     ) -> Option<Span> {
         debug_assert!(state.level() >= Level::LATE, "older servers cannot read these claims");
+        debug_assert!(!state.is_recovering(), "nothing is claimed during a recovery");
+        debug_assert!(
+            now.mono >= self.booted + self.patience.settle,
+            "nodes are chosen only after they had time to connect"
+        );
         spend(1);
         let first = job.next.filter(|due| *due <= now.wall)?;
         if first <= job.cursor {
@@ -421,6 +428,10 @@ impl Leader {
             return None;
         }
         if let Some(targets) = self.choose_for(state, job, nodes) {
+            debug_assert!(
+                now.wall.saturating_since(oldest.first) <= grace,
+                "no run starts after its misfire grace"
+            );
             self.unmatched.remove(&job.spec.name);
             let next = self.schedules.late_after(state, job, oldest.first);
             return Some(claim(job, oldest.first, next, Plan::Run(targets)));
@@ -430,7 +441,10 @@ impl Leader {
 
     /// Records as missed those of the `oldest` late times that exceed `misfire_max`.
     fn miss_excess(&mut self, state: &State, job: &Job, oldest: Span, max: u32) -> Claim {
-        debug_assert!(job.late.count() > u64::from(max));
+        debug_assert!(
+            job.late.count() > u64::from(max),
+            "only times beyond the maximum are missed"
+        );
         let excess = job.late.count() - u64::from(max);
         let (span, next) = match oldest.count <= excess {
             true => self.span_until(state, job, oldest, oldest.last),
@@ -449,6 +463,7 @@ impl Leader {
         nodes: &[NodeView],
         step: &mut Step,
     ) -> Option<Claim> {
+        debug_assert!(state.pauses().of(&job.spec).is_none(), "nothing is missed during a pause");
         let oldest = *job.late.spans.first()?;
         let first_step = &state.first_step_of(job).spec;
         let wait = first_step.rules().node_wait?;

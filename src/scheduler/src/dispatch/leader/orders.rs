@@ -178,6 +178,7 @@ impl Leader {
         step: &mut Step,
     ) {
         debug_assert_eq!(execution.node.as_ref().map(|it| it.id), Some(node.id));
+        debug_assert_eq!(node.session, Some(session), "an order counts for the current session");
         // If its failure is proposed, it must not start, even if it has got its slots meanwhile.
         if self.reporting.contains(&(execution.id, true)) {
             return;
@@ -246,6 +247,10 @@ impl Leader {
         result: RunResult,
         step: &mut Step,
     ) {
+        debug_assert!(
+            matches!(result.outcome, Outcome::Failed | Outcome::Lost),
+            "the state rejects a skip or a miss of an ordered execution"
+        );
         let id = execution.id;
         // `sent` has only the orders of this term. Earlier leaders may have ordered all that was
         // claimed before it.
@@ -346,6 +351,10 @@ impl Leader {
         nodes: &[NodeView],
         step: &mut Step,
     ) {
+        debug_assert!(
+            nodes.iter().all(|node| node.id != target.id || node.session.is_none()),
+            "an execution is not lost while its node is reachable"
+        );
         let reborn = |node: &NodeView| node.name == target.name && node.id != target.id;
         // A node with the same name and a new id has lost its journal, so it will never report. But
         // it may be on another machine, with the old process still running, so a lease has to

@@ -142,6 +142,7 @@ impl Leader {
         if self.is_placing || state.level() < Level::RULES {
             return;
         }
+        debug_assert!(step.placements.is_empty(), "late starts have an entry of their own");
         self.unplaced.retain(|id, _| state.open_execution(*id).is_some());
         self.back.retain(|id, _| state.open_execution(*id).is_some());
         // Just after its start, a leader would choose among the few nodes that have connected.
@@ -186,6 +187,10 @@ impl Leader {
                     next.start_on(&placement.targets);
                     begun.insert(&execution.job);
                 }
+                debug_assert!(
+                    placement.begins.is_none() || placement.targets.is_empty(),
+                    "a workflow begins without nodes"
+                );
                 step.placements.push(placement);
             } else if pass.is_queue_blocked {
                 next.skip_queue();
@@ -288,6 +293,7 @@ impl Leader {
             false => Placement::on(execution, targets),
         };
         let Some(job) = &placed_as(state, job, record) else {
+            debug_assert!(is_workflow, "a placement without nodes would give the run up");
             return too_late.or_else(|| Some(start(self, Vec::new())));
         };
         let nodes = &*past_drains(state, record, nodes);
@@ -570,6 +576,7 @@ impl Leader {
         node: &NodeView,
         step: &mut Step,
     ) {
+        debug_assert!(node.session.is_some(), "a cancel without a session would be dropped");
         let Some(reason) = &execution.course.cancelled else { return };
         // A cancel that was sent in an earlier session may be lost, so it is repeated at once.
         let sent = self.cancelled.get(&execution.id).filter(|(to, _)| *to == node.session);

@@ -118,6 +118,7 @@ impl State {
         result: &RunResult,
     ) -> Option<ExecutionId> {
         debug_assert!(!result.outcome.is_open(), "{} ends as {:?}", execution.id, result.outcome);
+        debug_assert!(self.open_execution(execution.id).is_none(), "an execution ends only once");
         let marks = execution.course.marks;
         let mut execution = book(execution, result, turn.stamp);
         self.capacity.spend_output(&mut execution, turn.stamp);

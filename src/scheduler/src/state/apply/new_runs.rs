@@ -269,6 +269,7 @@ impl State {
     }
 
     fn open_all(&mut self, turn: &mut Turn, job: &Job, claim: &Claim, targets: &[Target]) -> Rows {
+        debug_assert!(!job.spec.is_workflow(), "only the steps of a workflow get nodes");
         // The leader chose these nodes from an older state. If they cannot take the run now, it
         // waits and is placed again.
         if AdmissionView::new(self, turn.stamp).admit_on(&job.spec, targets).is_some() {
@@ -311,6 +312,10 @@ impl State {
 
 /// Adds a record for a scheduled time at which the job does not run.
 fn not_run(turn: &mut Turn, job: &Job, claim: &Claim, outcome: Outcome, reason: &str) -> Rows {
+    debug_assert!(
+        matches!(outcome, Outcome::Skipped | Outcome::Missed),
+        "a time without a run is skipped or missed"
+    );
     let first = turn.draw_id();
     let mut execution = turn.new_row(job, first, claim.trigger, claim.due);
     execution.outcome = outcome;

@@ -335,6 +335,7 @@ impl State {
 
     /// Lets an execution that waits on its node take its slots, if they are free.
     fn give_slots(&mut self, turn: &Turn, execution: Arc<Execution>, place: ExecutionId) {
+        debug_assert_eq!(execution.phase(), Phase::WaitingForSlots, "slots are taken only once");
         if AdmissionView::new(self, turn.stamp).slots_hold(&execution).is_none() {
             let mut execution = Arc::unwrap_or_clone(execution);
             execution.course.awaits_slots = false;
