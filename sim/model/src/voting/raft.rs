@@ -30,13 +30,13 @@ impl Voting {
             Step::Vote { from, to, fate, .. } => state.vote(from, to, fate),
             Step::Append { from, to, fate } => {
                 state.append(from, to, fate);
-                self.weigh_doubt(state, to, View::default());
+                self.resolve_doubt(state, to, View::default());
             }
             Step::Heartbeat { from, to, fate } => {
                 state.heartbeat(from, to, fate);
-                self.weigh_doubt(state, to, View::default());
+                self.resolve_doubt(state, to, View::default());
             }
-            Step::Settle(id, view) => self.weigh_doubt(state, id, view),
+            Step::Settle(id, view) => self.resolve_doubt(state, id, view),
             Step::Propose(leader) => {
                 state.budget.commands -= 1;
                 state.propose(leader, None);
@@ -73,7 +73,7 @@ impl Voting {
         Membership { old: voters, new: voters, all: voters }
     }
 
-    fn weigh_doubt(&self, state: &mut State, id: Id, view: View) {
+    fn resolve_doubt(&self, state: &mut State, id: Id, view: View) {
         if state.server(id).is_in_doubt
             && let Some(how) = self.rules.settlement(state, id, view)
         {
@@ -94,7 +94,7 @@ impl Voting {
             state.decision = Some(Decision::FreshLogTrusted);
         }
         state.restart(id, disk);
-        self.weigh_doubt(state, id, View::default());
+        self.resolve_doubt(state, id, View::default());
     }
 
     /// Starts a server from the copy. Its peers know how far it had come: `identity.md` promises

@@ -197,7 +197,7 @@ pub struct Autopilot {
     grace: Duration,
     lease: Duration,
     /// For each learner, the last entry that was committed when it was first seen.
-    bars: BTreeMap<NodeId, LogIndex>,
+    catch_up_targets: BTreeMap<NodeId, LogIndex>,
     trial: Option<Trial>,
     /// Servers that cannot be relied on even if they answer.
     unhealthy: BTreeSet<NodeId>,
@@ -219,7 +219,7 @@ impl Autopilot {
         Self {
             grace,
             lease: LEASE_DEFAULT,
-            bars: BTreeMap::new(),
+            catch_up_targets: BTreeMap::new(),
             trial: None,
             unhealthy: BTreeSet::new(),
         }
@@ -242,17 +242,17 @@ impl Autopilot {
 
     /// Returns the next step, or `None` if nothing needs to change or the change must wait.
     pub fn next_step(&mut self, now: Mono, view: &View<'_>) -> Option<Step> {
-        self.set_bars(view);
+        self.update_catch_up_targets(view);
         let step = match view.change {
             Change::InFlight => None,
             Change::Settled => self
                 .leave(now, view)
                 .or_else(|| self.promote(now, view))
                 .or_else(|| add(view))
-                .or_else(|| self.bury(now, view))
+                .or_else(|| self.remove_dead(now, view))
                 .or_else(|| readdress(view)),
         };
-        self.put_to_trial(now, view, step)
+        self.await_confirmation(now, view, step)
     }
 
     /// Returns whether a change waits for answers of followers, which come with the next
@@ -283,13 +283,18 @@ impl Autopilot {
             return Ok(());
         }
         let missing = view.servers.iter().filter(|server| rest.contains(&server.id));
-        let missing = missing.filter(|server| !self.carries(now, view, server));
+        let missing = missing.filter(|server| !self.is_reliable(now, view, server));
         Err(missing.map(|server| server.name.clone()).collect())
     }
 
     /// Holds a change of voters back until a majority of the old voters and one of the new voters
     /// have answered requests sent since the change was first wanted.
-    fn put_to_trial(&mut self, now: Mono, view: &View<'_>, step: Option<Step>) -> Option<Step> {
+    fn await_confirmation(
+        &mut self,
+        now: Mono,
+        view: &View<'_>,
+        step: Option<Step>,
+    ) -> Option<Step> {
         let (voters, newcomer) = match &step {
             Some(Step::Promote { id, voters }) => (voters, Some(*id)),
             Some(Step::Replace { new, voters, .. }) => (voters, Some(*new)),
@@ -309,7 +314,7 @@ impl Autopilot {
         let last = view.last;
         let trial = trial.unwrap_or_else(|| Trial { voters: voters.clone(), since: now, last });
         let answers = |server: &Server| server.id == view.leader || server.answered >= trial.since;
-        let carries = |server: &Server| {
+        let has_confirmed = |server: &Server| {
             let has_all = server.matched >= Some(trial.last) && !server.disk_full;
             server.id == view.leader || (answers(server) && has_all)
         };
@@ -319,22 +324,22 @@ impl Autopilot {
             true => voters.contains(&server.id),
             false => Some(server.id) == newcomer,
         };
-        let is_carried = view.has_quorum(&view.voters(), carries)
-            && view.has_quorum(voters, carries)
+        let is_confirmed = view.has_quorum(&view.voters(), has_confirmed)
+            && view.has_quorum(voters, has_confirmed)
             && view.servers.iter().filter(has_to_answer).all(answers);
-        if is_carried {
+        if is_confirmed {
             return step;
         }
         self.trial = Some(trial);
         None
     }
 
-    fn set_bars(&mut self, view: &View<'_>) {
+    fn update_catch_up_targets(&mut self, view: &View<'_>) {
         let learners = view.servers.iter().filter(|server| server.role == Role::Learner);
         let learners: BTreeSet<NodeId> = learners.map(|server| server.id).collect();
-        self.bars.retain(|id, _| learners.contains(id));
+        self.catch_up_targets.retain(|id, _| learners.contains(id));
         for id in learners {
-            self.bars.entry(id).or_insert(view.committed);
+            self.catch_up_targets.entry(id).or_insert(view.committed);
         }
     }
 
@@ -344,12 +349,12 @@ impl Autopilot {
     /// quorum.
     fn promote(&self, now: Mono, view: &View<'_>) -> Option<Step> {
         let ready = |server: &&Server| {
-            let bar = self.bars.get(&server.id);
+            let target = self.catch_up_targets.get(&server.id);
             server.role == Role::Learner
                 && server.health == Health::Alive
                 && server.wish == Wish::Stay
-                && self.carries(now, view, server)
-                && server.matched.is_some_and(|matched| Some(&matched) >= bar)
+                && self.is_reliable(now, view, server)
+                && server.matched.is_some_and(|matched| Some(&matched) >= target)
         };
         view.servers.iter().filter(ready).find_map(|learner| {
             let mut voters = view.voters();
@@ -389,7 +394,7 @@ impl Autopilot {
 
     /// Returns the step that removes a server that has been dead for longer than the grace period,
     /// or a learner that has come back with a new identity.
-    fn bury(&self, now: Mono, view: &View<'_>) -> Option<Step> {
+    fn remove_dead(&self, now: Mono, view: &View<'_>) -> Option<Step> {
         let dead = view.servers.iter().filter_map(|server| match server.health {
             Health::Alive => None,
             Health::Dead { since } => Some((server, now.saturating_since(since) >= self.grace)),
@@ -419,7 +424,7 @@ impl Autopilot {
                 let heirs = view.servers.iter().filter(|server| {
                     server.role == Role::Voter
                         && server.id != leaver.id
-                        && self.carries(now, view, server)
+                        && self.is_reliable(now, view, server)
                         && server.wish == Wish::Stay
                 });
                 heirs.max_by_key(|heir| heir.matched).map(|heir| Step::HandOver { to: heir.id })
@@ -436,12 +441,12 @@ impl Autopilot {
     /// Returns whether a majority of the current voters, and one of the voters `next`, can be
     /// relied on.
     fn can_become(&self, now: Mono, view: &View<'_>, next: &BTreeSet<NodeId>) -> bool {
-        let carries = |server: &Server| self.carries(now, view, server);
-        view.has_quorum(&view.voters(), carries) && view.has_quorum(next, carries)
+        let is_reliable = |server: &Server| self.is_reliable(now, view, server);
+        view.has_quorum(&view.voters(), is_reliable) && view.has_quorum(next, is_reliable)
     }
 
     /// Returns whether a server can be relied on to confirm entries.
-    fn carries(&self, now: Mono, view: &View<'_>, server: &Server) -> bool {
+    fn is_reliable(&self, now: Mono, view: &View<'_>, server: &Server) -> bool {
         let can_confirm =
             server.id == view.leader || (self.answers(now, view, server) && !server.disk_full);
         can_confirm && !self.unhealthy.contains(&server.id)

@@ -411,7 +411,7 @@ impl Formation {
             match self.pledge.clone() {
                 None => self.try_propose(),
                 Some(Pledge::Sealed(proposal)) => self.initialize(proposal),
-                Some(Pledge::Open(own)) if own.proposer == self.me.id => self.pursue(own),
+                Some(Pledge::Open(own)) if own.proposer == self.me.id => self.collect_pledges(own),
                 Some(Pledge::Open(proposal)) => self.repeat_pledge(&proposal),
             }
         }
@@ -445,7 +445,7 @@ impl Formation {
         self.persist(Some(Pledge::Open(proposal)));
     }
 
-    fn pursue(&mut self, proposal: Proposal) {
+    fn collect_pledges(&mut self, proposal: Proposal) {
         if proposal.members.keys().all(|id| self.pledged.contains(id)) {
             self.persist(Some(Pledge::Sealed(proposal)));
         } else if self.now >= self.withdraw_at {
@@ -475,7 +475,7 @@ impl Formation {
 
     fn on_propose(&mut self, from: NodeId, proposal: Proposal) {
         let cluster = proposal.cluster;
-        match self.weigh(from, &proposal) {
+        match self.evaluate(from, &proposal) {
             Verdict::Pledge => self.persist(Some(Pledge::Open(proposal))),
             Verdict::Repeat => self.send(from, Message::Pledge { cluster }),
             Verdict::Later => {}
@@ -483,7 +483,7 @@ impl Formation {
         }
     }
 
-    fn weigh(&self, from: NodeId, proposal: &Proposal) -> Verdict {
+    fn evaluate(&self, from: NodeId, proposal: &Proposal) -> Verdict {
         match &self.stage {
             Stage::Done(Some(cluster)) => {
                 return Verdict::Refuse(Refusal::Founded { cluster: *cluster });

@@ -90,7 +90,7 @@ fn size_of(entry: &Entry) -> usize {
 
 /// Interprets the answer of `peer` to an append or a heartbeat that ends with `last`. `may_lack` is
 /// the entry before the request, unless the follower must have it.
-pub(super) fn judge(
+pub(super) fn interpret_reply(
     net: &Net,
     peer: NodeId,
     vote: Vote,
@@ -177,7 +177,8 @@ where
         awaited.find_map(|UnderWay { rpc, vote, prev, last, reply, .. }| {
             let Poll::Ready(reply) = reply.poll_unpin(cx) else { return None };
             let reply = reply.map_err(|_| no_session().into());
-            let item = reply.and_then(|it| judge(self.net, self.peer, *vote, *prev, *last, it));
+            let item =
+                reply.and_then(|it| interpret_reply(self.net, self.peer, *vote, *prev, *last, it));
             Some((*rpc, item))
         })
     }

@@ -70,7 +70,7 @@ impl<M: Machine> Engine<M> {
     where
         F: Future<Output = Result<(), ChangeError>> + Send + 'static,
     {
-        self.quiet_at = None;
+        self.idle_at = None;
         let raft = self.raft().ok_or(ChangeError::NotLeader { leader: None });
         let work = match raft.and_then(|raft| self.check_change(&change).map(|()| raft)) {
             Ok(raft) => work(raft),

@@ -95,7 +95,7 @@ pub struct Engine<M: Machine> {
     pub(crate) doubts: Doubts,
     /// Time of the last run, if nothing has arrived since: another run at the same time would do
     /// nothing.
-    pub(crate) quiet_at: Option<Mono>,
+    pub(crate) idle_at: Option<Mono>,
 }
 
 /// State of the Raft tasks.
@@ -127,7 +127,7 @@ pub(crate) struct Turn {
 #[derive(Debug, Default)]
 pub(crate) struct Upkeep {
     /// Last entry covered by the current snapshot when the last new one was requested.
-    pub(super) asked_beyond: Option<Option<LogIndex>>,
+    pub(super) covered_at_request: Option<Option<LogIndex>>,
     /// Earliest time to request a new snapshot again if the current one is still the same.
     pub(super) next_snapshot: Mono,
     /// Last entry for which a purge was requested.
@@ -137,7 +137,7 @@ pub(crate) struct Upkeep {
     /// The term of the leadership transfer that is under way.
     pub(super) transfer: Option<Term>,
     /// Earliest time of the next leadership transfer because of a slow disk.
-    pub(super) next_handover: Mono,
+    pub(super) next_transfer: Mono,
     /// Earliest time of the next snapshot because the current one may be damaged.
     pub(super) next_rewrite: Mono,
     /// Whether the owner has asked for a new snapshot.
@@ -151,7 +151,7 @@ pub(crate) struct Upkeep {
     /// The session, sender and request of the last snapshot that could not be written.
     pub(super) unanswered: Option<(u64, NodeId, RpcId)>,
     /// Earliest time of the next attempt to complete a joint membership.
-    pub(super) next_flatten: Mono,
+    pub(super) next_joint_retry: Mono,
     /// Whether openraft's heartbeat timer is stopped, because there is no other server.
     pub(super) is_alone: bool,
 }
@@ -213,8 +213,8 @@ impl<M: Machine> Engine<M> {
         if let Some((meta, state)) = decoded {
             // The snapshot can be newer than the vote and the log, because it is written apart from
             // them. Both have to agree with it before openraft reads them.
-            meta.last_log_id.into_iter().for_each(|last| store.reach_term_of(last, config.id));
-            meta.last_log_id.into_iter().for_each(|last| store.follow_snapshot(last));
+            meta.last_log_id.into_iter().for_each(|last| store.raise_term_to(last, config.id));
+            meta.last_log_id.into_iter().for_each(|last| store.reconcile_with_snapshot(last));
             machine.keep_decoded(meta, state);
         }
         let timeout = SNAPSHOT_TIMEOUT * config.multiplier;
@@ -250,15 +250,15 @@ impl<M: Machine> Engine<M> {
             upkeep: Upkeep::default(),
             election_timer: ElectionTimer::default(),
             doubts: Doubts::default(),
-            quiet_at: None,
+            idle_at: None,
         };
-        engine.store.settle_if_fresh();
+        engine.store.end_doubt_if_fresh();
         engine.start(raft_config)?;
         engine.machine.set_phase(Phase::Live);
         if has_worker {
             engine.store.work.leave_to_driver();
         }
-        engine.read_status();
+        engine.update_status();
         drop(entered);
         Ok(engine)
     }
@@ -295,7 +295,7 @@ impl<M: Machine> Engine<M> {
 
     /// Handles the start of a session with `peer`.
     pub fn on_connected(&mut self, peer: NodeId) {
-        self.quiet_at = None;
+        self.idle_at = None;
         let _entered = self.host.enter();
         self.net.connect(peer);
         self.interrupt_incoming(peer);
@@ -310,7 +310,7 @@ impl<M: Machine> Engine<M> {
 
     /// Handles the end of the session with `peer`.
     pub fn on_disconnected(&mut self, peer: NodeId) {
-        self.quiet_at = None;
+        self.idle_at = None;
         let _entered = self.host.enter();
         self.net.disconnect(peer);
         self.interrupt_incoming(peer);
@@ -325,7 +325,7 @@ impl<M: Machine> Engine<M> {
 
     /// Confirms that the write `write` is durable.
     pub fn on_persisted(&mut self, write: WriteId) {
-        self.quiet_at = None;
+        self.idle_at = None;
         let _entered = self.host.enter();
         let had_vote = self.store.is_vote_pending();
         if self.store.on_persisted(write) {
@@ -335,14 +335,14 @@ impl<M: Machine> Engine<M> {
 
     /// Passes on the result of an [`Effect::Work`].
     pub fn on_work_done(&mut self, done: WorkDone) {
-        self.quiet_at = None;
+        self.idle_at = None;
         let _entered = self.host.enter();
         self.store.work.on_done(done);
     }
 
     /// Proposes a command. [`Effect::Proposed`] reports the result.
     pub fn propose(&mut self, id: CommandId, payload: Bytes) {
-        self.quiet_at = None;
+        self.idle_at = None;
         let _entered = self.host.enter();
         let refused = self.refuse_as_leader().or_else(|| self.refuse_as_full());
         let result = match (&self.raft_tasks, refused) {
@@ -361,7 +361,7 @@ impl<M: Machine> Engine<M> {
     /// Requests the index from which a linearizable read may be answered. [`Effect::ReadIndex`]
     /// reports it.
     pub fn read_index(&mut self, id: u64) {
-        self.quiet_at = None;
+        self.idle_at = None;
         match self.refuse_as_leader() {
             Some(error) => {
                 let leader = match error {
@@ -393,7 +393,7 @@ impl<M: Machine> Engine<M> {
         }
         self.set_now(now);
         self.host.set_speed(self.now, self.config.multiplier, multiplier);
-        (self.multiplier, self.quiet_at) = (multiplier, None);
+        (self.multiplier, self.idle_at) = (multiplier, None);
         true
     }
 
@@ -407,28 +407,28 @@ impl<M: Machine> Engine<M> {
         if matches!(self.raft_tasks, RaftTasks::Halted) {
             return;
         }
-        if self.quiet_at == Some(now) {
+        if self.idle_at == Some(now) {
             return;
         }
         let host = self.host.clone();
         let _entered = host.enter();
         self.set_now(now);
-        // Before `keep_up`, which stops the election timer if the sync of a vote was slow.
+        // Before `run_upkeep`, which stops the election timer if the sync of a vote was slow.
         self.election_timer.time_write(self.now, || host.draw());
         // Before the tasks run, so that the leader asks its quorum in this turn.
         self.start_reads();
         // openraft handles the inputs first. That can begin the sync of a new vote, for which the
         // held requests have to go on waiting.
-        self.settle();
-        self.take_held();
-        // `keep_up` decides by openraft's metrics, which have to show the effect of those requests.
-        self.settle();
-        self.keep_up();
-        // `keep_up` only spawns tasks. They run now, so that what they write joins this turn.
-        self.settle();
+        self.run_until_idle();
+        self.process_held_requests();
+        // `run_upkeep` reads openraft's metrics, which have to show the effect of those requests.
+        self.run_until_idle();
+        self.run_upkeep();
+        // `run_upkeep` only spawns tasks. They run now, so that what they write joins this turn.
+        self.run_until_idle();
         // After all appends, which may have brought back what the log had lost, and before the
         // flush, because the end of the doubt is a record too.
-        self.weigh_doubt();
+        self.resolve_doubt();
         // Once in a turn, so that all its records share one sync.
         if let Some((write, records)) = self.store.flush() {
             self.election_timer.on_flush(self.now);
@@ -439,12 +439,12 @@ impl<M: Machine> Engine<M> {
         }
         self.store.share_committed();
         let before = Arc::clone(&self.status);
-        self.read_status();
+        self.update_status();
         // Positions in the log change with every entry, and are not worth an effect.
         if !Arc::ptr_eq(&self.status, &before) && !self.status.is_same_shape(&before) {
             self.effects.push(Effect::StatusChanged);
         }
-        self.quiet_at = Some(now);
+        self.idle_at = Some(now);
     }
 
     /// Returns the next effect. Drain it to `None` after every [`Engine::run`].
@@ -530,7 +530,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Polls the tasks until none is ready. The host must be entered.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn run_until_idle(&mut self) {
         if self.host.run(POLLS_MAX) == Ran::OverBudget {
             self.halt("a bug: a turn needed too many polls".to_owned());
         }

@@ -13,7 +13,7 @@ use openraft::raft::{
 use openraft::rt::{AsyncRuntime, Instant as _, Select2};
 use openraft::{Config, OptionalSend, base};
 
-use super::appends::{Appends, judge};
+use super::appends::{Appends, interpret_reply};
 use super::message::{Ballot, Message, TransferRefused};
 use super::network::{Net, Reply, no_session, wrong_reply};
 use super::runtime::{Host, Instant};
@@ -66,7 +66,7 @@ impl Link {
         // A heartbeat refers only to an entry that the follower has confirmed, so a conflict means
         // that entries were lost.
         let may_lack = if self.net.may_have_lost(self.peer) { prev } else { None };
-        judge(&self.net, self.peer, vote, may_lack, prev, reply)
+        interpret_reply(&self.net, self.peer, vote, may_lack, prev, reply)
     }
 
     async fn ask_vote(

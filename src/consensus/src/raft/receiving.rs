@@ -57,7 +57,7 @@ impl<M: Machine> Engine<M> {
             self.net.send_in(session, peer, reply);
             return Ok(());
         }
-        self.heard(peer, vote);
+        self.note_leader_alive(peer, vote);
         let file = announced.file();
         let committed = self.reading().and_then(|reading| reading.local_committed);
         if committed.is_some_and(|committed| index_of(&committed) >= file.index) {
@@ -66,7 +66,7 @@ impl<M: Machine> Engine<M> {
         }
         let answered = Answered::Yes;
         let sender = Sender { peer, session, rpc, vote, answered };
-        self.tidy_incoming();
+        self.drop_incoming_if_obsolete();
         match &self.incoming {
             Some(incoming) if incoming.file == file => return self.resume(sender, raft),
             // This snapshot is complete, and will soon be installed or dropped. The sender tries
@@ -158,7 +158,7 @@ impl<M: Machine> Engine<M> {
 
     /// Reports the result of a task with snapshot files.
     pub fn on_snapshot_done(&mut self, id: TaskId, done: SnapshotDone) {
-        self.quiet_at = None;
+        self.idle_at = None;
         let host = self.host.clone();
         let _entered = host.enter();
         match done {
@@ -188,13 +188,13 @@ impl<M: Machine> Engine<M> {
             return;
         }
         receiving.written = end;
-        let is_quiet = receiving.writing.is_empty();
+        let is_drained = receiving.writing.is_empty();
         if end == incoming.file.len {
             self.verify_incoming();
             return;
         }
         let answers = lock(&incoming.sender).as_mut().is_some_and(|sender| {
-            if is_quiet {
+            if is_drained {
                 sender.answered = Answered::Yes;
             }
             sender.answered == Answered::Yes
@@ -215,7 +215,7 @@ impl<M: Machine> Engine<M> {
         self.effects.push(Effect::Snapshot { id: task, task: task_of });
         let pause = self.net.snapshot_timeout / 4;
         let sender = Arc::downgrade(&incoming.sender);
-        self.host.spawn(say_alive(self.net.clone(), sender, file.len, pause));
+        self.host.spawn(repeat_ack(self.net.clone(), sender, file.len, pause));
     }
 
     fn on_verified(&mut self, id: TaskId, result: Result<(), String>) {
@@ -249,7 +249,7 @@ impl<M: Machine> Engine<M> {
     /// Passes the complete and decoded snapshot to openraft.
     fn install_incoming(&mut self, raft: Raft<M>) -> Result<(), Inadmissible> {
         // Many entries may have been committed while the snapshot was transferred.
-        self.settle();
+        self.run_until_idle();
         let Some(incoming) = &mut self.incoming else { return Ok(()) };
         let Some(Sender { peer, session, rpc, vote, .. }) = incoming.sender() else {
             return Ok(());
@@ -301,7 +301,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Drops a snapshot that openraft has finished with, or that is no longer needed.
-    pub(crate) fn tidy_incoming(&mut self) {
+    pub(crate) fn drop_incoming_if_obsolete(&mut self) {
         let Some(incoming) = &self.incoming else { return };
         let is_over = match &incoming.stage {
             Stage::Installing(token) => Arc::strong_count(token) == 1,
@@ -353,7 +353,7 @@ async fn commit<M: Machine>(raft: &Raft<M>, vote: Vote, last: LogId) -> Option<V
 
 /// Regularly acknowledges the snapshot again while it is checked and installed, so that the sender
 /// does not time out.
-async fn say_alive(net: Net, sender: Weak<Mutex<Option<Sender>>>, received: u64, pause: Duration) {
+async fn repeat_ack(net: Net, sender: Weak<Mutex<Option<Sender>>>, received: u64, pause: Duration) {
     loop {
         Host::sleep(Host::unslowed(pause)).await;
         let Some(sender) = sender.upgrade() else { return };

@@ -12,13 +12,13 @@ impl<M: Machine> Engine<M> {
     /// damaged.
     #[doc(hidden)]
     pub fn discard_entries(&mut self, last: Option<LogIndex>) {
-        (self.upkeep.damaged_upto, self.quiet_at) = (last, None);
+        (self.upkeep.damaged_upto, self.idle_at) = (last, None);
     }
 
     /// Has a new snapshot written, even if no entry was applied since the last one.
     #[doc(hidden)]
     pub fn rewrite_snapshot(&mut self) {
-        (self.upkeep.wants_rewrite, self.quiet_at) = (true, None);
+        (self.upkeep.wants_rewrite, self.idle_at) = (true, None);
     }
 
     /// Returns the last entry that has to be purged because of damage.

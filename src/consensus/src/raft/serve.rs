@@ -34,7 +34,7 @@ impl<M: Machine> Engine<M> {
     /// Handles a message from the session with `peer`. A message that no correct peer would send is
     /// dropped, with [`Effect::Rejected`].
     pub fn on_message(&mut self, now: Mono, peer: NodeId, message: Message) {
-        self.quiet_at = None;
+        self.idle_at = None;
         let host = self.host.clone();
         let _entered = host.enter();
         self.set_now(now);
@@ -43,24 +43,29 @@ impl<M: Machine> Engine<M> {
         {
             // Raft may be blocked until there is room on the disk, but the leader can still be
             // recorded.
-            self.heard(peer, vote);
+            self.note_leader_alive(peer, vote);
         }
         let Some(raft) = self.raft() else { return };
-        if let Err(reason) = self.take(peer, message, raft) {
+        if let Err(reason) = self.receive(peer, message, raft) {
             self.effects.push(Effect::Rejected { peer, reason });
         }
     }
 
-    fn take(&mut self, peer: NodeId, message: Message, raft: Raft<M>) -> Result<(), Inadmissible> {
+    fn receive(
+        &mut self,
+        peer: NodeId,
+        message: Message,
+        raft: Raft<M>,
+    ) -> Result<(), Inadmissible> {
         let session = self.net.session(peer).ok_or(Inadmissible::NoSession)?;
         if is_request(&message) {
-            self.prepare(&message);
+            self.run_pending_before(&message);
             if !self.held.is_empty() || self.store.is_vote_pending() {
                 self.hold(peer, session, message);
                 return Ok(());
             }
         }
-        self.let_in(peer, session, message, raft)
+        self.dispatch(peer, session, message, raft)
     }
 
     /// Keeps a request until openraft can process it, since only then can the next one be checked.
@@ -85,9 +90,9 @@ impl<M: Machine> Engine<M> {
 
     /// Processes the requests that were kept, as long as openraft can take them. The host must be
     /// entered.
-    pub(crate) fn take_held(&mut self) {
+    pub(crate) fn process_held_requests(&mut self) {
         while let Some((peer, session, message)) = self.held.pop_front() {
-            self.prepare(&message);
+            self.run_pending_before(&message);
             let raft = self.raft();
             let (Some(raft), false) = (raft, self.store.is_vote_pending()) else {
                 self.held.push_front((peer, session, message));
@@ -96,13 +101,13 @@ impl<M: Machine> Engine<M> {
             if self.net.session(peer) != Some(session) {
                 continue;
             }
-            if let Err(reason) = self.let_in(peer, session, message, raft) {
+            if let Err(reason) = self.dispatch(peer, session, message, raft) {
                 self.effects.push(Effect::Rejected { peer, reason });
             }
         }
     }
 
-    fn let_in(
+    fn dispatch(
         &mut self,
         peer: NodeId,
         session: u64,
@@ -110,7 +115,7 @@ impl<M: Machine> Engine<M> {
         raft: Raft<M>,
     ) -> Result<(), Inadmissible> {
         self.admit(peer, &message)?;
-        let refusal = self.refuse_beside_leader(peer, &message);
+        let refusal = self.refuse_pre_vote(peer, &message);
         if let Some(refusal) = refusal.or_else(|| self.refuse_in_doubt(&message)) {
             self.net.send_in(session, peer, refusal);
             return Ok(());
@@ -131,13 +136,13 @@ impl<M: Machine> Engine<M> {
                 self.serve(peer, session, serve_transfer(raft, rpc, request));
             }
             Message::Heartbeat { rpc, vote, prev, commit } => {
-                let commit = self.current(vote, commit);
+                let commit = self.commit_if_current(vote, commit);
                 self.on_heartbeat(peer, session, raft, (rpc, vote, prev, commit));
             }
             Message::Append { rpc, vote, prev, entries, commit } => {
-                let commit = self.current(vote, commit);
+                let commit = self.commit_if_current(vote, commit);
                 let last = entries.last().map(|entry| entry.log_id).or(prev);
-                self.heard(peer, vote);
+                self.note_leader_alive(peer, vote);
                 self.note_agreed(vote, prev, last);
                 self.turn.tail = Some((vote, last));
                 self.note_commit(commit);
@@ -186,10 +191,10 @@ impl<M: Machine> Engine<M> {
     /// Pipelined appends continue each other, and can be checked without this. The exception are
     /// messages that refer to entries whose positions still hold other ones, which openraft has yet
     /// to truncate.
-    fn prepare(&mut self, message: &Message) {
+    fn run_pending_before(&mut self, message: &Message) {
         let conflicts =
             |id: LogId| matches!(self.store.at(id.index), Known::Is(known) if known != id);
-        let must_settle = match message {
+        let must_run = match message {
             Message::Append { vote, prev, entries, commit, .. } => {
                 let mut named = prev.iter().chain(commit).copied();
                 let mut entries = entries.iter().map(|entry| entry.log_id);
@@ -211,8 +216,8 @@ impl<M: Machine> Engine<M> {
             | Message::SnapshotAck { .. }
             | Message::SnapshotReply { .. } => false,
         };
-        if must_settle {
-            self.settle();
+        if must_run {
+            self.run_until_idle();
         }
     }
 
@@ -242,7 +247,7 @@ impl<M: Machine> Engine<M> {
 
     /// Returns the commit position, or `None` if the vote is that of a former leader: openraft
     /// would accept the position even from a message that it rejects.
-    fn current(&self, vote: Vote, commit: Option<LogId>) -> Option<LogId> {
+    fn commit_if_current(&self, vote: Vote, commit: Option<LogId>) -> Option<LogId> {
         commit.filter(|_| self.accepted_vote().is_none_or(|known| vote >= known))
     }
 
@@ -280,7 +285,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Records that the leader of `vote` is alive, unless a later leader is known.
-    pub(crate) fn heard(&mut self, peer: NodeId, vote: Vote) {
+    pub(crate) fn note_leader_alive(&mut self, peer: NodeId, vote: Vote) {
         if self.accepted_vote().is_none_or(|known| vote >= known) {
             self.heard = Some((peer, self.now));
         }
@@ -321,7 +326,7 @@ impl<M: Machine> Engine<M> {
         raft: Raft<M>,
         (rpc, vote, prev, commit): (RpcId, Vote, Option<LogId>, Option<LogId>),
     ) {
-        self.heard(peer, vote);
+        self.note_leader_alive(peer, vote);
         self.doubts.note_heartbeat(vote, prev, commit);
         self.note_agreed(vote, prev, prev);
         self.note_commit(commit);
@@ -350,7 +355,7 @@ impl<M: Machine> Engine<M> {
 
     /// Returns the rejection of a pre-vote request if this voter still hears a leader. openraft
     /// rejects it by itself, unless its lease was ended for a leader that then came back.
-    fn refuse_beside_leader(&self, peer: NodeId, message: &Message) -> Option<Message> {
+    fn refuse_pre_vote(&self, peer: NodeId, message: &Message) -> Option<Message> {
         let Message::Vote { rpc, ballot: Ballot::Pre, .. } = message else { return None };
         let (leader, _) = self.heard.filter(|(leader, _)| *leader != peer)?;
         if !self.hears(leader) {

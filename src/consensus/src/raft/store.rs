@@ -109,7 +109,7 @@ struct Group {
     has_vote: bool,
     /// The entries below this index are on the disk once this group is.
     durable_below: u64,
-    settles: bool,
+    ends_doubt: bool,
     /// Term of the vote and last entry once this group is durable.
     durable_position: DurablePosition,
 }
@@ -189,7 +189,7 @@ impl LogStore {
                 }
             }
         }
-        inner.durable_position = inner.stands();
+        inner.durable_position = inner.current_position();
         Ok(Self { inner: Arc::new(Mutex::new(inner)), work: WorkQueue::default() })
     }
 
@@ -197,20 +197,20 @@ impl LogStore {
     ///
     /// A leader's snapshot and the records that cut the log for it are written independently. After
     /// a crash between them, the log ends before the snapshot or contradicts it.
-    pub(crate) fn follow_snapshot(&self, last: LogId) {
+    pub(crate) fn reconcile_with_snapshot(&self, last: LogId) {
         let mut inner = lock(&self.inner);
         let is_purged = inner.is_purged(last.index);
         if !is_purged && inner.get(last.index).is_none_or(|stored| stored.log_id != last) {
             inner.truncate(last.index);
             inner.purge(last);
             // The snapshot is durable, and its entries may have been confirmed.
-            inner.durable_position = inner.stands();
+            inner.durable_position = inner.current_position();
         }
     }
 
     /// Raises the vote to the term of `last`, which a snapshot that was fetched outside of Raft can
     /// exceed. That term has had its leader, and a vote for `me` helps nobody.
-    pub(crate) fn reach_term_of(&self, last: LogId, me: NodeId) {
+    pub(crate) fn raise_term_to(&self, last: LogId, me: NodeId) {
         let (mut inner, Term(term)) = (lock(&self.inner), term_of(&last));
         if inner.vote.is_some_and(|vote| vote.leader_id.term < term) {
             let vote = *inner.vote.insert(Vote::new(term, me));
@@ -264,9 +264,9 @@ impl LogStore {
         }
         let mut group = std::mem::take(&mut inner.open);
         let records = std::mem::take(&mut group.records);
-        group.durable_position = inner.stands();
+        group.durable_position = inner.current_position();
         group.durable_below = inner.next_index();
-        let write = inner.draw_write();
+        let write = inner.next_write_id();
         inner.under_way = Some((write, group));
         Some((write, records))
     }
@@ -280,7 +280,7 @@ impl LogStore {
                     inner.durable_position = group.durable_position;
                     inner.durable_below = group.durable_below;
                     inner.evict();
-                    if group.settles {
+                    if group.ends_doubt {
                         inner.doubt = None;
                     }
                     group.waiting
@@ -303,17 +303,17 @@ impl LogStore {
     }
 
     /// Writes a record that the doubt is settled.
-    pub(crate) fn settle(&self) {
+    pub(crate) fn end_doubt(&self) {
         let mut inner = lock(&self.inner);
         inner.record(Record::Settled);
-        inner.open.settles = true;
+        inner.open.ends_doubt = true;
     }
 
     /// Ends a doubt about a log without a vote, which cannot have acknowledged anything. The
     /// record of that comes before any vote, so nothing has to wait for it.
-    pub(crate) fn settle_if_fresh(&self) {
+    pub(crate) fn end_doubt_if_fresh(&self) {
         if !is_doubted_after_cut(self.is_fresh()) && lock(&self.inner).doubt.take().is_some() {
-            self.settle();
+            self.end_doubt();
         }
     }
 
@@ -604,11 +604,11 @@ impl Inner {
     }
 
     /// Returns the term of the vote and the last entry, including those that are not durable yet.
-    fn stands(&self) -> DurablePosition {
+    fn current_position(&self) -> DurablePosition {
         DurablePosition::new(self.vote, self.last(), self.durable_position.was_cut)
     }
 
-    fn draw_write(&mut self) -> WriteId {
+    fn next_write_id(&mut self) -> WriteId {
         let id = WriteId(self.next_write);
         self.next_write += 1;
         id

@@ -61,7 +61,7 @@ impl<M: Machine> Engine<M> {
     /// Stores a peer's report about its log. It is valid until the next report or the end of the
     /// session.
     pub fn on_standing(&mut self, peer: NodeId, log_state: PeerLogState) {
-        self.quiet_at = None;
+        self.idle_at = None;
         if self.net.session(peer).is_none() {
             return;
         }
@@ -132,7 +132,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Settles the doubt if the conditions hold. The host must be entered.
-    pub(crate) fn weigh_doubt(&mut self) {
+    pub(crate) fn resolve_doubt(&mut self) {
         let Some(doubt) = self.store.doubt() else {
             if let Some((doubt, how)) = self.doubts.settling.take() {
                 self.effects.push(Effect::Settled { doubt, how });
@@ -147,7 +147,7 @@ impl<M: Machine> Engine<M> {
             return;
         };
         self.doubts.settling = Some((doubt, how));
-        self.store.settle();
+        self.store.end_doubt();
     }
 
     /// Returns whether this server follows the leader of the last heartbeat, and has

@@ -82,7 +82,7 @@ impl<M: Machine> Engine<M> {
         self.check_transfer(to)?;
         let Some(raft) = self.raft() else { return Err(TransferError::NotLeader) };
         self.upkeep.transfer = Some(self.status.term);
-        self.quiet_at = None;
+        self.idle_at = None;
         let _entered = self.host.enter();
         self.host.spawn(async move {
             // If Raft has stopped, its metrics show that.
@@ -94,13 +94,13 @@ impl<M: Machine> Engine<M> {
     /// Reports that the disk is full. Writes wait, and the owner has to choose the next leader:
     /// without this node's vote, which cannot be written, there may be no quorum for an election.
     pub fn on_disk_full(&mut self) {
-        self.quiet_at = None;
+        self.idle_at = None;
         self.upkeep.is_disk_full = true;
     }
 
     /// Reports that the disk has free space again.
     pub fn on_disk_free(&mut self) {
-        self.quiet_at = None;
+        self.idle_at = None;
         self.upkeep.is_disk_full = false;
         // The quorum may need this server, so the sender should not wait for its timeout.
         if let Some((session, peer, rpc)) = self.upkeep.unanswered.take() {
@@ -127,25 +127,25 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Does the work that is due. The host must be entered.
-    pub(crate) fn keep_up(&mut self) {
+    pub(crate) fn run_upkeep(&mut self) {
         let Some(reading) = self.reading().map(Arc::clone) else { return };
         if let Err(fatal) = &reading.running_state {
             self.halt(fatal.to_string());
             return;
         }
-        self.tidy_incoming();
+        self.drop_incoming_if_obsolete();
         self.take_snapshot();
         self.purge(&reading);
-        self.flatten(&reading);
-        self.hand_over_slow_disk(&reading);
+        self.finish_joint_change(&reading);
+        self.transfer_if_disk_is_slow(&reading);
         self.end_transfer(&reading);
         self.run_campaign(&reading);
-        self.rest_if_alone(&reading);
+        self.stop_ticks_if_alone(&reading);
         self.switch_election_timer(&reading);
     }
 
     /// Stops the heartbeat timer while there is no other server, so that an idle one sleeps.
-    fn rest_if_alone(&mut self, reading: &Reading) {
+    fn stop_ticks_if_alone(&mut self, reading: &Reading) {
         let is_alone = reading.members.all.len() == 1;
         if is_alone != std::mem::replace(&mut self.upkeep.is_alone, is_alone)
             && let Some(raft) = self.raft()
@@ -196,7 +196,7 @@ impl<M: Machine> Engine<M> {
         let (Some(raft), Some(applied)) = (self.raft(), self.machine.applied()) else { return };
         let current = self.machine.snapshot_file();
         let covered = current.map(|file| file.index);
-        let is_asked = self.upkeep.asked_beyond == Some(covered);
+        let is_asked = self.upkeep.covered_at_request == Some(covered);
         if self.machine.is_building() || (is_asked && self.now < self.upkeep.next_snapshot) {
             return;
         }
@@ -230,7 +230,7 @@ impl<M: Machine> Engine<M> {
             return;
         }
         self.machine.set_needs_history(needs_history);
-        self.upkeep.asked_beyond = Some(covered);
+        self.upkeep.covered_at_request = Some(covered);
         self.upkeep.next_snapshot = self.now + RETRY_AFTER;
         self.upkeep.next_rewrite = self.now + REWRITE_AFTER;
         self.host.spawn(async move {
@@ -264,16 +264,16 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Completes a change of voters whose leader failed half way.
-    fn flatten(&mut self, reading: &Reading) {
+    fn finish_joint_change(&mut self, reading: &Reading) {
         let membership = &reading.membership_config;
         // Raft may leave a joint membership only after that membership is committed.
         let is_settled = membership == &reading.committed_membership_config;
         let is_joint = membership.get_joint_config().len() > 1;
         let is_due = reading.state == ServerState::Leader && is_joint && is_settled;
-        if !is_due || self.now < self.upkeep.next_flatten {
+        if !is_due || self.now < self.upkeep.next_joint_retry {
             return;
         }
-        self.upkeep.next_flatten = self.now + RETRY_AFTER;
+        self.upkeep.next_joint_retry = self.now + RETRY_AFTER;
         let Some(raft) = self.raft() else { return };
         self.host.spawn(async move {
             // An empty change makes openraft go from the joint membership to its new half.
@@ -283,16 +283,16 @@ impl<M: Machine> Engine<M> {
         });
     }
 
-    fn hand_over_slow_disk(&mut self, reading: &Reading) {
+    fn transfer_if_disk_is_slow(&mut self, reading: &Reading) {
         let is_slow = self
             .unsynced_since()
             .is_some_and(|since| self.now.saturating_since(since) > UNSYNCED_MAX);
         let is_leader = reading.state == ServerState::Leader;
         let is_due = is_slow && is_leader && !self.upkeep.is_disk_full;
-        if !is_due || self.upkeep.transfer.is_some() || self.now < self.upkeep.next_handover {
+        if !is_due || self.upkeep.transfer.is_some() || self.now < self.upkeep.next_transfer {
             return;
         }
-        self.upkeep.next_handover = self.now + RETRY_AFTER;
+        self.upkeep.next_transfer = self.now + RETRY_AFTER;
         let best = self
             .status
             .voters
@@ -322,7 +322,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Updates the status. The host must be entered.
-    pub(crate) fn read_status(&mut self) {
+    pub(crate) fn update_status(&mut self) {
         let Some(reading) = self.reading().map(Arc::clone) else {
             if self.status.role != Role::Learner || self.status.leader.is_some() {
                 let status = Arc::make_mut(&mut self.status);

@@ -147,17 +147,17 @@ pub(in crate::codec) fn recover_with_end<E>(
 ) -> Result<(Recovery, (SegmentNumber, u64)), RecoverError<E>> {
     let mut segments = segments.to_vec();
     segments.sort_unstable();
-    let row = segments.split_off(first_of_last_row(&segments));
-    let first = row.first().copied();
+    let consecutive = segments.split_off(start_of_consecutive_tail(&segments));
+    let first = consecutive.first().copied();
     let mut reader = Reader::new(owner, keeps_entries);
     let (mut cut, mut anew, mut unsynced) = (None, None, Bytes::new());
-    for &number in &row {
+    for &number in &consecutive {
         let bytes = load(number).map_err(RecoverError::Load)?;
         let read = reader.read_segment(number, &bytes);
         unsynced = reader.unsynced(&bytes);
-        reader.let_go(number, &bytes);
-        let is_last = Some(&number) == row.last();
-        if let Some(end) = reader.judge_end(number, &bytes, read, is_last)? {
+        reader.release_unused(number, &bytes);
+        let is_last = Some(&number) == consecutive.last();
+        if let Some(end) = reader.classify_end(number, &bytes, read, is_last)? {
             cut = end.cut;
             anew = end.is_headless.then_some(number);
         }
@@ -213,7 +213,7 @@ pub fn recover_loaded(
 
 /// Returns the start of the last sequence without a gap in `segments`. Segments before a gap were
 /// removed, but the disk has lost the removal.
-fn first_of_last_row(segments: &[SegmentNumber]) -> usize {
+fn start_of_consecutive_tail(segments: &[SegmentNumber]) -> usize {
     let follows = |pair: &[SegmentNumber]| pair[0].next() == pair[1];
     let gap = segments.windows(2).rposition(|pair| !follows(pair));
     gap.map_or(0, |gap| gap + 1)
@@ -468,7 +468,7 @@ impl Reader {
 
     /// Frees the memory of a segment's unused part if that is large. Otherwise the entries would
     /// keep it, since they share the memory of their segment.
-    fn let_go(&mut self, number: SegmentNumber, bytes: &Bytes) {
+    fn release_unused(&mut self, number: SegmentNumber, bytes: &Bytes) {
         let current = self.current.filter(|current| current.number == number);
         let end = current.and_then(|current| usize::try_from(current.len).ok()).unwrap_or(0);
         if !self.keeps_entries || bytes.len().saturating_sub(end) < IDLE_LEN_MAX {
@@ -483,7 +483,7 @@ impl Reader {
 
     /// Distinguishes an unfinished write from damage. Returns what is wrong with the end of the
     /// last segment if a crash may have caused it, and `None` if nothing is wrong.
-    fn judge_end(
+    fn classify_end(
         &self,
         number: SegmentNumber,
         bytes: &[u8],

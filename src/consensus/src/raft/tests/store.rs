@@ -195,7 +195,7 @@ fn a_log_that_a_snapshot_overtakes_goes_on_behind_it() {
 #[test]
 fn a_snapshot_beyond_the_log_counts_as_durable_at_a_start() {
     let store = LogStore::recover(&Recovered::default(), None, LIMITS, Sync::OnCompletion).unwrap();
-    Host::new(1).block_on(async { store.follow_snapshot(LogId::new_term_index(2, 9)) });
+    Host::new(1).block_on(async { store.reconcile_with_snapshot(LogId::new_term_index(2, 9)) });
     assert_eq!(store.durable_position().last.map(|last| last.1), Some(LogIndex(9)));
 }
 
