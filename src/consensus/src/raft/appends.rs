@@ -109,6 +109,8 @@ pub(super) fn interpret_reply(
         (Appended::Conflict, Some(log_id)) if !net.has_confirmed(peer, vote, log_id) => {
             Ok(Err(AppendError::Conflict { log_id, hint: hint.map(ConflictHint::new) }))
         }
+        // The follower denies an entry that it must have. openraft takes for granted that confirmed
+        // entries stay, so it gets a network error instead of the conflict.
         (Appended::Conflict, Some(_) | None) => {
             net.reject(peer, Inadmissible::LostEntries);
             Err(NetworkError::from_string("the other server has lost entries").into())
@@ -173,6 +175,8 @@ where
     /// Returns the answer to the oldest append, or else to a probe, and the request that it
     /// answers.
     fn poll_reply(&mut self, cx: &mut Context<'_>) -> Option<(RpcId, Item)> {
+        // openraft expects the replies in order, so later appends are not looked at. The answer to
+        // a probe counts for every append before it.
         let mut awaited = self.window.front_mut().into_iter().chain(&mut self.probes);
         awaited.find_map(|UnderWay { rpc, vote, prev, last, reply, .. }| {
             let Poll::Ready(reply) = reply.poll_unpin(cx) else { return None };
@@ -206,6 +210,8 @@ where
             if self.net.log.vote() != Some(newest.vote) {
                 return Err(NetworkError::from_string("this server is no longer the leader").into());
             }
+            // A stalled follower may not delay any purge. One that makes progress may, until the
+            // purge is overdue.
             if self.net.purge_beyond(oldest.prev).is_some() {
                 return Err(holds_up_purge());
             }
@@ -236,6 +242,7 @@ where
             self.probe_if_stalled(cx)?;
             return Poll::Pending;
         };
+        // An empty append writes nothing, so its time says nothing about the follower's disk.
         if let (Ok(Ok(_)), Some(oldest)) = (&item, self.window.front())
             && oldest.bytes > 0
         {
@@ -246,9 +253,9 @@ where
     }
 }
 
-/// Returns the error with which a stream lets go of its entries. openraft purges nothing that a
-/// stream may still send, so the leader's log would grow for as long as this follower is behind.
-/// The follower gets a snapshot instead.
+/// Returns the error that ends a stream so that its entries can be purged. openraft purges nothing
+/// that a stream may still send, so the leader's log would grow for as long as this follower is
+/// behind. The follower gets a snapshot instead.
 fn holds_up_purge() -> RPCError<C> {
     NetworkError::from_string("the other server is too far behind for the log").into()
 }
@@ -271,7 +278,8 @@ where
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Item>> {
         let polled = self.advance(cx);
-        // An error or a rejection is the last item.
+        // An error or a rejection is the last item: the appends after it continue entries that the
+        // follower may not have.
         if matches!(polled, Poll::Ready(Some(Err(_) | Ok(Err(_))))) {
             self.abandon();
         }

@@ -20,7 +20,7 @@ use super::types::{Membership, Peer, StoredMembership, TypeConfig};
 use crate::id::NodeId;
 
 impl<M: Machine> Engine<M> {
-    /// Founds the cluster with these members. Only one of them may do this, and only once.
+    /// Bootstraps the cluster with these members. Only one of them may do this, and only once.
     pub fn initialize(&mut self, members: BTreeMap<NodeId, Peer>) {
         self.begin(Change::Initialize, |raft| async move {
             raft.initialize(members).await.map_err(|error| ChangeError::Refused(error.to_string()))
@@ -39,6 +39,8 @@ impl<M: Machine> Engine<M> {
         let present = self.reading().map(|reading| reading.membership_config.clone());
         self.begin(Change::Voters(voters.clone()), |raft| async move {
             let present = present.unwrap_or_default();
+            // If the goal is the present set of voters, or a half of an unfinished change, no
+            // further joint membership is needed.
             if !present.get_joint_config().contains(&voters) {
                 enter_joint(&raft, &present, &voters).await?;
             }
@@ -92,6 +94,7 @@ impl<M: Machine> Engine<M> {
     fn check_change(&self, change: &Change) -> Result<(), ChangeError> {
         let (status, me) = (&self.status, self.config.id);
         let goal = match change {
+            // There is no leader before the bootstrap.
             Change::Initialize => return Ok(()),
             Change::Voters(goal) => Some(goal),
             Change::AddLearner(_) | Change::RemoveLearner(_) | Change::Readdress(_) => None,
@@ -125,6 +128,8 @@ async fn enter_joint<M: Machine>(
     let nodes: BTreeMap<NodeId, Peer> = nodes.map(|(id, peer)| (*id, peer.clone())).collect();
     let joint = Membership::new(vec![latest, goal.clone()], nodes);
     let joint = joint.map_err(|error| ChangeError::Refused(error.to_string()))?;
+    // `present` was read before this task ran. Without the precondition, a change made in between
+    // would be silently undone.
     let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *present.log_id() };
     let appended = raft.append_membership(joint, EntryPayload::Blank, [unchanged]).await;
     appended.map(drop).map_err(change_error)
@@ -135,6 +140,7 @@ fn change_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> C
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
             ChangeError::NotLeader { leader: forward.leader_id }
         }
+        // The entry may have reached other servers, so a later leader can still commit it.
         RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) | RaftError::Fatal(_) => {
             ChangeError::Unknown
         }

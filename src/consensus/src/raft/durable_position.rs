@@ -5,8 +5,8 @@
 //! A server that returns with less than it reported before has another disk, or an old copy of its
 //! disk.
 //!
-//! **Left out on purpose**: the end of a log that was cut after a crash. What it held
-//! is uncertain, and [`uncertain_tail`](super::uncertain_tail) settles that.
+//! **Left out on purpose**: the end of a log that was cut after a crash. Its content is unknown,
+//! and [`uncertain_tail`](super::uncertain_tail) has the rules for that case.
 
 use serde::{Deserialize, Serialize};
 

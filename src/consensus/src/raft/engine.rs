@@ -81,8 +81,9 @@ pub struct Engine<M: Machine> {
     /// The snapshot that is being received.
     pub(crate) incoming: Option<Incoming<M>>,
     pub(crate) tasks: TaskIds,
-    /// Requests that wait until a vote is durable, with their sessions.
+    /// Requests that wait until a vote is durable, each with its sender and session.
     pub(crate) held: VecDeque<(NodeId, u64, Message)>,
+    /// For each peer, a token of which every request in progress holds a clone.
     pub(crate) serving: BTreeMap<NodeId, Arc<()>>,
     /// Last entry known to be the same as in a leader's log, with that leader's vote.
     pub(crate) agreed: Option<(Vote, LogId)>,
@@ -93,8 +94,8 @@ pub struct Engine<M: Machine> {
     pub(crate) upkeep: Upkeep,
     pub(super) election_timer: ElectionTimer,
     pub(crate) doubts: Doubts,
-    /// Time of the last run, if nothing has arrived since: another run at the same time would do
-    /// nothing.
+    /// Time of the last run, if no input has arrived since. Every input clears it, or a run at the
+    /// same time would be skipped.
     pub(crate) idle_at: Option<Mono>,
 }
 
@@ -115,11 +116,11 @@ pub(crate) enum RaftTasks<M: Machine> {
 #[derive(Default)]
 pub(crate) struct Turn {
     pub(crate) reads: Vec<u64>,
-    /// The vote and the last entry of the appends that are waiting.
+    /// The vote and the last entry of the appends that openraft has not processed yet.
     pub(crate) tail: Option<(Vote, Option<LogId>)>,
-    /// The greatest commit position named by them.
+    /// The greatest commit index in the requests that openraft has not processed yet.
     pub(crate) commit: Option<u64>,
-    /// Whether anything is waiting.
+    /// Whether any message was passed on since the tasks were last idle.
     pub(crate) is_dirty: bool,
 }
 
@@ -252,10 +253,15 @@ impl<M: Machine> Engine<M> {
             doubts: Doubts::default(),
             idle_at: None,
         };
+        // Before `start`, which disables elections for a server in doubt.
         engine.store.end_doubt_if_fresh();
         engine.start(raft_config)?;
+        // Only after the start, in which openraft installs the snapshot from the disk. That one
+        // must not be written again.
         engine.machine.set_phase(Phase::Live);
         if has_worker {
+            // Also only now: openraft reads the log while it starts, and the driver cannot do that
+            // for it before the boot has returned.
             engine.store.work.leave_to_driver();
         }
         engine.update_status();
@@ -298,8 +304,10 @@ impl<M: Machine> Engine<M> {
         self.idle_at = None;
         let _entered = self.host.enter();
         self.net.connect(peer);
+        // The peer may have restarted, so nothing that it sent in an earlier session still holds.
         self.interrupt_incoming(peer);
         self.doubts.forget(peer);
+        // Replication to this peer may be in a backoff, after failures while there was no session.
         if let Some(raft) = self.raft() {
             self.host.spawn(async move {
                 // If Raft has stopped, its metrics show that.
@@ -348,6 +356,8 @@ impl<M: Machine> Engine<M> {
         let result = match (&self.raft_tasks, refused) {
             (_, Some(error)) => Err(error),
             (RaftTasks::On { proposals, .. }, None) => {
+                // A client of that node may read its write there, so commits are sent to the node
+                // without delay for a while.
                 self.net.note_write(id.node);
                 proposals.try_send((id, payload)).map_err(|_| ProposeError::Busy)
             }
@@ -391,6 +401,7 @@ impl<M: Machine> Engine<M> {
         if multiplier == self.multiplier {
             return false;
         }
+        // First, or the time since the last turn would count at the new speed.
         self.set_now(now);
         self.host.set_speed(self.now, self.config.multiplier, multiplier);
         (self.multiplier, self.idle_at) = (multiplier, None);
@@ -417,19 +428,19 @@ impl<M: Machine> Engine<M> {
         self.election_timer.time_write(self.now, || host.draw());
         // Before the tasks run, so that the leader asks its quorum in this turn.
         self.start_reads();
-        // openraft handles the inputs first. That can begin the sync of a new vote, for which the
-        // held requests have to go on waiting.
+        // openraft handles the inputs first. That can begin the sync of a new vote, and then the
+        // held requests have to wait again.
         self.run_until_idle();
         self.process_held_requests();
         // `run_upkeep` reads openraft's metrics, which have to show the effect of those requests.
         self.run_until_idle();
         self.run_upkeep();
-        // `run_upkeep` only spawns tasks. They run now, so that what they write joins this turn.
+        // The tasks that `run_upkeep` has spawned run now, so that their writes join this turn.
         self.run_until_idle();
-        // After all appends, which may have brought back what the log had lost, and before the
-        // flush, because the end of the doubt is a record too.
+        // After all appends, which may have restored the entries that the log had lost. Before the
+        // flush, because the end of the doubt is written to the log too.
         self.resolve_doubt();
-        // Once in a turn, so that all its records share one sync.
+        // One flush per turn, so that all records of the turn share one sync.
         if let Some((write, records)) = self.store.flush() {
             self.election_timer.on_flush(self.now);
             self.effects.push(Effect::Persist { write, records });
@@ -532,6 +543,7 @@ impl<M: Machine> Engine<M> {
     /// Polls the tasks until none is ready. The host must be entered.
     pub(crate) fn run_until_idle(&mut self) {
         if self.host.run(POLLS_MAX) == Ran::OverBudget {
+            // The tasks keep waking each other. Polling on would block the whole node.
             self.halt("a bug: a turn needed too many polls".to_owned());
         }
         if let RaftTasks::On { metrics, reading, .. } = &mut self.raft_tasks
@@ -540,6 +552,7 @@ impl<M: Machine> Engine<M> {
             let news = metrics.borrow_and_update().clone();
             *reading = Arc::new(Reading::new(news, Some(reading)));
         }
+        // openraft has taken the waiting requests, so the next ones are checked against the log.
         self.turn.tail = None;
         self.turn.commit = None;
         self.turn.is_dirty = false;
@@ -566,6 +579,7 @@ impl<M: Machine> Engine<M> {
 
     /// Returns the reason if the log of this leader is full.
     fn refuse_as_full(&self) -> Option<ProposeError> {
+        // Entries that a snapshot covers do not count, since they can be purged.
         let covered = self.machine.snapshot_file().map(|file| file.index);
         let is_full = self.store.bytes_above(covered) >= self.config.log.bytes_max;
         is_full.then_some(ProposeError::LogFull)
@@ -583,6 +597,8 @@ impl<M: Machine> Engine<M> {
             return;
         };
         self.host.spawn(async move {
+            // One confirmation by a quorum serves all these reads, because it begins after the last
+            // of them has arrived.
             let result = match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
                 Ok(linearizer) => Ok(LogIndex(linearizer.read_log_id().index())),
                 Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
@@ -600,6 +616,7 @@ impl<M: Machine> Engine<M> {
 
 impl<M: Machine> Drop for Engine<M> {
     fn drop(&mut self) {
+        // Dropping a task of openraft can wake or spawn others, which needs the host.
         let _entered = self.host.enter();
         self.raft_tasks = RaftTasks::Halted;
         self.host.clear();

@@ -40,9 +40,11 @@ impl Campaign {
         is_connected: impl Fn(NodeId) -> bool,
         multiplier: u32,
     ) -> Self {
+        // A voter without a session is probably down, and waiting for its turn would be time lost.
         let before = voters.iter().filter(|voter| **voter < me && is_connected(**voter));
         let turn = TURN * multiplier;
         let at = now + turn * u32::try_from(before.count()).unwrap_or(u32::MAX);
+        // A whole round, so that the next attempt does not fall into the turn of another voter.
         let pause = turn * u32::try_from(voters.len()).unwrap_or(u32::MAX);
         Self { at, pause, tries: 0 }
     }

@@ -91,7 +91,7 @@ impl Sender {
     }
 }
 
-/// Whether the sender has been told where to begin.
+/// Whether the sender has got the offset at which to begin.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answered {
     /// No: chunks from an earlier session are still being written.

@@ -21,8 +21,8 @@
 //! - A snapshot is never held in memory: it is a file, and the engine keeps only its name.
 //! - Heartbeats do not wait for writes: a follower answers its leader's heartbeats at once.
 //! - A reply is sent in the session in which its request arrived, or not at all.
-//! - A server that had to cut the end of its log neither votes nor campaigns until its `doubt` is
-//!   settled.
+//! - A server that had to cut the end of its log neither votes nor campaigns until it is safe
+//!   again, as `uncertain_tail` explains.
 //!
 //! **Left out on purpose**
 //! - Reads by lease: openraft's lease has no margin for clocks that drift.

@@ -84,7 +84,7 @@ pub(crate) struct Doubts {
     pub(super) heartbeat: Option<(Vote, Option<LogId>, LogId)>,
     /// Whether this server has granted a binding vote while in doubt.
     pub(super) has_voted: bool,
-    /// The settled doubt whose end is not durable yet.
+    /// The doubt whose end is decided but not durable yet, and how it ends.
     pub(super) settling: Option<(Doubt, Settled)>,
 }
 

@@ -52,6 +52,8 @@ impl<M: Machine> Engine<M> {
             return Err(Inadmissible::BadChunk);
         }
         let Announced { rpc, vote, .. } = announced;
+        // Before anything changes, so that a former leader cannot replace the transfer of the
+        // current one.
         if let Some(known) = self.store.vote().filter(|known| *known > vote) {
             let reply = Message::SnapshotReply { rpc, installed: Some(known) };
             self.net.send_in(session, peer, reply);
@@ -60,6 +62,7 @@ impl<M: Machine> Engine<M> {
         self.note_leader_alive(peer, vote);
         let file = announced.file();
         let committed = self.reading().and_then(|reading| reading.local_committed);
+        // Everything in the file is committed here already, so it need not be transferred.
         if committed.is_some_and(|committed| index_of(&committed) >= file.index) {
             self.decline(peer, session, announced, raft);
             return Ok(());
@@ -103,6 +106,8 @@ impl<M: Machine> Engine<M> {
         let received = match &incoming.stage {
             Stage::Receiving(receiving) if receiving.writing.is_empty() => receiving.written,
             Stage::Receiving(_) => {
+                // Chunks of the earlier attempt are still being written, so the offset at which to
+                // continue is not known yet. `on_chunk_written` sends it.
                 sender.answered = Answered::NotYet;
                 *lock(&incoming.sender) = Some(sender);
                 return Ok(());
@@ -113,6 +118,7 @@ impl<M: Machine> Engine<M> {
         };
         *lock(&incoming.sender) = Some(sender);
         incoming.ack(&self.net, received);
+        // It was verified while it had no sender, and installing it needs the vote of a leader.
         if matches!(incoming.stage, Stage::Verified(_)) {
             return self.install_incoming(raft);
         }
@@ -140,6 +146,8 @@ impl<M: Machine> Engine<M> {
         }
         let accepted = receiving.accepted();
         let end = accepted + data.len() as u64;
+        // After a gap the file cannot be completed. The window bounds the memory of the chunks that
+        // wait for the disk.
         let fits = offset == accepted
             && !data.is_empty()
             && data.len() <= PART_BYTES
@@ -164,6 +172,7 @@ impl<M: Machine> Engine<M> {
         match done {
             SnapshotDone::Built(_) | SnapshotDone::Installed => self.machine.on_done(id, &done),
             SnapshotDone::BuiltWithoutHistory(file) => {
+                // A follower needs the history too, so this file must never be sent.
                 self.net.withhold(file);
                 self.machine.on_done(id, &done);
             }
@@ -176,6 +185,7 @@ impl<M: Machine> Engine<M> {
     fn on_chunk_written(&mut self, id: TaskId, result: Result<(), String>) {
         let Some(incoming) = &mut self.incoming else { return };
         let Stage::Receiving(receiving) = &mut incoming.stage else { return };
+        // Any other id is that of a transfer that was dropped meanwhile.
         let Some((_, end)) = receiving.writing.pop_front_if(|(writing, _)| *writing == id) else {
             return;
         };
@@ -213,6 +223,7 @@ impl<M: Machine> Engine<M> {
         let (file, meta) = (incoming.file, encode(&incoming.meta));
         let task_of = SnapshotTask::Verify { file, meta, restore };
         self.effects.push(Effect::Snapshot { id: task, task: task_of });
+        // Checking and installing a large file can take longer than the sender waits in silence.
         let pause = self.net.snapshot_timeout / 4;
         let sender = Arc::downgrade(&incoming.sender);
         self.host.spawn(repeat_ack(self.net.clone(), sender, file.len, pause));
@@ -238,6 +249,8 @@ impl<M: Machine> Engine<M> {
             return;
         };
         incoming.stage = Stage::Verified(state);
+        // Without a sender there is no vote under which to install it. It is kept until a leader
+        // announces it again.
         let Some(Sender { peer, .. }) = incoming.sender() else { return };
         let Some(raft) = self.raft() else { return };
         if let Err(reason) = self.install_incoming(raft) {
@@ -248,7 +261,8 @@ impl<M: Machine> Engine<M> {
 
     /// Passes the complete and decoded snapshot to openraft.
     fn install_incoming(&mut self, raft: Raft<M>) -> Result<(), Inadmissible> {
-        // Many entries may have been committed while the snapshot was transferred.
+        // The announcement is checked again below, against an up-to-date log: the vote may have
+        // changed, and many entries may have been committed during the transfer.
         self.run_until_idle();
         let Some(incoming) = &mut self.incoming else { return Ok(()) };
         let Some(Sender { peer, session, rpc, vote, .. }) = incoming.sender() else {
@@ -303,6 +317,8 @@ impl<M: Machine> Engine<M> {
     /// Drops a snapshot that openraft has finished with, or that is no longer needed.
     pub(crate) fn drop_incoming_if_obsolete(&mut self) {
         let Some(incoming) = &self.incoming else { return };
+        // A transfer that still has a sender goes on even if it is no longer needed, because the
+        // sender waits for a reply.
         let is_over = match &incoming.stage {
             Stage::Installing(token) => Arc::strong_count(token) == 1,
             Stage::Receiving(_) | Stage::Verified(_) => {

@@ -41,8 +41,8 @@ impl<M: Machine> Engine<M> {
         if let Message::Heartbeat { vote, .. } | Message::Append { vote, .. } = message
             && self.is_disk_full()
         {
-            // Raft may be blocked until there is room on the disk, but the leader can still be
-            // recorded.
+            // The request may be dropped below, since openraft can be blocked until there is room
+            // on the disk. It still shows that the leader is alive.
             self.note_leader_alive(peer, vote);
         }
         let Some(raft) = self.raft() else { return };
@@ -58,8 +58,11 @@ impl<M: Machine> Engine<M> {
         raft: Raft<M>,
     ) -> Result<(), Inadmissible> {
         let session = self.net.session(peer).ok_or(Inadmissible::NoSession)?;
+        // Replies are never held: they go to the tasks that wait for them.
         if is_request(&message) {
+            // First, because running openraft can begin the sync of a vote.
             self.run_pending_before(&message);
+            // If a request overtook the held ones, pipelined appends would arrive out of order.
             if !self.held.is_empty() || self.store.is_vote_pending() {
                 self.hold(peer, session, message);
                 return Ok(());
@@ -92,12 +95,14 @@ impl<M: Machine> Engine<M> {
     /// entered.
     pub(crate) fn process_held_requests(&mut self) {
         while let Some((peer, session, message)) = self.held.pop_front() {
+            // The request before this one may have changed the vote again, so each is tested.
             self.run_pending_before(&message);
             let raft = self.raft();
             let (Some(raft), false) = (raft, self.store.is_vote_pending()) else {
                 self.held.push_front((peer, session, message));
                 break;
             };
+            // The request failed for its sender when the session ended, and no reply can be sent.
             if self.net.session(peer) != Some(session) {
                 continue;
             }
@@ -107,6 +112,7 @@ impl<M: Machine> Engine<M> {
         }
     }
 
+    /// Checks a message, and then answers it or passes it to openraft.
     fn dispatch(
         &mut self,
         peer: NodeId,
@@ -114,6 +120,7 @@ impl<M: Machine> Engine<M> {
         message: Message,
         raft: Raft<M>,
     ) -> Result<(), Inadmissible> {
+        // First of all, since openraft trusts its input: an impossible message can make it panic.
         self.admit(peer, &message)?;
         let refusal = self.refuse_pre_vote(peer, &message);
         if let Some(refusal) = refusal.or_else(|| self.refuse_in_doubt(&message)) {
@@ -123,9 +130,13 @@ impl<M: Machine> Engine<M> {
         self.turn.is_dirty = true;
         match message {
             Message::Vote { rpc, ballot, vote, last, transfer } => {
+                // Two servers whose pre-votes cross would split the vote. The lower id goes first,
+                // unless its log is too old to get the vote of this server. See `Link::pre_vote`.
                 if ballot == Ballot::Pre && peer < self.config.id && last >= self.store.last() {
                     self.net.note_rival();
                 }
+                // openraft refuses a candidate with an older log. Where `learner_vote` allows the
+                // vote all the same, the request gets this server's last entry instead.
                 let own = self.store.last().filter(|_| self.is_promoted_by(peer, last));
                 let mut request = VoteRequest::new(vote, last.max(own));
                 request.leadership_transfer_from = self.transferring_leader(vote, transfer);
@@ -143,6 +154,8 @@ impl<M: Machine> Engine<M> {
                 let commit = self.commit_if_current(vote, commit);
                 let last = entries.last().map(|entry| entry.log_id).or(prev);
                 self.note_leader_alive(peer, vote);
+                // openraft processes the append later. Until then, further messages are checked
+                // against these notes, because the log does not show it yet.
                 self.note_agreed(vote, prev, last);
                 self.turn.tail = Some((vote, last));
                 self.note_commit(commit);
@@ -188,9 +201,9 @@ impl<M: Machine> Engine<M> {
 
     /// Lets openraft process the waiting messages if `message` can only be checked after that.
     ///
-    /// Pipelined appends continue each other, and can be checked without this. The exception are
-    /// messages that refer to entries whose positions still hold other ones, which openraft has yet
-    /// to truncate.
+    /// Pipelined appends continue each other, and can be checked without this. The exception is a
+    /// message that names an index at which the log still has an entry that a waiting append
+    /// replaces: compared with the old entry, a correct leader would seem to contradict itself.
     fn run_pending_before(&mut self, message: &Message) {
         let conflicts =
             |id: LogId| matches!(self.store.at(id.index), Known::Is(known) if known != id);
@@ -223,6 +236,7 @@ impl<M: Machine> Engine<M> {
 
     pub(crate) fn admit(&self, peer: NodeId, message: &Message) -> Result<(), Inadmissible> {
         let committed = self.reading().and_then(|reading| reading.local_committed);
+        // Commits in waiting requests count too, since openraft processes those first.
         let floor = committed.map(|committed| committed.index).max(self.turn.commit);
         let view = View {
             me: self.config.id,
@@ -235,9 +249,9 @@ impl<M: Machine> Engine<M> {
         view.admit(peer, message)
     }
 
-    /// Returns the vote by which openraft judges requests. During the installation of a snapshot it
-    /// goes on accepting votes, but stores them only afterwards. Their term is all that is known,
-    /// so an uncommitted vote of that term stands in for them. It must not be sent.
+    /// Returns the vote with which openraft compares that of a request. During the installation of
+    /// a snapshot it goes on accepting votes, but stores them only afterwards. Only their term is
+    /// known, so an uncommitted vote of that term is returned in their place. It must not be sent.
     fn accepted_vote(&self) -> Option<Vote> {
         let stored = self.store.vote();
         let term = self.reading().map_or(0, |reading| reading.current_term);
@@ -275,6 +289,8 @@ impl<M: Machine> Engine<M> {
     /// follow `prev`, are processed.
     fn note_agreed(&mut self, vote: Vote, prev: Option<LogId>, last: Option<LogId>) {
         let agreed = self.agreed.filter(|(under, _)| *under == vote).map(|(_, upto)| upto);
+        // `prev` may be the end of an append that is still waiting, and so not in the log yet. If
+        // it is in neither place, openraft reports a conflict, and the entries prove nothing.
         let follows = prev.is_none_or(|prev| {
             let is_waiting = agreed.is_some_and(|upto| upto == prev);
             is_waiting || self.store.at(prev.index) == Known::Is(prev)
@@ -333,6 +349,7 @@ impl<M: Machine> Engine<M> {
         let is_followed = self.store.vote() == Some(vote);
         let is_matched = prev.is_none_or(|prev| match self.store.at(prev.index) {
             Known::Is(known) => known == prev,
+            // Only committed entries are purged, and the log of the leader has all of those.
             Known::Purged => true,
             Known::Absent => false,
         });
@@ -342,6 +359,8 @@ impl<M: Machine> Engine<M> {
             entries: Vec::new(),
             leader_commit: commit,
         };
+        // Only then is there no vote to store and no conflict to report. Any other answer has to
+        // come from openraft.
         if is_followed && is_matched {
             let reply = Message::HeartbeatReply { rpc, outcome: Appended::Success };
             self.net.send_in(session, peer, reply);

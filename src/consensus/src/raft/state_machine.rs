@@ -167,6 +167,8 @@ impl<M: Machine> StateMachine<M> {
                 let Some((meta, waiting)) = lock(&self.inner).building.remove(&task) else {
                     return;
                 };
+                // openraft learns of the snapshot only now that it is durable, because the log may
+                // be purged up to it from then on.
                 let snapshot = Snapshot { meta, snapshot: *file };
                 self.keep(snapshot.clone());
                 let _dropped = rt::OneshotSender::send(waiting, snapshot);
@@ -189,10 +191,13 @@ impl<M: Machine> StateMachine<M> {
         let reply = match payload {
             EntryPayload::Blank => None,
             EntryPayload::Normal(Payload(bytes)) if Some(index) <= inner.replay_through => {
+                // The reply to this entry was delivered before the restart.
                 inner.machine.replay(index, term, &bytes)
             }
             EntryPayload::Normal(Payload(bytes)) => {
                 let Some(reply) = inner.machine.try_apply(index, term, &bytes) else {
+                    // `applied` stays as it is, since readers see the old state until the copy
+                    // replaces it.
                     return Some(bytes);
                 };
                 Some(reply)
@@ -234,6 +239,8 @@ impl<M: Machine> StateMachine<M> {
     fn keep(&self, snapshot: Snapshot) {
         let mut inner = lock(&self.inner);
         let current = inner.snapshot.as_ref().and_then(|current| current.meta.last_log_id);
+        // A slow build can end after a newer snapshot was installed, and must not replace it. One
+        // with the same last entry does replace it: that is how a damaged file is repaired.
         if snapshot.meta.last_log_id >= current {
             inner.snapshot = Some(snapshot);
         }
@@ -270,6 +277,8 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for StateMachine<M> {
         let (tx, built) = oneshot::channel();
         let task = self.tasks.draw();
         let mut inner = lock(&self.inner);
+        // The state is cloned here and not in the builder, which runs while further entries are
+        // applied.
         let state = inner.machine.clone();
         let meta =
             SnapshotMeta { last_log_id: inner.applied, last_membership: inner.membership.clone() };
@@ -304,6 +313,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for StateMachine<M> {
             };
             let (_, state) = decoded
                 .ok_or_else(|| io::Error::other("the snapshot to install was not verified"))?;
+            // At boot this is the snapshot from the disk, so there is nothing to make durable.
             if inner.phase != Phase::Live {
                 drop(inner);
                 self.restore(snapshot, state);

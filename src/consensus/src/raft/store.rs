@@ -208,8 +208,9 @@ impl LogStore {
         }
     }
 
-    /// Raises the vote to the term of `last`, which a snapshot that was fetched outside of Raft can
-    /// exceed. That term has had its leader, and a vote for `me` helps nobody.
+    /// Raises the vote to the term of `last`, which can be higher if the snapshot was fetched
+    /// outside of Raft. The new vote is for `me`: that term has had its leader, so it elects
+    /// nobody.
     pub(crate) fn raise_term_to(&self, last: LogId, me: NodeId) {
         let (mut inner, Term(term)) = (lock(&self.inner), term_of(&last));
         if inner.vote.is_some_and(|vote| vote.leader_id.term < term) {
@@ -218,8 +219,8 @@ impl LogStore {
         }
     }
 
-    /// Lets other readers know how far the entries on the disk are committed. They can still be
-    /// those of an earlier leader while a write is under way.
+    /// Publishes to other readers how far the entries on the disk are committed. While a write is
+    /// under way, the disk can still hold entries that a new leader has replaced in memory.
     pub(crate) fn share_committed(&self) {
         let inner = lock(&self.inner);
         if let (Some(reader), Some(committed), Some((term, index))) =
@@ -240,7 +241,7 @@ impl LogStore {
         is_committed
     }
 
-    /// Returns the last such entry, until it is purged.
+    /// Returns the last committed entry that could not be read, until it is purged.
     pub(crate) fn unreadable(&self) -> Option<LogIndex> {
         let inner = lock(&self.inner);
         inner.unreadable.filter(|index| !inner.is_purged(*index)).map(LogIndex)
@@ -260,10 +261,12 @@ impl LogStore {
         if std::mem::take(&mut inner.committed_is_new)
             && let Some(committed) = inner.committed
         {
+            // Last in the group, so that a torn write cannot keep the commit but lose its entries.
             inner.open.records.push(Record::Committed(encode(&committed)));
         }
         let mut group = std::mem::take(&mut inner.open);
         let records = std::mem::take(&mut group.records);
+        // The log can change while the group is written, so what it makes durable is noted now.
         group.durable_position = inner.current_position();
         group.durable_below = inner.next_index();
         let write = inner.next_write_id();
@@ -279,6 +282,7 @@ impl LogStore {
                 Some((id, group)) if id == write => {
                     inner.durable_position = group.durable_position;
                     inner.durable_below = group.durable_below;
+                    // Only now can a reader find the entries of this group on the disk.
                     inner.evict();
                     if group.ends_doubt {
                         inner.doubt = None;
@@ -297,12 +301,13 @@ impl LogStore {
         true
     }
 
-    /// Returns what a cut of the log has put in doubt, until the end of this doubt is durable.
+    /// Returns the cut that may have removed acknowledged entries, until the end of this doubt is
+    /// durable.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
         lock(&self.inner).doubt
     }
 
-    /// Writes a record that the doubt is settled.
+    /// Writes the record that ends the doubt.
     pub(crate) fn end_doubt(&self) {
         let mut inner = lock(&self.inner);
         inner.record(Record::Settled);
@@ -577,6 +582,7 @@ impl Inner {
         self.entries.truncate(keep);
         self.durable_below = self.durable_below.min(from);
         if let Some((_, group)) = &mut self.under_way {
+            // That write has the old entries. It does not make their replacements durable.
             group.durable_below = group.durable_below.min(from);
         }
         self.record(Record::Truncate { from: LogIndex(from) });
@@ -595,6 +601,7 @@ impl Inner {
         self.purged = Some(log_id);
         self.record(Record::Purge { upto: index_of(&log_id), body: encode(&log_id) });
         if log_id.index >= next {
+            // A leader's snapshot reaches beyond the log, which continues after the snapshot.
             self.record(Record::Reset { next: LogIndex(log_id.index + 1) });
         }
     }
@@ -688,11 +695,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if let Some(now) = now {
             now.io_completed(Ok(()));
         }
+        // This blocks openraft's core, so no reply leaves before the vote is durable. Otherwise a
+        // server could restart and vote a second time in the same term.
         rx.await.unwrap_or_else(|dropped| Err(io::Error::other(dropped)))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         let mut inner = lock(&self.inner);
+        // Not worth a sync: after a restart, the leader sends the commit index again.
         inner.committed_is_new |= inner.committed != committed && committed.is_some();
         inner.committed = committed;
         Ok(())

@@ -1,10 +1,10 @@
 //! Voting rules for a server whose log was cut at its start.
 //!
 //! A server that had to cut the end of its log during recovery does not know whether it had
-//! acknowledged the entries it cut ([`Doubt`](crate::codec::record::Doubt)). Such an entry may be
-//! committed because of the acknowledgement, so the server must not help a candidate that lacks the
-//! entry. While in doubt it grants no votes or pre-votes, accepts no leadership transfer and does
-//! not campaign. The doubt is settled when
+//! acknowledged the entries it cut. It is *in doubt* ([`Doubt`](crate::codec::record::Doubt)). Such
+//! an entry may be committed because of the acknowledgement, so the server must not help a
+//! candidate that lacks the entry. While in doubt it grants no votes or pre-votes, accepts no
+//! leadership transfer and does not campaign. The doubt ends when
 //!
 //! - the server follows a leader, and its log holds everything that this leader has committed,
 //!   including an entry of the leader's own term, and everything that the leader believes it to
@@ -41,6 +41,8 @@ impl<M: Machine> Engine<M> {
             Some(_) => Trust::InDoubt,
             None => Trust::Sure,
         };
+        // Under a leader the last entry changes all the time, and each change would be sent to all
+        // peers.
         let reach = if self.status.leader.is_some() { Reach::Growing } else { self.reach() };
         let Some(reading) = self.reading() else {
             return PeerLogState { trust, membership: None, reach };
@@ -62,6 +64,8 @@ impl<M: Machine> Engine<M> {
     /// session.
     pub fn on_standing(&mut self, peer: NodeId, log_state: PeerLogState) {
         self.idle_at = None;
+        // A report is forgotten when its session ends. One without a session would never be, and
+        // the peer would count as answering.
         if self.net.session(peer).is_none() {
             return;
         }
@@ -98,6 +102,8 @@ impl<M: Machine> Engine<M> {
         self.store.doubt()?;
         match message {
             Message::Vote { ballot, last, .. } if self.may_vote_for(*last) => {
+                // A leader elected with this vote may lack the lost entries, so catching up with it
+                // no longer proves that they are back. A pre-vote elects nobody.
                 self.doubts.has_voted |= *ballot == Ballot::Binding;
                 None
             }
@@ -106,6 +112,7 @@ impl<M: Machine> Engine<M> {
                 let last = self.store.last();
                 Some(Message::VoteReply { rpc: *rpc, vote, granted: false, last })
             }
+            // The target of a transfer campaigns at once, although its election timer is stopped.
             Message::Transfer { rpc, to, last, .. } if *to == self.config.id => {
                 // openraft's closest reason: this disk may lack entries that matter.
                 let (expected, actual) = (*last, None);
@@ -131,14 +138,18 @@ impl<M: Machine> Engine<M> {
         may_vote(&self.outlook(), reach_of(last))
     }
 
-    /// Settles the doubt if the conditions hold. The host must be entered.
+    /// Ends the doubt if one of the conditions in the [module](self) holds. The host must be
+    /// entered.
     pub(crate) fn resolve_doubt(&mut self) {
         let Some(doubt) = self.store.doubt() else {
+            // Reported only now that the end is durable. An earlier crash would bring the doubt
+            // back.
             if let Some((doubt, how)) = self.doubts.settling.take() {
                 self.effects.push(Effect::Settled { doubt, how });
             }
             return;
         };
+        // The record that ends the doubt is being written, and one is enough.
         if self.doubts.settling.is_some() {
             return;
         }

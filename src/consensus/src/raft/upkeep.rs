@@ -64,6 +64,8 @@ impl<M: Machine> Engine<M> {
         if !self.status.voters.contains(&to) || to == self.config.id {
             return Err(TransferError::NotVoter);
         }
+        // A leader accepts no writes once a transfer has begun. So a target that cannot take over,
+        // because it is unreachable or in doubt, would stop the cluster until the next election.
         if !self.is_reachable(to) {
             return Err(TransferError::NotReachable);
         }
@@ -102,7 +104,8 @@ impl<M: Machine> Engine<M> {
     pub fn on_disk_free(&mut self) {
         self.idle_at = None;
         self.upkeep.is_disk_full = false;
-        // The quorum may need this server, so the sender should not wait for its timeout.
+        // A snapshot was dropped without an answer while the disk was full. The quorum may need
+        // this server, so the sender should try again now and not wait for its timeout.
         if let Some((session, peer, rpc)) = self.upkeep.unanswered.take() {
             self.net.send_in(session, peer, Message::SnapshotReply { rpc, installed: None });
         }
@@ -129,6 +132,7 @@ impl<M: Machine> Engine<M> {
     /// Does the work that is due. The host must be entered.
     pub(crate) fn run_upkeep(&mut self) {
         let Some(reading) = self.reading().map(Arc::clone) else { return };
+        // When openraft's core stops, as after a storage error, its metrics are where that shows.
         if let Err(fatal) = &reading.running_state {
             self.halt(fatal.to_string());
             return;
@@ -196,6 +200,8 @@ impl<M: Machine> Engine<M> {
         let (Some(raft), Some(applied)) = (self.raft(), self.machine.applied()) else { return };
         let current = self.machine.snapshot_file();
         let covered = current.map(|file| file.index);
+        // A request that has not led to a new snapshot is repeated after a pause, not in every
+        // turn.
         let is_asked = self.upkeep.covered_at_request == Some(covered);
         if self.machine.is_building() || (is_asked && self.now < self.upkeep.next_snapshot) {
             return;
@@ -207,14 +213,19 @@ impl<M: Machine> Engine<M> {
         let bound = bound.min(self.config.log.bytes_max / 2);
         let members = &self.status.members;
         let bound = staggered(bound, members.range(..self.config.id).count(), members.len());
+        // The log also grows by entries that are not applied yet. Another snapshot at the same
+        // index would free none of them.
         let is_grown =
             self.store.bytes_above(covered) > bound && Some(index_of(&applied)) > covered;
-        // Whatever is wrong with the current file, the next snapshot is a new one.
+        // A follower could not use the current file, or it could not be read. Sending it again
+        // would fail again, so a new one is written.
         let is_suspect = self.net.take_suspect().is_some_and(|file| current == Some(file));
         let is_suspect = is_suspect || (is_provoked(Rare::RewrittenSnapshot) && current.is_some());
         let is_rewritten = is_suspect && self.now >= self.upkeep.next_rewrite;
         let needs_history =
             self.status.voters.len() < REPAIRING_VOTERS_MIN || self.now < self.upkeep.history_until;
+        // A follower installs state and history together, so it cannot catch up from a snapshot
+        // without the history.
         let lacks_history = needs_history && current.is_some_and(|file| self.net.is_withheld(file));
         let damaged = self.damaged_upto();
         // A leader postpones a purge while it sends these entries. If it stops leading meanwhile,
@@ -223,6 +234,7 @@ impl<M: Machine> Engine<M> {
             && self.status.role != Role::Leader
             && self.now >= self.upkeep.purge_due.max(self.upkeep.next_snapshot)
             && covered < Some(index_of(&applied));
+        // Damaged entries can be purged only once a snapshot covers them, so they must be applied.
         let is_repair = std::mem::take(&mut self.upkeep.wants_rewrite)
             || is_purge_stuck
             || (covered < damaged && damaged <= Some(index_of(&applied)));
@@ -249,6 +261,8 @@ impl<M: Machine> Engine<M> {
         let surplus =
             if is_much { self.store.purgeable(covered, keep_bytes, keep_entries) } else { None };
         let Some(upto) = surplus.max(damaged) else { return };
+        // openraft purges nothing that a replication stream still uses. The streams need the
+        // urgency to decide whether to give up, and it can rise after the purge was requested.
         let is_overdue =
             damaged.is_some() || self.store.bytes() > keep_bytes.saturating_add(bytes_max);
         self.net.want_purge(upto, if is_overdue { Purge::Overdue } else { Purge::Wanted });
@@ -263,13 +277,14 @@ impl<M: Machine> Engine<M> {
         });
     }
 
-    /// Completes a change of voters whose leader failed half way.
+    /// Completes a change of voters whose leader failed half way. Until then, every commit needs a
+    /// majority of the old voters as well as of the new ones.
     fn finish_joint_change(&mut self, reading: &Reading) {
         let membership = &reading.membership_config;
         // Raft may leave a joint membership only after that membership is committed.
-        let is_settled = membership == &reading.committed_membership_config;
+        let is_committed = membership == &reading.committed_membership_config;
         let is_joint = membership.get_joint_config().len() > 1;
-        let is_due = reading.state == ServerState::Leader && is_joint && is_settled;
+        let is_due = reading.state == ServerState::Leader && is_joint && is_committed;
         if !is_due || self.now < self.upkeep.next_joint_retry {
             return;
         }
@@ -288,11 +303,14 @@ impl<M: Machine> Engine<M> {
             .unsynced_since()
             .is_some_and(|since| self.now.saturating_since(since) > UNSYNCED_MAX);
         let is_leader = reading.state == ServerState::Leader;
+        // With a full disk the owner chooses the next leader, see `on_disk_full`.
         let is_due = is_slow && is_leader && !self.upkeep.is_disk_full;
         if !is_due || self.upkeep.transfer.is_some() || self.now < self.upkeep.next_transfer {
             return;
         }
         self.upkeep.next_transfer = self.now + RETRY_AFTER;
+        // The target has to have the whole log before it can campaign, so the voter with the most
+        // entries takes over soonest.
         let best = self
             .status
             .voters
@@ -311,6 +329,8 @@ impl<M: Machine> Engine<M> {
     fn has_faster_disk(&self, peer: NodeId) -> bool {
         let matched = self.status.followers.get(&peer).and_then(|follower| follower.matched);
         let durable = self.store.durable_position().last.map(|(_, index)| index);
+        // If all entries are durable here, the slow write holds other records, and no follower can
+        // be ahead.
         let is_ahead = matched > durable || durable >= self.status.last;
         is_ahead && self.net.append_time(peer) <= Host::unslowed(UNSYNCED_MAX / 2)
     }
@@ -324,6 +344,7 @@ impl<M: Machine> Engine<M> {
     /// Updates the status. The host must be entered.
     pub(crate) fn update_status(&mut self) {
         let Some(reading) = self.reading().map(Arc::clone) else {
+            // Raft has halted, so the status must no longer say that this server leads or follows.
             if self.status.role != Role::Learner || self.status.leader.is_some() {
                 let status = Arc::make_mut(&mut self.status);
                 (status.role, status.leader) = (Role::Learner, None);
@@ -336,6 +357,7 @@ impl<M: Machine> Engine<M> {
         let known = &self.status;
         let was = (known.unsynced_since, known.log_bytes, known.is_fresh, known.doubt);
         let is_same = self.status_of.as_ref().is_some_and(|of| Arc::ptr_eq(of, &reading));
+        // Callers detect a change by comparing the `Arc`, so it stays the same if nothing changed.
         if is_same && stored == was && leader == known.leader {
             return;
         }
@@ -378,9 +400,11 @@ impl<M: Machine> Engine<M> {
         let (Some(raft), Some(vote), true) = (self.raft(), self.store.vote(), is_leader) else {
             return;
         };
+        // openraft holds a lease only for the leader of the stored vote.
         if !vote.committed || vote.leader_id.voted_for != peer {
             return;
         }
+        // From now on this server grants the pre-votes of other voters that have lost the leader.
         self.heard = None;
         let voters = self.status.voters.iter().copied().filter(|voter| *voter != peer);
         let voters: Vec<NodeId> = voters.collect();
@@ -389,8 +413,8 @@ impl<M: Machine> Engine<M> {
             return;
         }
         self.host.spawn(async move {
-            // A transfer to a node other than this one makes openraft end the lease, and nothing
-            // else.
+            // openraft has no call that only ends the lease. A transfer to any node other than this
+            // one has just that effect.
             drop(raft.handle_transfer_leader(TransferLeaderRequest::new(vote, peer, None)).await);
         });
         let is_connected = |voter| self.net.is_connected(voter);
@@ -410,7 +434,8 @@ impl<M: Machine> Engine<M> {
         self.campaign = campaign.next(self.now).filter(|_| may_vote && !has_leader);
         let Some(raft) = self.raft().filter(|_| self.campaign.is_some()) else { return };
         self.host.spawn(async move {
-            // Starts with a pre-vote. If Raft has stopped, its metrics show that.
+            // With a pre-vote, which raises no term: if only this session broke, the leader must
+            // not be deposed. If Raft has stopped, its metrics show that.
             drop(raft.trigger().elect(true).await);
         });
     }
