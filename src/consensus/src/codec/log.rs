@@ -294,6 +294,7 @@ impl LogWriter {
     /// # Errors
     /// If a record is too long or an entry is out of order. Nothing is changed then.
     pub fn encode(&mut self, batch: &[Record]) -> Result<Vec<Step>, EncodeError> {
+        // The whole batch first, since the writer cannot undo what it has taken.
         self.check(batch)?;
         let Some(first) = batch.first() else { return Ok(self.seal()) };
         let mut plan = Plan::default();
@@ -305,16 +306,21 @@ impl LogWriter {
             }
             self.put_record(&mut plan, record);
         }
+        // A hint may be lost, so it needs no sync. The name and the head of a new segment do.
         if plan.rolled == Rolled::No && batch.iter().all(Record::is_hint) {
             self.flush(&mut plan);
             return Ok(plan.steps);
         }
         self.sync(&mut plan);
         self.sync_names(&mut plan);
+        // Recovery cuts damage that no later mark names as synced. An entry that is cut is fetched
+        // again, but without its vote or its doubt a server could vote wrongly. So these two get a
+        // mark of their own, at the price of a second sync.
         let is_sealed = |record: &Record| matches!(record, Record::Vote(_) | Record::Doubt(_));
         if batch.iter().any(is_sealed) {
             self.put_seal(&mut plan);
         }
+        // Last, so that a crash cannot keep the removal and lose the purge that allows it.
         self.remove_unneeded(&mut plan, number);
         Ok(plan.steps)
     }
@@ -350,6 +356,7 @@ impl LogWriter {
     pub fn seal(&mut self) -> Vec<Step> {
         let Some(current) = self.current else { return Vec::new() };
         let mut plan = Plan::default();
+        // Two syncs: the mark must not reach the disk before the bytes that it names as synced.
         if current.synced < current.len {
             self.sync(&mut plan);
         }
@@ -359,11 +366,11 @@ impl LogWriter {
         plan.steps
     }
 
-    /// Returns the steps with which a log continues after recovery has read it to its end. A new
-    /// life begins with each recovery. The steps write a mark of this life, so that nothing that an
-    /// earlier life left after the end can be taken for its continuation, and the doubt if there is
-    /// a new one. With `anew`, the segment of that number has no complete head (header and repeated
-    /// data) and is begun again.
+    /// Returns the steps with which a log continues after recovery has read it to its end. Each
+    /// recovery begins a new *life*, a number that all marks contain. The steps write a mark of
+    /// this life, so that nothing that an earlier life left after the end can be taken for its
+    /// continuation. If the end was cut, they also write `doubt`. With `anew`, the segment of that
+    /// number has no complete head (header and repeated data) and is begun again.
     ///
     /// `unsynced` is the end of the last segment that no mark names as synced. It is written again:
     /// after a failed sync the system may still return data that it has dropped, and another sync
@@ -402,6 +409,7 @@ impl LogWriter {
         if doubt.is_some() || anew.is_some() {
             self.sync(&mut plan);
         }
+        // Always: the last process may have died before it synced the name of its last segment.
         plan.steps.push(Step::SyncDir);
         plan.rolled = Rolled::No;
         self.put_seal(&mut plan);

@@ -130,6 +130,7 @@ impl VoterChanges {
         self.leaving.retain(|_, (_, until)| *until > now);
         self.removals.retain(|_, (_, until)| *until > now);
         self.autopilot.set_lease(lease);
+        // First, because the checks of a quorum below must not count unhealthy voters.
         let (silent, ailments) = self.check_health(cluster);
         let removed = self.complete_removals(cluster);
         let refused = self.refuse_leavers(cluster);
@@ -146,6 +147,8 @@ impl VoterChanges {
         // A server can be elected to commit its own removal. It steps down a moment later.
         let is_voter = cluster.raft().voters.contains(&cluster.id());
         let step = if is_voter { self.autopilot.next_step(now, &view) } else { None };
+        // Raft's status shows the change only later, and no second one may begin meanwhile. A
+        // transfer does not count, because no `on_change_done` follows it.
         self.is_changing |= !matches!(step, None | Some(Step::HandOver { .. }));
         let again = self.autopilot.is_waiting().then_some(now + TRIAL_EVERY);
         Review { silent, ailments, removed, refused, left, step, again }
@@ -173,6 +176,7 @@ impl VoterChanges {
     /// Ends the removals whose servers are out of the committed configuration.
     fn complete_removals(&mut self, cluster: &dyn LeaderView) -> Vec<(RemovalId, NodeId)> {
         let raft = cluster.raft();
+        // A new leader could still undo a removal that is not committed.
         if !raft.is_settled || raft.is_joint {
             return Vec::new();
         }
@@ -186,6 +190,7 @@ impl VoterChanges {
         let view = self.view(cluster, &servers, &[]);
         let mut refused = Vec::new();
         for server in &servers {
+            // During a change the voters are about to be others, so the request waits for its end.
             if view.change == Change::Settled
                 && self.leaving.contains_key(&server.id)
                 && let Err(error) = self.check_spare(cluster.now(), &view, server)

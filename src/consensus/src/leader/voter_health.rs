@@ -43,6 +43,8 @@ impl CommitTrail {
         if self.samples.back().is_none_or(|(at, _)| now >= *at + SAMPLE_EVERY) {
             self.samples.push_back((now, cluster.raft().committed));
         }
+        // Followers are compared with an earlier commit index. Under load, even a healthy one is
+        // often behind the latest.
         while let Some((_, index)) = self.samples.pop_front_if(|it| now >= it.0 + HEALTHY_WITHIN) {
             self.due = index;
         }

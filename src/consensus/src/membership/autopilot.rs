@@ -17,9 +17,9 @@
 //!   grace period is over.
 //!
 //! **Left out on purpose**
-//! - The number in `bootstrap-expect`: it matters only when the cluster is founded. Operators who
-//!   add servers want as many copies as there are voters, and a cluster that removed dead voters to
-//!   return to this number would silently have fewer.
+//! - The number in `bootstrap-expect`: it matters only for the bootstrap. Operators who add servers
+//!   want as many copies as there are voters, and a cluster that removed dead voters to return to
+//!   this number would silently have fewer.
 //! - A dead server is not made a voter again, and a slow one does not lose its vote.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -310,9 +310,12 @@ impl Autopilot {
                 return step;
             }
         };
+        // Answers count only for the set of voters for which they were awaited.
         let trial = self.trial.take().filter(|trial| trial.voters == *voters);
         let last = view.last;
         let trial = trial.unwrap_or_else(|| Trial { voters: voters.clone(), since: now, last });
+        // An older answer may be from a server that has died since. A joint membership takes effect
+        // when it is appended, so one without a quorum would stop the cluster.
         let answers = |server: &Server| server.id == view.leader || server.answered >= trial.since;
         let has_confirmed = |server: &Server| {
             let has_all = server.matched >= Some(trial.last) && !server.disk_full;
@@ -339,6 +342,7 @@ impl Autopilot {
         let learners: BTreeSet<NodeId> = learners.map(|server| server.id).collect();
         self.catch_up_targets.retain(|id, _| learners.contains(id));
         for id in learners {
+            // The target is fixed: under load, a learner might never reach the latest commit index.
             self.catch_up_targets.entry(id).or_insert(view.committed);
         }
     }
@@ -363,11 +367,14 @@ impl Autopilot {
                 other.role == Role::Voter && other.name == learner.name && other.id != learner.id
             });
             let old = match namesake {
+                // A live server keeps its vote, even if a learner claims its name.
                 Some(old) if old.health == Health::Alive || old.id == view.leader => return None,
                 Some(old) => Some(old),
                 None => self.longest_silent(now, view),
             };
             let step = match old {
+                // The silent voter may only be restarting. A dead one with the learner's name is
+                // its former identity, so there is no need to wait for that one.
                 Some(old) if namesake.is_none() && !self.is_gone(now, view, old) => return None,
                 Some(old) => {
                     voters.remove(&old.id);
@@ -420,6 +427,7 @@ impl Autopilot {
             Role::Learner => Some(Step::RemoveLearner { id: leaver.id }),
             Role::Voter if leaver.id != view.leader => self.remove(now, view, leaver.id),
             Role::Voter => {
+                // A transfer is pointless unless the next leader can then remove this server.
                 self.remove(now, view, leaver.id)?;
                 let heirs = view.servers.iter().filter(|server| {
                     server.role == Role::Voter

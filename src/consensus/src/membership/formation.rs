@@ -1,4 +1,4 @@
-//! The founding of a cluster by N fresh servers, based on durable pledges.
+//! The bootstrap of a cluster by N fresh servers, based on durable pledges.
 //!
 //! If there are exactly N candidates, the one with the lowest id proposes a cluster: a set of N
 //! servers and a random cluster id. It is the first to pledge to this proposal. Each member syncs a
@@ -34,8 +34,8 @@ use crate::time::Mono;
 /// Time for which the set of candidates must stay the same before one of them proposes.
 const SETTLE: Duration = Duration::from_millis(300);
 
-/// Time for which a single server with `retry-join` waits for a founded cluster before it founds
-/// one itself.
+/// Time for which a single server with `retry-join` waits for an existing cluster before it
+/// bootstraps one itself.
 const LISTEN: Duration = Duration::from_secs(3);
 
 /// Interval at which a proposer asks for missing pledges, and a member repeats its own.
@@ -53,7 +53,7 @@ pub const MEMBERS_MAX: usize = 255;
 /// Maximum length of a member's address, in bytes.
 const ADDR_LEN_MAX: usize = 300;
 
-/// A server that may take part in founding a cluster, as its handshake describes it.
+/// A server that may take part in a bootstrap, as its handshake describes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Candidate {
     /// Node id.
@@ -70,7 +70,7 @@ pub struct Candidate {
     pub virgin: bool,
 }
 
-/// Proposal to found the cluster `cluster` with an exact set of servers.
+/// Proposal to bootstrap the cluster `cluster` with an exact set of servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
     /// Cluster id, chosen at random for this proposal.
@@ -100,7 +100,7 @@ impl Pledge {
     }
 }
 
-/// Messages between servers that found a cluster.
+/// Messages between servers that bootstrap a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
     /// The sender asks for a pledge to this proposal.
@@ -181,7 +181,7 @@ pub enum FormationEffect {
 }
 
 /// Whether a server searches for others at its start. This determines how long it waits before it
-/// founds a cluster alone.
+/// bootstraps a cluster alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     /// The server has no `retry-join` names.
@@ -195,11 +195,11 @@ enum Stage {
     Forming,
     /// All members have pledged, and the order to initialize Raft was given.
     Initialized,
-    /// A cluster exists or this node has a log: there is nothing to found.
+    /// A cluster exists or this node has a log: there is nothing to bootstrap.
     Done(Option<ClusterId>),
 }
 
-/// The founding of a cluster as seen by one server. See the module's documentation.
+/// The bootstrap of a cluster as seen by one server. See the module's documentation.
 #[derive(Debug)]
 pub struct Formation {
     me: Candidate,
@@ -270,11 +270,13 @@ impl Formation {
             .filter(|peer| peer.id != self.me.id)
             .map(|peer| (peer.id, peer.clone()))
             .collect();
+        // Any existing cluster ends the bootstrap, or there would be two.
         if let Some(cluster) = peers.values().find_map(|peer| peer.cluster) {
             self.founded(cluster);
         }
         if peers != self.peers {
             self.peers = peers;
+            // More candidates may be about to connect, and too many must prevent a proposal.
             if self.me.expect > 1 {
                 self.propose_after = self.propose_after.max(self.now + SETTLE);
             }
@@ -304,6 +306,8 @@ impl Formation {
         };
         let before = std::mem::replace(&mut self.pledge, written);
         let kept = self.pledge.as_ref().map(|pledge| pledge.proposal().cluster);
+        // Members are released only now that the withdrawal is durable. Otherwise the proposer
+        // could restart and complete the proposal with members that have pledged to another.
         if let Some(Pledge::Open(withdrawn)) = before
             && withdrawn.proposer == self.me.id
             && kept != Some(withdrawn.cluster)
@@ -335,7 +339,7 @@ impl Formation {
     }
 
     /// Records that a cluster exists: this node has heard of it, was admitted to it, or has
-    /// initialized it. From now on it founds none.
+    /// initialized it. From now on it bootstraps none.
     pub fn founded(&mut self, cluster: ClusterId) {
         if self.stage != Stage::Done(Some(cluster)) {
             self.stage = Stage::Done(Some(cluster));
@@ -343,7 +347,7 @@ impl Formation {
         }
     }
 
-    /// Returns whether this node knows a founded cluster, so that there is nothing left to propose.
+    /// Returns whether this node knows a cluster, so that there is nothing left to propose.
     pub fn is_over(&self) -> bool {
         matches!(self.stage, Stage::Done(Some(_)))
     }
@@ -358,7 +362,7 @@ impl Formation {
         self.effects.pop_front()
     }
 
-    /// Returns what is missing for the founding of a cluster, for people; `None` once there is one.
+    /// Returns what is missing for the bootstrap, for people; `None` once there is a cluster.
     pub fn waiting_for(&self) -> Option<String> {
         match &self.stage {
             Stage::Forming => Some(self.describe()),
@@ -407,6 +411,7 @@ impl Formation {
     }
 
     fn act(&mut self) {
+        // Nothing is decided during a write, because a crash could leave either pledge on the disk.
         if self.stage == Stage::Forming && self.writing.is_none() {
             match self.pledge.clone() {
                 None => self.try_propose(),
@@ -437,6 +442,7 @@ impl Formation {
             members.insert(candidate.id, (candidate.name.clone(), candidate.addr.clone()));
         }
         let is_lowest = members.first_key_value().is_some_and(|(id, _)| *id == self.me.id);
+        // Exactly N: with more candidates, two disjoint sets could each bootstrap a cluster.
         if members.len() != self.expected() || !is_lowest || self.now < self.propose_after {
             return;
         }
@@ -447,6 +453,8 @@ impl Formation {
 
     fn collect_pledges(&mut self, proposal: Proposal) {
         if proposal.members.keys().all(|id| self.pledged.contains(id)) {
+            // Sealed before Raft is initialized. A proposer that restarted in between could
+            // otherwise withdraw, and release the members of a cluster that exists.
             self.persist(Some(Pledge::Sealed(proposal)));
         } else if self.now >= self.withdraw_at {
             self.withdraw();
@@ -469,6 +477,8 @@ impl Formation {
     fn repeat_pledge(&mut self, pledge: &Proposal) {
         if self.now >= self.repeat_at {
             self.repeat_at = self.now + REPEAT;
+            // Repeated, since a proposer that restarts forgets the pledges. If it has withdrawn, it
+            // answers with a release.
             self.send(pledge.proposer, Message::Pledge { cluster: pledge.cluster });
         }
     }
@@ -544,6 +554,7 @@ impl Formation {
             pledge.as_ref().is_some_and(|pledge| pledge.proposal().cluster == cluster)
         };
         let is_current = is_of(&self.pledge);
+        // A proposal that is being written counts too, since it must not be released.
         if is_current || self.writing.as_ref().is_some_and(is_of) {
             let member = self.own_proposal().is_some_and(|own| own.members.contains_key(&from));
             if is_current && member {
@@ -567,6 +578,7 @@ impl Formation {
     }
 
     fn on_release(&mut self, from: NodeId, cluster: ClusterId) {
+        // Only the proposer knows that its proposal can no longer be initialized.
         let bound = self.pledge.as_ref().map(Pledge::proposal).is_some_and(|pledge| {
             pledge.proposer == from && pledge.cluster == cluster && from != self.me.id
         });
@@ -588,6 +600,7 @@ impl Formation {
         match reason {
             Refusal::Founded { cluster } => self.founded(cluster),
             _ if !is_own => {}
+            // Of two proposals that block each other, only that of the higher id gives way.
             Refusal::Pledged { proposer } if proposer < self.me.id && self.writing.is_none() => {
                 self.withdraw();
             }

@@ -312,6 +312,7 @@ impl Reader {
             end: offset_of(end),
             chain,
         };
+        // The head is applied only once it is complete, so that a torn one changes nothing.
         let mut head = Vec::new();
         while offset < head_end {
             let before = chain;
@@ -506,9 +507,12 @@ impl Reader {
             Err(fault) => (Some(fault), fault.offset),
         };
         let lost = fault.unwrap_or(Fault::torn(from, DamageReason::Checksum));
+        // The writer syncs a segment before it begins the next, so only the last can be torn.
         if lost.kind == FaultKind::Wrong || !is_last {
             return damage(lost);
         }
+        // A later mark can prove that these bytes were synced. Then no crash explains them, and a
+        // cut would drop acknowledged entries.
         let known = format::synced_after(self.owner.node, number, bytes, from);
         if known > Some(offset_of(from)) {
             return damage(lost);
@@ -530,8 +534,8 @@ impl Reader {
         Ok(Some(BadEnd { cut, is_headless }))
     }
 
-    /// Returns the doubt after `cut`. It includes what earlier cuts put in doubt, if that is not
-    /// settled.
+    /// Returns the record of what `cut` may have removed. It includes earlier cuts whose doubt has
+    /// not ended.
     fn doubt_after(&self, cut: Cut) -> Doubt {
         let Cut { segment, offset, len } = cut;
         let next = LogIndex(self.ledger.span.map_or(0, |span| span.next));
@@ -556,6 +560,7 @@ impl Reader {
         let first = first.unwrap_or(SegmentNumber(1));
         let damage = |reason| LogDamage { segment: first, offset: 0, reason };
         let covered = snapshot.as_ref().map_or(0, |snapshot| snapshot.index().0.saturating_add(1));
+        // Entries are purged only after their snapshot is durable, so that snapshot has been lost.
         if span.covered > covered {
             return Err(damage(DamageReason::SnapshotMissing(span.start)));
         }
