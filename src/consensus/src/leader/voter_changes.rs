@@ -147,6 +147,10 @@ impl VoterChanges {
         // A server can be elected to commit its own removal. It steps down a moment later.
         let is_voter = cluster.raft().voters.contains(&cluster.id());
         let step = if is_voter { self.autopilot.next_step(now, &view) } else { None };
+        debug_assert!(
+            step.is_none() || !self.is_changing,
+            "no step begins before the last is done"
+        );
         // Raft's status shows the change only later, and no second one may begin meanwhile. A
         // transfer does not count, because no `on_change_done` follows it.
         self.is_changing |= !matches!(step, None | Some(Step::HandOver { .. }));

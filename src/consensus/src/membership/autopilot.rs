@@ -310,6 +310,12 @@ impl Autopilot {
                 return step;
             }
         };
+        debug_assert!(view.change == Change::Settled, "one change of the voters at a time");
+        debug_assert!(!voters.is_empty(), "the last voter is never removed");
+        debug_assert!(
+            voters.contains(&view.leader) || !view.voters().contains(&view.leader),
+            "a leader does not remove itself"
+        );
         // Answers count only for the set of voters for which they were awaited.
         let trial = self.trial.take().filter(|trial| trial.voters == *voters);
         let last = view.last;

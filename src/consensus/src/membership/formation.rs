@@ -374,7 +374,20 @@ impl Formation {
         self.now = self.now.max(now);
     }
 
+    /// Returns whether the pledge on disk is for the proposal with this cluster id.
+    fn is_pledged_to(&self, cluster: ClusterId) -> bool {
+        self.pledge.as_ref().is_some_and(|pledge| pledge.proposal().cluster == cluster)
+    }
+
     fn send(&mut self, to: NodeId, message: Message) {
+        debug_assert!(
+            !matches!(&message, Message::Pledge { cluster } if !self.is_pledged_to(*cluster)),
+            "a pledge is sent only when it is durable"
+        );
+        debug_assert!(
+            !matches!(&message, Message::Release { cluster } if self.is_pledged_to(*cluster)),
+            "members are released only when the withdrawal is durable"
+        );
         if self.peers.contains_key(&to) {
             self.effects.push_back(FormationEffect::Send { to, message });
         }
@@ -383,6 +396,7 @@ impl Formation {
     fn persist(&mut self, pledge: Option<Pledge>) {
         assert!(self.writing.is_none(), "one pledge is written at a time");
         assert!(self.stage == Stage::Forming, "a pledge changes only while there is no cluster");
+        debug_assert!(!matches!(&self.pledge, Some(Pledge::Sealed(_))), "a sealed pledge is final");
         self.writing = Some(pledge.clone());
         self.effects.push_back(FormationEffect::Persist { pledge });
     }
@@ -401,6 +415,7 @@ impl Formation {
     }
 
     fn withdraw(&mut self) {
+        debug_assert!(self.own_proposal().is_some(), "only the proposer withdraws a proposal");
         self.propose_after = self.now + self.jitter(STAND_BACK);
         self.persist(None);
     }

@@ -157,6 +157,10 @@ where
 
     fn append(&mut self, request: AppendEntriesRequest<C>) -> Result<(), RPCError<C>> {
         let sent = self.send(request)?;
+        debug_assert!(
+            self.window.back().is_none_or(|last| last.rpc < sent.rpc),
+            "request ids grow, so that a reply confirms all appends with lower ones"
+        );
         self.bytes += sent.bytes;
         self.window.push_back(sent);
         Ok(())
@@ -195,6 +199,7 @@ where
                 self.net.forget(self.peer, done.rpc);
             }
         }
+        debug_assert!(!self.window.is_empty() || self.bytes == 0, "an empty window has no bytes");
         self.alarm = None;
     }
 
@@ -218,6 +223,7 @@ where
             let (vote, prev_log_id, entries) = (newest.vote, newest.last, Vec::new());
             let empty = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
             let mut probe = self.send(empty)?;
+            debug_assert!(probe.bytes == 0, "probes take no room in the window");
             // Nothing can have answered yet. The poll lets the answer wake this task.
             let _pending = probe.reply.poll_unpin(cx);
             self.probes.push_back(probe);

@@ -455,6 +455,10 @@ impl<M: Machine> Engine<M> {
         if !Arc::ptr_eq(&self.status, &before) && !self.status.is_same_shape(&before) {
             self.effects.push(Effect::StatusChanged);
         }
+        debug_assert!(
+            self.held.is_empty() || self.store.is_vote_pending() || self.reading().is_none(),
+            "requests stay held only while the sync of a vote will cause another turn"
+        );
         self.idle_at = Some(now);
     }
 
@@ -542,6 +546,10 @@ impl<M: Machine> Engine<M> {
 
     /// Polls the tasks until none is ready. The host must be entered.
     pub(crate) fn run_until_idle(&mut self) {
+        debug_assert!(
+            self.host.is_entered(),
+            "tasks use the clock and the timers of their own engine"
+        );
         if self.host.run(POLLS_MAX) == Ran::OverBudget {
             // The tasks keep waking each other. Polling on would block the whole node.
             self.halt("a bug: a turn needed too many polls".to_owned());

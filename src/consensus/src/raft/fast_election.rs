@@ -40,6 +40,7 @@ impl Campaign {
         is_connected: impl Fn(NodeId) -> bool,
         multiplier: u32,
     ) -> Self {
+        debug_assert!(voters.contains(&me), "only a voter campaigns");
         // A voter without a session is probably down, and waiting for its turn would be time lost.
         let before = voters.iter().filter(|voter| **voter < me && is_connected(**voter));
         let turn = TURN * multiplier;
@@ -56,6 +57,7 @@ impl Campaign {
 
     /// Returns the campaign after one more request for votes at `now`; `None` if there were enough.
     pub(crate) fn next(self, now: Mono) -> Option<Self> {
+        debug_assert!(self.at <= now, "a voter waits for its turn");
         let (at, tries) = (now + self.pause, self.tries + 1);
         (self.tries < TRIES_MAX).then_some(Self { at, tries, ..self })
     }

@@ -145,6 +145,10 @@ impl<M: Machine> Engine<M> {
             return Ok(());
         }
         let accepted = receiving.accepted();
+        debug_assert!(
+            (receiving.written..=file.len).contains(&accepted),
+            "accepted bytes include the written ones, and lie within the file"
+        );
         let end = accepted + data.len() as u64;
         // After a gap the file cannot be completed. The window bounds the memory of the chunks that
         // wait for the disk.
@@ -197,9 +201,11 @@ impl<M: Machine> Engine<M> {
             self.drop_incoming();
             return;
         }
+        debug_assert!(receiving.written < end, "chunks are written in order");
         receiving.written = end;
         let is_drained = receiving.writing.is_empty();
         if end == incoming.file.len {
+            debug_assert!(is_drained, "no chunk follows the end of the file");
             self.verify_incoming();
             return;
         }
@@ -216,6 +222,10 @@ impl<M: Machine> Engine<M> {
 
     fn verify_incoming(&mut self) {
         let Some(incoming) = &mut self.incoming else { return };
+        debug_assert!(
+            matches!(&incoming.stage, Stage::Receiving(it) if it.written == incoming.file.len),
+            "only a complete file is verified"
+        );
         let (restore, state) = Restore::of::<M>();
         let task = self.tasks.draw();
         incoming.stage = Stage::Verifying { task, state };
@@ -261,6 +271,10 @@ impl<M: Machine> Engine<M> {
 
     /// Passes the complete and decoded snapshot to openraft.
     fn install_incoming(&mut self, raft: Raft<M>) -> Result<(), Inadmissible> {
+        debug_assert!(
+            matches!(&self.incoming, Some(Incoming { stage: Stage::Verified(_), .. })),
+            "only a verified snapshot reaches openraft"
+        );
         // The announcement is checked again below, against an up-to-date log: the vote may have
         // changed, and many entries may have been committed during the transfer.
         self.run_until_idle();
@@ -335,7 +349,11 @@ impl<M: Machine> Engine<M> {
 
     /// Drops everything received of the current snapshot.
     pub(crate) fn drop_incoming(&mut self) {
-        let Some(Incoming { file, .. }) = self.incoming.take() else { return };
+        let Some(Incoming { file, stage, .. }) = self.incoming.take() else { return };
+        debug_assert!(
+            !matches!(&stage, Stage::Installing(token) if Arc::strong_count(token) > 1),
+            "a file is not discarded while openraft installs it"
+        );
         let id = self.tasks.draw();
         self.effects.push(Effect::Snapshot { id, task: SnapshotTask::Discard { file } });
     }

@@ -119,6 +119,12 @@ impl Host {
         Entered { outer }
     }
 
+    /// Returns whether this is the current host of the thread.
+    pub(crate) fn is_entered(&self) -> bool {
+        let is_this = |shared: &Arc<Shared>| Arc::ptr_eq(shared, &self.shared);
+        CURRENT.with(|current| current.borrow().as_ref().is_some_and(is_this))
+    }
+
     /// Sets the clock, which never goes back.
     pub(crate) fn set_now(&self, now: Mono) {
         let mut state = lock(&self.shared.state);

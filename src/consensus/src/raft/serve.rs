@@ -68,6 +68,7 @@ impl<M: Machine> Engine<M> {
                 return Ok(());
             }
         }
+        self.assert_ready_for(peer, session, &message);
         self.dispatch(peer, session, message, raft)
     }
 
@@ -75,6 +76,7 @@ impl<M: Machine> Engine<M> {
     /// If the disk is full, which may last for hours, requests are dropped without an answer, and
     /// their senders try again. The same happens to requests beyond [`HELD_MAX`].
     fn hold(&mut self, peer: NodeId, session: u64, message: Message) {
+        debug_assert!(is_request(&message), "replies are never held");
         if self.is_disk_full() {
             for (peer, session, message) in self.held.drain(..).chain([(peer, session, message)]) {
                 // The sender of a snapshot would try again only after its long timeout.
@@ -106,6 +108,7 @@ impl<M: Machine> Engine<M> {
             if self.net.session(peer) != Some(session) {
                 continue;
             }
+            self.assert_ready_for(peer, session, &message);
             if let Err(reason) = self.dispatch(peer, session, message, raft) {
                 self.effects.push(Effect::Rejected { peer, reason });
             }
@@ -199,12 +202,36 @@ impl<M: Machine> Engine<M> {
         Ok(())
     }
 
+    /// Asserts what [`Engine::dispatch`] relies on.
+    fn assert_ready_for(&self, peer: NodeId, session: u64, message: &Message) {
+        debug_assert!(self.net.session(peer) == Some(session), "the message's session is open");
+        debug_assert!(
+            !is_request(message) || !self.store.is_vote_pending(),
+            "no request is passed on while openraft waits for the sync of a vote"
+        );
+        debug_assert!(
+            !self.turn.is_dirty
+                || !matches!(message, Message::Vote { .. } | Message::Transfer { .. }),
+            "openraft runs before a request for a vote or a transfer is checked"
+        );
+        if let Message::Append { vote, prev, .. } = message {
+            debug_assert!(
+                self.turn.tail.is_none_or(|tail| tail == (*vote, *prev)),
+                "an append continues those that are waiting"
+            );
+        }
+    }
+
     /// Lets openraft process the waiting messages if `message` can only be checked after that.
     ///
     /// Pipelined appends continue each other, and can be checked without this. The exception is a
     /// message that names an index at which the log still has an entry that a waiting append
     /// replaces: compared with the old entry, a correct leader would seem to contradict itself.
     fn run_pending_before(&mut self, message: &Message) {
+        debug_assert!(
+            self.turn.is_dirty || (self.turn.tail.is_none() && self.turn.commit.is_none()),
+            "notes about waiting requests end when openraft has run"
+        );
         let conflicts =
             |id: LogId| matches!(self.store.at(id.index), Known::Is(known) if known != id);
         let must_run = match message {

@@ -321,6 +321,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for StateMachine<M> {
             }
             let (done, installed) = oneshot::channel();
             let task = self.tasks.draw();
+            debug_assert!(inner.installing.is_none(), "openraft installs one snapshot at a time");
             inner.installing = Some(Installing { task, snapshot, state, done });
             drop(inner);
             self.effects.push(Effect::Snapshot { id: task, task: SnapshotTask::Install { file } });

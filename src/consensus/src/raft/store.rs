@@ -255,6 +255,11 @@ impl LogStore {
     /// Hands out the open group, unless it is empty or another group is being written.
     pub(crate) fn flush(&self) -> Option<(WriteId, Vec<Record>)> {
         let mut inner = lock(&self.inner);
+        debug_assert!(
+            !inner.open.records.is_empty()
+                || (inner.open.waiting.is_empty() && !inner.open.has_vote),
+            "nothing waits for an empty group, which is never written"
+        );
         if inner.under_way.is_some() || inner.open.records.is_empty() {
             return None;
         }
@@ -310,6 +315,7 @@ impl LogStore {
     /// Writes the record that ends the doubt.
     pub(crate) fn end_doubt(&self) {
         let mut inner = lock(&self.inner);
+        debug_assert!(!inner.open.ends_doubt, "a doubt ends once");
         inner.record(Record::Settled);
         inner.open.ends_doubt = true;
     }
@@ -449,6 +455,11 @@ impl LogStore {
             } else if let Some(entry) = ahead.pop_front_if(|entry| entry.log_id == log_id) {
                 out.push(entry);
             } else {
+                debug_assert!(index < inner.durable_below, "only durable entries leave memory");
+                debug_assert!(
+                    inner.reader.is_some(),
+                    "entries leave memory only if they can be read"
+                );
                 let entries = inner.fitting(index..until.min(first_cached), READ_BYTES);
                 let (start, end) = inner.slice(&entries);
                 let bytes = inner.end_before(end) - inner.end_before(start);
@@ -513,6 +524,10 @@ impl Inner {
     fn push(&mut self, entry: Entry, bytes: u64) {
         let end = self.end() + bytes + std::mem::take(&mut self.others);
         let Entry { log_id, payload } = entry;
+        debug_assert!(
+            self.entries.is_empty() || log_id.index == self.next_index(),
+            "entries are consecutive"
+        );
         self.entries.push_back(Stored { log_id, end });
         self.cached.push_back(payload);
     }
@@ -549,6 +564,7 @@ impl Inner {
 
     /// Returns the number of entries that are only on the disk, which are the first ones.
     fn evicted(&self) -> usize {
+        debug_assert!(self.cached.len() <= self.entries.len(), "every payload has its entry");
         self.entries.len() - self.cached.len()
     }
 
@@ -580,6 +596,10 @@ impl Inner {
         let keep = self.slice(&(0..from)).1;
         self.cached.truncate(keep.saturating_sub(self.evicted()));
         self.entries.truncate(keep);
+        debug_assert!(
+            self.entries.back().is_none_or(|last| last.log_id.index < from),
+            "a truncation leaves no entry from its index on"
+        );
         self.durable_below = self.durable_below.min(from);
         if let Some((_, group)) = &mut self.under_way {
             // That write has the old entries. It does not make their replacements durable.
@@ -598,6 +618,10 @@ impl Inner {
         self.begin = self.end_before(gone);
         self.cached.drain(..gone.saturating_sub(self.evicted()));
         self.entries.drain(..gone);
+        debug_assert!(
+            self.entries.front().is_none_or(|first| first.log_id.index > log_id.index),
+            "a purge leaves no entry up to its index"
+        );
         self.purged = Some(log_id);
         self.record(Record::Purge { upto: index_of(&log_id), body: encode(&log_id) });
         if log_id.index >= next {

@@ -141,6 +141,7 @@ impl<M: Machine> Engine<M> {
     /// Ends the doubt if one of the conditions in the [module](self) holds. The host must be
     /// entered.
     pub(crate) fn resolve_doubt(&mut self) {
+        debug_assert!(!self.turn.is_dirty, "openraft has run since the last append");
         let Some(doubt) = self.store.doubt() else {
             // Reported only now that the end is durable. An earlier crash would bring the doubt
             // back.
@@ -149,6 +150,7 @@ impl<M: Machine> Engine<M> {
             }
             return;
         };
+        debug_assert!(self.election_timer.is_stopped, "a server in doubt does not campaign");
         // The record that ends the doubt is being written, and one is enough.
         if self.doubts.settling.is_some() {
             return;

@@ -131,6 +131,7 @@ impl<M: Machine> Engine<M> {
 
     /// Does the work that is due. The host must be entered.
     pub(crate) fn run_upkeep(&mut self) {
+        debug_assert!(!self.turn.is_dirty, "openraft has run since the last message");
         let Some(reading) = self.reading().map(Arc::clone) else { return };
         // When openraft's core stops, as after a storage error, its metrics are where that shows.
         if let Err(fatal) = &reading.running_state {
@@ -261,6 +262,7 @@ impl<M: Machine> Engine<M> {
         let surplus =
             if is_much { self.store.purgeable(covered, keep_bytes, keep_entries) } else { None };
         let Some(upto) = surplus.max(damaged) else { return };
+        debug_assert!(upto <= covered.0, "only entries that a snapshot covers are purged");
         // openraft purges nothing that a replication stream still uses. The streams need the
         // urgency to decide whether to give up, and it can rise after the purge was requested.
         let is_overdue =
