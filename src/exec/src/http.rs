@@ -19,7 +19,7 @@ use super::http_hosts::{Hosts, PER_HOST_MAX};
 use super::outputs::Outputs;
 use super::results::SOURCE_LEN_MAX;
 use super::run_values::Marked;
-use super::server_calls::{Written, within};
+use super::server_calls::{CallError, Written, within};
 use super::{Task, failed, succeeded};
 
 /// Size of the part of an answer, from its beginning, in which a pattern is searched.
@@ -77,13 +77,12 @@ pub(super) async fn carry_out(
         hosts.in_turn(key, send).await
     };
     let ended = within(settings.timeout, killed, on_start, talk).await;
-    let ended =
-        ended.map_err(|reason| match reason.starts_with("timeout") && !is_sent.into_inner() {
-            true => format!(
-                "{reason}: it was not sent, since {PER_HOST_MAX} requests to its host are open"
-            ),
-            false => reason,
-        });
+    let ended = ended.map_err(|error| match error {
+        CallError::TimedOut(_) if !is_sent.load(Ordering::Relaxed) => {
+            format!("{error}: it was not sent, since {PER_HOST_MAX} requests to its host are open")
+        }
+        CallError::TimedOut(_) | CallError::Failed(_) => error.to_string(),
+    });
     let mut result = ended.map_or_else(failed, |()| succeeded());
     if let Some(note) = note.get() {
         let separator = if result.reason.is_empty() { "" } else { "; " };

@@ -42,7 +42,7 @@ pub(super) async fn carry_out(
         Ok(())
     };
     let ended = within(settings.timeout, killed, on_start, talk).await;
-    written.end(ended)
+    written.end(ended.map_err(|error| error.to_string()))
 }
 
 /// Inserts the values of the run into a message.

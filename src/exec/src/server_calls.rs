@@ -23,6 +23,17 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(300);
 /// Timeout for an answer that is available at once.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The reason why a call to a server has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CallError {
+    /// It has reached this timeout.
+    #[error("timeout: no complete answer within {}", format_go_duration(*.0))]
+    TimedOut(Duration),
+    /// It has failed, or was killed.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// Runs `talk` with the timeout `limit`, and `on_start` at the same time. `killed` can end it.
 ///
 /// # Errors
@@ -32,15 +43,15 @@ pub(super) async fn within(
     mut killed: oneshot::Receiver<String>,
     on_start: impl Future<Output = ()>,
     talk: impl Future<Output = Result<(), String>>,
-) -> Result<(), String> {
+) -> Result<(), CallError> {
     let talk = async {
         tokio::select! {
             biased;
-            ended = timeout(limit, talk) => ended.unwrap_or_else(|_| {
-                let limit = format_go_duration(limit);
-                Err(format!("timeout: no complete answer within {limit}"))
-            }),
-            reason = cancelled(&mut killed) => Err(reason),
+            ended = timeout(limit, talk) => match ended {
+                Ok(ended) => ended.map_err(CallError::Failed),
+                Err(_) => Err(CallError::TimedOut(limit)),
+            },
+            reason = cancelled(&mut killed) => Err(CallError::Failed(reason)),
         }
     };
     tokio::join!(on_start, talk).1
