@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use cronclave_jobs::executors::{Definition, TaskSettings};
 use cronclave_jobs::model::execution::RunResult;
-use cronclave_providers::aws::{Aws, AwsConfig};
+use cronclave_providers::aws::{Aws, AwsConfig, AwsError};
 use cronclave_scheduler::dispatch::agent::lost;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, oneshot};
@@ -88,12 +88,12 @@ impl Ecs {
         let region = place.0.clone().or_else(|| self.config.region.clone());
         let aws = Aws::find(&AwsConfig { region, ..self.config.clone() }).await?;
         let left = json!({ "cluster": place.1, "startedBy": self.agent });
-        let left = match ask(&aws, "ListTasks", left).await {
+        let left = match call_ecs(&aws, "ListTasks", left).await {
             Ok(left) => left,
-            Err(error) if is_silent(&error) => return Err(error),
+            Err(error) if error.is_silent => return Err(error.text),
             // An agent that may start tasks need not have the permission to list them.
             Err(error) => {
-                tracing::warn!(error, "cannot look for ECS tasks of lost runs");
+                tracing::warn!(error = error.text, "cannot look for ECS tasks of lost runs");
                 Value::Null
             }
         };
@@ -188,11 +188,11 @@ impl Ecs {
 }
 
 async fn ask(aws: &Aws, action: &str, call: Value) -> Result<Value, String> {
-    aws.ask("ecs", &format!("AmazonEC2ContainerServiceV20141113.{action}"), &call).await
+    call_ecs(aws, action, call).await.map_err(|error| error.text)
 }
 
-fn is_silent(error: &str) -> bool {
-    error.starts_with(Aws::SILENT)
+async fn call_ecs(aws: &Aws, action: &str, call: Value) -> Result<Value, AwsError> {
+    aws.call("ecs", &format!("AmazonEC2ContainerServiceV20141113.{action}"), &call).await
 }
 
 /// Returns the task in an answer, if AWS has found it.
@@ -205,14 +205,14 @@ async fn stop_task(aws: &Aws, (cluster, arn): (&str, &str), reason: &str) -> boo
     let (begin, call) =
         (Instant::now(), json!({ "cluster": cluster, "task": arn, "reason": reason }));
     loop {
-        match ask(aws, "StopTask", call.clone()).await {
+        match call_ecs(aws, "StopTask", call.clone()).await {
             Ok(_) => return true,
-            Err(error) if is_silent(&error) && begin.elapsed() < SILENCE_MAX => {
-                tracing::debug!(task = arn, error, "no answer from ECS");
+            Err(error) if error.is_silent && begin.elapsed() < SILENCE_MAX => {
+                tracing::debug!(task = arn, error = error.text, "no answer from ECS");
                 sleep(LOOK_EVERY_MAX).await;
             }
             Err(error) => {
-                tracing::warn!(task = arn, error, "cannot stop an ECS task");
+                tracing::warn!(task = arn, error = error.text, "cannot stop an ECS task");
                 return false;
             }
         }
@@ -297,13 +297,13 @@ impl Run {
         let begin = Instant::now();
         let answer = loop {
             // The call contains a token, so repeating it starts nothing twice.
-            match ask(&aws, "RunTask", call.clone()).await {
-                Err(error) if is_silent(&error) && begin.elapsed() < SILENCE_MAX => {
-                    tracing::debug!(error, "no answer from ECS");
+            match call_ecs(&aws, "RunTask", call.clone()).await {
+                Err(error) if error.is_silent && begin.elapsed() < SILENCE_MAX => {
+                    tracing::debug!(error = error.text, "no answer from ECS");
                     sleep(LOOK_EVERY).await;
                 }
-                Err(error) if is_silent(&error) => return Err(may_go_on(error)),
-                answer => break answer?,
+                Err(error) if error.is_silent => return Err(may_go_on(error.text)),
+                answer => break answer.map_err(|error| error.text)?,
             }
         };
         let Some(arn) = answer["tasks"][0]["taskArn"].as_str() else {

@@ -69,6 +69,31 @@ impl fmt::Debug for Keys {
     }
 }
 
+/// The reason why a call to AWS has failed.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct AwsError {
+    /// The message for people.
+    pub text: String,
+    /// Whether AWS gave no answer, or reported a failure of its own. The same call may succeed a
+    /// little later.
+    pub is_silent: bool,
+    /// The type of the error in the answer, such as `ParameterNotFound`; empty without an answer.
+    pub(crate) kind: String,
+}
+
+impl AwsError {
+    /// Returns the error of a call that could not be sent.
+    fn unsent(text: String) -> Self {
+        Self { text, is_silent: false, kind: String::new() }
+    }
+
+    /// Returns the error of a call that got no answer.
+    fn unanswered(error: Error) -> Self {
+        Self { text: describe_error(error), is_silent: true, kind: String::new() }
+    }
+}
+
 /// Client for the AWS services of one region.
 #[derive(Clone, Debug)]
 pub struct Aws {
@@ -128,7 +153,7 @@ impl Aws {
     /// If there are no credentials, or no answer.
     pub async fn send(&self, service: &str, form: String) -> Result<(StatusCode, String), String> {
         let kind = "application/x-www-form-urlencoded; charset=utf-8";
-        self.post(service, kind, None, form).await
+        self.post(service, kind, None, form).await.map_err(|error| error.text)
     }
 
     /// Calls an action of a service with the JSON protocol. Backs off while AWS throttles it.
@@ -136,6 +161,15 @@ impl Aws {
     /// # Errors
     /// If the service does not carry it out, with the reason.
     pub async fn ask(&self, service: &str, action: &str, call: &Value) -> Result<Value, String> {
+        self.call(service, action, call).await.map_err(|error| error.text)
+    }
+
+    /// Like [`ask`](Self::ask), for callers that handle some errors differently.
+    ///
+    /// # Errors
+    /// If the service does not carry it out.
+    #[doc(hidden)]
+    pub async fn call(&self, service: &str, action: &str, call: &Value) -> Result<Value, AwsError> {
         let kind = "application/x-amz-json-1.1";
         let (mut backoff, mut failures) = (Backoff::new(THROTTLED_MAX), 0);
         let (status, answer) = loop {
@@ -153,7 +187,8 @@ impl Aws {
         if status.is_success() {
             return Ok(answer);
         }
-        let silent = match status.is_server_error() {
+        let is_silent = status.is_server_error();
+        let silent = match is_silent {
             true => format!("{}: ", Self::SILENT),
             false => String::new(),
         };
@@ -161,7 +196,8 @@ impl Aws {
             .as_str()
             .map_or(status.as_str(), |kind| kind.rsplit('#').next().unwrap_or_default());
         let message = answer["message"].as_str().or(answer["Message"].as_str()).unwrap_or_default();
-        Err(format!("{silent}AWS returned an error: {kind}: {message}"))
+        let text = format!("{silent}AWS returned an error: {kind}: {message}");
+        Err(AwsError { text, is_silent, kind: kind.to_owned() })
     }
 
     async fn post(
@@ -170,7 +206,21 @@ impl Aws {
         kind: &'static str,
         action: Option<&str>,
         body: String,
-    ) -> Result<(StatusCode, String), String> {
+    ) -> Result<(StatusCode, String), AwsError> {
+        let request = self.signed(service, kind, action, body).await.map_err(AwsError::unsent)?;
+        let answer = self.context.http_send_as_string(request).await;
+        let answer = answer.map_err(AwsError::unanswered)?;
+        Ok((answer.status(), answer.into_body()))
+    }
+
+    /// Returns a signed request.
+    async fn signed(
+        &self,
+        service: &str,
+        kind: &'static str,
+        action: Option<&str>,
+        body: String,
+    ) -> Result<http::Request<Bytes>, String> {
         // The region becomes a part of the host name.
         if !self.region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
             let region = &self.region;
@@ -192,9 +242,7 @@ impl Aws {
         let signer = self.signer.clone().with_request_signer(signer);
         let unknown = |error| format!("no AWS credentials found: {}", describe_error(error));
         signer.sign(&mut parts, None).await.map_err(unknown)?;
-        let request = http::Request::from_parts(parts, Bytes::from(body));
-        let answer = self.context.http_send_as_string(request).await.map_err(describe_error)?;
-        Ok((answer.status(), answer.into_body()))
+        Ok(http::Request::from_parts(parts, Bytes::from(body)))
     }
 
     fn address(&self, service: &str) -> String {

@@ -8,7 +8,7 @@ use tokio::sync::OnceCell;
 use crate::aws::{Aws, AwsConfig};
 
 /// The errors of the two services for a name that does not exist.
-const NOT_FOUND: [&str; 2] = [": ResourceNotFoundException:", ": ParameterNotFound:"];
+const NOT_FOUND: [&str; 2] = ["ResourceNotFoundException", "ParameterNotFound"];
 
 /// The entries of a service whose names begin with a prefix.
 pub struct AwsStore {
@@ -49,10 +49,10 @@ impl AwsStore {
         text: fn(Value) -> Option<String>,
     ) -> Result<Option<String>, String> {
         let aws = self.client.get_or_try_init(|| Aws::find(&self.config)).await?;
-        match aws.ask(service, action, &call).await {
+        match aws.call(service, action, &call).await {
             Ok(answer) => Ok(Some(text(answer).ok_or("its value is not a text in UTF-8")?)),
-            Err(error) if NOT_FOUND.iter().any(|kind| error.contains(kind)) => Ok(None),
-            Err(error) => Err(error),
+            Err(error) if NOT_FOUND.contains(&error.kind.as_str()) => Ok(None),
+            Err(error) => Err(error.text),
         }
     }
 }
