@@ -141,14 +141,9 @@ impl Pods {
     async fn create(&self, path: &str, object: &Value) -> Result<Option<Value>, KubeError> {
         let mut attempt = 1;
         loop {
-            match self.kube.ask(Method::POST, path, Some(object)).await {
-                Err(KubeError::Refused { status: StatusCode::CONFLICT, reason })
-                    if reason.ends_with("already exists") =>
-                {
-                    return Ok(None);
-                }
+            match self.kube.create(path, object).await {
                 Err(error) if error.is_passing() && attempt < STARTS_MAX => sleep(LOOK_EVERY).await,
-                created => return created.map(Some),
+                created => return created,
             }
             attempt += 1;
         }

@@ -77,8 +77,26 @@ impl KubeError {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Refusal {
+    /// The cause as one word for programs, such as `AlreadyExists`.
     reason: String,
     message: String,
+}
+
+/// An answer of Kubernetes.
+enum Answer {
+    Accepted(Response),
+    Refused(StatusCode, Refusal),
+}
+
+impl Answer {
+    fn accepted(self) -> Result<Response, KubeError> {
+        match self {
+            Self::Accepted(response) => Ok(response),
+            Self::Refused(status, refusal) => {
+                Err(KubeError::Refused { status, reason: refusal.message })
+            }
+        }
+    }
 }
 
 impl Default for Kube {
@@ -139,19 +157,30 @@ impl Kube {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Response, KubeError> {
+        self.final_answer(method, path, body).await?.accepted()
+    }
+
+    /// Repeats a call as [`send`](Self::send) describes, and returns the last answer.
+    async fn final_answer(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Answer, KubeError> {
         let mut backoff = Backoff::new(RETRIED_FOR);
         loop {
             let answer = self.attempt(method.clone(), path, body).await?;
             let (status, pause) = (answer.status(), retry_after(answer.headers()));
             if status.is_success() {
-                return Ok(answer);
+                return Ok(Answer::Accepted(answer));
             }
             let text = in_time(answer.bytes()).await?;
-            let Refusal { reason, message } = serde_json::from_slice(&text).unwrap_or_default();
-            let is_transient =
-                status == StatusCode::TOO_MANY_REQUESTS || reason == "Conflict" || pause.is_some();
+            let refusal: Refusal = serde_json::from_slice(&text).unwrap_or_default();
+            let is_transient = status == StatusCode::TOO_MANY_REQUESTS
+                || refusal.reason == "Conflict"
+                || pause.is_some();
             if !is_transient || !backoff.wait(pause.unwrap_or_default()).await {
-                return Err(KubeError::Refused { status, reason: message });
+                return Ok(Answer::Refused(status, refusal));
             }
         }
     }
@@ -185,9 +214,26 @@ impl Kube {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, KubeError> {
-        let text = in_time(self.send(method, path, body).await?.bytes()).await?;
-        serde_json::from_slice(&text).map_err(|error| KubeError::Silent(error.to_string()))
+        read_json(self.send(method, path, body).await?).await
     }
+
+    /// Creates an object and returns it, or `None` if one with its name exists already.
+    ///
+    /// # Errors
+    /// If the call is rejected for another reason, or takes too long.
+    #[doc(hidden)]
+    pub async fn create(&self, path: &str, object: &Value) -> Result<Option<Value>, KubeError> {
+        let answer = self.final_answer(Method::POST, path, Some(object)).await?;
+        if matches!(&answer, Answer::Refused(_, refusal) if refusal.reason == "AlreadyExists") {
+            return Ok(None);
+        }
+        read_json(answer.accepted()?).await.map(Some)
+    }
+}
+
+async fn read_json(response: Response) -> Result<Value, KubeError> {
+    let text = in_time(response.bytes()).await?;
+    serde_json::from_slice(&text).map_err(|error| KubeError::Silent(error.to_string()))
 }
 
 async fn in_time<T>(
