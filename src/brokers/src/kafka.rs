@@ -124,10 +124,16 @@ fn describe_error(error: &rskafka::client::error::Error) -> String {
         cause = deeper;
     }
     let text = cause.to_string();
-    match text.contains("Sasl") {
+    match is_login_error(&text) {
         true => format!("login rejected: {text}"),
         false => text,
     }
+}
+
+/// Returns whether an error is about the login. rskafka collects the errors of its attempts to
+/// connect in a private type, so this reads the text.
+fn is_login_error(text: &str) -> bool {
+    text.contains("Sasl")
 }
 
 /// Returns the hash by which the Java client chooses the partition for a key, so that messages with

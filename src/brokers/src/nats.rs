@@ -191,12 +191,18 @@ async fn connect(server: &str, login: Option<&(String, String)>) -> Result<Conne
     };
     let hello = hello(&url, login, is_encrypted);
     connection.ask(&format!("CONNECT {hello}\r\nPING\r\n"), &[]).await.map_err(|reason| {
-        match reason.to_lowercase().contains("auth") {
+        match is_login_error(&reason) {
             true => format!("login rejected: {reason}"),
             false => cannot(&reason),
         }
     })?;
     Ok(connection)
+}
+
+/// Returns whether an error is about the login, such as `Authorization Violation`. An `-ERR` of
+/// NATS has no code, so this reads the text.
+fn is_login_error(reason: &str) -> bool {
+    reason.to_lowercase().contains("auth")
 }
 
 /// Returns the client's `CONNECT` options. The login in the settings takes precedence over that in

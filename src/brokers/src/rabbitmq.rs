@@ -15,6 +15,9 @@ use super::pool::Connect;
 /// AMQP reply code for closing a connection normally.
 const GOODBYE: u16 = 200;
 
+/// AMQP reply code for a missing permission. While a connection is opened, it rejects the login.
+const ACCESS_REFUSED: u16 = 403;
+
 /// A connection to the server, with its only channel.
 pub(super) struct Connection {
     connection: lapin::Connection,
@@ -36,7 +39,7 @@ impl Connect for Connection {
         let network = Network::new(tokio.clone(), host);
         let runtime = Runtime::new(RuntimeParts::new(tokio, network));
         let connection = lapin::Connection::connect_uri_with_runtime(uri, properties, runtime);
-        let connection = connection.await.map_err(describe_error)?;
+        let connection = connection.await.map_err(describe_open_error)?;
         let channel = connection.create_channel().await.map_err(describe_error)?;
         channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(describe_error)?;
         Ok(Self { connection, channel })
@@ -122,9 +125,13 @@ fn describe_error(error: lapin::Error) -> String {
     if let ErrorKind::IOError(cause) = error.kind() {
         return format!("cannot connect: {cause}");
     }
-    let text = error.to_string();
-    match text.contains("Login was refused") {
-        true => format!("login rejected: {text}"),
-        false => text,
+    error.to_string()
+}
+
+/// Describes why a connection could not be opened.
+fn describe_open_error(error: lapin::Error) -> String {
+    match matches!(error.kind(), ErrorKind::ProtocolError(it) if it.get_id() == ACCESS_REFUSED) {
+        true => format!("login rejected: {error}"),
+        false => describe_error(error),
     }
 }
