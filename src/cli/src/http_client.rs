@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use cronclave_handle::http_auth::URL_FILE;
-use cronclave_net::outbound::same_request_only;
+use cronclave_net::outbound::{is_unasked_answer, same_request_only};
 use cronclave_net::tls;
 use cronclave_net::tls::pinned::{AUTHORITY_FILE, Pin};
 use cronclave_net::url::HTTP_PORT;
@@ -129,9 +129,8 @@ pub(super) fn failure(addr: &str, error: &(dyn Error + 'static)) -> String {
         }
         return format!("no TLS with {addr}: {tls}");
     }
-    // The port for peers sends its greeting unasked. hyper has no method to recognize that error.
-    let is_unasked = cause.contains("unexpected message");
-    if is_unasked || find::<hyper::Error>(error).is_some_and(hyper::Error::is_parse) {
+    // The port for peers sends its greeting unasked.
+    if is_unasked_answer(error) || find::<hyper::Error>(error).is_some_and(hyper::Error::is_parse) {
         return format!(
             "{addr} does not answer in HTTP: it needs https://, or this is not the port of \
              http-addr"

@@ -184,6 +184,13 @@ pub fn describe_error(error: reqwest::Error) -> String {
     format!("{what}: {}", root_cause(&error))
 }
 
+/// Returns whether a server has sent data before the request. hyper has no method to recognize that
+/// error, so this reads its text.
+#[doc(hidden)]
+pub fn is_unasked_answer(error: &(dyn Error + 'static)) -> bool {
+    root_cause(error).to_string().contains("unexpected message")
+}
+
 fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     error.source().map_or(error, root_cause)
 }

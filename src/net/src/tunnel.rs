@@ -4,6 +4,7 @@
 //! of another server, to which the first one relays it. Every stream carries the nodes' own TLS, so
 //! nothing here has to be secret or proved.
 
+mod dial_error;
 mod dialer;
 mod proxy;
 mod server_url;
@@ -23,12 +24,13 @@ use tokio::task::AbortHandle;
 use tokio_tungstenite::tungstenite::protocol::Role;
 use yamux::{Config, DEFAULT_CREDIT, Mode};
 
+pub(crate) use self::dial_error::DialError;
 #[doc(hidden)]
 pub use self::dialer::Dialer;
 #[doc(hidden)]
 pub use self::server_url::{PATH, ServerUrl};
 #[doc(hidden)]
-pub use self::upgrade::{PROTOCOL, accept_key};
+pub use self::upgrade::{PASS_UPGRADE, PROTOCOL, accept_key};
 use self::web_socket::WebSocket;
 use crate::tls::Connection;
 

@@ -10,7 +10,7 @@ use cronclave_core::node::io::{ANY_SERVER, DialId};
 
 use super::session::{Greeted, greet};
 use super::{NetEvent, Shared, lock, within};
-use crate::tunnel::{Channel, Dialer, Tunnel, read_text, write_text};
+use crate::tunnel::{Channel, DialError, Dialer, Tunnel, read_text, write_text};
 
 /// Timeout for a session to begin in an open tunnel. The way may be long.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(6);
@@ -64,10 +64,12 @@ impl DialOut {
     /// Opens a new tunnel, and runs the session with the server that answers.
     async fn enter(&self, shared: &Shared, dial: DialId) -> Result<(), String> {
         self.hang_up();
-        let talk = |stream| within(GREETING_TIMEOUT, begin(shared, stream));
+        let talk = |stream| async move {
+            within(GREETING_TIMEOUT, begin(shared, stream)).await.map_err(DialError::from)
+        };
         let reached = self.dialer.reach(talk).await.map_err(|reasons| {
             reasons.iter().for_each(|reason| self.warn(format!("cannot connect to {reason}")));
-            reasons.join("; ")
+            DialError::join(&reasons)
         })?;
         if shared.has_stopped() {
             return Ok(());

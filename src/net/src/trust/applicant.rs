@@ -3,6 +3,7 @@
 //! It tries one server after the other, until one decides. It tells each which key it knows, and
 //! says nothing more unless that has signed the server's certificate.
 
+use std::io;
 use std::sync::{Arc, PoisonError};
 
 use cronclave_core::node::io::CONNECT_TIMEOUT;
@@ -22,6 +23,7 @@ use super::peer_tls::{JOIN, check_issuer, client, connect_to, host_of};
 use super::{Local, Names, Trust, TrustError, identity_of, now};
 use crate::addresses::{cause, look_up};
 use crate::tls::Connection;
+use crate::tunnel::DialError;
 
 /// A request, and the TLS with which it is sent.
 pub(super) struct Application {
@@ -140,18 +142,21 @@ impl Local {
         let (mut tried, mut reasons) = (Vec::new(), Vec::new());
         for name in servers.iter().cloned().chain(hosts.iter().map(|host| format!("{host}:{port}")))
         {
-            let mut addrs = look_up(&name).await.map_err(|it| reasons.push(it)).unwrap_or_default();
+            let mut addrs = look_up(&name)
+                .await
+                .map_err(|it| reasons.push(DialError::from(it)))
+                .unwrap_or_default();
             addrs.retain(|it| !tried.contains(it));
             tried.extend(&addrs);
             for addr in addrs {
                 let answer = match timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await {
                     Ok(Ok(stream)) => application.send(stream).await,
-                    Ok(Err(error)) => Err(cause(&error)),
-                    Err(_) => Err(format!("no answer within {CONNECT_TIMEOUT:?}")),
+                    Ok(Err(error)) => Err(cause(&error).into()),
+                    Err(_) => Err(format!("no answer within {CONNECT_TIMEOUT:?}").into()),
                 };
                 match answer {
                     Ok(answer) => return answer.map_err(|reason| refused(&name, reason)),
-                    Err(reason) => reasons.push(format!("{addr}: {reason}")),
+                    Err(error) => reasons.push(error.at(&addr.to_string())),
                 }
             }
         }
@@ -161,45 +166,45 @@ impl Local {
 
 impl Application {
     /// Returns the decision of the server at the other end of `stream`, if it makes one.
-    async fn send(&self, stream: impl Connection) -> Result<Result<Given, String>, String> {
+    async fn send(&self, stream: impl Connection) -> Result<Result<Given, String>, DialError> {
         let talk = async {
             let stream = connect_to(host_of(self.key), Arc::clone(&self.config), stream).await;
-            let mut stream = stream.map_err(|error| error.to_string())?;
+            let mut stream = stream.map_err(|error| DialError {
+                text: error.to_string(),
+                is_permanent: is_foreign(&error),
+            })?;
             // An agent that got a token could join as a server with it, or under any name.
             let cert = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             if !cert.and_then(|it| identity_of(it, Names::Given)).is_some_and(|it| it.is_server) {
-                return Err("an agent has answered in the place of a server".to_owned());
+                let text = "an agent has answered in the place of a server";
+                return Err(DialError::from(text.to_owned()));
             }
             say(&mut stream, &self.ask).await?;
             match hear::<Result<Given, String>>(&mut stream).await? {
-                Err(reason) if reason.starts_with(NOT_NOW) => Err(reason),
+                Err(reason) if reason.starts_with(NOT_NOW) => Err(DialError::from(reason)),
                 decision => Ok(decision),
             }
         };
         timeout(PATIENCE, talk)
             .await
-            .unwrap_or_else(|_| Err(format!("no answer within {PATIENCE:?}")))
+            .unwrap_or_else(|_| Err(format!("no answer within {PATIENCE:?}").into()))
     }
 }
 
 const FOREIGN: &str = "the server belongs to another cluster than the join token";
 
-/// Parts of the errors that only another setting repairs, on this node or on a proxy.
-const LASTING: [&str; 7] = [
-    FOREIGN,
-    " with 407 ",
-    "set connect-ca-file",
-    " is not accepted: ",
-    "does not use HTTPS",
-    "not a valid name for a certificate",
-    "pass the headers Upgrade",
-];
+/// Returns whether [`pinned`] has rejected the server. rustls passes on the error of the verifier,
+/// which is compared as a whole.
+fn is_foreign(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>());
+    cause == Some(&Error::General(FOREIGN.to_owned()))
+}
 
-/// Returns the error if no server has decided. The node waits unless all errors are [`LASTING`].
-fn undecided(reasons: Vec<String>) -> TrustError {
-    match reasons.iter().all(|it| LASTING.iter().any(|part| it.contains(part))) {
-        true => TrustError::Refused(reasons.join("; ")),
-        false => TrustError::Unavailable(reasons.join("; ")),
+/// Returns the error if no server has decided. The node waits unless all errors are permanent.
+fn undecided(errors: Vec<DialError>) -> TrustError {
+    match errors.iter().all(|error| error.is_permanent) {
+        true => TrustError::Refused(DialError::join(&errors)),
+        false => TrustError::Unavailable(DialError::join(&errors)),
     }
 }
 

@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::dial_error::DialError;
 use super::proxy::{Proxy, Variables};
 use super::server_url::ServerUrl;
 use super::{Channel, Tunnel, upgrade};
@@ -91,16 +92,16 @@ impl Dialer {
     ///
     /// # Errors
     /// The reason for each attempt, if all have failed.
-    pub(crate) async fn reach<T, F: Future<Output = Result<T, String>>>(
+    pub(crate) async fn reach<T, F: Future<Output = Result<T, DialError>>>(
         &self,
         talk: impl Fn(Channel) -> F,
-    ) -> Result<Reached<T>, Vec<String>> {
+    ) -> Result<Reached<T>, Vec<DialError>> {
         let mut reasons = Vec::new();
         for index in in_turn(&self.next, self.routes.len()) {
             let route = &self.routes[index];
             let first_hop = route.proxy.as_ref().map_or(&route.server, |proxy| &proxy.url);
             let mut addrs = look_up(&first_hop.addr()).await.unwrap_or_else(|reason| {
-                reasons.push(format!("{}: {reason}", route.describe(None)));
+                reasons.push(DialError::from(reason).at(&route.describe(None)));
                 Vec::new()
             });
             // Name servers change the order.
@@ -110,19 +111,22 @@ impl Dialer {
                 let attempt = async {
                     let tunnel = self.open(route, remote).await?;
                     let answer = talk(tunnel.open().await?).await;
-                    let answer = answer.map_err(|reason| tunnel.explain(reason))?;
-                    Ok::<_, String>((tunnel, answer))
+                    // If the connection has ended, that is why the talk has failed.
+                    let explain =
+                        |error: DialError| tunnel.end.get().cloned().map_or(error, DialError::from);
+                    let answer = answer.map_err(explain)?;
+                    Ok::<_, DialError>((tunnel, answer))
                 };
                 match attempt.await {
                     Ok((tunnel, answer)) => return Ok(Reached { tunnel, answer, remote, way }),
-                    Err(reason) => reasons.push(format!("{way}: {reason}")),
+                    Err(error) => reasons.push(error.at(&way)),
                 }
             }
         }
         Err(reasons)
     }
 
-    async fn open(&self, route: &Route, remote: SocketAddr) -> Result<Tunnel, String> {
+    async fn open(&self, route: &Route, remote: SocketAddr) -> Result<Tunnel, DialError> {
         let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(remote)).await;
         let stream = stream.map_err(|_| format!("no answer within {CONNECT_TIMEOUT:?}"))?;
         let stream = stream.map_err(|error| cause(&error))?;
@@ -145,13 +149,15 @@ impl Dialer {
         tls: &Arc<ClientConfig>,
         stream: Box<dyn Connection>,
         url: &ServerUrl,
-    ) -> Result<Box<dyn Connection>, String> {
+    ) -> Result<Box<dyn Connection>, DialError> {
         if !url.has_tls {
             return Ok(stream);
         }
         let host = url.host.trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned());
-        let name = name.map_err(|_| format!("{host} is not a valid name for a certificate"))?;
+        let name = name.map_err(|_| {
+            DialError::permanent(format!("{host} is not a valid name for a certificate"))
+        })?;
         let stream = TlsConnector::from(Arc::clone(tls)).connect(name, stream).await;
         Ok(Box::new(stream.map_err(|error| tls_failure(host, &error))?))
     }
@@ -178,8 +184,8 @@ fn in_turn(next: &AtomicUsize, len: usize) -> impl Iterator<Item = usize> {
     })
 }
 
-fn tls_failure(host: &str, error: &io::Error) -> String {
-    match error.get_ref().and_then(|error| error.downcast_ref()) {
+fn tls_failure(host: &str, error: &io::Error) -> DialError {
+    let text = match error.get_ref().and_then(|error| error.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => format!(
             "the certificate of {host} is not trusted: set connect-ca-file to the PEM file of the \
              authority that has issued it, or to the certificate itself"
@@ -190,6 +196,7 @@ fn tls_failure(host: &str, error: &io::Error) -> String {
         Some(rustls::Error::InvalidMessage(_)) => {
             format!("{host} does not use HTTPS on this port: begin the address with http://")
         }
-        Some(_) | None => format!("no TLS with {host}: {error}"),
-    }
+        Some(_) | None => return format!("no TLS with {host}: {error}").into(),
+    };
+    DialError::permanent(text)
 }

@@ -73,6 +73,6 @@ async fn refusals_say_what_is_wrong() {
         };
         let (reached, _stream) = tokio::join!(dialer.reach(|_| async { Ok(()) }), answers);
         let reasons = reached.unwrap_err();
-        assert!(reasons[0].contains(text), "{reasons:?}");
+        assert!(reasons[0].text.contains(text), "{reasons:?}");
     }
 }

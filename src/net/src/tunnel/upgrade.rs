@@ -13,13 +13,23 @@ use tokio::task::JoinSet;
 use tokio_tungstenite::tungstenite::handshake::client::generate_key;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
+use super::dial_error::DialError;
 use super::proxy::Proxy;
 use super::server_url::{PATH, ServerUrl};
-use crate::outbound::USER_AGENT;
+use crate::outbound::{USER_AGENT, is_unasked_answer};
 use crate::tls::Connection;
 
 /// Subprotocol of the WebSocket.
 pub const PROTOCOL: &str = "cronclave.v1";
+
+/// The advice of a server to which a proxy has not passed the request for a WebSocket. That answer
+/// has no code of its own, so agents look for this text. It is part of the protocol.
+pub const PASS_UPGRADE: &str = "pass the headers Upgrade";
+
+/// Returns whether the error of a server has the advice [`PASS_UPGRADE`].
+fn lacks_upgrade(error: &str) -> bool {
+    error.contains(PASS_UPGRADE)
+}
 
 /// Number of bytes that are read of a refusal.
 const BODY_LEN_MAX: usize = 4 << 10;
@@ -45,7 +55,11 @@ pub fn accept_key(headers: &HeaderMap) -> Option<String> {
 }
 
 /// Asks a proxy to connect `stream` to a server.
-pub(super) async fn pass(stream: Stream, proxy: &Proxy, to: &ServerUrl) -> Result<Stream, String> {
+pub(super) async fn pass(
+    stream: Stream,
+    proxy: &Proxy,
+    to: &ServerUrl,
+) -> Result<Stream, DialError> {
     let mut request = Request::connect(to.addr()).header(header::HOST, to.addr());
     if let Some(login) = &proxy.login {
         request = request.header(header::PROXY_AUTHORIZATION, login);
@@ -60,11 +74,12 @@ pub(super) async fn pass(stream: Stream, proxy: &Proxy, to: &ServerUrl) -> Resul
         _ if status.is_server_error() => "it cannot reach that address".to_owned(),
         _ => "allow that host and port in the proxy, or add the host to NO_PROXY".to_owned(),
     };
-    Err(format!("the proxy has refused CONNECT {} with {status}: {advice}", to.addr()))
+    let text = format!("the proxy has refused CONNECT {} with {status}: {advice}", to.addr());
+    Err(DialError { text, is_permanent: status == StatusCode::PROXY_AUTHENTICATION_REQUIRED })
 }
 
 /// Asks a server to turn `stream` into a WebSocket.
-pub(super) async fn switch(stream: Stream, server: &ServerUrl) -> Result<Stream, String> {
+pub(super) async fn switch(stream: Stream, server: &ServerUrl) -> Result<Stream, DialError> {
     let key = generate_key();
     let request = Request::get(format!("{}{PATH}", server.prefix))
         .header(header::HOST, server.authority())
@@ -79,7 +94,8 @@ pub(super) async fn switch(stream: Stream, server: &ServerUrl) -> Result<Stream,
     }
     let accepted = answer.headers().get(header::SEC_WEBSOCKET_ACCEPT);
     if accepted.is_none_or(|accepted| *accepted != derive_accept_key(key.as_bytes())) {
-        return Err("the answer has no valid Sec-WebSocket-Accept: check the proxy".to_owned());
+        let text = "the answer has no valid Sec-WebSocket-Accept: check the proxy";
+        return Err(text.to_owned().into());
     }
     take_over(answer).await
 }
@@ -93,7 +109,7 @@ async fn send(
     let request = request.map_err(|error| error.to_string())?;
     let failure = |error: hyper::Error| {
         // The port for peers can send its greeting unasked.
-        let is_other = error.is_parse() || innermost(&error).contains("unexpected message");
+        let is_other = error.is_parse() || is_unasked_answer(&error);
         let what = if is_other { "the answer is not HTTP" } else { "no answer" };
         format!(
             "{what} ({}): check http:// or https://, and that the port is that of http-addr or of \
@@ -108,22 +124,22 @@ async fn send(
     Ok((sender.send_request(request).await.map_err(failure)?, task))
 }
 
-async fn take_over(answer: Response<Incoming>) -> Result<Stream, String> {
+async fn take_over(answer: Response<Incoming>) -> Result<Stream, DialError> {
     let upgraded = hyper::upgrade::on(answer).await.map_err(|error| innermost(&error))?;
     Ok(Box::new(TokioIo::new(upgraded)))
 }
 
 /// Describes an answer other than the upgrade.
-async fn refusal(answer: Response<Incoming>) -> String {
+async fn refusal(answer: Response<Incoming>) -> DialError {
     let (head, mut body) = answer.into_parts();
     let status = head.status;
     if status.is_redirection() {
         let place = head.headers.get(header::LOCATION).map(|it| printable(it.as_bytes()));
         let place = place.unwrap_or_else(|| "no address".to_owned());
-        return format!(
+        return DialError::from(format!(
             "it redirects to {place} ({status}): set connect to the final address, and let {PATH} \
              pass without a sign-in"
-        );
+        ));
     }
     let mut bytes = Vec::new();
     while bytes.len() < BODY_LEN_MAX
@@ -143,7 +159,8 @@ async fn refusal(answer: Response<Incoming>) -> String {
         (500.., None) => "the proxy reaches no server".to_owned(),
         (_, None) => "this is no server of Cronclave, or a proxy allows no WebSockets".to_owned(),
     };
-    format!("it answers {status}: {advice}")
+    let is_permanent = said.is_some_and(lacks_upgrade);
+    DialError { text: format!("it answers {status}: {advice}"), is_permanent }
 }
 
 /// Returns a text from the other side as one short line.
