@@ -8,14 +8,13 @@ use std::sync::{Arc, PoisonError};
 
 use cronclave_core::node::io::CONNECT_TIMEOUT;
 use cronclave_scheduler::state::key_ring::KeyId;
-use cronclave_scheduler::state::trust::TrustRefusal;
 use rcgen::PublicKeyData;
 use rustls::{ClientConfig, Error, RootCertStore};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::authority::{Authority, Role, fingerprint_of, id_of};
-use super::join_messages::{Ask, Given, NOT_NOW, PATIENCE, hear, say};
+use super::join_messages::{Ask, Given, PATIENCE, hear, is_key_retired, is_undecided, say};
 use super::join_token::JoinToken;
 use super::key_files::HeldKeys;
 use super::node_keys::NodeKeys;
@@ -56,7 +55,7 @@ impl Trust {
             ))),
         };
         if let (Err(TrustError::Refused(reason)), Some(token)) = (&answer, &local.token)
-            && (expired.is_some() || reason.ends_with(&TrustRefusal::KeyRetired.to_string()))
+            && (expired.is_some() || is_key_retired(reason))
         {
             answer = local.apply_with(token, &all, hosts).await;
         }
@@ -181,7 +180,7 @@ impl Application {
             }
             say(&mut stream, &self.ask).await?;
             match hear::<Result<Given, String>>(&mut stream).await? {
-                Err(reason) if reason.starts_with(NOT_NOW) => Err(DialError::from(reason)),
+                Err(reason) if is_undecided(&reason) => Err(DialError::from(reason)),
                 decision => Ok(decision),
             }
         };

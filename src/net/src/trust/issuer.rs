@@ -26,7 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::authority::{Authority, Role, sha256};
-use super::join_messages::{Ask, Given, NOT_NOW, OtherKey, PATIENCE, hear, say};
+use super::join_messages::{Ask, Given, NOT_NOW, OtherKey, PATIENCE, hear, is_undecided, say};
 use super::node_keys::{NodeKeys, issue_tls};
 use super::peer_tls::{Tls, check_issuer, key_in_host};
 use super::{Names, Trust, early_key, identity_of, now};
@@ -70,7 +70,7 @@ impl Trust {
                 (Ok(_), name) if ask.grant.is_some() => {
                     tracing::info!(name, "issued a certificate to a node")
                 }
-                (Err(reason), name) if !reason.starts_with(NOT_NOW) => {
+                (Err(reason), name) if !is_undecided(reason) => {
                     tracing::warn!(name, %remote, reason, "a node was not allowed to join");
                 }
                 (Ok(_) | Err(_), _) => {}

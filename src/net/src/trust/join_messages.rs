@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cronclave_core::codec;
 use cronclave_scheduler::state::key_ring::KeySet;
+use cronclave_scheduler::state::trust::TrustRefusal;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -13,8 +14,20 @@ use super::join_token::{Grant, JoinToken};
 /// Timeout for admitting a node, on both sides.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Begins the answer of a server that has not decided. Errors are texts, for older versions.
+/// Begins the answer of a server that has not decided.
 pub(super) const NOT_NOW: &str = "try again: ";
+
+/// Returns whether the error of a server begins with [`NOT_NOW`]. Released versions send errors as
+/// texts, so this text is part of the protocol.
+pub(super) fn is_undecided(error: &str) -> bool {
+    error.starts_with(NOT_NOW)
+}
+
+/// Returns whether the error of a server is [`TrustRefusal::KeyRetired`], whose text is part of the
+/// protocol for the same reason as in [`is_undecided`].
+pub(super) fn is_key_retired(error: &str) -> bool {
+    error.ends_with(&TrustRefusal::KeyRetired.to_string())
+}
 
 /// Largest message of either side, in bytes.
 const LEN_MAX: usize = 16 << 10;
@@ -100,4 +113,19 @@ pub(super) async fn hear<T: DeserializeOwned>(
     let mut bytes = vec![0; len];
     stream.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
     codec::decode("answer of the other node", &bytes).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tunnel::PASS_UPGRADE;
+
+    #[test]
+    fn texts_that_other_versions_read_are_unchanged() {
+        assert_eq!(NOT_NOW, "try again: ");
+        assert_eq!(PASS_UPGRADE, "pass the headers Upgrade");
+        let retired = "the node has missed a rotation of the key: start it with a new join token";
+        assert_eq!(TrustRefusal::KeyRetired.to_string(), retired);
+        assert!(is_key_retired(&format!("s1:6868: {retired}")) && !is_undecided(retired));
+    }
 }
