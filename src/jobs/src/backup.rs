@@ -22,6 +22,15 @@ const CHANGE: &[u8] = b"{\"change\":";
 
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
+/// The name of the expelled agents among the missing parts of a backup.
+pub const EXPELLED_AGENTS: &str = "expelled agents";
+
+/// Returns whether the `missing` parts of a backup include [`EXPELLED_AGENTS`]. That text is part
+/// of the stored format.
+pub fn lacks_expelled_agents(missing: &[String]) -> bool {
+    missing.iter().any(|part| part.contains(EXPELLED_AGENTS))
+}
+
 /// The first line of a backup.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct Header {
@@ -192,7 +201,7 @@ impl Reader {
         if self.count == 0 {
             self.backup.header = read_header(text)?;
             self.backup.missing = self.backup.header.missing.clone().unwrap_or_else(|| {
-                vec!["notification rules, roles, tokens and expelled agents".to_owned()]
+                vec![format!("notification rules, roles, tokens and {EXPELLED_AGENTS}")]
             });
         } else if text.starts_with(EXECUTION) {
             self.backup.executions += 1;

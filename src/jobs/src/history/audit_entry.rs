@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ExecutionId, JobName};
+use crate::id::{ExecutionId, JobName, NodeName};
 use crate::model::access::Credential;
 use crate::model::definitions::{Definition, Item};
 use crate::model::job::JobSpec;
+use crate::model::nodes::NodeChange;
 use crate::time::Wall;
 
 /// The client that asked for a write, as seen by the server that received it.
@@ -36,6 +37,9 @@ impl Author {
 
 /// The beginning of the note with which a rename creates the new name of a job.
 pub const RENAMED_FROM: &str = "renamed from ";
+
+/// What follows the name in the note about a node. A name has no blanks.
+const AFTER_NODE: &str = ": ";
 
 /// An entry of the audit log: a change that a client asked for and that was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,11 +78,38 @@ impl AuditEntry {
         }
     }
 
-    /// Returns the earlier name of the job, if this entry gives it a new one.
+    /// Returns the earlier name of the job, if this entry gives it a new one. The name is in the
+    /// note, so [`RENAMED_FROM`] is part of the stored format.
     #[doc(hidden)]
     pub fn renamed_from(&self) -> Option<JobName> {
         let name = self.note.strip_prefix(RENAMED_FROM).filter(|_| self.act == Act::Create)?;
         JobName::new(name).ok()
+    }
+
+    /// Returns the other name of the job, if this is one of the two entries of a rename. Their
+    /// notes end with that name, which is part of the stored format.
+    #[doc(hidden)]
+    pub fn other_name(&self) -> Option<JobName> {
+        if !matches!(self.act, Act::Create | Act::Delete) {
+            return None;
+        }
+        JobName::new(self.note.rsplit_once(' ')?.1).ok()
+    }
+
+    /// Returns the note of an entry about a node, which [`node`](Self::node) reads.
+    #[doc(hidden)]
+    pub fn node_note(name: &NodeName, change: &NodeChange) -> String {
+        format!("{name}{AFTER_NODE}{change}")
+    }
+
+    /// Returns the node that was changed, if there is one. The note begins with its name, which is
+    /// part of the stored format.
+    #[doc(hidden)]
+    pub fn node(&self) -> Option<NodeName> {
+        if self.act != Act::Node {
+            return None;
+        }
+        NodeName::new(self.note.split_once(AFTER_NODE)?.0).ok()
     }
 
     /// Returns the id, the time and the author of the change.
@@ -191,5 +222,24 @@ impl Act {
             Self::Rerun => "rerun",
             Self::MarkDone => "mark_done",
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::EXPELLED_AGENTS;
+    use crate::model::absence::NOT_EXPECTED;
+    use crate::model::access::AccessChange;
+
+    #[test]
+    fn stored_texts_that_are_read_back_are_unchanged() {
+        assert_eq!(RENAMED_FROM, "renamed from ");
+        let node = NodeName::new("a1").unwrap();
+        assert_eq!(AuditEntry::node_note(&node, &NodeChange::Resume), "a1: resume");
+        assert_eq!(AccessChange::DropRole { name: "ops".into() }.to_string(), "role ops removed");
+        assert!(AccessChange::is_role_note("role ops removed"));
+        assert_eq!(NOT_EXPECTED, "the node is drained, has left, or no longer matches");
+        assert_eq!(EXPELLED_AGENTS, "expelled agents");
     }
 }

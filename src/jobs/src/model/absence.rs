@@ -13,6 +13,11 @@ pub const LEFT_OUT_MAX: usize = 16;
 #[doc(hidden)]
 pub const NOT_EXPECTED: &str = "the node is drained, has left, or no longer matches";
 
+/// Returns whether a reason ends with [`NOT_EXPECTED`]. That text is part of the stored format.
+fn is_not_expected(reason: &str) -> bool {
+    reason.ends_with(NOT_EXPECTED)
+}
+
 #[doc(hidden)]
 impl Execution {
     /// Returns whether it waits for the return of its node.
@@ -42,7 +47,7 @@ impl Execution {
 
     /// Returns the expected nodes that its run has left out, as far as this record knows.
     pub fn left_out(&self) -> impl Iterator<Item = &NodeName> {
-        let is_missing = self.is_left_out() && !self.reason.ends_with(NOT_EXPECTED);
+        let is_missing = self.is_left_out() && !is_not_expected(&self.reason);
         let own = if is_missing { self.node.as_ref().map(|node| &node.name) } else { None };
         own.into_iter().chain(self.course.left_out.iter().flat_map(|names| names.iter()))
     }

@@ -363,14 +363,26 @@ pub enum AccessChange {
     Succeed(ClusterId),
 }
 
+/// The start of the note in the audit log about a role that was saved or deleted.
+const ROLE_NOTE: &str = "role ";
+
+impl AccessChange {
+    /// Returns whether the note of a change in the audit log is about a role. Entries before level
+    /// 8 do not name their setting, so the start of the note is part of the stored format.
+    #[doc(hidden)]
+    pub fn is_role_note(note: &str) -> bool {
+        note.starts_with(ROLE_NOTE)
+    }
+}
+
 impl fmt::Display for AccessChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Grant { name, token } => write!(f, "token {name} with the role {}", token.role),
             Self::Revoke { name } => write!(f, "token {name} revoked"),
             Self::Succeed(cluster) => write!(f, "agents of cluster {cluster} taken over"),
-            Self::SetRole { name, role } => write!(f, "role {name}: {role}"),
-            Self::DropRole { name } => write!(f, "role {name} removed"),
+            Self::SetRole { name, role } => write!(f, "{ROLE_NOTE}{name}: {role}"),
+            Self::DropRole { name } => write!(f, "{ROLE_NOTE}{name} removed"),
             Self::Used { name, .. } => write!(f, "token {name} used"),
             Self::Expel { node, .. } => write!(f, "the certificate of {node} refused"),
             Self::SetTeam { name, team: Some(team) } => write!(f, "team {name}: {team}"),

@@ -11,7 +11,7 @@ use super::command::{ClusterRule, Command, Timing};
 use super::level::Level;
 use super::moved_runs::MovedRuns;
 use super::run_command::RunCommand;
-use crate::history::audit_entry::Act;
+use crate::history::audit_entry::{Act, AuditEntry};
 use crate::id::{ExecutionId, JobName};
 use crate::model::access::AccessChange;
 use crate::model::backfill::BackfillTimes;
@@ -192,7 +192,7 @@ Self::Trust(_) => Level::TRUST,
                 Changes { audit: AuditedAs::Cancelled(*execution, reason), ..none }
             }
             Self::Run(command) => Changes { audit: audited_run(command), ..none },
-            Self::Node(name, change) => entry(Act::Node, None, format!("{name}: {change}")),
+            Self::Node(name, change) => entry(Act::Node, None, AuditEntry::node_note(name, change)),
             Self::Acknowledge(it) => {
                 let job = it.jobs.first().filter(|_| it.jobs.len() == 1);
                 entry(Act::Acknowledge, job, it.to_string())

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use cronclave_base::id::NodeName;
 use cronclave_core::node::request::{Consistency, Member, NodeStatus, RaftRole, Reply, Request};
 use cronclave_jobs::history::audit_entry::{Act, AuditEntry, Author};
 use cronclave_jobs::history::query::{Page, Select, Subject};
@@ -164,9 +163,7 @@ fn show_entries(role: &Role, entries: &mut Vec<Arc<AuditEntry>>, state: &State) 
 /// Returns whether an entry is about a node that belongs to a team of the role. What another team
 /// has done while the node was theirs stays hidden.
 fn is_about_own_node(role: &Role, entry: &AuditEntry, state: &State) -> bool {
-    // The note begins with the name, which has no blanks.
-    let name = entry.note.split_once(": ").and_then(|(name, _)| NodeName::new(name).ok());
-    let Some(name) = name.filter(|_| !is_of_other_teams(role, &entry.by, state)) else {
+    let Some(name) = entry.node().filter(|_| !is_of_other_teams(role, &entry.by, state)) else {
         return false;
     };
     let by_token = state.known_node(&name).and_then(|node| node.profile.team.as_deref());
@@ -180,11 +177,7 @@ pub(crate) fn hide_names(role: &Role, entries: &mut [Arc<AuditEntry>], state: &S
         if is_of_other_teams(role, &entry.by, state) {
             Arc::make_mut(entry).by = Author::trusted(ANOTHER_TEAM.to_owned(), String::new());
         }
-        // The notes of a rename end with the other name.
-        let other = entry.note.rsplit_once(' ').and_then(|(_, name)| JobName::new(name).ok());
-        if matches!(entry.act, Act::Create | Act::Delete)
-            && other.is_some_and(|other| !is_own(role, &other))
-        {
+        if entry.other_name().is_some_and(|other| !is_own(role, &other)) {
             Arc::make_mut(entry).note.clear();
         }
     }

@@ -25,7 +25,7 @@ use base64::engine::general_purpose::STANDARD;
 use cronclave_base::collections::string_map::StringMap;
 use cronclave_core::node::request::{Consistency, MemberStatus, RaftRole, Reply, Request, View};
 use cronclave_formats::wording::counted;
-use cronclave_jobs::backup::{End, FORMAT, Header};
+use cronclave_jobs::backup::{EXPELLED_AGENTS, End, FORMAT, Header};
 use cronclave_jobs::history::query::{Page, Select, Subject};
 use cronclave_jobs::model::access::{Rank, Role, Token};
 use cronclave_jobs::model::definitions::{DefinitionKind, Key};
@@ -67,16 +67,20 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The missing parts without `?history`.
 const NO_HISTORY: &str = "the execution history and the audit log (add them with history)";
 
-/// The missing parts for callers without the role admin.
-const ADMINS_ONLY: &str = "notification rules, roles, tokens, expelled agents and the audit log \
-                           (they need the role admin)";
-
-/// The missing parts for an admin of a team.
-const NOT_OF_TEAMS: &str = "roles, expelled agents and the audit log (they belong to no team)";
-
 /// The missing parts for a role for some jobs only.
 const OTHER_JOBS: &str = "jobs that the role of the caller does not cover, and the secrets and \
                           settings that are not its own";
+
+/// Returns the missing parts for a caller who is not an admin of the whole cluster.
+fn missing_without_admin(is_team_admin: bool) -> String {
+    match is_team_admin {
+        true => format!("roles, {EXPELLED_AGENTS} and the audit log (they belong to no team)"),
+        false => format!(
+            "notification rules, roles, tokens, {EXPELLED_AGENTS} and the audit log (they need the \
+             role admin)"
+        ),
+    }
+}
 
 /// The lines between the first and the last.
 #[derive(Serialize)]
@@ -292,9 +296,9 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
     let has_history = asked.params.flag("history");
     let is_admin = role.rank >= Rank::Admin && !role.is_narrow();
     let has_access = is_admin || (role.rank >= Rank::Admin && role.is_of_teams());
-    let of_admins = if has_access { NOT_OF_TEAMS } else { ADMINS_ONLY };
+    let of_admins = missing_without_admin(has_access);
     let mut missing: Vec<String> =
-        [(!has_history, NO_HISTORY), (!is_admin, of_admins), (role.is_narrow(), OTHER_JOBS)]
+        [(!has_history, NO_HISTORY), (!is_admin, &*of_admins), (role.is_narrow(), OTHER_JOBS)]
             .into_iter()
             .filter(|(is_missing, _)| *is_missing)
             .map(|(_, what)| what.to_owned())

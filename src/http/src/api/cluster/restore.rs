@@ -17,7 +17,7 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 use cronclave_base::id::ClusterId;
 use cronclave_core::node::request::{Consistency, RequestError, Transaction, Write};
-use cronclave_jobs::backup::{File, ReadError, Reader};
+use cronclave_jobs::backup::{File, ReadError, Reader, lacks_expelled_agents};
 use cronclave_jobs::model::access::{AccessChange, Rank};
 use cronclave_jobs::model::definitions::{DefinitionKind, Edit, Key};
 use cronclave_jobs::model::job::JobSpec;
@@ -171,7 +171,7 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
     // The restore was allowed, but its tokens may have replaced the credential of the caller.
     asked.caller.credential = None;
     // A backup of a restricted role does not say which agents were expelled.
-    let is_whole = !report.missing.iter().any(|part| part.contains("expelled agents"));
+    let is_whole = !lacks_expelled_agents(&report.missing);
     if is_whole
         && continues
         && !is_dry

@@ -12,7 +12,7 @@ use crate::codec::encode;
 use crate::history::audit_entry::{Act, AuditEntry};
 use crate::history::retention::{DEEDS_LEN_MAX, DEEDS_MAX};
 use crate::id::{ExecutionId, JobName, LogIndex};
-use crate::model::access::{Rank, Role};
+use crate::model::access::{AccessChange, Rank, Role};
 use crate::model::definitions::{Definition, Edit, Item, Key};
 use crate::model::job::JobSpec;
 use crate::model::pause_scope::Scope;
@@ -364,7 +364,7 @@ fn changes_setting(entry: &AuditEntry) -> bool {
         | Act::Calendar
         | Act::Misfire
         | Act::Notify => true,
-        Act::Access => entry.note.starts_with("role "),
+        Act::Access => AccessChange::is_role_note(&entry.note),
         Act::Create
         | Act::Change
         | Act::Delete
