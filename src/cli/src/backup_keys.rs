@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
+use cronclave_scheduler::planning::plan::restore::keeps_newer_value;
 use serde_json::Value;
 
 use crate::cluster_client::{ClusterClient, list, plain, text};
@@ -38,7 +39,7 @@ pub(super) fn client_with_keys(
 /// Fails if the report of a restore lacks secrets, other than those with a newer value.
 pub(super) fn check_secrets(report: &Value) -> Result<(), ExitError> {
     let is_lost = |it: &&Value| {
-        text(it, "setting").starts_with("secret ") && !text(it, "reason").contains("newer value")
+        text(it, "setting").starts_with("secret ") && !keeps_newer_value(&text(it, "reason"))
     };
     match list(&report["set_again"]).iter().filter(is_lost).count() {
         0 => Ok(()),

@@ -1,7 +1,7 @@
 //! Why a run waits or did not start: the types, their texts, and the way back from a text.
 //!
 //! The log and the history hold reasons as text, and `apply` writes some of them. So a text changes
-//! only with a new level, and this module is the only code that reads one.
+//! only with a new level: the texts that this module reads are part of the stored format.
 
 use std::fmt;
 use std::time::Duration;
@@ -162,6 +162,12 @@ impl Reason<'_> {
     /// Returns whether an execution is lost by [`Self::Silence`], so that its node knows more.
     pub(crate) fn is_silence(reason: &str) -> bool {
         reason.starts_with(SILENCE)
+    }
+
+    /// Returns the reason of a range of scheduled times without the times at its start. The colon
+    /// after them is part of the stored format.
+    pub(crate) fn without_range(reason: &str) -> &str {
+        reason.split_once(": ").map_or(reason, |(_, cause)| cause)
     }
 }
 

@@ -18,6 +18,12 @@ use crate::state::level::Level;
 /// The number of different jobs that have to fail to start.
 const JOBS: usize = 3;
 
+/// Returns whether an agent reports that the stop of its node has ended an execution. Reports have
+/// no field for that, so [`NODE_STOPPED`] is part of the protocol and of the stored format.
+fn is_node_stopped(reason: &str) -> bool {
+    reason.starts_with(NODE_STOPPED)
+}
+
 impl Leader {
     /// Looks at a report before it is proposed. Returns news if its node is avoided from now on.
     #[doc(hidden)]
@@ -44,7 +50,7 @@ impl Leader {
             || self.absences.is_withdrawn(execution.id)
             || result.exit_code.is_some()
             || execution.course.cancelled.is_some()
-            || result.reason.starts_with(NODE_STOPPED)
+            || is_node_stopped(&result.reason)
         {
             return None;
         }

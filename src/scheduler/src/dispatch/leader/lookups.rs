@@ -15,6 +15,7 @@ use crate::id::{ExecutionId, JobName, LogIndex, RequestId};
 use crate::model::job::Job;
 use crate::model::late_times::Late;
 use crate::state::State;
+use crate::state::run_problems::HELD_BY_PAST;
 use crate::time::{Mono, Now, TICK, Wall};
 use crate::verdict::recorded::TimeRecords;
 use crate::verdict::{Accounts, Verdict};
@@ -227,13 +228,14 @@ pub(super) enum HeldByPast {
     #[error("{AWAITS_PAST}")]
     Unread,
     /// The run for the previous time has not ended.
-    #[error("depends_on_past: {0}")]
+    #[error("{HELD_BY_PAST} {0}")]
     Open(String),
-    #[error("depends_on_past: {0}")]
+    #[error("{HELD_BY_PAST} {0}")]
     Undone(String),
 }
 
 /// The reason with which each scheduled time of a job with `depends_on_past` waits at first.
+/// The leader reads it back from the state, so it is part of the stored format.
 pub(super) const AWAITS_PAST: &str =
     "depends_on_past: the previous scheduled time has to succeed or be made up";
 

@@ -11,6 +11,7 @@ mod rules;
 mod sizes;
 mod slots;
 mod steps;
+mod stored_texts;
 mod teams;
 mod young;
 mod zone_rules;

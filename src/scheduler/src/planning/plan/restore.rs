@@ -22,6 +22,16 @@ use crate::state::State;
 use crate::state::level::Level;
 use crate::time::Wall;
 
+/// The reason why a restore leaves out a secret that the cluster has in a newer version.
+const KEEPS_NEWER_VALUE: &str = "it was set again after the backup, and keeps its newer value";
+
+/// Returns whether a secret was left out of a restore because the cluster has a newer value. The
+/// command line reads the report of any version, so the text is part of the API.
+#[doc(hidden)]
+pub fn keeps_newer_value(reason: &str) -> bool {
+    reason.contains(KEEPS_NEWER_VALUE)
+}
+
 /// The jobs and settings of a backup, or of a list of jobs.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -183,7 +193,7 @@ impl Backup {
         match (present, saved) {
             (Definition::Secret(_, Some(present)), Definition::Secret(_, Some(saved))) => {
                 match present.set > saved.set {
-                    true => Err("it was set again after the backup, and keeps its newer value"),
+                    true => Err(KEEPS_NEWER_VALUE),
                     // A change of the key leaves the time as it is.
                     false => Ok(present.set == saved.set),
                 }

@@ -8,6 +8,7 @@ use super::findings::Finding;
 use crate::id::NodeName;
 use crate::model::execution::{Execution, Outcome};
 use crate::schedule::format_go_duration;
+use crate::state::admission::Reason;
 use crate::verdict::recorded::{RecordedRun, has_late_result};
 use crate::verdict::{Account, Verdict};
 
@@ -132,13 +133,13 @@ fn shortfall(account: &Account, run: &RecordedRun) -> String {
 }
 
 fn reason_of(execution: &Execution) -> &str {
-    match execution.reason.split_once(": ") {
+    match &execution.span {
         _ if execution.outcome == Outcome::Running => "it is running",
         _ if execution.outcome.is_open() && execution.is_retry() => "it waits for a retry",
         _ if execution.outcome.is_open() => "it waits for its start",
         // The reason of a range begins with its times, which a report may show only in part.
-        Some((_, reason)) if execution.span.is_some() => reason,
-        Some(_) | None => &execution.reason,
+        Some(_) => Reason::without_range(&execution.reason),
+        None => &execution.reason,
     }
 }
 

@@ -254,10 +254,11 @@ fn reason(execution: &Execution, kind: Kind) -> String {
 }
 
 /// The start of the stored reason of a time that waits for the one before it.
-const HELD_BY_PAST: &str = "depends_on_past:";
+pub(crate) const HELD_BY_PAST: &str = "depends_on_past:";
 
 impl JobProblem {
-    /// Returns whether scheduled times wait because of `depends_on_past`, and not for a node.
+    /// Returns whether scheduled times wait because of `depends_on_past`, and not for a node. Only
+    /// the start of the reason says so, and that text is part of the stored format.
     #[doc(hidden)]
     pub fn is_held_by_past(&self) -> bool {
         self.kind == Kind::Waiting && self.reason.starts_with(HELD_BY_PAST)
