@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use cronclave_formats::wording::counted;
+use cronclave_formats::wording::{counted, is_unknown_node};
 use cronclave_process::exit::ExitError;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
@@ -184,7 +184,7 @@ fn post(
 ) -> Result<Value, ExitError> {
     let path = ["v1", "members", name, action];
     let answer = client.call(&Method::POST, &path, query, None, ANSWER_TIMEOUT)?;
-    if answer.status == StatusCode::NOT_FOUND && !text(&answer.body, "error").starts_with("node ") {
+    if answer.status == StatusCode::NOT_FOUND && !is_unknown_node(&text(&answer.body, "error")) {
         return Err(ExitError::Environment(format!(
             "nothing was changed: node {action} needs servers of version 0.5 or later"
         )));

@@ -18,7 +18,7 @@
 //! | [`report_csv`] | writes the report of a period for spreadsheets |
 //! | [`zoneinfo`] | reads time zone rules from a folder |
 //! | [`setting_values`] | the error for an unknown value of a setting, and the mask for secrets |
-//! | [`wording`] | singular and plural in messages |
+//! | [`wording`] | singular and plural, and other wording that crates share |
 
 pub mod cluster_file;
 pub mod failure_cause;

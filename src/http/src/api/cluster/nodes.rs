@@ -10,6 +10,7 @@ use cronclave_base::id::NodeName;
 use cronclave_core::node::drains::stranded_by;
 use cronclave_core::node::request::{Member, RequestError, View, Write};
 use cronclave_formats::job_warnings::hint;
+use cronclave_formats::wording::unknown_node;
 use cronclave_jobs::executors::Quoted;
 use cronclave_jobs::model::access::{Denial, Rank, Role};
 use cronclave_jobs::model::execution::Execution;
@@ -91,7 +92,7 @@ async fn find(
     let Some(member) = members.iter().find(|it| it.name.as_str() == name) else {
         let names: Vec<&str> = members.iter().map(|it| it.name.as_str()).collect();
         let hint = if name.len() <= REASON_LEN_MAX { hint(name, &names) } else { String::new() };
-        return Err(ApiError::NotFound(format!("node {} not found{hint}", Quoted::new(name))));
+        return Err(ApiError::NotFound(format!("{}{hint}", unknown_node(Quoted::new(name)))));
     };
     check_role(&asked.caller.role, member, rank).map_err(ApiError::Forbidden)?;
     // A leader of an older version could not even read the request.
