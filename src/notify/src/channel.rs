@@ -319,7 +319,7 @@ fn card(template: Option<&str>, message: &Message) -> Result<Value, String> {
 }
 
 /// Returns the error in an answer whose status is a success: Teams, Healthchecks, Slack's API and
-/// others send such answers.
+/// others send such answers. Those of Teams and Healthchecks have no code, so this reads the text.
 pub(super) fn refusal(answer: &str) -> Option<String> {
     let text = answer.trim();
     let is_refused = text.starts_with("Webhook message delivery failed")

@@ -173,7 +173,8 @@ fn same_error(problem: &JobProblem) -> Likeness<'_> {
 }
 
 /// Returns the likeness of failures on one node whose errors end in the same words, such as
-/// `No space left on device`, or that have only the same exit code.
+/// `No space left on device`, or that have only the same exit code. The error is a line of the
+/// job's own output, which has no structure.
 fn same_node(problem: &JobProblem) -> Likeness<'_> {
     let node = Some(problem.node.as_ref()?);
     let (_, end) = line(problem).rsplit_once(": ").unwrap_or_default();
