@@ -10,7 +10,8 @@ use std::{fmt, panic, thread};
 use cronclave_jobs::executors::object_settings;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
-use serde_saphyr::{NonFiniteFloatPolicy, Options, Spanned};
+use serde_saphyr::granit_parser::ErrorKind;
+use serde_saphyr::{Error, ExternalMessageSource, NonFiniteFloatPolicy, Options, Spanned};
 
 mod pitfalls;
 
@@ -110,7 +111,39 @@ fn nodes(text: &str) -> Result<Vec<Spanned<Node>>, Fault> {
     Ok(all)
 }
 
-fn fault(source: &str, error: &serde_saphyr::Error) -> Fault {
+/// Returns an error without the aliases that have led to it.
+fn original(mut error: &Error) -> &Error {
+    while let Error::AliasError { error: inner, .. } | Error::WithSnippet { error: inner, .. } =
+        error
+    {
+        error = inner;
+    }
+    error
+}
+
+/// Returns whether the parser has exceeded the budget of its [`options`].
+#[doc(hidden)]
+pub fn is_over_budget(error: &Error) -> bool {
+    matches!(original(error), Error::Budget { .. })
+}
+
+/// Returns whether the parser has reached a limit on nesting or on the repetition of aliases.
+fn is_too_complex(error: &Error) -> bool {
+    let error = original(error);
+    if let Error::ExternalMessage { source, .. } = error
+        && let ExternalMessageSource::Parser(cause) = &**source
+    {
+        return matches!(cause.kind(), ErrorKind::RecursionLimitExceeded);
+    }
+    matches!(
+        error,
+        Error::Budget { .. }
+            | Error::AliasReplayLimitExceeded { .. }
+            | Error::AliasExpansionLimitExceeded { .. }
+    )
+}
+
+fn fault(source: &str, error: &Error) -> Fault {
     let (line, column) = error.location().map_or((1, 1), |at| (at.line(), at.column()));
     let text = error.without_snippet().to_string();
     // The location is printed before the text, and hints for programmers do not help here.
@@ -120,7 +153,7 @@ fn fault(source: &str, error: &serde_saphyr::Error) -> Fault {
     let mut rest =
         source.lines().nth(before(line)).unwrap_or_default().chars().skip(before(column));
     let text = match (rest.next(), rest.next()) {
-        _ if text.contains("budget") || text.contains("limit") => {
+        _ if is_too_complex(error) => {
             format!("the YAML is nested too deeply, or its aliases repeat too much ({text})")
         }
         (Some('`'), Some('`')) => "remove the ``` of Markdown around the YAML".to_owned(),
@@ -277,6 +310,12 @@ mod tests {
         for (text, cause) in [("```yaml\na: b\n```", "Markdown"), ("a:\u{a0}b\nc: d", "no-break")] {
             assert!(parse(text).unwrap_err().text.contains(cause), "{text}");
         }
+    }
+
+    #[test]
+    fn duplicate_key_named_limits_is_not_taken_for_a_limit_of_the_parser() {
+        let fault = parse("limits: 1\nlimits: 2\n").unwrap_err();
+        assert!(fault.text.starts_with("duplicate mapping key"), "{fault}");
     }
 
     #[test]

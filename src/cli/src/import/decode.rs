@@ -55,10 +55,11 @@ pub(super) fn documents(bytes: &[u8]) -> Result<Vec<Value>, String> {
             }
             let number = error.location().and_then(|at| usize::try_from(at.line()).ok());
             let line = number.and_then(|it| text.lines().nth(it.checked_sub(1)?)).unwrap_or("");
+            let is_too_large = cronclave_formats::yaml::is_over_budget(&error);
             let error = error.without_snippet().to_string();
             if line.contains("schedule: *") || line.contains("schedule: @") {
                 format!("{error}: put the schedule in quotes")
-            } else if error.contains("budget") {
+            } else if is_too_large {
                 format!("{error}: the file is too large for YAML; split it, or use JSON")
             } else {
                 error
