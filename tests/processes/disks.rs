@@ -161,8 +161,8 @@ fn a_full_disk_refuses_writes_and_goes_on_when_there_is_space() {
 }
 
 #[test]
-fn a_server_without_space_stops_when_it_is_told_to_and_starts_when_there_is_some() {
-    let name = "a_server_without_space_stops_when_it_is_told_to_and_starts_when_there_is_some";
+fn server_without_space_stops_on_a_signal_and_starts_when_there_is_some() {
+    let name = "server_without_space_stops_on_a_signal_and_starts_when_there_is_some";
     if !has_own_mounts(&format!("disks::{name}")) {
         return;
     }

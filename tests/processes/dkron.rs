@@ -58,7 +58,7 @@ fn differs(wanted: &Value, found: &Value) -> Option<String> {
 }
 
 #[test]
-fn clients_of_dkron_are_told_what_they_know() {
+fn clients_of_dkron_get_the_fields_that_they_know() {
     let cluster = Cluster::start(1, 0);
     let requests = GOLDEN
         .split("\n\n")

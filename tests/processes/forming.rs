@@ -72,7 +72,7 @@ fn configure(cluster: &mut Cluster, node: usize, text: &str) {
 
 /// The first file of that page on each of three servers, and then the second.
 #[test]
-fn servers_that_each_founded_a_cluster_say_so_and_the_way_out_leads_out() {
+fn servers_that_each_bootstrapped_a_cluster_report_it_and_the_remedy_works() {
     let mut cluster = Cluster::empty();
     let all = ["one", "two", "three"].map(|name| cluster.add(name, Role::Server));
     let addrs = all.map(|node| cluster.addr_of(node).to_string());

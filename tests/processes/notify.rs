@@ -71,7 +71,7 @@ fn read_body(stream: &mut impl Read) -> Vec<u8> {
 }
 
 #[test]
-fn what_nobody_has_heard_is_told_by_the_next_leader() {
+fn undelivered_notifications_are_sent_by_the_next_leader() {
     let mut cluster = Cluster::start(3, 0);
     let receiver = Receiver::start();
     let rule = json!({ "channel": "webhook", "to": receiver.url, "on": ["failure"], "gap": "1s" });

@@ -124,7 +124,7 @@ fn a_stream_ends_with_the_reason_when_the_node_of_the_run_dies() {
 }
 
 #[test]
-fn a_reader_that_is_slow_holds_up_nothing_and_is_told_what_it_misses() {
+fn slow_reader_blocks_nothing_and_learns_what_it_has_missed() {
     let cluster = Cluster::start(1, 1);
     let go = cluster.path("go");
     let command =

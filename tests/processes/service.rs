@@ -100,7 +100,7 @@ fn attribute<'a>(span: &'a Value, name: &str) -> &'a Value {
 
 #[test]
 #[ignore = "needs a server: make test-services"]
-fn runs_are_told_as_traces() {
+fn runs_are_exported_as_traces() {
     let http =
         std::thread::spawn(|| check_traces("CRONCLAVE_TEST_OTLP_HTTP", "http", "/v1/traces"));
     check_traces("CRONCLAVE_TEST_OTLP", "grpc", "");

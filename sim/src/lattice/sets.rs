@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_told_as_plans_tell_them() {
+    fn places_are_printed_as_in_plans() {
         let set: Places = [2, 0].into_iter().collect();
         assert_eq!(set.to_string(), "@0,@2");
         assert_eq!(set.targets(), [Target::After(0), Target::After(2)]);

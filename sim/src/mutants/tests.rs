@@ -106,7 +106,7 @@ fn faults_are_excused_with_a_reason() {
 }
 
 #[test]
-fn a_table_tells_modules_checkers_and_what_is_missing() {
+fn table_lists_modules_checkers_and_what_is_missing() {
     let source = "fn f() { a(); b(); c(); d(); e(); }";
     let places = find("src/core/src/node/a.rs", source, &mut 1).unwrap();
     let by = Fate::Simulator("run ledger".to_owned());

@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_is_told_by_the_text_of_a_host() {
+    fn loopback_is_recognized_by_the_text_of_a_host() {
         for host in ["127.0.0.1", "127.8.0.2", "::1", "localhost", "a.localhost."] {
             assert!(is_loopback_host(host), "{host}");
         }

@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_that_cannot_be_read_are_told_in_one_line() {
+    fn unreadable_directories_are_reported_in_one_line() {
         let dir = tempfile::tempdir().unwrap();
         // A path below a regular file cannot be read, not even by root.
         let home = write(dir.path(), "home", "");

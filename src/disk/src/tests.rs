@@ -91,7 +91,7 @@ fn only_the_owner_can_read_what_is_in_it() {
 }
 
 #[test]
-fn a_second_user_is_refused_and_told_the_process() {
+fn second_user_is_refused_with_the_id_of_the_first_process() {
     let parent = TempDir::new().unwrap();
     let dir = DataDir::open(parent.path(), &name("alpha")).unwrap();
     let error = DataDir::open(parent.path(), &name("alpha")).unwrap_err();

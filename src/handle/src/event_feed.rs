@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_told() {
+    fn gap_is_reported() {
         let feed = Feed::default();
         for _ in 0..=KEPT_LEN {
             feed.publish(Event::DiskFree);

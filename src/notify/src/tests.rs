@@ -124,7 +124,7 @@ fn approval_neither_resolves_nor_hides_the_alert_of_its_job() {
 }
 
 #[test]
-fn a_rule_that_can_tell_nobody_is_refused() {
+fn rule_without_a_recipient_is_refused() {
     for (channel, of, error) in [
         ("pigeon", &[][..], "channel \"pigeon\" is not valid: expected one of webhook, mail"),
         ("slack", &[], "slack needs an address"),

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_of_agents_are_told_from_what_is_meant_for_all_programs() {
+    fn settings_of_agents_are_distinguished_from_general_variables() {
         let settings = [
             "CRONCLAVE_ENCRYPT",
             "CRONCLAVE_TOKEN",

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_tells_what_has_risen_since_it_was_last_looked_at() {
+    fn leader_sends_the_increase_since_the_last_sample() {
         let mut before = Before::default();
         let names = |lines: Vec<Line>| -> Vec<String> {
             lines.into_iter().map(|line| format!("{} {}", line.name, real(line.value))).collect()
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn each_dialect_tells_figures_apart_in_its_way() {
+    fn each_dialect_has_its_own_form_of_labels() {
         let server = UdpSocket::bind("127.0.0.1:0").unwrap();
         server.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
         let addr = server.local_addr().unwrap().to_string();

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_hold_is_told() {
+    fn failed_expectation_is_reported() {
         let found = complaints(&[
             "event n1 DiskFull",
             "starts 1000",

@@ -8,7 +8,7 @@ use cronclave_core::consensus::{Role, SnapshotTask, Status, TaskId};
 use cronclave_core::driver::{Turn, World, turn};
 use cronclave_core::id::{ClusterId, LogIndex, NodeId, RequestId, Term};
 use cronclave_core::node::Node;
-use cronclave_core::node::io::{Event as Told, Identity, Input, Output};
+use cronclave_core::node::io::{Event as NodeEvent, Identity, Input, Output};
 
 use cronclave_core::planted::stress::take_spent;
 
@@ -513,16 +513,18 @@ impl Sim {
     }
 
     /// A node reports an event for operators.
-    fn hear(&mut self, index: usize, event: &Told) {
+    fn hear(&mut self, index: usize, event: &NodeEvent) {
         self.see(&Observation::Event { host: index, event });
         let begun = self.options.level;
-        if matches!(event, Told::LevelRaised { level, .. } if level.0 > begun) {
+        if matches!(event, NodeEvent::LevelRaised { level, .. } if level.0 > begun) {
             self.checkers.note(Situation::LevelRaised);
         }
         self.note_reported(index, event);
-        if let (Told::VotersChanged { .. }, Some(node)) = (event, &mut self.machines[index].host) {
+        if let (NodeEvent::VotersChanged { .. }, Some(node)) =
+            (event, &mut self.machines[index].host)
+        {
             node.has_new_voters = true;
-        } else if let Told::JobStored(job) = event {
+        } else if let NodeEvent::JobStored(job) = event {
             self.trace_event(index, || What::Event(format!("{event}: {}", words::job(&job.spec))));
         } else {
             self.trace_event(index, || What::Event(event.to_string()));

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_told_by_its_words() {
+    fn answer_is_classified_by_its_words() {
         for (text, expected) in [
             ("put nightly via n1", Answer::Asked),
             ("put nightly via n1: acknowledged at 310", Answer::Acknowledged),

@@ -275,7 +275,7 @@ fn tags_have_at_most_512_bytes_in_all() {
 }
 
 #[test]
-fn an_agent_without_an_address_is_told_what_it_needs() {
+fn agent_without_an_address_reports_what_it_needs() {
     let text = bench().usage();
     assert!(text.contains("--server") && text.contains("--retry-join"), "{text}");
     let text = bench().flag("bootstrap-expect", "3").flag("join", "alpha").usage();
@@ -315,7 +315,7 @@ fn what_has_no_function_yet_warns_by_name_only_if_it_is_set() {
 }
 
 #[test]
-fn who_is_told_of_a_node_is_read_as_dkron_reads_it() {
+fn notification_settings_are_read_as_in_dkron() {
     let file = "server: true\nstatsd-addr: stats\ndog-statsd-addr: '127.0.0.1:9125'\n\
                 dog-statsd-tags: ['env:test', cron]\nenable-prometheus: true\n\
                 metrics-addr: ':9000'\notel-endpoint: 'otel:4317'\n";
@@ -447,7 +447,7 @@ fn the_port_of_another_listener_warns() {
 
 /// Debian maps the machine's name to `127.0.1.1` in /etc/hosts.
 #[test]
-fn a_name_that_is_loopback_here_is_told_with_the_addresses_to_take() {
+fn error_for_a_loopback_name_lists_usable_addresses() {
     let named = || bench().flag("server", "true").flag("bind-addr", "bench");
     let text = named().flag("retry-join", "bench|alpha").usage();
     assert!(

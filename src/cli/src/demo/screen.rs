@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_told_when_it_has_ended() {
+    fn run_is_shown_when_it_has_ended() {
         let mut view = view();
         "running".clone_into(&mut view.runs[0].outcome);
         let mut lines = Lines::default();

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn another_protocol_is_told_by_its_first_byte() {
+    fn other_protocol_is_recognized_by_its_first_byte() {
         let mut reader = FrameReader::new();
         reader.buffer().extend_from_slice(b"G");
         assert_eq!(reader.read_preface(), Err(FrameError::Magic));

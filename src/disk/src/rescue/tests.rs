@@ -90,7 +90,7 @@ fn inspect(path: &Path) -> Inspection {
 }
 
 #[test]
-fn looking_changes_nothing_and_tells_what_is_there() {
+fn inspection_changes_nothing_and_reports_the_contents() {
     let dir = member();
     let path = dir.path();
     let before = content(path);

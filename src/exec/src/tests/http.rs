@@ -126,7 +126,7 @@ async fn each_way_to_fail_has_its_reason() {
 }
 
 #[tokio::test]
-async fn a_request_ends_when_it_is_told_to() {
+async fn killed_request_ends() {
     let url = format!("{}/silent", serve().await);
     let (executor, mut events) = executor();
     let spec = LaunchSpec { executor: "http".to_owned(), ..launch(&[("url", &url)]) };

@@ -170,7 +170,7 @@ fn value_is_refused_if_dash_or_bash_would_run_it() {
 }
 
 #[test]
-fn programs_are_told_apart_by_what_they_run() {
+fn programs_are_distinguished_by_what_they_run() {
     for (script, is_exposed) in [
         ("docker exec -u app web sh -c \"load VALUE\"", true),
         ("docker run bash sh -c \"load VALUE\"", true),

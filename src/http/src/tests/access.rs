@@ -167,7 +167,7 @@ async fn a_revoked_token_and_a_role_in_use_are_refused() {
 }
 
 #[tokio::test]
-async fn what_was_done_is_told_with_its_author_and_can_be_put_back() {
+async fn audit_log_has_each_change_with_its_author_and_old_version() {
     let server = Guarded::start().await;
     let editor = &server.tokens["editor"];
     assert_eq!(server.by("editor", Method::POST, "/v1/jobs", Some(job("a"))).await, 201);

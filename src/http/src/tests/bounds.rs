@@ -26,7 +26,7 @@ async fn a_header_that_trickles_in_is_not_waited_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_writes_is_told_to_come_back() {
+async fn flood_of_writes_is_asked_to_retry() {
     // A paused clock stands still while a blocking task runs. So no write times out and frees its
     // place before the last one has arrived.
     let (release, held) = std::sync::mpsc::channel::<()>();

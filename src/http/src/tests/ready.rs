@@ -24,7 +24,7 @@ async fn without_a_leader_the_process_lives_and_is_not_ready() {
 }
 
 #[tokio::test]
-async fn a_load_balancer_is_told_the_same_by_whatever_method_it_asks() {
+async fn load_balancer_gets_the_same_status_with_each_method() {
     let bench = Bench::start().await;
     for (mood, status) in [(Mood::Works, 200), (Mood::Leaderless, 503), (Mood::Stops, 503)] {
         bench.fake.feel(mood);

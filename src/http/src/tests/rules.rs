@@ -174,7 +174,7 @@ async fn limits_and_calendars_are_set_listed_and_removed() {
 }
 
 #[tokio::test]
-async fn events_are_told_as_they_come_and_again_to_who_missed_them() {
+async fn events_are_streamed_and_missed_ones_are_sent_again() {
     let bench = Bench::start().await;
     let mut stream = bench.request(Method::GET, "/v1/events").send().await.unwrap();
     assert_eq!(stream.headers()["content-type"], "text/event-stream");

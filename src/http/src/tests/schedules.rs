@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_job_tells_why_it_ran_or_did_not() {
+async fn job_explains_why_it_ran_or_did_not() {
     let bench = Bench::start().await;
     bench.put("a", json!({"schedule": "0 0 2 * * *", "concurrency": "forbid"})).await;
     let id = bench.ran("a", Outcome::Failed, "").await;

@@ -90,7 +90,7 @@ async fn a_role_that_becomes_narrower_ends_what_it_had_opened() {
 }
 
 #[tokio::test]
-async fn whoever_waits_for_a_run_is_told_nothing_of_it_without_a_token() {
+async fn waiting_caller_without_a_token_learns_nothing_of_the_run() {
     let server = Guarded::start().await;
     let (admin, operator) = (&server.tokens["admin"], &server.tokens["operator"]);
     assert_eq!(server.call(Method::POST, "/v1/jobs", admin, Some(job("a"))).await.0, 201);

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn code_of_an_interpreter_is_told_from_its_options() {
+    fn code_of_an_interpreter_is_distinguished_from_its_options() {
         let wrong = [
             ("awk -- '-$1 > VALUE' a", true),
             ("awk '+$1 > VALUE' a", true),

@@ -44,7 +44,7 @@ async fn the_longest_frames_arrive_whole_and_in_order() {
 }
 
 #[tokio::test]
-async fn the_end_of_one_side_is_told_on_both_after_the_last_frame() {
+async fn end_of_a_session_is_reported_on_both_sides_after_the_last_frame() {
     let (mut alpha, mut beta) = (node(limits()).await, node(limits()).await);
     let (at_alpha, at_beta) = connect_nodes(&mut alpha, &mut beta).await;
     alpha.net.send(at_alpha, Lane::Control, Bytes::from_static(b"you are refused"));

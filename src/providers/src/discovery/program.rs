@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_fails_is_told_with_its_reason() {
+    async fn failed_program_is_reported_with_its_reason() {
         let error_of = async |command: &str| find(command).await.unwrap_err();
         assert_eq!(
             error_of("sh -c 'echo busy; echo no right >&2; exit 3'").await,

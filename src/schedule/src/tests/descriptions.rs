@@ -113,7 +113,7 @@ fn upcoming_instants_say_where_the_clock_is_changed() {
 }
 
 #[test]
-fn upcoming_ends_where_it_is_told_to() {
+fn upcoming_stops_at_its_limit() {
     let after = wall("2026-01-01T00:00:00Z");
     let upcoming = |max, secs| {
         let until = after + Duration::from_secs(secs);

@@ -70,7 +70,7 @@ mod tests {
     use crate::id::LogIndex;
 
     #[test]
-    fn runs_and_executions_are_told_apart() {
+    fn runs_and_executions_have_different_spans() {
         let execution = |claim, slot| ExecutionId { claim: LogIndex(claim), slot };
         let runs = (0..100).flat_map(|claim| (0..10).map(move |slot| execution(claim, slot)));
         let traces: BTreeSet<String> = [ClusterId(0), ClusterId(1)]

@@ -461,7 +461,7 @@ fn a_stamp_never_goes_back() {
 }
 
 #[test]
-fn a_cluster_is_founded_once() {
+fn cluster_is_bootstrapped_once() {
     let mut bench = Bench::default();
     let found = |id| Command::Found { cluster: ClusterId(id) };
     assert_eq!(bench.run(found(7)), Applied::Founded(ClusterId(7)));

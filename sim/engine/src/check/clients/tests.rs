@@ -110,7 +110,7 @@ fn write_needs_an_entry_with_its_effect_and_its_answer() {
 }
 
 #[test]
-fn clients_that_are_told_the_truth_are_well() {
+fn correct_answers_pass_the_check() {
     let mut run = Run::new();
     run.put(1, "a");
     run.put(2, "b");
@@ -147,7 +147,7 @@ fn clients_that_are_told_the_truth_are_well() {
 }
 
 #[test]
-fn a_read_that_misses_what_was_told_before_is_found() {
+fn read_that_misses_an_acknowledged_write_is_found() {
     let mut run = Run::new();
     run.put(1, "a");
     let old = run.view();
@@ -204,7 +204,7 @@ fn a_read_of_what_is_not_committed_is_found_in_the_end() {
 }
 
 #[test]
-fn a_read_may_be_told_before_its_entry_is_known_to_be_committed() {
+fn read_may_be_answered_before_its_entry_is_known_to_be_committed() {
     let mut run = Run::new();
     run.cluster.ask(1, &request(1, &spec("a", "@manually")));
     run.cluster.ask(2, &READ);

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_turns_in_a_row_for_nothing_are_a_spin_that_is_told_once() {
+    fn many_idle_turns_in_a_row_are_reported_once() {
         let mut spins = BusyLoops::new(2);
         let told = (0..200).filter(|_| spins.on_turn(1, true)).count();
         assert_eq!((told, spins.compared()), (1, 200));

@@ -149,7 +149,7 @@ fn recipient_that_is_left_out_or_gets_a_letter_twice_is_found() {
 }
 
 #[test]
-fn an_end_that_nobody_is_told_of_or_that_is_made_up_is_found() {
+fn missing_and_invented_notifications_are_found() {
     use Occasion::{Failure, Success};
     let found = |told: &[Occasion]| {
         let accepted: &[Receipt] = &[Receipt::Accepted];

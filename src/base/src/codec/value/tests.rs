@@ -118,7 +118,7 @@ proptest! {
 }
 
 #[test]
-fn a_variant_or_a_format_to_come_is_told_from_damage() {
+fn newer_variant_or_format_is_distinguished_from_damage() {
     let bytes = write(&NewPart::Link(3)).unwrap();
     let error = reads::<Part>(&bytes).unwrap_err();
     assert_eq!(error, ValueError::UnknownVariant { name: "Part", index: 4 });

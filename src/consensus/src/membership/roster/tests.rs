@@ -396,7 +396,7 @@ fn who_leaves_is_gone_for_all_at_once_and_silent_itself() {
 }
 
 #[test]
-fn two_founded_clusters_that_meet_stay_apart() {
+fn two_bootstrapped_clusters_that_meet_stay_apart() {
     let mut world = World::new(37);
     world.names.insert("all".to_owned(), (0..4).map(addr).collect());
     for n in 0..4 {

@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn each_server_of_several_clusters_is_told_what_is_wrong_and_what_each_side_holds() {
+    fn each_server_of_several_clusters_reports_what_each_side_holds() {
         let one = stranger("10.19.7.2:8946", 1, Some(holds(0, 50)));
         let two = stranger("10.19.7.3:8946", 2, Some(Holdings::default()));
         let text = describe(&server(3, 1, holds(5, 60)), &[one]).unwrap().to_string();
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_one_machine_are_told_apart() {
+    fn nodes_of_one_machine_are_distinguished() {
         let two = [stranger("10.0.0.1:1", 1, None), stranger("10.0.0.1:2", 1, None)];
         let text = describe(&server(0, 1, holds(1, 1)), &two).unwrap().what;
         assert!(text.starts_with("10.0.0.1:1, 10.0.0.1:2 belong to another cluster"), "{text}");

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_founded_again_leads_another_cluster_with_the_same_state() {
+    fn recovered_server_leads_another_cluster_with_the_same_state() {
         let mut bench = Bench::boot(1, 1, Recovered::default()).unwrap();
         bench.run_for(3);
         let written = bench.ask(zone("Europe/Oslo"));

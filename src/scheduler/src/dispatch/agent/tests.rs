@@ -147,7 +147,7 @@ fn a_stopping_node_starts_nothing_more() {
 }
 
 #[test]
-fn an_end_is_told_once_and_only_after_it_is_durable() {
+fn end_is_reported_once_and_only_after_it_is_durable() {
     let mut agent = Agent::default();
     started(&mut agent);
     drain(&mut agent);

@@ -36,7 +36,7 @@ fn the_first_token_closes_a_cluster_for_ever() {
 }
 
 #[test]
-fn a_cluster_that_knows_of_tokens_when_it_is_founded_is_closed() {
+fn cluster_that_is_bootstrapped_with_tokens_requires_them() {
     for (is_founded, level, is_closed) in
         [(false, Level::KNOWN, true), (true, Level::KNOWN, false), (false, Level::RULES, false)]
     {

@@ -135,7 +135,7 @@ fn rule_waits_for_failures_in_a_row_and_recovers_only_from_those_it_has_sent() {
 }
 
 #[test]
-fn a_missed_instant_is_told_and_a_cancelled_run_is_not() {
+fn missed_time_notifies_and_a_cancelled_run_does_not() {
     let mut bench = bench(&[Occasion::Missed, Occasion::Failure], &[]);
     let plan = Plan::Miss("no node matches".to_owned());
     bench.at(11).claim("web", Trigger::Schedule, plan).unwrap();
@@ -202,7 +202,7 @@ fn full_queue_drops_the_oldest_notifications_behind_the_next_message() {
 }
 
 #[test]
-fn a_run_that_is_late_and_then_takes_too_long_is_told_of_twice() {
+fn run_that_is_late_and_then_overdue_notifies_twice() {
     let mut bench = bench(&[Occasion::Late, Occasion::Overdue], &[]);
     let expect = Expect {
         start_within: Some(Duration::from_secs(5)),
@@ -241,7 +241,7 @@ fn retry_of_a_late_attempt_that_never_started_is_not_announced_again() {
 }
 
 #[test]
-fn what_waits_to_be_told_stays_when_its_rule_is_changed() {
+fn queued_notifications_stay_when_their_rule_is_changed() {
     let mut bench = bench(&[Occasion::Failure], &[]);
     bench.run_to("web", Outcome::Failed);
     bench.told(1, "status 500");

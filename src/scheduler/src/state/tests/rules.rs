@@ -407,7 +407,7 @@ fn what_was_late_stays_late_after_the_clock_is_put_back() {
 }
 
 #[test]
-fn a_start_in_time_that_is_told_late_is_not_late() {
+fn start_in_time_that_is_reported_late_is_not_late() {
     let mut bench = Bench::default();
     let expect = Expect { start_within: Some(Duration::from_secs(5)), ..Expect::default() };
     bench.put_idle(ruled("a", Rules { expect, ..Rules::default() }));

@@ -127,7 +127,7 @@ fn is_up(events: &[LinkEvent]) -> bool {
 }
 
 #[test]
-fn a_later_boot_is_heard_and_an_earlier_or_repeated_one_is_told_that_it_was_set_back() {
+fn later_boot_is_accepted_and_an_earlier_or_repeated_one_is_set_back() {
     let mut pair = Pair::new(hello("a", 5, 1), hello("b", 1, 1));
     let (at_a, at_b) = pair.meet();
     assert!(is_up(&at_a) && is_up(&at_b));

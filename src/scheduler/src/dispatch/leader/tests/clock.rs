@@ -64,7 +64,7 @@ fn what_waits_and_lies_ahead_after_a_step_back_runs_when_its_time_comes() {
 }
 
 #[test]
-fn a_range_that_a_step_back_parts_is_late_up_to_there() {
+fn clock_set_back_splits_a_late_range() {
     let mut bench = Bench::new(&[("n1", &[])]);
     bench.put(TENTHS, &[]);
     bench.pass(Duration::from_secs(55));

@@ -86,7 +86,7 @@ fn a_failed_message_is_sent_again_at_once_after_a_save_of_its_rule_or_a_step_bac
 }
 
 #[test]
-fn a_storm_is_told_in_two_messages() {
+fn many_failures_are_batched_into_two_notifications() {
     let mut bench = Bench::new(&[("alpha", &[])]);
     bench.put("@manually", &[]);
     bench.notify(MINUTE);

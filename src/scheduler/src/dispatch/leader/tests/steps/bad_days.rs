@@ -295,7 +295,7 @@ fn cancelled_run_is_no_success_while_an_optional_step_is_lost() {
 }
 
 #[test]
-fn cleanup_is_told_of_a_success_only_if_the_run_has_one() {
+fn cleanup_sees_a_success_only_if_the_run_has_succeeded() {
     let ends: [fn(&mut Cluster, &str); 3] = [Cluster::succeed, Cluster::fail, Cluster::lose];
     let steps = json!([{ "name": "a", "may_fail": true }, { "name": "z", "run_on": "always" }]);
     for (is_cancelled, end) in [false, true].into_iter().flat_map(|it| ends.map(|end| (it, end))) {
