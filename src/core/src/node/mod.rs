@@ -298,6 +298,13 @@ impl Node {
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
             self.halt(format!("a bug: {}", text.unwrap_or("no details")));
         }
+        // A halt can come in the middle of a turn, and what the parts do after it may rest on a
+        // state that lacks an entry. A read could be answered from that state.
+        if self.lifecycle.is_over()
+            && let Some(halt) = self.outputs.iter().position(|it| matches!(it, Output::Halt { .. }))
+        {
+            self.outputs.truncate(halt + 1);
+        }
     }
 
     /// Returns the next output, in order. Call it until it returns `None` after every

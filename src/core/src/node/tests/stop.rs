@@ -127,3 +127,13 @@ fn a_stop_runs_what_is_being_journaled_unless_no_time_is_left() {
         assert!(bench.has_stopped && bench.killed.is_empty());
     }
 }
+
+#[test]
+fn a_node_outputs_nothing_after_its_halt() {
+    let mut bench = Bench::start();
+    bench.node.push(bench.now, Input::DiskFailed { reason: "I/O error".to_owned() });
+    bench.node.push(bench.now, Input::Request { id: RequestId(99), request: Request::Status });
+    bench.node.run(bench.now);
+    let outputs = Vec::from_iter(std::iter::from_fn(|| bench.node.poll_output()));
+    assert!(matches!(outputs[..], [Output::Halt { .. }]), "{outputs:?}");
+}
