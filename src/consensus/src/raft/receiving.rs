@@ -354,6 +354,10 @@ impl<M: Machine> Engine<M> {
             !matches!(&stage, Stage::Installing(token) if Arc::strong_count(token) > 1),
             "a file is not discarded while openraft installs it"
         );
+        if matches!(stage, Stage::Installing(_)) {
+            // The task does this too, but it never starts if its peer has too many requests.
+            self.machine.forget_decoded();
+        }
         let id = self.tasks.draw();
         self.effects.push(Effect::Snapshot { id, task: SnapshotTask::Discard { file } });
     }
