@@ -57,7 +57,7 @@ impl Found {
                 "the cluster is catching up on about {runs} late runs, the oldest {} s late; {end}",
                 lag.as_secs()
             ),
-            "wait, or drop the late runs: cronclave misfire latest",
+            "wait, or drop late runs, now and in future: cronclave misfire latest",
         );
     }
 
@@ -102,7 +102,7 @@ impl Found {
                 lag.as_secs()
             ),
             format!(
-                "{more}, or run jobs less often. To drop late runs instead of making up for them: \
+                "{more}, or run jobs less often. To drop late runs, now and in future: \
                  cronclave misfire latest"
             ),
         );
