@@ -12,6 +12,8 @@ pub mod flipped_bit;
 pub mod text_encoding;
 pub mod value;
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -22,6 +24,11 @@ pub const FRAME_LEN_MAX: usize = 8 * 1024 * 1024;
 /// Up to this length, encoded bytes are copied into a buffer of exactly their size. The buffer they
 /// were written to has room for more, and log entries stay in memory for a long time.
 const COPIED_LEN_MAX: usize = 64 * 1024;
+
+thread_local! {
+    /// The buffer of the last short value that this thread has encoded. Only its memory is reused.
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Error when bytes cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,11 +46,28 @@ pub struct DecodeError {
 /// Never for the types of this crate: they have no maps of unknown length and no failing
 /// serializers.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Bytes {
-    let bytes = value::write(value).expect("our own types always serialize");
-    match bytes.len() {
-        0..=COPIED_LEN_MAX => Bytes::copy_from_slice(&bytes),
-        _ => Bytes::from(bytes),
+    let bytes = write_to_spare(value);
+    if bytes.len() > COPIED_LEN_MAX {
+        return Bytes::from(bytes);
     }
+    let copy = Bytes::copy_from_slice(&bytes);
+    SPARE.set(bytes);
+    copy
+}
+
+/// Passes the bytes that [`encode`] would return to `read`. A short value needs no allocation.
+#[doc(hidden)]
+pub fn with_encoded<T: Serialize + ?Sized, R>(value: &T, read: impl FnOnce(&[u8]) -> R) -> R {
+    let bytes = write_to_spare(value);
+    let result = read(&bytes);
+    if bytes.len() <= COPIED_LEN_MAX {
+        SPARE.set(bytes);
+    }
+    result
+}
+
+fn write_to_spare<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
+    value::write_to(SPARE.take(), value).expect("our own types always serialize")
 }
 
 /// Decodes `bytes`, which must contain exactly one value. `what` names the value in the error.
@@ -63,6 +87,18 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reused_buffer_keeps_nothing_of_earlier_values() {
+        for len in [300, 0, COPIED_LEN_MAX + 1, 5] {
+            let text = "x".repeat(len);
+            let expected = value::write(&text).unwrap();
+            assert_eq!(encode(&text), expected);
+            let (outer, inner) = with_encoded(&text, |bytes| (bytes.to_vec(), encode(&text)));
+            assert_eq!(outer, expected);
+            assert_eq!(inner, expected);
+        }
+    }
 
     #[test]
     fn trailing_bytes_are_refused() {

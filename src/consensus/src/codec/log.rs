@@ -298,6 +298,8 @@ impl LogWriter {
         self.check(batch)?;
         let Some(first) = batch.first() else { return Ok(self.seal()) };
         let mut plan = Plan::default();
+        // With a mark before the records, and the end marker after them.
+        plan.bytes.reserve(batch.iter().map(frame_len).sum::<u64>() as usize + 2 * MARK_LEN);
         let mut number = self.begin_group(&mut plan, MARK_LEN as u64 + frame_len(first));
         for record in batch {
             if self.is_full(frame_len(record)) {

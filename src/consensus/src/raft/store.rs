@@ -22,7 +22,8 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use cronclave_base::codec::with_encoded;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, rt};
 
@@ -40,6 +41,9 @@ use crate::codec::{DecodeError, decode, encode};
 use crate::id::{LogIndex, NodeId, Term, WriteId};
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
+
+/// Size of the buffer that the records of short entries share until they are written.
+const BODIES_LEN: usize = 16 << 10;
 
 /// The log store of one engine. Clones share the same store.
 #[derive(Clone)]
@@ -65,6 +69,8 @@ struct Inner {
     begin: u64,
     /// Bytes that others have written to the log since the last entry.
     others: u64,
+    /// The unused end of the buffer for the records of short entries.
+    bodies: BytesMut,
     limits: StoreLimits,
     open: Group,
     under_way: Option<(WriteId, Group)>,
@@ -169,6 +175,7 @@ impl LogStore {
             durable_below: 0,
             begin: 0,
             others: 0,
+            bodies: BytesMut::with_capacity(BODIES_LEN),
             limits,
             open: Group::default(),
             under_way: None,
@@ -645,6 +652,14 @@ impl Inner {
         id
     }
 
+    fn copy_body(&mut self, bytes: &[u8]) -> Bytes {
+        if bytes.len() > BODIES_LEN {
+            return Bytes::copy_from_slice(bytes);
+        }
+        self.bodies.extend_from_slice(bytes);
+        self.bodies.split().freeze()
+    }
+
     fn record(&mut self, record: Record) {
         if self.open.records.is_empty() {
             self.open.since = <Instant as rt::Instant>::now();
@@ -754,7 +769,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                     let found = entry.log_id.index;
                     return Err(io::Error::other(LogError::Hole { expected, found }));
                 }
-                let body = encode(&entry);
+                let body = with_encoded(&entry, |bytes| inner.copy_body(bytes));
                 let bytes = body.len() as u64;
                 let (index, term) = (index_of(&entry.log_id), term_of(&entry.log_id));
                 inner.record(Record::Entry { index, term, body });

@@ -125,7 +125,16 @@ impl serde::de::Error for ValueError {
 /// # Errors
 /// If the value contains a list of unknown length, or its type returns an error.
 pub fn write<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, ValueError> {
-    let mut out = Vec::with_capacity(ROOM_AT_FIRST);
+    write_to(Vec::new(), value)
+}
+
+/// As [`write()`], with the memory of `out`, whose content is replaced.
+pub(super) fn write_to<T: Serialize + ?Sized>(
+    mut out: Vec<u8>,
+    value: &T,
+) -> Result<Vec<u8>, ValueError> {
+    out.clear();
+    out.reserve(ROOM_AT_FIRST);
     out.extend(MARK);
     let mut writer = Writer { out };
     value.serialize(&mut writer)?;

@@ -43,7 +43,10 @@ impl Writer {
             (len, used) = (len >> 7, used + 1);
         }
         prefix[used] = low_bits(len as u64);
-        self.out.splice(start..=start, prefix[..=used].iter().copied());
+        let end = self.out.len();
+        self.out.resize(end + used, 0);
+        self.out.copy_within(start + 1..end, start + 1 + used);
+        self.out[start..=start + used].copy_from_slice(&prefix[..=used]);
     }
 
     fn open(&mut self) -> Fields<'_> {

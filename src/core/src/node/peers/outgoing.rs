@@ -15,9 +15,10 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use cronclave_base::codec::with_encoded;
+
 use super::message::{Flow, Message};
 use super::window::{Flight, Window};
-use crate::codec::encode;
 use crate::codec::frame::Lane;
 use crate::consensus;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
@@ -170,7 +171,7 @@ impl Outgoing {
         }
         let is_short =
             matches!(&message, Message::Raft(it) if it.lane() == consensus::Lane::Control);
-        let bytes = if is_short { SHORT_BYTES } else { encode(&message).len() };
+        let bytes = if is_short { SHORT_BYTES } else { with_encoded(&message, <[u8]>::len) };
         let queue =
             Traffic::of(&message).map_or(&mut self.short, |it| &mut self.queues[it as usize]);
         queue.bytes += bytes;

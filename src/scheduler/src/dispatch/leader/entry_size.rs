@@ -6,7 +6,7 @@
 use serde::Serialize;
 
 use super::CLAIMS_MAX;
-use crate::codec::encode;
+use crate::codec::with_encoded;
 use crate::planted::stress::{Limit, limit};
 use crate::state::claim::Claim;
 
@@ -24,7 +24,8 @@ pub(super) struct EntrySize {
 impl EntrySize {
     /// Returns whether nothing may be added to `items`, which begins with those of the last call.
     pub(super) fn is_full<T: Serialize>(&mut self, items: &[T]) -> bool {
-        self.bytes += items[self.count..].iter().map(|item| encode(item).len()).sum::<usize>();
+        self.bytes +=
+            items[self.count..].iter().map(|item| with_encoded(item, <[u8]>::len)).sum::<usize>();
         self.count = items.len();
         self.count >= limit(Limit::Claims, CLAIMS_MAX) || self.bytes >= ENTRY_LEN_MAX
     }
