@@ -55,6 +55,9 @@ macro_rules! hex_id {
 #[macro_export]
 macro_rules! as_text {
     ($name:ident) => {
+        $crate::as_text!($name, new);
+    };
+    ($name:ident, $parse:ident) => {
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 serializer.serialize_str(&self.0)
@@ -72,7 +75,7 @@ macro_rules! as_text {
                     }
 
                     fn visit_str<E: de::Error>(self, text: &str) -> Result<$name, E> {
-                        $name::new(text).map_err(E::custom)
+                        $name::$parse(text).map_err(E::custom)
                     }
                 }
                 deserializer.deserialize_string(Text)
@@ -81,7 +84,7 @@ macro_rules! as_text {
     };
 }
 
-as_text!(NodeName);
+as_text!(NodeName, parse);
 
 hex_id!(
     /// Identity of a data directory: drawn at random when the directory is created, and never
@@ -172,7 +175,10 @@ impl NodeName {
     /// If it is empty, longer than [`NODE_NAME_LEN_MAX`], or holds white space or control
     /// characters.
     pub fn new(text: impl Into<String>) -> Result<Self, NodeNameError> {
-        let text = text.into();
+        Self::parse(&text.into())
+    }
+
+    fn parse(text: &str) -> Result<Self, NodeNameError> {
         let len = text.chars().count();
         let bad = text.chars().any(|c| c.is_whitespace() || c.is_control());
         if len == 0 || len > NODE_NAME_LEN_MAX || bad {

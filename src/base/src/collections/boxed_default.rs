@@ -30,7 +30,12 @@ pub struct BoxedDefault<T> {
 impl<T: Nothing> BoxedDefault<T> {
     /// Changes the value, and returns the result of `change`.
     pub fn edit<R>(&mut self, change: impl FnOnce(&mut T) -> R) -> R {
-        let mut value = self.value.take().map_or_else(T::default, |value| *value);
+        if let Some(value) = self.value.as_deref_mut() {
+            let result = change(value);
+            self.value.take_if(|value| **value == *T::NOTHING);
+            return result;
+        }
+        let mut value = T::default();
         let result = change(&mut value);
         *self = value.into();
         result

@@ -1,5 +1,6 @@
 //! A compact map of strings, for the tags, metadata and executor settings of jobs: [`StringMap`].
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::ops::Index;
@@ -65,14 +66,29 @@ impl StringMap {
 
     /// Creates the map from entries that are sorted by key and have no duplicates.
     fn of_sorted<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
-        let mut all = String::with_capacity(ROOM_AT_FIRST);
+        let mut all = SPARE.take();
         entries.flat_map(|(key, value)| [key, value]).for_each(|text| push(&mut all, text));
-        Self { all: all.into() }
+        Self::of_text(all)
+    }
+
+    /// Creates the map from a copy of its text, and keeps the buffer for the next map.
+    fn of_text(mut all: String) -> Self {
+        let map = Self { all: all.as_str().into() };
+        if all.capacity() <= SPARE_LEN_MAX {
+            all.clear();
+            SPARE.set(all);
+        }
+        map
     }
 }
 
-/// Initial size of the buffer in which a map is put together. It is enough for most.
-const ROOM_AT_FIRST: usize = 256;
+/// Size of the largest buffer that a thread keeps. It is enough for most maps.
+const SPARE_LEN_MAX: usize = 4 << 10;
+
+thread_local! {
+    /// An empty buffer in which this thread puts the next map together.
+    static SPARE: Cell<String> = const { Cell::new(String::new()) };
+}
 
 /// Appends a key or a value.
 fn push(all: &mut String, text: &str) {
@@ -189,13 +205,13 @@ impl<'de> Visitor<'de> for StringMapVisitor {
             return Ok(StringMap::default());
         }
         // The map is read to its end without trust in the length that the input claims.
-        let mut all = String::with_capacity(ROOM_AT_FIRST);
+        let mut all = SPARE.take();
         while map.next_key_seed(Append(&mut all))?.is_some() {
             map.next_value_seed(Append(&mut all))?;
         }
         let entries = Iter { rest: &all };
         if entries.clone().is_sorted_by(|(one, _), (two, _)| one < two) {
-            return Ok(StringMap { all: all.into() });
+            return Ok(StringMap::of_text(all));
         }
         Ok(entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
     }
