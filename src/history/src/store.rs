@@ -35,6 +35,7 @@ mod by_time;
 mod error;
 mod gap;
 mod maintenance;
+mod number_tuple;
 mod page;
 mod records;
 mod repair;

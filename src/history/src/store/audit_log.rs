@@ -18,6 +18,7 @@ use redb::{
 };
 
 use super::error::HistoryError;
+use super::number_tuple::Numbers;
 use super::tables::{Meta, OldestChange};
 use crate::codec;
 use crate::history::audit_entry::AuditEntry;
@@ -27,17 +28,15 @@ use crate::id::{ExecutionId, JobName, LogIndex};
 /// The most entries that are deleted when one is added.
 const DROPS_MAX: u64 = 64;
 
-const CRC_LEN: usize = 4;
-
 type AuditKey = (u64, u32);
 
-pub(super) const AUDIT_ENTRIES: TableDefinition<'_, AuditKey, &[u8]> =
+pub(super) const AUDIT_ENTRIES: TableDefinition<'_, Numbers<AuditKey>, &[u8]> =
     TableDefinition::new("deeds");
 const BY_JOB: TableDefinition<'_, (&str, u64, u32), ()> = TableDefinition::new("deeds_by_job");
 
 /// The tables of the audit log in a write transaction.
 pub(super) struct AuditTables<'t> {
-    entries: Table<'t, AuditKey, &'static [u8]>,
+    entries: Table<'t, Numbers<AuditKey>, &'static [u8]>,
     by_job: Table<'t, (&'static str, u64, u32), ()>,
 }
 
@@ -59,10 +58,9 @@ impl<'t> AuditTables<'t> {
 
     /// Adds an entry, and deletes the oldest ones if there are too many.
     pub(super) fn put(&mut self, entry: &AuditEntry, meta: &mut Meta) -> Result<(), HistoryError> {
-        let mut bytes = vec![0; CRC_LEN];
-        bytes.extend_from_slice(&codec::encode(entry));
-        let crc = crc32c::crc32c(&bytes[CRC_LEN..]);
-        bytes[..CRC_LEN].copy_from_slice(&crc.to_le_bytes());
+        let bytes = codec::with_encoded(entry, |encoded| {
+            [&crc32c::crc32c(encoded).to_le_bytes()[..], encoded].concat()
+        });
         let (claim, slot) = key_of(entry.id);
         self.entries.insert((claim, slot), &*bytes)?;
         if let Some(job) = &entry.job {
@@ -196,7 +194,7 @@ pub(super) fn each(
 }
 
 fn read(
-    entries: &ReadOnlyTable<AuditKey, &'static [u8]>,
+    entries: &ReadOnlyTable<Numbers<AuditKey>, &'static [u8]>,
     key: AuditKey,
 ) -> Result<AuditEntry, HistoryError> {
     let value = entries.get(key)?;

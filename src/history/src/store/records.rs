@@ -21,13 +21,15 @@ use redb::{
 use serde::{Deserialize, Serialize};
 
 use super::error::HistoryError;
+use super::number_tuple::Numbers;
 use super::tables::{META, OUTPUTS, ROWS, RowKey};
 use crate::codec;
 use crate::id::ExecutionId;
 
 /// The key is the number of a job and that of a group of 64 periods. The value has a bit for each
 /// of these in which the job has records.
-pub(super) const PERIODS: TableDefinition<'_, (u64, u64), u64> = TableDefinition::new("periods");
+pub(super) const PERIODS: TableDefinition<'_, Numbers<(u64, u64)>, u64> =
+    TableDefinition::new("periods");
 
 const META_LAYOUT: &str = "layout";
 
@@ -95,8 +97,8 @@ impl Layout {
 
 /// The tables `rows` and `outputs`, by the number of a job and the id of an execution.
 pub(super) struct Records<
-    T = ReadOnlyTable<RowKey, &'static [u8]>,
-    P = ReadOnlyTable<(u64, u64), u64>,
+    T = ReadOnlyTable<Numbers<RowKey>, &'static [u8]>,
+    P = ReadOnlyTable<Numbers<(u64, u64)>, u64>,
 > {
     rows: T,
     outputs: T,
@@ -105,7 +107,7 @@ pub(super) struct Records<
 
 /// The same in a write transaction.
 pub(super) type RecordsMut<'t> =
-    Records<Table<'t, RowKey, &'static [u8]>, Table<'t, (u64, u64), u64>>;
+    Records<Table<'t, Numbers<RowKey>, &'static [u8]>, Table<'t, Numbers<(u64, u64)>, u64>>;
 
 type Value<'a> = AccessGuard<'a, &'static [u8]>;
 
@@ -117,7 +119,9 @@ fn items<T, E>(
     error.into_iter().chain(range.into_iter().flatten())
 }
 
-impl<T: ReadableTable<RowKey, &'static [u8]>, P: ReadableTable<(u64, u64), u64>> Records<T, P> {
+impl<T: ReadableTable<Numbers<RowKey>, &'static [u8]>, P: ReadableTable<Numbers<(u64, u64)>, u64>>
+    Records<T, P>
+{
     fn place(&self, key: RowKey) -> RowKey {
         match &self.periods {
             Some((layout, _)) if key >= layout.boundary => layout.place(key),

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::HistoryError;
 use super::gap::Gap;
+use super::number_tuple::Numbers;
 use crate::codec;
 use crate::history::query::Sort;
 use crate::id::{ExecutionId, LogIndex, NodeId};
@@ -42,10 +43,12 @@ pub(super) type RowKey = (u64, u64, u32);
 pub(super) type EndKey = (i64, u64, u64, u32);
 
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
-pub(super) const JOBS: TableDefinition<'_, &str, (u64, u64, u64)> = TableDefinition::new("jobs");
-pub(super) const ROWS: TableDefinition<'_, RowKey, &[u8]> = TableDefinition::new("rows");
-pub(super) const OUTPUTS: TableDefinition<'_, RowKey, &[u8]> = TableDefinition::new("outputs");
-pub(super) const ENDS: TableDefinition<'_, EndKey, ()> = TableDefinition::new("ends");
+pub(super) const JOBS: TableDefinition<'_, &str, Numbers<(u64, u64, u64)>> =
+    TableDefinition::new("jobs");
+pub(super) const ROWS: TableDefinition<'_, Numbers<RowKey>, &[u8]> = TableDefinition::new("rows");
+pub(super) const OUTPUTS: TableDefinition<'_, Numbers<RowKey>, &[u8]> =
+    TableDefinition::new("outputs");
+pub(super) const ENDS: TableDefinition<'_, Numbers<EndKey>, ()> = TableDefinition::new("ends");
 
 /// The counters of the whole store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -191,10 +194,13 @@ const OUTPUT_LEN_AT: usize = 34;
 const OUTPUT_CRC_AT: usize = 38;
 const EXECUTION_AT: usize = 42;
 
+/// Initial size of the buffer for a value in `rows`. It is enough for most.
+const ROW_ROOM: usize = 256;
+
 /// Encodes a record without its output.
 pub(super) fn encode_row(execution: &Execution) -> Vec<u8> {
     BareRow {
-        execution: Execution { output: Arc::from(""), ..execution.clone() },
+        execution: Execution { output: Arc::default(), ..execution.clone() },
         output_len: execution.output.len(),
         output_crc: crc32c::crc32c(execution.output.as_bytes()),
     }
@@ -229,7 +235,8 @@ impl BareRow {
     /// Returns the value for `rows`.
     pub(super) fn encode(&self) -> Vec<u8> {
         let Self { execution, output_len, output_crc } = self;
-        let mut bytes = vec![0; DUE_AT];
+        let mut bytes = Vec::with_capacity(ROW_ROOM);
+        bytes.extend_from_slice(&[0; DUE_AT]);
         bytes.extend_from_slice(&execution.due.as_micros().to_le_bytes());
         for time in [execution.started_at, execution.finished_at] {
             bytes.push(u8::from(time.is_some()));
@@ -238,7 +245,7 @@ impl BareRow {
         bytes.extend_from_slice(&execution.attempt.to_le_bytes());
         bytes.extend_from_slice(&u32::try_from(*output_len).unwrap_or(u32::MAX).to_le_bytes());
         bytes.extend_from_slice(&output_crc.to_le_bytes());
-        bytes.extend_from_slice(&codec::encode(execution));
+        codec::with_encoded(execution, |encoded| bytes.extend_from_slice(encoded));
         let crc = crc32c::crc32c(&bytes[DUE_AT..]);
         bytes[..DUE_AT].copy_from_slice(&crc.to_le_bytes());
         bytes

@@ -10,6 +10,7 @@ use redb::{ReadableTable, Table, WriteTransaction};
 use self::oldest::Oldest;
 use super::audit_log::AuditTables;
 use super::error::HistoryError;
+use super::number_tuple::Numbers;
 use super::records::{Layout, RecordsMut};
 use super::rerun_index::RerunIndex;
 use super::step_index::StepIndex;
@@ -34,9 +35,9 @@ pub(super) struct Writer<'t> {
     txn: &'t WriteTransaction,
     limits: Limits,
     meta: Meta,
-    jobs: Table<'t, &'static str, (u64, u64, u64)>,
+    jobs: Table<'t, &'static str, Numbers<(u64, u64, u64)>>,
     rows: RecordsMut<'t>,
-    ends: Table<'t, EndKey, ()>,
+    ends: Table<'t, Numbers<EndKey>, ()>,
     steps: StepIndex<'t>,
     reruns: RerunIndex<'t>,
     audit_log: AuditTables<'t>,
