@@ -456,7 +456,7 @@ impl<M: Machine> Engine<M> {
             return Some(leader).filter(|&leader| self.hears(leader));
         }
         // A single voter is its own quorum, so it needs no answer.
-        let seen = if reading.membership_config.voter_ids().eq([leader]) {
+        let seen = if reading.members.voters.iter().eq([&leader]) {
             Some(self.now)
         } else {
             reading.last_quorum_acked.map(|at| self.host.mono(at.into_inner()))

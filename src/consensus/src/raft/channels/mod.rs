@@ -14,7 +14,7 @@ pub(crate) mod mutex;
 pub(crate) mod oneshot;
 pub(crate) mod watch;
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
@@ -27,7 +27,8 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[derive(Default)]
 struct WaitList {
     next: u64,
-    waiting: BTreeMap<u64, Waker>,
+    /// Sorted by ticket.
+    waiting: VecDeque<(u64, Waker)>,
 }
 
 impl WaitList {
@@ -37,35 +38,37 @@ impl WaitList {
             self.next += 1;
             self.next
         });
-        match self.waiting.get_mut(&place) {
-            Some(known) => known.clone_from(waker),
-            None => {
-                self.waiting.insert(place, waker.clone());
-            }
+        match self.find(place) {
+            Ok(at) => self.waiting[at].1.clone_from(waker),
+            Err(at) => self.waiting.insert(at, (place, waker.clone())),
         }
     }
 
+    fn find(&self, place: u64) -> Result<usize, usize> {
+        self.waiting.binary_search_by_key(&place, |(ticket, _)| *ticket)
+    }
+
     fn leave(&mut self, ticket: &mut Option<u64>) {
-        if let Some(place) = ticket.take() {
-            self.waiting.remove(&place);
+        if let Some(Ok(at)) = ticket.take().map(|place| self.find(place)) {
+            self.waiting.remove(at);
         }
     }
 
     /// Returns whether `ticket` is first in the list, or would be if it were added now.
     fn is_first(&self, ticket: Option<u64>) -> bool {
-        match (self.waiting.keys().next(), ticket) {
+        match (self.waiting.front(), ticket) {
             (None, _) => true,
-            (Some(first), Some(place)) => *first >= place,
+            (Some((first, _)), Some(place)) => *first >= place,
             (Some(_), None) => false,
         }
     }
 
     fn first(&self) -> Option<Waker> {
-        self.waiting.values().next().cloned()
+        self.waiting.front().map(|(_, waker)| waker.clone())
     }
 
     fn take_all(&mut self) -> Vec<Waker> {
-        std::mem::take(&mut self.waiting).into_values().collect()
+        self.waiting.drain(..).map(|(_, waker)| waker).collect()
     }
 }
 
