@@ -1,10 +1,12 @@
 //! Finds keys that come twice in JSON, of which parsers silently use the last: [`repeated_key`].
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fmt;
 
 use cronclave_jobs::executors::Quoted;
+use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 use crate::yaml::Fault;
@@ -18,6 +20,11 @@ pub fn repeated_key(json: &[u8]) -> Option<Fault> {
     let text = format!("the key {} comes twice: remove one", Quoted::new(&found.take()?));
     Some(Fault { line: error.line() as u64, column: error.column().max(1) as u64, text })
 }
+
+/// A key of an object. It is copied only if it has escapes.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// Reads a value, and fails at a repeated key.
 #[derive(Clone, Copy)]
@@ -43,12 +50,12 @@ impl<'de> Visitor<'de> for Search<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let mut keys = BTreeSet::new();
-        while let Some(mut key) = map.next_key::<String>()? {
-            if self.is_outermost {
-                key.make_ascii_lowercase();
+        while let Some(Key(mut key)) = map.next_key::<Key<'de>>()? {
+            if self.is_outermost && key.bytes().any(|byte| byte.is_ascii_uppercase()) {
+                key.to_mut().make_ascii_lowercase();
             }
             if let Some(key) = keys.replace(key) {
-                self.found.set(Some(key));
+                self.found.set(Some(key.into_owned()));
                 return Err(A::Error::custom("repeated key"));
             }
             map.next_value_seed(Self { is_outermost: false, ..self })?;

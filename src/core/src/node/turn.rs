@@ -369,7 +369,7 @@ impl Node {
         self.lead.look_at_jobs(self.replica.raft());
         // A restart replays the log, which must not repeat the events of its entries.
         if self.replica.is_new(index) {
-            self.outputs.extend(outcome.events(index).into_iter().map(Output::Event));
+            outcome.events(index, |event| self.outputs.push_back(Output::Event(event)));
         }
         // Replayed entries do go to the history: it is not synced for each entry, so a crash may
         // have lost their changes.

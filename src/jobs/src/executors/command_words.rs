@@ -6,6 +6,9 @@
 //! character. So are `#`, `$` and `*` everywhere. Text in backquotes or in `$(...)` stays in its
 //! word unchanged, and is not executed.
 
+/// The characters between words.
+const SEPARATORS: [char; 4] = [' ', '\t', '\r', '\n'];
+
 /// The words of a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Words {
@@ -70,9 +73,12 @@ pub(super) fn split_and_watch(
     let mut rest = text.char_indices();
     while let Some((at, next)) = rest.next() {
         watch(at, within);
+        // Most words end at the next white space.
+        let new_word =
+            || String::with_capacity(text[at..].find(SEPARATORS).unwrap_or(text.len() - at));
         if next == '\\' && within != Within::Single {
             let (_, escaped) = rest.next().ok_or(WordsError::Backslash)?;
-            let word = word.get_or_insert_default();
+            let word = word.get_or_insert_with(new_word);
             match within {
                 Within::Backquotes | Within::Substitution => word.extend(['\\', escaped]),
                 Within::Nothing | Within::Single | Within::Double => word.push(unescape(escaped)),
@@ -80,7 +86,7 @@ pub(super) fn split_and_watch(
             continue;
         }
         if within.end() == Some(next) {
-            let word = word.get_or_insert_default();
+            let word = word.get_or_insert_with(new_word);
             if matches!(within, Within::Backquotes | Within::Substitution) {
                 word.push(next);
             }
@@ -88,17 +94,17 @@ pub(super) fn split_and_watch(
             continue;
         }
         if within != Within::Nothing {
-            word.get_or_insert_default().push(next);
+            word.get_or_insert_with(new_word).push(next);
             continue;
         }
         match next {
-            ' ' | '\t' | '\r' | '\n' => {
+            _ if SEPARATORS.contains(&next) => {
                 found.words.extend(word.take());
                 continue;
             }
             '\'' | '"' => {
                 within = if next == '"' { Within::Double } else { Within::Single };
-                word.get_or_insert_default();
+                word.get_or_insert_with(new_word);
                 continue;
             }
             '`' => within = Within::Backquotes,
@@ -110,7 +116,7 @@ pub(super) fn split_and_watch(
             }
             _ => {}
         }
-        word.get_or_insert_default().push(next);
+        word.get_or_insert_with(new_word).push(next);
     }
     if let Some(end) = within.end() {
         return Err(WordsError::Quote(end));

@@ -153,14 +153,22 @@ impl Known<'_> {
     }
 
     fn fact(&self, fact: RunFact) -> Option<Datum> {
-        let date = |time: &str| time.split('T').next().map(Datum::from);
+        if fact == RunFact::Item {
+            return self.record.course.step.as_ref()?.item.clone();
+        }
+        self.fact_text(fact).as_deref().map(Datum::from)
+    }
+
+    /// Returns a fact as a process gets it.
+    fn fact_text(&self, fact: RunFact) -> Option<String> {
+        let date = |time: &str| time.split('T').next().map(str::to_owned);
         match fact {
-            RunFact::Time => Some(self.times.time.as_str().into()),
+            RunFact::Time => Some(self.times.time.clone()),
             RunFact::Date => date(&self.times.time),
-            RunFact::PreviousTime => self.times.previous.as_deref().map(Datum::from),
+            RunFact::PreviousTime => self.times.previous.clone(),
             RunFact::PreviousDate => date(self.times.previous.as_deref()?),
-            RunFact::Id => Some(self.record.run().to_string().as_str().into()),
-            RunFact::Item => self.record.course.step.as_ref()?.item.clone(),
+            RunFact::Id => Some(self.record.run().to_string()),
+            RunFact::Item => self.record.course.step.as_ref()?.item.as_ref().map(Datum::text),
             _ => None,
         }
     }
@@ -185,8 +193,8 @@ impl Known<'_> {
         config: &BTreeMap<String, String>,
     ) -> Result<BTreeMap<String, String>, String> {
         let facts = RunFact::ALL.iter().filter(|(fact, ..)| *fact != RunFact::Time);
-        let facts = facts
-            .filter_map(|(fact, _, name)| Some(((*name).to_owned(), self.fact(*fact)?.text())));
+        let facts =
+            facts.filter_map(|(fact, _, name)| Some(((*name).to_owned(), self.fact_text(*fact)?)));
         let mut variables: BTreeMap<String, String> = facts.collect();
         variables
             .extend(state.fencing_token().map(|it| (TOKEN_VARIABLE.to_owned(), it.to_string())));

@@ -233,7 +233,8 @@ impl Schedules {
     /// Returns how late the job may run, if its schedule says so.
     pub fn grace(&mut self, state: &State, job: &Job) -> Option<Duration> {
         // Only schedules with `@after` do.
-        let is_said = job.spec.schedule.to_ascii_lowercase().contains("@after");
+        let text = &job.spec.schedule;
+        let is_said = text.contains('@') && text.to_ascii_lowercase().contains("@after");
         if is_said { self.parsed(state, job)?.grace() } else { None }
     }
 

@@ -52,21 +52,21 @@ impl Outcome {
         Self { id, applied: Err(Unread { error, is_newer }), changes, started, saved, tick }
     }
 
-    /// Returns the changes of executions and jobs by the log entry `index`, for operators.
-    pub(in crate::node) fn events(&self, index: LogIndex) -> Vec<Event> {
-        let mut events: Vec<Event> = self.started.iter().cloned().map(Event::RunStarted).collect();
-        events.extend(self.saved.iter().cloned().map(Event::JobStored));
+    /// Emits the changes of executions and jobs by the log entry `index`, for operators.
+    pub(in crate::node) fn events(&self, index: LogIndex, mut emit: impl FnMut(Event)) {
+        self.started.iter().cloned().map(Event::RunStarted).for_each(&mut emit);
+        self.saved.iter().cloned().map(Event::JobStored).for_each(&mut emit);
         let mut forgotten = Vec::new();
         for change in &self.changes {
             match change {
-                Change::Put(execution) => events.push(Event::RunEnded(Arc::clone(execution))),
+                Change::Put(execution) => emit(Event::RunEnded(Arc::clone(execution))),
                 Change::Forget(name) | Change::Rename { from: name, .. } => forgotten.push(name),
                 Change::Did(_) => {}
             }
         }
         match &self.applied {
             Ok(Applied::Marked(rows)) => {
-                events.extend(rows.iter().map(|execution| Event::RunMarked(Arc::clone(execution))));
+                rows.iter().for_each(|execution| emit(Event::RunMarked(Arc::clone(execution))));
             }
             // A job that was saved without a change has not changed.
             Ok(Applied::Put { job, .. } | Applied::Toggled(job))
@@ -74,13 +74,12 @@ impl Outcome {
             {
                 // It has lost only its history.
                 forgotten.retain(|name| **name != job.spec.name);
-                events.push(Event::JobStored(Arc::clone(job)));
+                emit(Event::JobStored(Arc::clone(job)));
             }
             Ok(_) | Err(_) => {}
         }
         // Any entry that ends a run can delete an ephemeral job.
-        events.extend(forgotten.into_iter().map(|name| Event::JobDeleted(name.clone())));
-        events
+        forgotten.into_iter().for_each(|name| emit(Event::JobDeleted(name.clone())));
     }
 }
 
@@ -183,7 +182,8 @@ mod tests {
             let changes = vec![Change::Forget(JobName::new(name).unwrap())];
             let (id, started, saved) = Default::default();
             let outcome = Outcome { id, applied: Ok(applied), changes, started, saved, tick: None };
-            let events = outcome.events(LogIndex(1));
+            let mut events = Vec::new();
+            outcome.events(LogIndex(1), |event| events.push(event));
             let deleted = events.iter().filter(|it| matches!(it, Event::JobDeleted(_)));
             assert_eq!(deleted.count(), deletions, "{events:?}");
         }

@@ -560,8 +560,8 @@ fn too_late_reason(now: Wall, span: Span, grace: Duration) -> Option<String> {
     let late = now.saturating_since(span.last);
     let at_least = if span.count > 1 { "at least " } else { "" };
     let (secs, max) = (late.as_secs(), grace.as_secs());
-    let text = format!("{at_least}{secs} s late, more than the misfire grace of {max} s");
-    (late > grace).then_some(text)
+    let text = || format!("{at_least}{secs} s late, more than the misfire grace of {max} s");
+    (late > grace).then(text)
 }
 
 /// Returns `reason`, followed by why no node can run the job if none can.

@@ -241,7 +241,7 @@ impl Turn {
             outcome: Outcome::Missed,
             reason: String::new(),
             exit_code: None,
-            output: Arc::from(""),
+            output: Arc::default(),
             output_truncated: false,
             span: None,
             course: ExecutionDetails {

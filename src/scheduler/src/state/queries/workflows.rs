@@ -111,6 +111,9 @@ impl State {
     /// children of the job and the parents of the others, and ends as soon as one side is
     /// exhausted.
     fn is_before_any(&self, job: &JobName, others: &[&JobName]) -> bool {
+        if others.is_empty() {
+            return false;
+        }
         let (mut below, mut above) = (BTreeSet::from([job]), BTreeSet::new());
         let (mut down, mut up) = (vec![job], Vec::new());
         for other in others {
