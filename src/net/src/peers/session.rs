@@ -162,7 +162,11 @@ async fn read_frames(
                 return "this node is stopping".to_owned();
             }
         }
-        reader.buffer().reserve(READ_LEN);
+        // Frames share the buffer, so more room usually means a new allocation.
+        let buffer = reader.buffer();
+        if buffer.capacity() - buffer.len() < READ_LEN / 2 {
+            buffer.reserve(READ_LEN);
+        }
         match timeout(limits.silence_max, stream.read_buf(reader.buffer())).await {
             Ok(Ok(0)) => return "closed by the other node".to_owned(),
             Ok(Ok(_)) => {}
