@@ -54,9 +54,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
-use axum::extract::{
-    DefaultBodyLimit, FromRequestParts, RawPathParams, Request as HttpCall, State,
-};
+use axum::extract::{FromRequestParts, RawPathParams, Request as HttpCall, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
@@ -223,8 +221,6 @@ fn all_routes(backend: AnyBackend, config: HttpConfig) -> Router {
         .merge(page::routes(provider))
         .fallback(no_route_or_page)
         .method_not_allowed_fallback(no_method)
-        // Each call has its own limit.
-        .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(Arc::clone(&api.config), around))
         .with_state(api)
 }
@@ -532,8 +528,8 @@ fn json<T: Serialize>(layout: Layout, status: StatusCode, value: &T) -> Response
         }
     };
     written.expect("views have text keys and no failing serializers");
-    let content_type = [(header::CONTENT_TYPE, "application/json; charset=utf-8")];
-    (status, content_type, bytes).into_response()
+    let content_type = HeaderValue::from_static("application/json; charset=utf-8");
+    (status, [(header::CONTENT_TYPE, content_type)], Body::from(bytes)).into_response()
 }
 
 async fn read_body(body: Body, len_max: usize) -> Result<Bytes, ApiError> {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::extract::{FromRequest, Multipart, Request as Call};
+use axum::extract::{DefaultBodyLimit, FromRequest, Multipart, Request as Call};
 use axum::http::{StatusCode, header};
 use axum::response::Response;
 use cronclave_base::id::ClusterId;
@@ -296,13 +296,15 @@ async fn read(
 }
 
 /// Reads the file from the body of a call.
-async fn file(api: &Api, call: Call) -> Result<File, ApiError> {
+async fn file(api: &Api, mut call: Call) -> Result<File, ApiError> {
     let kind = call.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     if !kind.is_some_and(|kind| kind.starts_with("multipart/form-data")) {
         let pieces = call.into_body().into_data_stream();
         return read_file(pieces.map(|piece| piece.map_err(|error| error.to_string()))).await;
     }
     let wrong = |error: String| ApiError::Payload(error);
+    // `read_file` has its own limits.
+    DefaultBodyLimit::disable().apply(&mut call);
     let form = Multipart::from_request(call, api).await;
     let mut form = form.map_err(|error| wrong(error.body_text()))?;
     while let Some(part) = form.next_field().await.map_err(|error| wrong(error.body_text()))? {
