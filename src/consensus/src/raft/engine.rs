@@ -52,7 +52,7 @@ use crate::time::Mono;
 const POLLS_MAX: u32 = 2_000_000;
 
 /// The part of `snapshot_after_bytes` that stays in memory: one eighth.
-const CACHED_PART: u64 = 8;
+const CACHED_DIVISOR: u64 = 8;
 /// Maximum number of bytes of durable entries in memory. A healthy follower needs no older ones.
 const CACHED_LEN_MAX: u64 = 8 << 20;
 /// Longest silence of the other server during a snapshot transfer.
@@ -77,7 +77,7 @@ pub struct Engine<M: Machine> {
     pub(crate) status: Arc<Status>,
     /// The reading from which `status` was built.
     pub(crate) status_of: Option<Arc<Reading>>,
-    pub(crate) turn: Turn,
+    pub(crate) pending: Pending,
     /// The snapshot that is being received.
     pub(crate) incoming: Option<Incoming<M>>,
     pub(crate) tasks: TaskIds,
@@ -114,7 +114,7 @@ pub(crate) enum RaftTasks<M: Machine> {
 
 /// Reads and appends that have arrived since openraft's tasks were last idle.
 #[derive(Default)]
-pub(crate) struct Turn {
+pub(crate) struct Pending {
     pub(crate) reads: Vec<u64>,
     /// The vote and the last entry of the appends that openraft has not processed yet.
     pub(crate) tail: Option<(Vote, Option<LogId>)>,
@@ -150,7 +150,7 @@ pub(crate) struct Upkeep {
     /// Whether the disk is full. The owner of the engine deals with that.
     pub(super) is_disk_full: bool,
     /// The session, sender and request of the last snapshot that could not be written.
-    pub(super) unanswered: Option<(u64, NodeId, RpcId)>,
+    pub(super) unanswered_snapshot: Option<(u64, NodeId, RpcId)>,
     /// Earliest time of the next attempt to complete a joint membership.
     pub(super) next_joint_retry: Mono,
     /// Whether openraft's heartbeat timer is stopped, because there is no other server.
@@ -189,7 +189,7 @@ impl<M: Machine> Engine<M> {
         now: Mono,
     ) -> Result<Self, BootError> {
         let BootOptions { replay_through, snapshot_state, log, works_in_turn, .. } = options;
-        let has_worker = log.is_some() && !works_in_turn;
+        let driver_does_work = log.is_some() && !works_in_turn;
         let raft_config = config.raft()?;
         let host = Host::with_seed(seed);
         host.set_now(now);
@@ -240,7 +240,7 @@ impl<M: Machine> Engine<M> {
             now,
             status: Arc::default(),
             status_of: None,
-            turn: Turn::default(),
+            pending: Pending::default(),
             incoming: None,
             tasks,
             held: VecDeque::new(),
@@ -259,7 +259,7 @@ impl<M: Machine> Engine<M> {
         // Only after the start, in which openraft installs the snapshot from the disk. That one
         // must not be written again.
         engine.machine.set_phase(Phase::Live);
-        if has_worker {
+        if driver_does_work {
             // Also only now: openraft reads the log while it starts, and the driver cannot do that
             // for it before the boot has returned.
             engine.store.work.leave_to_driver();
@@ -352,7 +352,7 @@ impl<M: Machine> Engine<M> {
     pub fn propose(&mut self, id: CommandId, payload: Bytes) {
         self.idle_at = None;
         let _entered = self.host.enter();
-        let refused = self.refuse_as_leader().or_else(|| self.refuse_as_full());
+        let refused = self.leadership_error().or_else(|| self.log_full_error());
         let result = match (&self.raft_tasks, refused) {
             (_, Some(error)) => Err(error),
             (RaftTasks::On { proposals, .. }, None) => {
@@ -372,7 +372,7 @@ impl<M: Machine> Engine<M> {
     /// reports it.
     pub fn read_index(&mut self, id: u64) {
         self.idle_at = None;
-        match self.refuse_as_leader() {
+        match self.leadership_error() {
             Some(error) => {
                 let leader = match error {
                     ProposeError::NotLeader { leader } => leader,
@@ -383,7 +383,7 @@ impl<M: Machine> Engine<M> {
                 };
                 self.effects.push(Effect::ReadIndex { id, result: Err(NotLeader { leader }) });
             }
-            None => self.turn.reads.push(id),
+            None => self.pending.reads.push(id),
         }
     }
 
@@ -561,9 +561,9 @@ impl<M: Machine> Engine<M> {
             *reading = Arc::new(Reading::new(news, Some(reading)));
         }
         // openraft has taken the waiting requests, so the next ones are checked against the log.
-        self.turn.tail = None;
-        self.turn.commit = None;
-        self.turn.is_dirty = false;
+        self.pending.tail = None;
+        self.pending.commit = None;
+        self.pending.is_dirty = false;
     }
 
     pub(crate) fn halt(&mut self, reason: String) {
@@ -574,7 +574,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Returns the reason if this node may not act as leader now.
-    fn refuse_as_leader(&self) -> Option<ProposeError> {
+    fn leadership_error(&self) -> Option<ProposeError> {
         if self.status.leader == Some(self.config.id) {
             None
         } else if self.status.role == Role::Leader {
@@ -586,7 +586,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Returns the reason if the log of this leader is full.
-    fn refuse_as_full(&self) -> Option<ProposeError> {
+    fn log_full_error(&self) -> Option<ProposeError> {
         // Entries that a snapshot covers do not count, since they can be purged.
         let covered = self.machine.snapshot_file().map(|file| file.index);
         let is_full = self.store.bytes_above(covered) >= self.config.log.bytes_max;
@@ -595,7 +595,7 @@ impl<M: Machine> Engine<M> {
 
     /// Starts one round of the ReadIndex protocol for all reads of a turn.
     fn start_reads(&mut self) {
-        let reads = std::mem::take(&mut self.turn.reads);
+        let reads = std::mem::take(&mut self.pending.reads);
         if reads.is_empty() {
             return;
         }
@@ -632,7 +632,7 @@ impl<M: Machine> Drop for Engine<M> {
 }
 
 fn store_limits(config: &EngineConfig) -> StoreLimits {
-    let cached_bytes = (config.log.snapshot_after_bytes / CACHED_PART).min(CACHED_LEN_MAX);
+    let cached_bytes = (config.log.snapshot_after_bytes / CACHED_DIVISOR).min(CACHED_LEN_MAX);
     StoreLimits { batch_bytes: config.batch_bytes, cached_bytes }
 }
 

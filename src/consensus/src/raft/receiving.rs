@@ -196,7 +196,8 @@ impl<M: Machine> Engine<M> {
         if let Err(reason) = result {
             // Without an answer the sender waits for a while before it tries again, which is right
             // for a full disk.
-            self.upkeep.unanswered = incoming.sender().map(|it| (it.session, it.peer, it.rpc));
+            self.upkeep.unanswered_snapshot =
+                incoming.sender().map(|it| (it.session, it.peer, it.rpc));
             tracing::warn!(reason, "cannot write a received snapshot");
             self.drop_incoming();
             return;
@@ -294,7 +295,7 @@ impl<M: Machine> Engine<M> {
             return Ok(());
         };
         self.machine.keep_decoded(meta.clone(), state);
-        self.turn.is_dirty = true;
+        self.pending.is_dirty = true;
         let sender = Arc::clone(&incoming.sender);
         let (machine, net, effects) =
             (self.machine.clone(), self.net.clone(), self.effects.clone());

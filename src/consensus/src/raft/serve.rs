@@ -83,7 +83,7 @@ impl<M: Machine> Engine<M> {
                 if let Message::SnapshotBegin { rpc, .. } | Message::SnapshotChunk { rpc, .. } =
                     message
                 {
-                    self.upkeep.unanswered = Some((session, peer, rpc));
+                    self.upkeep.unanswered_snapshot = Some((session, peer, rpc));
                 }
             }
         } else if self.held.len() < HELD_MAX {
@@ -130,7 +130,7 @@ impl<M: Machine> Engine<M> {
             self.net.send_in(session, peer, refusal);
             return Ok(());
         }
-        self.turn.is_dirty = true;
+        self.pending.is_dirty = true;
         match message {
             Message::Vote { rpc, ballot, vote, last, transfer } => {
                 // Two servers whose pre-votes cross would split the vote. The lower id goes first,
@@ -160,7 +160,7 @@ impl<M: Machine> Engine<M> {
                 // openraft processes the append later. Until then, further messages are checked
                 // against these notes, because the log does not show it yet.
                 self.note_agreed(vote, prev, last);
-                self.turn.tail = Some((vote, last));
+                self.pending.tail = Some((vote, last));
                 self.note_commit(commit);
                 let request = AppendEntriesRequest {
                     vote,
@@ -210,13 +210,13 @@ impl<M: Machine> Engine<M> {
             "no request is passed on while openraft waits for the sync of a vote"
         );
         debug_assert!(
-            !self.turn.is_dirty
+            !self.pending.is_dirty
                 || !matches!(message, Message::Vote { .. } | Message::Transfer { .. }),
             "openraft runs before a request for a vote or a transfer is checked"
         );
         if let Message::Append { vote, prev, .. } = message {
             debug_assert!(
-                self.turn.tail.is_none_or(|tail| tail == (*vote, *prev)),
+                self.pending.tail.is_none_or(|tail| tail == (*vote, *prev)),
                 "an append continues those that are waiting"
             );
         }
@@ -229,7 +229,7 @@ impl<M: Machine> Engine<M> {
     /// replaces: compared with the old entry, a correct leader would seem to contradict itself.
     fn run_pending_before(&mut self, message: &Message) {
         debug_assert!(
-            self.turn.is_dirty || (self.turn.tail.is_none() && self.turn.commit.is_none()),
+            self.pending.is_dirty || (self.pending.tail.is_none() && self.pending.commit.is_none()),
             "notes about waiting requests end when openraft has run"
         );
         let conflicts =
@@ -238,15 +238,16 @@ impl<M: Machine> Engine<M> {
             Message::Append { vote, prev, entries, commit, .. } => {
                 let mut named = prev.iter().chain(commit).copied();
                 let mut entries = entries.iter().map(|entry| entry.log_id);
-                let is_next = self.turn.tail == Some((*vote, *prev));
-                self.turn.is_dirty && (!is_next || named.any(conflicts) || entries.any(conflicts))
+                let is_next = self.pending.tail == Some((*vote, *prev));
+                self.pending.is_dirty
+                    && (!is_next || named.any(conflicts) || entries.any(conflicts))
             }
             Message::Heartbeat { prev, commit, .. } => {
                 let is_known = prev.is_none_or(|prev| self.store.at(prev.index) == Known::Is(prev));
-                self.turn.is_dirty && (!is_known || commit.is_some_and(conflicts))
+                self.pending.is_dirty && (!is_known || commit.is_some_and(conflicts))
             }
             Message::SnapshotBegin { .. } | Message::Transfer { .. } | Message::Vote { .. } => {
-                self.turn.is_dirty
+                self.pending.is_dirty
             }
             Message::SnapshotChunk { .. }
             | Message::VoteReply { .. }
@@ -264,7 +265,7 @@ impl<M: Machine> Engine<M> {
     pub(crate) fn admit(&self, peer: NodeId, message: &Message) -> Result<(), Inadmissible> {
         let committed = self.reading().and_then(|reading| reading.local_committed);
         // Commits in waiting requests count too, since openraft processes those first.
-        let floor = committed.map(|committed| committed.index).max(self.turn.commit);
+        let floor = committed.map(|committed| committed.index).max(self.pending.commit);
         let view = View {
             me: self.config.id,
             vote: self.accepted_vote(),
@@ -309,7 +310,7 @@ impl<M: Machine> Engine<M> {
     }
 
     fn note_commit(&mut self, commit: Option<LogId>) {
-        self.turn.commit = self.turn.commit.max(commit.map(|commit| commit.index));
+        self.pending.commit = self.pending.commit.max(commit.map(|commit| commit.index));
     }
 
     /// Records the last entry that will match the leader's log once entries up to `last`, which

@@ -141,7 +141,7 @@ impl<M: Machine> Engine<M> {
     /// Ends the doubt if one of the conditions in the [module](self) holds. The host must be
     /// entered.
     pub(crate) fn resolve_doubt(&mut self) {
-        debug_assert!(!self.turn.is_dirty, "openraft has run since the last append");
+        debug_assert!(!self.pending.is_dirty, "openraft has run since the last append");
         let Some(doubt) = self.store.doubt() else {
             // Reported only now that the end is durable. An earlier crash would bring the doubt
             // back.

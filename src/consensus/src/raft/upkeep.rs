@@ -106,7 +106,7 @@ impl<M: Machine> Engine<M> {
         self.upkeep.is_disk_full = false;
         // A snapshot was dropped without an answer while the disk was full. The quorum may need
         // this server, so the sender should try again now and not wait for its timeout.
-        if let Some((session, peer, rpc)) = self.upkeep.unanswered.take() {
+        if let Some((session, peer, rpc)) = self.upkeep.unanswered_snapshot.take() {
             self.net.send_in(session, peer, Message::SnapshotReply { rpc, installed: None });
         }
     }
@@ -131,7 +131,7 @@ impl<M: Machine> Engine<M> {
 
     /// Does the work that is due. The host must be entered.
     pub(crate) fn run_upkeep(&mut self) {
-        debug_assert!(!self.turn.is_dirty, "openraft has run since the last message");
+        debug_assert!(!self.pending.is_dirty, "openraft has run since the last message");
         let Some(reading) = self.reading().map(Arc::clone) else { return };
         // When openraft's core stops, as after a storage error, its metrics are where that shows.
         if let Err(fatal) = &reading.running_state {

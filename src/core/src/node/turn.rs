@@ -19,7 +19,7 @@ use super::lead::{Context, Lead, LeadEffect};
 use super::lifecycle::LifecycleEffect;
 use super::peers::message::Message;
 use super::peers::{PeersEffect, Remote};
-use super::replica::{Outcome, ReplicaEffect, Unread};
+use super::replica::{Outcome, ReplicaEffect, Undecodable};
 use super::request::{Reply, Request, RequestError};
 use super::storage::After;
 use super::{Node, ROUNDS_MAX, level, status};
@@ -212,7 +212,7 @@ impl Node {
             }
             PeersEffect::Changed(peer) => self.on_hello(peer),
             PeersEffect::Clock(peer, wall) => self.lead.on_clock_sample(self.now, peer, wall),
-            PeersEffect::Said { from, message } => self.on_message(from, message),
+            PeersEffect::Received { from, message } => self.on_message(from, message),
             PeersEffect::Gossiped => self.lead.look_again(),
             PeersEffect::Leader(leader) => {
                 self.clients.on_leader(leader, self.peers.leader_term());
@@ -379,7 +379,7 @@ impl Node {
         }
         // Without an id no client waits: the entry is the leader's own, or could not be decoded.
         let Some(id) = outcome.id else {
-            if let Err(Unread { error, is_newer }) = outcome.applied {
+            if let Err(Undecodable { error, is_newer }) = outcome.applied {
                 let error = error.to_string();
                 match is_newer {
                     // Other servers apply it, so this one must not continue without it.

@@ -189,11 +189,11 @@ pub struct Leader {
     /// For each node, the jobs that have failed to start there since one has started.
     failed_starts: BTreeMap<NodeId, BTreeSet<JobName>>,
     /// Jobs with late scheduled times for which no node fits, and since when.
-    unmatched: BTreeMap<JobName, Mono>,
+    without_node_since: BTreeMap<JobName, Mono>,
     /// The job at which the next step begins to check late scheduled times.
-    late_next: JobName,
+    next_late_job: JobName,
     /// The time of the next check of late scheduled times.
-    late_at: Mono,
+    next_late_check: Mono,
     backlog: Backlog,
     sweep: Sweep,
     pace: ClaimPace,
@@ -251,9 +251,9 @@ impl Leader {
             claiming: BTreeMap::new(),
             claimed: Room::default(),
             failed_starts: BTreeMap::new(),
-            unmatched: BTreeMap::new(),
-            late_next: JobName::least(),
-            late_at: since.mono,
+            without_node_since: BTreeMap::new(),
+            next_late_job: JobName::least(),
+            next_late_check: since.mono,
             backlog: Backlog::default(),
             sweep: Sweep::default(),
             pace: ClaimPace::default(),

@@ -80,7 +80,7 @@ pub(super) enum LinkEvent {
     /// This node sent a new Hello.
     Changed(NodeId),
     /// This node sent a message.
-    Said { from: NodeId, wall: Wall, message: Message },
+    Received { from: NodeId, wall: Wall, message: Message },
     /// A node was refused, or refused this node.
     Refused(String),
     /// A new boot of this server was seen.
@@ -476,7 +476,7 @@ impl Links {
                     return events;
                 }
                 (message, Some(from)) => {
-                    events.push(LinkEvent::Said { from, wall: envelope.wall, message });
+                    events.push(LinkEvent::Received { from, wall: envelope.wall, message });
                 }
                 (_, None) => {
                     let reason = "sent a message before its greeting".to_owned();

@@ -93,7 +93,7 @@ pub(super) enum PeersEffect {
     /// The clock of this node shows this time.
     Clock(NodeId, Wall),
     /// This node sent a message.
-    Said { from: NodeId, message: Message },
+    Received { from: NodeId, message: Message },
     /// Gossip has found a node, or has lost one.
     Gossiped,
     /// Another node leads, or none.
@@ -597,7 +597,7 @@ impl Peers {
                 self.on_leader_down(peer);
             }
             LinkEvent::Changed(peer) => self.effects.push_back(PeersEffect::Changed(peer)),
-            LinkEvent::Said { from, wall, message } => {
+            LinkEvent::Received { from, wall, message } => {
                 self.effects.push_back(PeersEffect::Clock(from, wall));
                 let is_agent = self.links.peer(from).is_some_and(|peer| !peer.hello.server);
                 if is_agent && !message.is_for_agents() {
@@ -606,7 +606,7 @@ impl Peers {
                         format!("an agent sent a message that only servers can send: {name}");
                     return self.event(Event::Rejected { peer: Some(from), reason });
                 }
-                self.effects.push_back(PeersEffect::Said { from, message });
+                self.effects.push_back(PeersEffect::Received { from, message });
             }
             LinkEvent::Refused(reason) => self.event(Event::Refused(reason)),
             LinkEvent::Met(peer, met) => self.effects.push_back(PeersEffect::Met(peer, met)),

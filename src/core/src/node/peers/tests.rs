@@ -57,7 +57,7 @@ pub(in crate::node) fn effects(peers: &mut Peers) -> Vec<String> {
     let name = |effect| {
         if let PeersEffect::Output(Output::Event(event)) = effect {
             event.to_string()
-        } else if let PeersEffect::Said { message, .. } = effect {
+        } else if let PeersEffect::Received { message, .. } = effect {
             format!("said {message:?}")
         } else {
             let text = format!("{effect:?}");

@@ -33,7 +33,7 @@ pub(in crate::node) struct Outcome {
     /// Id of the write in this entry, if it comes from a client.
     pub(in crate::node) id: Option<CommandId>,
     /// The result of the command, or the reason why the entry could not be read.
-    pub(in crate::node) applied: Result<Applied, Unread>,
+    pub(in crate::node) applied: Result<Applied, Undecodable>,
     /// Changes of the execution history.
     pub(in crate::node) changes: Vec<Change>,
     /// The execution that has started, according to this entry.
@@ -49,7 +49,7 @@ impl Outcome {
     fn unread(error: DecodeError, payload: &[u8]) -> Self {
         let is_newer = value::read::<Stamped>(payload).is_err_and(|why| why.is_newer());
         let (id, changes, started, saved, tick) = Default::default();
-        Self { id, applied: Err(Unread { error, is_newer }), changes, started, saved, tick }
+        Self { id, applied: Err(Undecodable { error, is_newer }), changes, started, saved, tick }
     }
 
     /// Emits the changes of executions and jobs by the log entry `index`, for operators.
@@ -85,7 +85,7 @@ impl Outcome {
 
 /// The reason why an entry could not be read.
 #[derive(Clone, Debug)]
-pub(in crate::node) struct Unread {
+pub(in crate::node) struct Undecodable {
     pub(in crate::node) error: DecodeError,
     /// Whether a newer version can read it.
     pub(in crate::node) is_newer: bool,

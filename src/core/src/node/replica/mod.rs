@@ -13,7 +13,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use self::machine::Replicated;
-pub(super) use self::machine::{Outcome, TICK, Unread};
+pub(super) use self::machine::{Outcome, TICK, Undecodable};
 use super::catch_up::{COUNTED_MAX, CatchUp};
 use super::config::NodeConfig;
 use crate::codec::record::Recovered;

@@ -40,7 +40,7 @@ use crate::time::{Now, TICK, Wall};
 /// Maximum number of jobs with calendars, or with due times of more than [`LONG_SPAN`], to handle
 /// in one step, because counting these times takes time for each day. The others follow in the next
 /// step.
-const CATCH_UPS_MAX: usize = 32;
+const COSTLY_JOBS_MAX: usize = 32;
 
 const LONG_SPAN: Duration = Duration::from_secs(86_400);
 
@@ -73,7 +73,7 @@ impl<'a> Batch<'a> {
     /// Returns whether no more due jobs may be added.
     pub(super) fn is_full(&mut self) -> bool {
         self.size.is_full(&self.claims)
-            || self.costly >= CATCH_UPS_MAX
+            || self.costly >= COSTLY_JOBS_MAX
             || self.catch_ups >= limit(Limit::CatchUps, CLAIMS_MAX)
     }
 
@@ -318,22 +318,22 @@ impl Leader {
 
     fn claim_late(&mut self, now: Now, state: &State, batch: &mut Batch<'_>, step: &mut Step) {
         debug_assert!(self.claiming.is_empty(), "one batch of claims at a time");
-        if now.mono < self.late_at {
-            return wake_at(step, self.late_at);
+        if now.mono < self.next_late_check {
+            return wake_at(step, self.next_late_check);
         }
         let is_late =
             |name: &JobName| state.job(name).is_some_and(|job| !job.late.spans.is_empty());
         // A job's next wait for a node must not count from the start of an earlier one.
-        self.unmatched.retain(|name, _| is_late(name));
+        self.without_node_since.retain(|name, _| is_late(name));
         let just_claimed: BTreeMap<JobName, Option<Wall>> =
             batch.claims.iter().map(|claim| (claim.job.clone(), claim.next)).collect();
         // A scan continues where the last one had to stop, so that the last jobs get their turn.
-        let from = std::mem::replace(&mut self.late_next, JobName::least());
+        let from = std::mem::replace(&mut self.next_late_job, JobName::least());
         let (mut gate, mut undecided) = (Gate::new(state, batch.nodes), 0);
         for (checked, job) in state.late_from(&from).enumerate() {
             if batch.size.is_full(&batch.claims) || checked >= limit(Limit::Looks, LATE_CHECKS_MAX)
             {
-                self.late_next = job.spec.name.clone();
+                self.next_late_job = job.spec.name.clone();
                 wake_at(step, now.mono + LATE_CHECKS_EVERY);
                 break;
             }
@@ -343,7 +343,7 @@ impl Leader {
             batch.claims.extend(claim);
         }
         // Many jobs that only wait must not be scanned again in every step.
-        self.late_at = now.mono + pause_after_scan(undecided);
+        self.next_late_check = now.mono + pause_after_scan(undecided);
     }
 
     /// Decides about the oldest late times of `job`, unless they have to wait. `just_claimed`
@@ -432,7 +432,7 @@ impl Leader {
                 now.wall.saturating_since(oldest.first) <= grace,
                 "no run starts after its misfire grace"
             );
-            self.unmatched.remove(&job.spec.name);
+            self.without_node_since.remove(&job.spec.name);
             let next = self.schedules.late_after(state, job, oldest.first);
             return Some(claim(job, oldest.first, next, Plan::Run(targets)));
         }
@@ -471,7 +471,7 @@ impl Leader {
         // wait begins now. Otherwise it begins with this term at the earliest, because nodes need
         // time to reach a new leader.
         let since = if is_waiting_for_node(&job.late) { self.since } else { now.mono };
-        let since = *self.unmatched.entry(job.spec.name.clone()).or_insert(since);
+        let since = *self.without_node_since.entry(job.spec.name.clone()).or_insert(since);
         let give_up_at = shown_at(now, since).max(oldest.first) + wait;
         if now.wall < give_up_at {
             wake_at(step, now.mono + give_up_at.saturating_since(now.wall));
