@@ -1,12 +1,13 @@
 //! The engine: Raft for one server, driven by inputs, with effects as its outputs.
 //!
-//! - The *owner* is the code that calls the engine. A *turn* is one call of [`Engine::run`], with
-//!   the inputs before it.
-//! - The *host* is the deterministic runtime of openraft's tasks. It is *entered* while its guard
-//!   lives, and only then may openraft read the clock or spawn a task.
+//! - The *driver* is the code that owns and calls the engine. A *turn* is one call of
+//!   [`Engine::run`], with the inputs before it.
+//! - The *host* is the deterministic runtime of openraft's tasks. It is *entered* while the value
+//!   that `Host::enter` returns lives, and only then may openraft read the clock or spawn a task.
 //! - A *reading* is a copy of openraft's metrics.
-//! - A server is *in doubt* if a start has cut off the end of its log, which it may have
-//!   acknowledged.
+//! - A server is *in doubt* if it had to cut an unreadable end off its log when it booted. It may
+//!   have acknowledged the entries that it has lost that way.
+//! - The *history* is the execution history. A snapshot may contain it, after the state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -51,7 +52,7 @@ use crate::time::Mono;
 /// Maximum number of polls in one turn. An engine that needs more is broken and halts.
 const POLLS_MAX: u32 = 2_000_000;
 
-/// The part of `snapshot_after_bytes` that stays in memory: one eighth.
+/// Divides `snapshot_after_bytes` to give the bytes of durable entries that stay in memory.
 const CACHED_DIVISOR: u64 = 8;
 /// Maximum number of bytes of durable entries in memory. A healthy follower needs no older ones.
 const CACHED_LEN_MAX: u64 = 8 << 20;
@@ -80,22 +81,26 @@ pub struct Engine<M: Machine> {
     pub(crate) pending: Pending,
     /// The snapshot that is being received.
     pub(crate) incoming: Option<Incoming<M>>,
+    /// Generator of the ids of [`Effect::Snapshot`] tasks, which the driver carries out.
     pub(crate) tasks: TaskIds,
     /// Requests that wait until a vote is durable, each with its sender and session.
     pub(crate) held: VecDeque<(NodeId, u64, Message)>,
-    /// For each peer, a token of which every request in progress holds a clone.
+    /// Counts the requests in progress for each peer, to limit them: each holds a clone of the
+    /// `Arc`.
     pub(crate) serving: BTreeMap<NodeId, Arc<()>>,
     /// Last entry known to be the same as in a leader's log, with that leader's vote.
     pub(crate) agreed: Option<(Vote, LogId)>,
     /// The leader from which this server heard last, and when.
     pub(crate) heard: Option<(NodeId, Mono)>,
-    /// The early election after the session with the leader was lost.
+    /// The election that a voter starts when its session with the leader ends, without waiting for
+    /// the election timeout. See the module `fast_election`.
     pub(crate) campaign: Option<Campaign>,
     pub(crate) upkeep: Upkeep,
     pub(super) election_timer: ElectionTimer,
+    /// Whether the peers are in doubt, and how far this server is with ending its own doubt.
     pub(crate) doubts: Doubts,
-    /// Time of the last run, if no input has arrived since. Every input clears it, or a run at the
-    /// same time would be skipped.
+    /// Time of the last turn, if no input has arrived since. [`Engine::run`] does nothing if it is
+    /// called with this time again, so every input has to clear it.
     pub(crate) idle_at: Option<Mono>,
 }
 
@@ -127,7 +132,8 @@ pub(crate) struct Pending {
 /// State of the periodic work between turns.
 #[derive(Debug, Default)]
 pub(crate) struct Upkeep {
-    /// Last entry covered by the current snapshot when the last new one was requested.
+    /// Last entry of the snapshot that was current when a new one was last requested. `None` before
+    /// the first request; `Some(None)` if there was no snapshot then.
     pub(super) covered_at_request: Option<Option<LogIndex>>,
     /// Earliest time to request a new snapshot again if the current one is still the same.
     pub(super) next_snapshot: Mono,
@@ -141,15 +147,16 @@ pub(crate) struct Upkeep {
     pub(super) next_transfer: Mono,
     /// Earliest time of the next snapshot because the current one may be damaged.
     pub(super) next_rewrite: Mono,
-    /// Whether the owner has asked for a new snapshot.
+    /// Whether the driver has asked for a new snapshot.
     pub(super) wants_rewrite: bool,
-    /// The last entry in files that the owner has found damaged.
+    /// The last entry in files that the driver has found damaged.
     pub(super) damaged_upto: Option<LogIndex>,
     /// Until this time snapshots contain the history, because a follower has needed one.
     pub(super) history_until: Mono,
-    /// Whether the disk is full. The owner of the engine deals with that.
+    /// Whether the disk is full. The driver deals with that.
     pub(super) is_disk_full: bool,
-    /// The session, sender and request of the last snapshot that could not be written.
+    /// The session, sender and request of the last snapshot that was dropped without an answer,
+    /// because it could not be written. The answer is sent when the disk has room again.
     pub(super) unanswered_snapshot: Option<(u64, NodeId, RpcId)>,
     /// Earliest time of the next attempt to complete a joint membership.
     pub(super) next_joint_retry: Mono,
@@ -189,6 +196,8 @@ impl<M: Machine> Engine<M> {
         now: Mono,
     ) -> Result<Self, BootError> {
         let BootOptions { replay_through, snapshot_state, log, works_in_turn, .. } = options;
+        // With `log`, old entries stay on the disk. The driver then does slow work such as reading
+        // them (`Effect::Work`), unless `works_in_turn` makes the engine do it and wait.
         let driver_does_work = log.is_some() && !works_in_turn;
         let raft_config = config.raft()?;
         let host = Host::with_seed(seed);
@@ -200,6 +209,7 @@ impl<M: Machine> Engine<M> {
         let mut state =
             snapshot_state.map_or(&mut in_memory as &mut dyn Read, |it| it).take(u64::MAX);
         let found = recover_snapshot::<M>(recovered, &mut state, &store)?;
+        // Whether the recovered snapshot may have been written without the history.
         let may_omit = found.as_ref().is_some_and(|(_, (_, state))| state.may_omit_history());
         let effects = Effects::default();
         let (snapshot, decoded) = found.unzip();
@@ -221,7 +231,7 @@ impl<M: Machine> Engine<M> {
         let timeout = SNAPSHOT_TIMEOUT * config.multiplier;
         let net = Net::new(config.id, host.draw(), timeout, tasks.clone(), store.clone());
         // A follower installs state and history together, so a file that ends after the state must
-        // not be sent to one.
+        // not be sent to one. `u64::MAX - state.limit()` is the number of bytes read as the state.
         if let Some(found) = &recovered.snapshot
             && may_omit
             && found.ends_with_state(u64::MAX - state.limit())
@@ -253,6 +263,7 @@ impl<M: Machine> Engine<M> {
             doubts: Doubts::default(),
             idle_at: None,
         };
+        // A log without a vote or entries has acknowledged nothing, so its server is not in doubt.
         // Before `start`, which disables elections for a server in doubt.
         engine.store.end_doubt_if_fresh();
         engine.start(raft_config)?;
@@ -326,7 +337,8 @@ impl<M: Machine> Engine<M> {
         self.on_leader_lost(peer);
     }
 
-    /// Adds bytes that the owner has written to the log itself to the size of the log.
+    /// Adds `bytes` to the size of the log, for records other than Raft's that the driver has
+    /// written to the same files.
     pub fn count_others(&mut self, bytes: u64) {
         self.store.count_others(bytes);
     }
@@ -356,8 +368,8 @@ impl<M: Machine> Engine<M> {
         let result = match (&self.raft_tasks, refused) {
             (_, Some(error)) => Err(error),
             (RaftTasks::On { proposals, .. }, None) => {
-                // A client of that node may read its write there, so commits are sent to the node
-                // without delay for a while.
+                // `id.node` has received the command from a client, which may read its write there.
+                // So commits are sent to that node without delay for a while.
                 self.net.note_write(id.node);
                 proposals.try_send((id, payload)).map_err(|_| ProposeError::Busy)
             }
@@ -401,7 +413,8 @@ impl<M: Machine> Engine<M> {
         if multiplier == self.multiplier {
             return false;
         }
-        // First, or the time since the last turn would count at the new speed.
+        // A greater factor slows the host's clock down. Advance the clock first, or the time since
+        // the last turn would count at the new speed.
         self.set_now(now);
         self.host.set_speed(self.now, self.config.multiplier, multiplier);
         (self.multiplier, self.idle_at) = (multiplier, None);
@@ -424,7 +437,8 @@ impl<M: Machine> Engine<M> {
         let host = self.host.clone();
         let _entered = host.enter();
         self.set_now(now);
-        // Before `run_upkeep`, which stops the election timer if the sync of a vote was slow.
+        // Measures the last sync. After a slow sync of a vote, `run_upkeep` stops the election
+        // timer for a partly random time, so that the voters do not all campaign at once.
         self.election_timer.time_write(self.now, || host.draw());
         // Before the tasks run, so that the leader asks its quorum in this turn.
         self.start_reads();
@@ -448,6 +462,7 @@ impl<M: Machine> Engine<M> {
         for (peer, reason) in self.net.take_rejected() {
             self.effects.push(Effect::Rejected { peer, reason });
         }
+        // Lets other readers of the log files know up to which entry these are committed.
         self.store.share_committed();
         let before = Arc::clone(&self.status);
         self.update_status();
@@ -455,6 +470,7 @@ impl<M: Machine> Engine<M> {
         if !Arc::ptr_eq(&self.status, &before) && !self.status.is_same_shape(&before) {
             self.effects.push(Effect::StatusChanged);
         }
+        // There is no reading if Raft has halted in this turn.
         debug_assert!(
             self.held.is_empty() || self.store.is_vote_pending() || self.reading().is_none(),
             "requests stay held only while the sync of a vote will cause another turn"
@@ -497,13 +513,14 @@ impl<M: Machine> Engine<M> {
         &self.status
     }
 
-    /// Returns the term of the vote and the last entry that are durable, for the peers to remember.
+    /// Returns how far this server's vote and log are durable: the vote's term and the last entry.
+    /// Peers remember it, to notice if this server's disk is reset to an earlier state.
     pub fn footing(&self) -> DurablePosition {
         self.store.durable_position()
     }
 
-    /// Returns the log position that `peer` has confirmed to this server as its leader, and behind
-    /// which it must never fall back.
+    /// Returns the last log position that the follower `peer` has acknowledged to this leader. If
+    /// `peer` ever holds less, it has lost data.
     pub fn promise_of(&self, peer: NodeId) -> Option<Promise> {
         self.net.promise_of(peer)
     }
@@ -536,7 +553,7 @@ impl<M: Machine> Engine<M> {
         }
     }
 
-    /// Returns the latest reading of openraft's metrics.
+    /// Returns the latest reading of openraft's metrics; `None` if Raft is halted.
     pub(crate) fn reading(&self) -> Option<&Arc<Reading>> {
         match &self.raft_tasks {
             RaftTasks::On { reading, .. } => Some(reading),
@@ -560,7 +577,7 @@ impl<M: Machine> Engine<M> {
             let news = metrics.borrow_and_update().clone();
             *reading = Arc::new(Reading::new(news, Some(reading)));
         }
-        // openraft has taken the waiting requests, so the next ones are checked against the log.
+        // The log now shows the requests that `pending` has noted, so these notes can go.
         self.pending.tail = None;
         self.pending.commit = None;
         self.pending.is_dirty = false;
@@ -573,8 +590,9 @@ impl<M: Machine> Engine<M> {
         }
     }
 
-    /// Returns the reason if this node may not act as leader now.
+    /// Returns the error for a proposal or a read if this node may not act as leader now.
     fn leadership_error(&self) -> Option<ProposeError> {
+        // `status.leader` is empty while this leader's lease is expired, but its role stays.
         if self.status.leader == Some(self.config.id) {
             None
         } else if self.status.role == Role::Leader {
@@ -585,7 +603,7 @@ impl<M: Machine> Engine<M> {
         }
     }
 
-    /// Returns the reason if the log of this leader is full.
+    /// Returns the error for a proposal if the log of this leader is full.
     fn log_full_error(&self) -> Option<ProposeError> {
         // Entries that a snapshot covers do not count, since they can be purged.
         let covered = self.machine.snapshot_file().map(|file| file.index);

@@ -93,7 +93,7 @@ impl<M: Machine> Engine<M> {
         Ok(())
     }
 
-    /// Reports that the disk is full. Writes wait, and the owner has to choose the next leader:
+    /// Reports that the disk is full. Writes wait, and the driver has to choose the next leader:
     /// without this node's vote, which cannot be written, there may be no quorum for an election.
     pub fn on_disk_full(&mut self) {
         self.idle_at = None;
@@ -305,7 +305,7 @@ impl<M: Machine> Engine<M> {
             .unsynced_since()
             .is_some_and(|since| self.now.saturating_since(since) > UNSYNCED_MAX);
         let is_leader = reading.state == ServerState::Leader;
-        // With a full disk the owner chooses the next leader, see `on_disk_full`.
+        // With a full disk the driver chooses the next leader, see `on_disk_full`.
         let is_due = is_slow && is_leader && !self.upkeep.is_disk_full;
         if !is_due || self.upkeep.transfer.is_some() || self.now < self.upkeep.next_transfer {
             return;

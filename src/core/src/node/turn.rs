@@ -1,12 +1,18 @@
 //! One turn of a node: what each part gets, and where its effects go.
 //!
-//! The parts of a node never change each other. They queue effects, and only this module carries
-//! them out. [`Node::turn`] lets each part run, and the functions after it follow in the same
-//! order: `run_...` asks a part to act, and `on_...` handles an input or an effect.
+//! The parts of a node queue effects, and only this module carries them out. A part may read
+//! others, but changes none, except that `lifecycle` detaches `agent`. [`Node::turn`] lets each
+//! part run. Below it, `run_...` asks a part to act, and `on_...` handles an input or an effect.
 //!
 //! The parts are `peers` (sessions and gossip), `replica` (Raft and the replicated state), `agent`
 //! (this node's executions), `lead` (the work of a leader), `clients` (open requests), `storage`
 //! (the queues to the log and the history), `repair` (damaged files) and `lifecycle` (stopping).
+//!
+//! - Every node has the part `agent`. As a role, an *agent* is a node that is not a server.
+//! - An *order* is the leader's message that a node is to start an execution. The part `agent`
+//!   records orders and results as *facts* in its *journal*, which is part of the node's log file.
+//! - A *pledge* is a server's durable promise to bootstrap one proposed cluster and no other. A
+//!   node is *bound* to the cluster that it *belongs* to as a member, or has pledged itself to.
 
 mod messages;
 mod repairs;
@@ -34,8 +40,8 @@ impl Node {
     /// frames are handed to the driver at the end, so that they are batched.
     pub(super) fn turn(&mut self) {
         debug_assert!(!self.lifecycle.is_over(), "a node that has ended takes no more turns");
-        // Before the inputs: with the time of the last turn, the agent could take an expired lease
-        // for valid and start its process.
+        // Before the inputs: with the time of the last turn, the agent could take the expired lease
+        // of an execution (the leader's permission to run it) for valid and start its process.
         self.agent.set_now(self.now.mono);
         while let Some(input) = self.inputs.pop_front() {
             self.on_input(input);
@@ -51,6 +57,7 @@ impl Node {
         if self.lifecycle.is_over() {
             return;
         }
+        // Asks the driver for due work on the node's keys, such as renewing its certificate.
         self.peers.run_keys(self.now, &self.replica);
         self.drain_effects();
         self.run_repair();
@@ -110,6 +117,7 @@ impl Node {
                 self.replica.with(|engine| engine.on_snapshot_done(id, done));
             }
             Input::WorkDone(done) => self.replica.with(|engine| engine.on_work_done(done)),
+            // The history store has carried out all changes up to the log entry `upto`.
             Input::HistoryKept { upto } => self.storage.history_mut().on_kept(upto),
             // The leader and the clients read from the same store, so the id says whose answer it
             // is.
@@ -120,9 +128,11 @@ impl Node {
             Input::DiskFailed { reason } => self.halt(format!("the disk has failed: {reason}")),
             Input::DiskFull { reason } => self.on_disk_full(reason),
             Input::DiskFree => self.on_disk_free(),
+            // `short` is the reason why the disk has no room for the history, or `None` if it has.
             Input::HistoryRoom(short) => self.storage.on_history_room(short),
             Input::Repair(event) => self.repair.on_event(now, event, &self.peers, &self.replica),
             Input::Request { id, request } => self.on_request(id, request),
+            // Results of notifications: `Told` has one for all, `Delivery` one per recipient.
             Input::Told { rule, upto, refusal } => {
                 self.lead.on_delivery(DeliveryResult::whole(rule, upto, refusal));
             }
@@ -141,6 +151,7 @@ impl Node {
                 self.peers.readdress(now, Arc::clone(&self.config));
             }
             Input::Credentials(credentials) => self.peers.on_credentials(now, credentials),
+            // Stops for a restart, and leaves running executions to the node's next start.
             Input::Detach => self.lifecycle.detach(now, &mut self.agent),
             Input::Shutdown { drain } => self.lifecycle.stop(now, drain, &self.agent),
         }
@@ -148,10 +159,10 @@ impl Node {
         self.drain_effects();
     }
 
-    /// Carries out queued effects until none is left. An effect of one part may call another part,
-    /// which then queues effects of its own. So the loop starts from the top after each effect, and
-    /// looks first at the parts that the others call: the consequences of an effect come before the
-    /// next one, as they would with direct calls.
+    /// Carries out queued effects until none is left. Handling an effect may queue further ones,
+    /// which have to come before the next older effect, as they would with direct calls. So the
+    /// loop starts from the top after each effect, and polls first the parts that are called for
+    /// the effects of others.
     fn drain_effects(&mut self) {
         loop {
             if let Some(effect) = self.clients.poll_effect() {
@@ -199,15 +210,16 @@ impl Node {
             PeersEffect::Down(peer) => {
                 let now = self.now.mono;
                 self.replica.with(|engine| {
-                    // If the peer was the leader, the voters stand for election one after the
-                    // other, with delays that count from now. By the old time of an idle engine,
-                    // all these delays would be over at once.
+                    // If the peer was the leader, each voter campaigns after a delay of its own,
+                    // which counts from the engine's time. An idle engine still has the time of its
+                    // last turn, and by that all these delays would be over already.
                     engine.set_now(now);
                     engine.on_disconnected(peer);
                 });
                 self.clients.on_session_end(peer);
                 self.repair.on_peer_lost(now, peer);
                 self.clients.on_peer_lost(&self.peers, peer);
+                // Has the leader check jobs and nodes in the next round.
                 self.lead.look_again();
             }
             PeersEffect::Changed(peer) => self.on_hello(peer),
@@ -220,14 +232,19 @@ impl Node {
                     self.agent.report_all();
                 }
             }
+            // The leader has announced itself, and needs the state of this node's executions.
             PeersEffect::Report => self.agent.report_all(),
+            // Stores the last boot of that server that this node has seen.
             PeersEffect::Met(peer, met) => self.storage.keep_met(peer, met),
             PeersEffect::Server(addr) => self.storage.keep_server(&addr, || self.peers.servers()),
             PeersEffect::Pledge(pledge) => self.storage.keep_pledge(pledge),
+            // "To found" is to bootstrap: all proposed servers have pledged themselves.
             PeersEffect::Found(proposal) => self.replica.found(&proposal),
+            // A cluster that has replaced this agent's own asks it to move over.
             PeersEffect::Invited(invitation) => {
                 self.lifecycle.on_invited(*invitation, &self.agent, &self.storage);
             }
+            // The server `by` has noticed that this node's disk was reset to an earlier state.
             PeersEffect::SetBack { by, cluster, seen } => {
                 if !self.storage.is_bound_elsewhere(cluster) {
                     let (boot, join) = (self.config.boot, self.peers.addrs());
@@ -241,13 +258,15 @@ impl Node {
     /// belong to yet.
     fn on_hello(&mut self, peer: NodeId) {
         let Some(hello) = self.peers.get(peer).map(|entry| &entry.hello) else { return };
-        // Agents may outlive all servers of their cluster. A server that can bootstrap therefore
-        // ignores the cluster of an agent, or it would wait for servers that are gone.
+        // Nodes with the role agent may outlive all servers of their cluster. A server that can
+        // bootstrap therefore ignores the cluster of such a peer, or it would wait for servers that
+        // are gone. `config.expect()` is the setting `bootstrap-expect`.
         let may_bootstrap = || {
             self.config.may_bootstrap()
                 || (self.config.expect() == 1 && self.peers.seeks_only_itself())
         };
         let cluster = hello.cluster.filter(|_| hello.server || !may_bootstrap());
+        // `standing` is the state of the peer's Raft log, which a server in doubt needs to know.
         let log_state = hello.standing.clone();
         self.replica.with(|engine| engine.on_standing(peer, log_state));
         // A pledge to bootstrap keeps this node out of other clusters. But a proposer that knows of
@@ -281,6 +300,7 @@ impl Node {
         {
             self.belong_to(cluster);
         }
+        // `new_access` returns the tokens and roles when they are first known or have changed.
         if (news.has_applied || news.is_changed)
             && let Some(access) = self.replica.new_access()
         {
@@ -309,6 +329,7 @@ impl Node {
         let Some(level) = self.replica.level().filter(|level| *level != self.peers.level()) else {
             return true;
         };
+        // The version of the program that has raised the level.
         let by = self.replica.read(|state| state.raised_by().to_owned()).unwrap_or_default();
         if let Some(reason) = level::too_old_for(self.peers.me(), level, &by) {
             self.halt(reason);
@@ -329,8 +350,9 @@ impl Node {
             }
             Effect::Persist { write, records } => self.storage.keep_raft(write, records),
             Effect::Snapshot { id, task } => {
-                // The history has to reach the snapshot's entry first: the log up to there may be
-                // purged afterwards, and could no longer restore it.
+                // `cover` hands out the history's changes up to the snapshot's entry. They go
+                // first: the log up to there may be purged afterwards, and could no longer restore
+                // them.
                 if let SnapshotTask::Build(source) = &task {
                     self.outputs.extend(self.storage.history_mut().cover(source.index));
                 }
@@ -366,6 +388,7 @@ impl Node {
     }
 
     fn on_applied(&mut self, index: LogIndex, outcome: Outcome) {
+        // Has the leader check the jobs. Unlike `look_again`, it mostly spares checking the nodes.
         self.lead.look_at_jobs(self.replica.raft());
         // A restart replays the log, which must not repeat the events of its entries.
         if self.replica.is_new(index) {
@@ -374,6 +397,8 @@ impl Node {
         // Replayed entries do go to the history: it is not synced for each entry, so a crash may
         // have lost their changes.
         self.storage.history_mut().push(index, outcome.changes);
+        // The first entry of each interval (a tick) is where servers may compare digests of their
+        // data, to find damage. `before` is the time of the previous entry.
         if let Some((before, state)) = outcome.tick {
             self.begin_comparison(index, before, state);
         }
@@ -401,10 +426,12 @@ impl Node {
     fn run_storage(&mut self) {
         let now = self.now.mono;
         if self.replica.raft().voters.len() > 1 {
+            // Writes to an idle log now and then, because only a write shows a stalled disk.
             self.storage.probe_if_idle(now);
         }
         self.outputs.extend(self.storage.flush(self.replica.applied(), &self.agent));
-        // A server that lacks its snapshot is about to restart, so it must not get runs either.
+        // A server that lacks its snapshot fetches one and then restarts to boot Raft from it, so
+        // it must not get runs either.
         let is_stalled = self.storage.watch_disk(now) || self.replica.lacks_snapshot();
         if is_stalled != self.peers.me().disk_stalled {
             self.peers.update_me(|me| me.disk_stalled = is_stalled);
@@ -437,7 +464,8 @@ impl Node {
     fn on_disk_full(&mut self, reason: String) {
         if self.storage.on_full(reason.clone()) {
             self.event(Event::DiskFull(reason));
-            // An order has to be in the journal before its process starts, and now it cannot be.
+            // An order has to be in the journal before its process starts, and now it cannot be. So
+            // the agent rejects orders from `hold` until `go_on`.
             self.agent.hold();
             self.replica.with(|engine| engine.on_disk_full());
             self.peers.update_me(|me| me.disk_full = true);
@@ -458,6 +486,7 @@ impl Node {
         self.drain_effects();
         if self.is_ready_leader() {
             // Executions that ended meanwhile were reported to a leader that could not record it.
+            // `send_leader` announces this leader to all peers, which then report again.
             self.peers.send_leader();
             self.agent.report_all();
         }
@@ -472,7 +501,8 @@ impl Node {
         let has_caught_up = event == Event::HistoryCaughtUp;
         self.event(event);
         if has_caught_up {
-            // The leader has dropped results meanwhile, so the nodes have to send them again.
+            // The leader has dropped results meanwhile. `hear_reports` announces it anew, so that
+            // the nodes send them again.
             self.lead.hear_reports();
             self.drain_effects();
         }
@@ -493,11 +523,14 @@ impl Node {
                 agent::Effect::Kill { execution, reason } => {
                     self.outputs.push_back(Output::Kill { execution, reason });
                 }
+                // These two end or supervise processes that an earlier start of this node has left.
                 agent::Effect::EndLeftover(execution) => {
                     self.outputs.push_back(Output::EndLeftover(execution));
                 }
                 agent::Effect::TakeOver(id) => self.outputs.push_back(Output::TakeOver(id)),
+                // The result is durable, so the driver need not keep it for a later start.
                 agent::Effect::Release(id) => self.outputs.push_back(Output::Release(id)),
+                // The leader has extended the lease of this execution.
                 agent::Effect::Renew(id, request) => {
                     self.outputs.push_back(Output::Renew(id, request))
                 }
@@ -543,6 +576,7 @@ impl Node {
                 // The other nodes report when they get the announcement. This one gets none.
                 self.agent.report_all();
             }
+            // Publishes the leader's view of its servers: which are silent or unhealthy.
             LeadEffect::Watched(watch) => self.peers.watch_as_leader(watch),
             LeadEffect::HistoryIsBehind => self.storage.history_mut().fall_behind(),
         }
@@ -561,7 +595,8 @@ impl Node {
         ask(&mut self.lead, &context)
     }
 
-    /// Returns whether this node is the leader, with an up-to-date state and a clock.
+    /// Returns whether this node is elected and can act as the leader (`Lead::leads`): its state is
+    /// up to date, and it knows the cluster's time, which takes a quorum that answers.
     fn is_ready_leader(&mut self) -> bool {
         self.lead.is_elected() && self.ask_lead(Lead::leads)
     }
@@ -578,8 +613,9 @@ impl Node {
         }
         let is_leave = matches!(request, Request::Leave);
         let (me, raft) = (self.peers.id(), self.replica.raft());
-        // The server's own log may be behind, so it can be a voter without knowing it. Then the
-        // leader has to remove it first, or the quorum would count a server that is gone.
+        // A server that is bound to a cluster may be a voter without knowing it, because its log
+        // may be behind. Then the leader has to remove it first, or the quorum would count a server
+        // that is gone.
         let may_vote = self.replica.is_server() && self.storage.bound_to().is_some();
         if is_leave && !self.lifecycle.on_leave(now, id, (me, may_vote), raft, &self.agent) {
             return;
@@ -595,8 +631,8 @@ impl Node {
         self.drain_effects();
         let leader = self.peers.leader();
         for id in self.clients.waiting(now, leader) {
-            // Only a local leader can be asked in advance. A remote one that is not ready refuses
-            // the request.
+            // `ready` says which requests the leader accepts now. Only a local leader can be asked
+            // in advance. A remote one that is not ready refuses the request.
             let ready = match leader == Some(self.peers.id()) {
                 true => self.ask_lead(Lead::ready),
                 false => Ready::ForAll,
@@ -664,8 +700,10 @@ impl Node {
             LifecycleEffect::Answer(id, reply) => self.clients.answer(id, reply),
             LifecycleEffect::Refuse(id) => self.clients.refuse(id),
             LifecycleEffect::RefuseAll => self.clients.refuse_all(),
+            // Only announces the stop, so that the leader sends no more orders.
             LifecycleEffect::Stop => self.peers.update_me(|me| me.stopping = true),
             LifecycleEffect::RefuseOrders => self.agent.refuse_orders(),
+            // No time is left, so even orders that were accepted do not start.
             LifecycleEffect::StartNothing => self.agent.stop(),
             LifecycleEffect::Leave => self.peers.leave(),
             LifecycleEffect::HandOver => self.ask_lead(Lead::hand_over),
@@ -676,9 +714,12 @@ impl Node {
     fn run_timers(&mut self) {
         let now = self.now.mono;
         self.agent.on_timeout(now);
+        // Reports a missing leader, and other clusters that this node has met.
         self.peers.run_notices(now, self.lifecycle.is_running(), &self.replica);
         self.drain_effects();
+        // Drops old samples of the peers' clocks.
         self.lead.forget_old(now);
+        // Reports once if this server's configured time zone is not the cluster's.
         self.lead.check_zone(&self.peers, &self.replica);
         self.drain_effects();
     }
@@ -693,7 +734,7 @@ impl Node {
     }
 
     /// Sends a message about an execution to a node. A message to this node itself is handled at
-    /// the end of the round, after the other effects of the same step.
+    /// the end of the round, so that the effects that were queued with it are carried out first.
     fn send_dispatch(&mut self, to: NodeId, message: Dispatch) {
         if to == self.peers.id() {
             self.loopback.push_back(message);

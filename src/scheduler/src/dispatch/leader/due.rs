@@ -1,18 +1,28 @@
-//! Decides about due runs: which start, which wait, and which are missed or skipped.
+//! Decides about due runs: which start, which wait, which are *missed* (could not start in time),
+//! and which are *skipped* (not started because of a rule, such as a pause).
 //!
-//! The newest scheduled time of a job is decided at once, so that no backlog delays it. Earlier
+//! The newest scheduled time of a job is decided at once, so that no older one delays it. Earlier
 //! ones are [late](crate::model::late_times), and are decided separately: they run one after the
 //! other, or are recorded as missed in whole ranges. So the work of a step and the number of log
 //! entries depend on the number of jobs, and not on how long the cluster was down.
 //!
-//! A *step* is one pass of the leader over the state, and not a step of a workflow. A *claim* is
-//! its decision about scheduled times of one job, which counts once the log has committed it. A
-//! *span* is a range of such times, and a job's *cursor* is the last time that is decided.
+//! - A *step* is one pass of the leader over the state. Only `first_step` means a step of a
+//!   workflow: the one whose nodes a new run waits for, or else the job itself.
+//! - A *claim* is the leader's decision about scheduled times of one job, which counts once the log
+//!   has committed it. A *span* is a range of such times.
+//! - A job's *cursor* is the last time that has had a claim. If that claim only made the time late,
+//!   a second one decides whether it runs.
+//! - `self.backlog` counts the executions that each node was ordered to start and has not started.
+//!   A node with too many is *overloaded*.
+//! - [`TICK`] is the smallest unit of time, so `time - TICK` is the last instant before `time`.
+//! - [`spend`] and [`limit`] serve the simulator, which counts work and makes limits small. In
+//!   other builds the first does nothing, and the second returns its last argument.
 //!
 //! **Left out on purpose**
-//! - Claiming a run and writing it to the journal before its scheduled time. It would save some
-//!   milliseconds. But if the node died in between, it could not say whether the process had
-//!   started, and a run that could have been late would be lost.
+//! - Claiming a run before its scheduled time, and writing it to its node's journal (the durable
+//!   record of the executions that the node starts). It would save some milliseconds. But if the
+//!   node died in between, it could not say whether the process had started, and a run that could
+//!   have been late would be lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -99,8 +109,8 @@ impl Leader {
         if !self.claiming.is_empty() {
             return;
         }
-        // The history has to keep up with the claims. And just after its start, a leader would
-        // choose among the few nodes that have connected so far.
+        // The history has to keep up with the claims. And for `patience.settle` after its node has
+        // booted, a leader would choose among the few nodes that have connected so far.
         let earliest = self.pace.next_at().max(self.booted + self.patience.settle);
         if now.mono < earliest {
             return wake_at(step, earliest);
@@ -118,12 +128,14 @@ impl Leader {
         } else {
             // The next overload has to begin its scan with the jobs that have waited longest.
             self.sweep = Sweep::default();
+            // `due_in_turns` takes jobs from each team in turn, so that no team fills the batch.
             for job in
                 state.due_in_turns(now.wall, CLAIMS_MAX).iter().filter_map(|it| state.job(it))
             {
                 if batch.is_full() {
                     break;
                 }
+                // No node is overloaded, so `may_run` is `true`.
                 let span = self.claim_newest(now, state, job, nodes, &mut batch.claims, true);
                 batch.count(job, span);
             }
@@ -146,8 +158,8 @@ impl Leader {
         }
     }
 
-    /// Claims the due runs whose nodes are not overloaded. The others stay due until they are too
-    /// late: then they become late runs, which are recorded as missed.
+    /// Claims the due runs whose nodes are not overloaded. Other jobs get no claim until their
+    /// oldest due time is past its misfire grace. Then their due times become late or are missed.
     fn claim_during_overload(
         &mut self,
         now: Now,
@@ -163,6 +175,7 @@ impl Leader {
             self.sweep.pass(job);
             // If all these jobs have to wait, no entry is applied that would cause the next step.
             wake_at(step, now.mono + SWEEP_PAUSE);
+            // The gate holds a job back if all its nodes are overloaded.
             let may_run = !gate.holds(&self.backlog, &job.spec, Urgency::Due);
             if may_run
                 || job
@@ -177,8 +190,8 @@ impl Leader {
     }
 
     /// Returns claims for all due times of `job` that are not claimed, before its schedule is
-    /// changed. Late ones do not run any more after the change. `None` if the claims cannot be made
-    /// yet; then the change has to wait.
+    /// changed. Times that are still late when the change is applied never run. `None` if the
+    /// claims cannot be made yet; then the change has to wait.
     pub fn claim_before_change(
         &mut self,
         now: Now,
@@ -190,6 +203,7 @@ impl Leader {
         if job.spec.disabled || job.next.is_none_or(|due| due > now.wall) {
             return Some(claims);
         }
+        // Nodes that first have to report on lost executions count as unreachable.
         let nodes = &*self.settled(state, nodes);
         let can_decide = now.mono >= self.booted + self.patience.settle && !state.is_recovering();
         // Some servers may be too old to read claims for ranges.
@@ -202,10 +216,11 @@ impl Leader {
             // log.
             return None;
         }
-        // A `next` at or before the cursor only asks for a new calculation. If that shows nothing
-        // due, the change need not wait until the leader can decide.
+        // A `next` at or before the cursor is stale: the real one has yet to be calculated. If that
+        // shows nothing due, the change need not wait until the leader can decide.
         let stale_next =
             if can_decide { None } else { job.next.filter(|next| *next <= job.cursor) };
+        // No time up to `claimed` needs a further claim.
         if let Some(claimed) = proposed.map(|(_, last)| *last).or(stale_next) {
             // The proposed claims are in the log before the change. They are complete if nothing
             // was due since.
@@ -231,8 +246,9 @@ impl Leader {
         Some(claims).filter(|claims| !claims.is_empty())
     }
 
-    /// Decides about the newest due time of `job`, and lets the earlier ones wait. Unless it
-    /// `may_run`, the newest one waits too. Returns the due times that were handled.
+    /// Decides about the newest due time of `job`, and lets the earlier ones wait. Returns the due
+    /// times that were handled. `may_run` is `true` unless the job's nodes are overloaded; if it is
+    /// `false`, the newest time waits too.
     fn claim_newest(
         &mut self,
         now: Now,
@@ -251,8 +267,9 @@ impl Leader {
         spend(1);
         let first = job.next.filter(|due| *due <= now.wall)?;
         if first <= job.cursor {
-            // This time is already decided. Servers evaluate no schedules when they apply an entry,
-            // so they leave such a `next` for the leader to replace. The claim does only that.
+            // This time has had its claim. Servers evaluate no schedules when they apply an entry,
+            // so they leave such a `next` for the leader to replace. This claim does only that: no
+            // time waits, so it needs no reason.
             let next = self.schedules.next_after(state, job, job.cursor);
             let plan = Plan::Wait { last: first, count: 1, reason: String::new() };
             claims.push(claim(job, first, next, plan));
@@ -275,7 +292,8 @@ impl Leader {
             return Some(span);
         }
         // The result of the previous time has to be read from the history, which takes more than
-        // one step. So the time becomes late, and runs from there.
+        // one step. So the time becomes late, and runs from there. The reason names a lack of nodes
+        // first: `matching(..).0` are the nodes that can run the job.
         if job.spec.rules().depends_on_past {
             let first_step = &state.first_step_of(job).spec;
             let reason = match !first_step.is_workflow() && matching(first_step, nodes).0.is_empty()
@@ -286,9 +304,11 @@ impl Leader {
             claims.push(claim(job, first, next, wait_or_miss(job, span, reason)));
             return Some(span);
         }
-        // The span may end before the newest due time: at a pause, or at times that ran before the
-        // clock was set back. That time has to go first, in the next step, so the span becomes
-        // late. It also does while its nodes are overloaded or still connecting.
+        // The whole span becomes late in three cases:
+        // - Its nodes are overloaded.
+        // - A newer time is due, which has to go first, in the next step. The span has then ended
+        //   early: at a pause, or at times that ran before the clock was set back.
+        // - Its nodes are still connecting.
         if !may_run
             || next.is_some_and(|next| next <= now.wall)
             || self.awaits_nodes(now, state, (&job.spec, span.last + rule.grace), nodes).is_some()
@@ -376,6 +396,8 @@ impl Leader {
             let (reason, Span { last, count, .. }) =
                 (too_late_reason(now.wall, span, grace)?, span);
             let reason = with_no_node_reason(reason, &state.first_step_of(job), nodes);
+            // Adds what `depends_on_past` has waited for, unless that is not read from the history
+            // yet (`Unread`). The `false`, here and below, says that this is no rerun.
             let held = self.held_by_past((now, state), job, (oldest.first, false), step);
             let held = held.filter(|why| *why != HeldByPast::Unread);
             let reason = reason + &held.map(|why| format!(": {why}")).unwrap_or_default();
@@ -405,13 +427,14 @@ impl Leader {
             return Some(self.miss_excess(state, job, oldest, max));
         }
         let missed_at = oldest.first + grace + TICK;
-        // The leader has to wake when the grace ends. At the last time that a clock can show, the
-        // sum is not in the future, and waking at once would be a busy loop.
+        // The leader has to wake when the grace ends. If the clock is at its maximum, `missed_at`
+        // saturates and is not in the future, and waking at once would be a busy loop.
         if now.wall < missed_at {
             wake_at(step, now.mono + missed_at.saturating_since(now.wall));
         }
         // Late runs of a job start one at a time, and only after its newest due time is decided.
-        // That can take several steps, if a pause divides the due times.
+        // That can take several steps, if a pause divides the due times. `runs_late` says whether a
+        // late run of the job is in progress.
         let next = just_claimed.get(&job.spec.name).copied().flatten();
         if state.runs_late(job) || next.is_some_and(|next| next <= now.wall) {
             return None;
@@ -468,8 +491,8 @@ impl Leader {
         let first_step = &state.first_step_of(job).spec;
         let wait = first_step.rules().node_wait?;
         // `node_wait` counts only time without a node. If the job had one when it became late, the
-        // wait begins now. Otherwise it begins with this term at the earliest, because nodes need
-        // time to reach a new leader.
+        // wait begins now. Otherwise it begins with this term (`self.since`) at the earliest,
+        // because nodes need time to reach a new leader. `shown_at` converts that to wall time.
         let since = if is_waiting_for_node(&job.late) { self.since } else { now.mono };
         let since = *self.without_node_since.entry(job.spec.name.clone()).or_insert(since);
         let give_up_at = shown_at(now, since).max(oldest.first) + wait;
@@ -491,7 +514,8 @@ impl Leader {
         until: Wall,
     ) -> (Span, Option<Wall>) {
         if until >= span.last {
-            // A claim that is applied before this one may add times to the span.
+            // The next time is needed even after the whole span, because a claim that is applied
+            // before this one may add times to the span.
             return (span, self.schedules.late_after(state, job, span.last));
         }
         self.schedules.late_span(state, job, span.first, until)
@@ -501,6 +525,7 @@ impl Leader {
     fn misfire_rule(&mut self, state: &State, job: &Job) -> MisfireRule {
         let Misfire { policy, max, .. } = state.misfire_of(&job.spec);
         let wait = WaitKind::Scheduled { window: self.schedules.grace(state, job) };
+        // `deadline` returns a duration: how long after its scheduled time a run may still start.
         let grace = deadline(state, job.spec.rules().misfire, wait, self.patience.misfire_grace);
         MisfireRule { policy: policy.unwrap_or_default(), grace, max }
     }
@@ -543,11 +568,11 @@ impl MisfireRule {
     }
 }
 
-/// Returns until when times are skipped, and why, if `due` lies in a pause, or in the period before
-/// a recovery in which the lost cluster may have run it.
+/// Returns until when times are skipped, and why, if `due` lies in a pause or is *in doubt*: the
+/// cluster was recovered or restored from older data, and may have run that time before.
 fn skipped_from(state: &State, job: &Job, due: Wall, now: Wall) -> Option<(Wall, NoRunReason)> {
-    // Before the pauses: the lost cluster may have ended a pause that this state still has, and run
-    // the job. So the record must say that it may have run.
+    // Before the pauses: the older data may show a pause that had in fact ended, so the job may
+    // have run all the same, and the record must say so.
     if let Some(until) = state.in_doubt_until(job).filter(|until| due <= *until) {
         return Some((until, NoRunReason::Skipped(MAY_HAVE_RUN.to_owned())));
     }
@@ -573,8 +598,9 @@ fn with_no_node_reason(reason: String, job: &Job, nodes: &[NodeView]) -> String 
 }
 
 /// Returns a plan that lets the times wait, or marks them as missed if the job already has too many
-/// late ranges.
+/// late ranges. `reason` is empty unless they wait for a node or for the previous run's result.
 fn wait_or_miss(job: &Job, Span { first, last, count }: Span, reason: String) -> Plan {
+    // Times that only extend the last late range (`joins_late`) need no new one.
     if job.late.spans.len() < limit(Limit::LateRanges, SPANS_MAX) || job.joins_late(first) {
         return Plan::Wait { last, count, reason };
     }
