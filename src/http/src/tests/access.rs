@@ -231,6 +231,7 @@ async fn one_signs_in_on_the_page_and_the_browser_keeps_the_token() {
         async { request.send().await.unwrap() }
     };
     assert_eq!(sign_in("wrong").await.status(), 401);
+    assert_eq!(sign_in(&"x".repeat(2 << 20)).await.status(), 400, "the form has a limit");
     let done = sign_in(&server.tokens["viewer"]).await;
     assert_eq!((done.status().as_u16(), &done.headers()["location"] == "./jobs"), (303, true));
     let cookie = done.headers()["set-cookie"].to_str().unwrap().to_owned();
