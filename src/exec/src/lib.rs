@@ -53,6 +53,7 @@ mod run_values;
 mod secrets;
 mod server_calls;
 mod sinks;
+mod start_queue;
 mod supervisor;
 mod supplementary_groups;
 mod sweeps;

@@ -16,11 +16,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::future::{Future, pending};
 use std::io;
-use std::num::NonZero;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::thread::available_parallelism;
 use std::time::Duration;
 
 use cronclave_handle::dkron_metrics::DKRON;
@@ -51,6 +49,7 @@ use super::outputs::{Live, Outputs};
 use super::program_protocol::ProgramOutput;
 use super::result_file::{self, ResultFile};
 use super::results::Results;
+use super::start_queue::StartQueue;
 use super::{Allowed, Task, cancelled, confinement, failed, succeeded, work_dir};
 
 /// How long the output of an ended process may stay open before it is abandoned.
@@ -61,10 +60,6 @@ const START_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Pause between two such retries.
 const START_INTERVAL: Duration = Duration::from_millis(250);
-
-/// How long a start can delay others. If it takes longer, for example because a directory does not
-/// respond, the next one begins.
-const TURN_MAX: Duration = Duration::from_millis(50);
 
 /// Time between two measurements of memory, if it is limited.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(1);
@@ -87,10 +82,7 @@ const LEFT_OPEN_MAX: usize = 256;
 #[derive(Debug)]
 pub(super) struct Machine {
     left_open: Arc<Semaphore>,
-    /// Limits the processes that start at the same time to the number of CPU cores. With a hundred
-    /// threads that start processes, a server would have no time to answer as a voter, and a leader
-    /// would seem to be disconnected.
-    turns: Semaphore,
+    starts: Arc<StartQueue>,
     limits: Inherited,
     allowed: Allowed,
     cgroups: Cgroups,
@@ -113,11 +105,10 @@ impl Machine {
         agent: String,
     ) -> Self {
         let left_open = Arc::new(Semaphore::new(LEFT_OPEN_MAX));
-        let turns = Semaphore::new(available_parallelism().map_or(1, NonZero::get).max(2));
         let cgroups = Cgroups::find();
         Self {
             left_open,
-            turns,
+            starts: StartQueue::new(),
             limits,
             allowed,
             cgroups,
@@ -205,7 +196,9 @@ pub(super) async fn carry_out(
                 groups.insert(execution, group);
             }
             let mut measured = DKRON.command(&task.spec.job, group);
-            let supervised = supervise(machine, started, settings, &task.grace, output, killed);
+            // In a box, so that executions that wait for their start are small.
+            let supervised =
+                Box::pin(supervise(machine, started, settings, &task.grace, output, killed));
             let ((), mut result) = tokio::join!(on_start, supervised);
             measured.exit_code = result.exit_code;
             drop(measured);
@@ -259,21 +252,14 @@ async fn start(
     let command = Arc::new(command);
     let until = Instant::now() + START_PATIENCE;
     loop {
-        let turn = machine.turns.acquire().await;
         let (shared, once, execution) =
             (Arc::clone(machine), Arc::clone(&command), task.spec.execution);
         let lease = task.grace.lease.clone();
-        let mut begun = spawn_blocking(move || shared.start(execution, &once, lease.as_ref()));
-        let in_time = timeout(TURN_MAX, &mut begun).await;
-        drop(turn);
-        let begun = match in_time {
-            Ok(begun) => begun,
-            Err(_) => begun.await,
-        };
-        let error = match begun {
+        let begun = machine.starts.push(move || shared.start(execution, &once, lease.as_ref()));
+        let error = match begun.await {
             Ok(Ok(started)) => return Ok((started, Arc::unwrap_or_clone(command).settings)),
             Ok(Err(error)) => error,
-            Err(error) => return Err(format!("cannot start: {error}")),
+            Err(_) => return Err("cannot start: a bug in the agent".to_owned()),
         };
         if !error.may_pass() || Instant::now() >= until {
             return Err(error.to_string());

@@ -65,7 +65,6 @@ impl Sinks {
     pub(super) fn open(Task { spec, secrets, .. }: &Task, clients: &Arc<Clients>) -> Self {
         let (mut all, mut places) = (Vec::new(), Vec::new());
         let mut forwards = true;
-        let host = gethostname().unwrap_or_default().to_string_lossy().into_owned();
         for named in spec.processors.iter().filter(|named| !named.is_plugin()) {
             let fill = |(key, text): (&str, &str)| {
                 (key.to_owned(), secret_refs::fill(text, |name| secrets.get(name)))
@@ -100,8 +99,8 @@ impl Sinks {
                 Processor::Elasticsearch { index, .. } => format!("Elasticsearch, index {index}"),
                 Processor::Fluent { .. } => "Fluent".to_owned(),
             });
-            let about =
-                About { spec: spec.clone(), host: host.clone(), _writer: OutputWriter::new() };
+            let host = gethostname().unwrap_or_default().to_string_lossy().into_owned();
+            let about = About { spec: spec.clone(), host, _writer: OutputWriter::new() };
             start(processor, about, clients, taken);
             all.push(pieces);
             forwards &= forward;
