@@ -239,8 +239,8 @@ impl Cluster {
     pub(crate) fn noted_commands(&self, node: usize) -> usize {
         let files = fs::read_dir(self.nodes[node].dir.join("data/running"));
         let tables = files.into_iter().flatten().flatten().flat_map(|it| fs::read(it.path()));
-        // A table has a head of two slots, and an empty slot has only zeros.
-        tables.map(|it| it.chunks(32).skip(2).filter(|slot| *slot != [0; 32]).count()).sum()
+        // A table has a head of one slot, and an empty slot has only zeros.
+        tables.map(|it| it.chunks(32).skip(1).filter(|slot| *slot != [0; 32]).count()).sum()
     }
 
     pub(crate) fn pid(&self, node: usize) -> u32 {

@@ -14,14 +14,20 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Duration;
 
 use cronclave_schedule::id::ExecutionId;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
-use self::process_table::ProcessTable;
+use self::process_table::{Contents, ProcessTable};
+
+/// How long the note of a command whose processes are gone may stay in the table.
+const STALE_MAX: Duration = Duration::from_secs(1);
 
 /// The process, container, pod or task of an execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,10 +64,26 @@ pub(super) struct Leader {
     pub(super) session: i32,
     /// Start time, in clock ticks since the system was booted.
     pub(super) start: u64,
+    /// Number of ticks by which the real start time may be later. Only a table stores it.
+    #[serde(skip)]
+    pub(super) start_margin: u8,
     /// Boot ID of the system.
     pub(super) system: String,
     /// Whether the execution also waits for processes in the background.
     pub(super) waits_for_output: bool,
+}
+
+/// The note of an execution may be in a table that is damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Damaged;
+
+/// The last read of the tables, which all executions share that are lost together.
+#[derive(Debug, Default)]
+struct Reads {
+    /// Number of reads that have begun.
+    begun: AtomicU64,
+    /// The number of the last read that has ended, and its result.
+    last: Mutex<(u64, Contents)>,
 }
 
 /// The notes of an agent. Without a directory, nothing is written.
@@ -72,6 +94,9 @@ pub(super) struct Notes {
     table: Arc<OnceLock<ProcessTable>>,
     /// Whether this process has written a note to a file of its own.
     has_files: Arc<AtomicBool>,
+    /// Whether a task waits to empty the stale slots of the table.
+    is_emptying: Arc<AtomicBool>,
+    reads: Arc<Reads>,
 }
 
 impl Notes {
@@ -111,24 +136,59 @@ impl Notes {
         let _ = spawn_blocking(move || notes.note(execution, &thing)).await;
     }
 
-    /// Returns what an execution has started, if there is a note. Blocks.
-    pub(super) fn find(&self, execution: ExecutionId) -> Option<Workload> {
-        let Ok(text) = fs::read(self.path(execution)?) else {
-            let (_, leader) =
-                process_table::read(self.dir.as_ref()?, |it| it == execution).pop()?;
-            return Some(Workload::Process(leader));
+    /// Returns what an execution has started, if there is a note and that may still run.
+    ///
+    /// # Errors
+    /// If there is no note, but a table is damaged.
+    pub(super) async fn find(&self, execution: ExecutionId) -> Result<Option<Workload>, Damaged> {
+        let (Some(dir), Some(path)) = (self.dir.clone(), self.path(execution)) else {
+            return Ok(None);
         };
-        // An agent that was killed while it wrote leaves an incomplete file.
-        serde_json::from_slice(&text).ok()
+        let earlier = self.reads.begun.load(Ordering::SeqCst);
+        if let Ok(Ok(text)) = spawn_blocking(|| fs::read(path)).await {
+            // An agent that was killed while it wrote leaves an incomplete file.
+            return Ok(serde_json::from_slice(&text).ok());
+        }
+        let mut last = self.reads.last.lock().await;
+        // Only a read that has begun after this call is sure to have the note.
+        if last.0 <= earlier {
+            let number = self.reads.begun.fetch_add(1, Ordering::SeqCst) + 1;
+            let read = spawn_blocking(move || process_table::read(&dir)).await;
+            *last = (number, read.map_err(|_| Damaged)?);
+        }
+        match last.1.leaders.get(&execution) {
+            Some(it) => Ok(process_table::exists(it.id).then(|| Workload::Process(it.clone()))),
+            None if last.1.is_incomplete => Err(Damaged),
+            None => Ok(None),
+        }
     }
 
-    /// Returns all executions with a note. Blocks.
+    /// Returns all executions with a note that may still run. Blocks.
     pub(super) fn all(&self) -> BTreeSet<ExecutionId> {
         let entries = self.dir.as_ref().and_then(|dir| fs::read_dir(&**dir).ok());
         let names = entries.into_iter().flatten().filter_map(|entry| Some(entry.ok()?.file_name()));
-        let commands = self.dir.iter().flat_map(|dir| process_table::read(dir, |_| true));
+        let commands = self.dir.iter().flat_map(|dir| process_table::read(dir).leaders);
+        let commands = commands.filter(|(_, leader)| process_table::exists(leader.id));
         let others = names.filter_map(|name| name.to_str()?.parse().ok());
         others.chain(commands.map(|(execution, _)| execution)).collect()
+    }
+
+    /// Lets the note of an ended command be removed later, if its process group is gone. Returns
+    /// whether it does. That takes no thread, and mostly no write: the next note replaces it.
+    pub(super) fn forget_later(&self, execution: ExecutionId) -> bool {
+        let is_released = self.table.get().is_some_and(|table| table.release(execution));
+        if is_released && !self.is_emptying.swap(true, Ordering::SeqCst) {
+            let (table, is_emptying) = (Arc::downgrade(&self.table), Arc::clone(&self.is_emptying));
+            tokio::spawn(async move {
+                sleep(STALE_MAX).await;
+                is_emptying.store(false, Ordering::SeqCst);
+                let empty = move || table.upgrade()?.get()?.empty_stale().err();
+                if let Ok(Some(error)) = spawn_blocking(empty).await {
+                    tracing::warn!(%error, "cannot delete the saved processes of executions");
+                }
+            });
+        }
+        is_released
     }
 
     /// Removes the note of an execution that has ended completely. Blocks.
@@ -178,16 +238,20 @@ fn create(path: &Path) -> io::Result<File> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::process::CommandExt as _;
+    use std::process::Command;
+
     use cronclave_base::id::LogIndex;
+    use futures_util::future::join_all;
 
     use super::*;
 
-    #[test]
-    fn a_note_is_there_until_the_execution_is_over() {
+    #[tokio::test]
+    async fn a_note_is_there_until_the_execution_is_over() {
         let dir = tempfile::tempdir().unwrap();
         let execution = ExecutionId { claim: LogIndex(7), slot: 1 };
         let notes = Notes::new(Some(dir.path().join("running")));
-        assert_eq!(notes.find(execution), None);
+        assert_eq!(notes.find(execution).await, Ok(None));
         let task = |arn: Option<&str>| Workload::Task {
             region: None,
             cluster: "jobs".to_owned(),
@@ -196,11 +260,33 @@ mod tests {
         notes.note(execution, &task(Some("a long name of a task")));
         notes.note(execution, &task(None));
         let next_life = Notes::new(Some(dir.path().join("running")));
-        assert_eq!(next_life.find(execution), Some(task(None)));
+        assert_eq!(next_life.find(execution).await, Ok(Some(task(None))));
         assert_eq!(next_life.all(), BTreeSet::from([execution]));
         next_life.forget(execution);
-        assert_eq!(notes.find(execution), None);
+        assert_eq!(notes.find(execution).await, Ok(None));
         fs::write(dir.path().join("running/7-1"), "{\"pro").unwrap();
-        assert_eq!(notes.find(execution), None);
+        assert_eq!(notes.find(execution).await, Ok(None));
+    }
+
+    #[tokio::test]
+    async fn executions_that_are_lost_together_share_one_read_and_a_later_one_has_its_own() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut child = Command::new("sleep").arg("60").process_group(0).spawn().unwrap();
+        let process = Workload::Process(Leader::of(child.id().cast_signed(), false).unwrap());
+        let [notes, next_life] = [(); 2].map(|()| Notes::new(Some(dir.path().to_owned())));
+        let id = |slot| ExecutionId { claim: LogIndex(7), slot };
+        (0..20).for_each(|slot| notes.note(id(slot), &process));
+        // No read can begin until all have asked.
+        let held = next_life.reads.last.lock().await;
+        let all = join_all((0..20).map(|slot| next_life.find(id(slot))));
+        let (found, ()) = tokio::join!(biased; all, async { drop(held) });
+        assert!(found.into_iter().all(|it| it == Ok(Some(process.clone()))));
+        assert_eq!(next_life.reads.begun.load(Ordering::SeqCst), 1);
+
+        notes.note(id(20), &process);
+        assert_eq!(next_life.find(id(20)).await, Ok(Some(process)));
+        child.kill().and_then(|()| child.wait()).unwrap();
+        assert_eq!(next_life.find(id(20)).await, Ok(None));
+        assert_eq!(next_life.all(), BTreeSet::new());
     }
 }

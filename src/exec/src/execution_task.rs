@@ -27,16 +27,15 @@ pub(super) async fn run(
     starting: Arc<()>,
     mut killed: oneshot::Receiver<String>,
 ) {
-    let execution = spec.execution;
+    let (execution, kind) = (spec.execution, Kind::of(&spec.executor));
     let mut turn = None;
-    if Kind::of(&spec.executor) == Kind::Http {
+    if kind == Kind::Http {
         turn = Some(shared.pace.turn().await);
         if let Ok(reason) = killed.try_recv() {
             return shared.finish(execution, failed(reason)).await;
         }
     }
-    let leaves_notes =
-        Kind::of(&spec.executor).outlives_agent() || spec.processors.iter().any(Named::is_plugin);
+    let leaves_notes = kind.outlives_agent() || spec.processors.iter().any(Named::is_plugin);
     let begun = Instant::now();
     // In a box, so that executions that wait for their turn are small.
     let carried = Box::pin(carry_out(&shared, spec, secrets, starting, killed));
@@ -46,7 +45,8 @@ pub(super) async fn run(
         Err(panic) => Box::pin(shared.end_after(execution, panic)).await,
     };
     DKRON.time("agent_agent_run", begun.elapsed());
-    if leaves_notes {
+    let is_forgotten = kind.is_process() && shared.notes.forget_later(execution);
+    if leaves_notes && !is_forgotten {
         shared.forget(execution).await;
     }
     shared.finish(execution, result).await;

@@ -13,14 +13,17 @@
 //! - If a process belongs to another account and cannot be signalled, this part waits for its end.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use cronclave_schedule::id::ExecutionId;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, getsid};
 use procfs::process::{Process, all_processes};
+use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
@@ -130,18 +133,54 @@ impl Leftovers {
     }
 }
 
+/// Returns the clock ticks since the system was booted, as in the start time of a process.
+pub(super) fn boot_ticks() -> u64 {
+    static PER_SECOND: LazyLock<u128> = LazyLock::new(|| procfs::ticks_per_second().into());
+    let now = Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default();
+    u64::try_from(now.as_nanos() * *PER_SECOND / 1_000_000_000).unwrap_or(u64::MAX)
+}
+
 impl Leader {
+    /// Like [`of`](Self::of), for a process that was started between two calls of [`boot_ticks`].
+    /// These identify it as well as its exact start time, and cost less than reading `/proc`: no
+    /// other process gets its ID before the agent has waited for it.
+    pub(super) fn started_in(
+        ticks: RangeInclusive<u64>,
+        id: Pid,
+        waits_for_output: bool,
+    ) -> Option<Self> {
+        /// Whether the last start time in `/proc` agreed with the clock. In a sandbox it may not.
+        static AGREES: AtomicBool = AtomicBool::new(false);
+        if let Ok(start_margin) = u8::try_from(ticks.end().saturating_sub(*ticks.start()))
+            && AGREES.load(Ordering::Relaxed)
+            && let Ok(session) = getsid(Some(id))
+        {
+            let (id, session, start) = (id.as_raw(), session.as_raw(), *ticks.start());
+            let system = system().to_owned();
+            return Some(Self { id, session, start, start_margin, system, waits_for_output });
+        }
+        let leader = Self::of(id.as_raw(), waits_for_output)?;
+        AGREES.store(ticks.contains(&leader.start), Ordering::Relaxed);
+        Some(leader)
+    }
+
     /// Describes the process with this ID, which the agent has just started.
     pub(super) fn of(id: i32, waits_for_output: bool) -> Option<Self> {
         let stat = Process::new(id).and_then(|process| process.stat()).ok()?;
         let (session, start) = (stat.session, stat.starttime);
-        Some(Self { id, session, start, system: system().to_owned(), waits_for_output })
+        let system = system().to_owned();
+        Some(Self { id, session, start, start_margin: 0, system, waits_for_output })
+    }
+
+    /// Returns whether a process with its ID and this start time is this process.
+    fn has_start(&self, start: u64) -> bool {
+        start.checked_sub(self.start).is_some_and(|later| later <= self.start_margin.into())
     }
 
     /// Kills this process, if it still runs.
     pub(super) fn kill(&self) {
         let stat = Process::new(self.id).and_then(|process| process.stat());
-        if stat.is_ok_and(|stat| stat.starttime == self.start) && self.system == system() {
+        if stat.is_ok_and(|stat| self.has_start(stat.starttime)) && self.system == system() {
             // The process may end at this very moment.
             let _ = kill(Pid::from_raw(self.id), Signal::SIGKILL);
         }
@@ -188,7 +227,7 @@ impl Found {
 /// Returns the processes of an execution that still runs. Empty if only daemons are left.
 fn of_run<'a>(all: &'a [Found], execution: ExecutionId, leader: Option<&Leader>) -> Vec<&'a Found> {
     let is_another = |leader: &&Leader| {
-        all.iter().any(|process| process.id == leader.id && process.start != leader.start)
+        all.iter().any(|process| process.id == leader.id && !leader.has_start(process.start))
     };
     let group = leader.filter(|leader| !is_another(leader));
     let is_in_group = |process: &&Found| {
@@ -258,13 +297,28 @@ mod tests {
 
     fn leader(id: i32) -> Leader {
         let start = u64::try_from(id).unwrap();
-        Leader { id, session: SESSION, start, system: String::new(), waits_for_output: false }
+        let system = String::new();
+        Leader { id, session: SESSION, start, start_margin: 0, system, waits_for_output: false }
     }
 
     fn ids(all: &[Found], leader: Option<&Leader>) -> Vec<i32> {
         let mut ids: Vec<i32> = of_run(all, RUN, leader).iter().map(|found| found.id).collect();
         ids.sort_unstable();
         ids
+    }
+
+    #[test]
+    fn the_clock_gives_the_start_time_that_the_system_shows() {
+        for _ in 0..20 {
+            let before = boot_ticks();
+            let mut child = std::process::Command::new("true").spawn().unwrap();
+            let (ticks, id) = (before..=boot_ticks(), child.id().cast_signed());
+            let shown = Leader::of(id, true).unwrap();
+            let noted = Leader::started_in(ticks, Pid::from_raw(id), true).unwrap();
+            assert!(noted.has_start(shown.start), "{noted:?} {shown:?}");
+            assert_eq!((noted.id, noted.session), (shown.id, shown.session));
+            child.wait().unwrap();
+        }
     }
 
     #[test]
@@ -297,6 +351,9 @@ mod tests {
         let again = Found { start: 900, ..found(200, 1, 200, None) };
         let child = Found { start: 901, ..found(201, 200, 200, None) };
         assert_eq!(ids(&[again, child], Some(&leader(200))), NONE);
+        let early = |start_margin| Leader { start: 198, start_margin, ..leader(200) };
+        assert_eq!(ids(&[found(200, 1, 200, None)], Some(&early(1))), NONE);
+        assert_eq!(ids(&[found(200, 1, 200, None)], Some(&early(2))), [200]);
         // The ID belongs to another session by now.
         let stranger = Found { session: 5, ..found(201, 1, 200, None) };
         assert_eq!(ids(&[stranger], Some(&leader(200))), NONE);

@@ -97,7 +97,7 @@ pub use self::confinement::{Confiner, start_confined_if_asked};
 pub use self::container::Engine;
 #[cfg(feature = "aws")]
 pub use self::ecs::Ecs;
-use self::execution_notes::{Notes, Workload};
+use self::execution_notes::{Damaged, Notes, Workload};
 use self::execution_task::{needs_cpu_to_start, run};
 use self::grace::Grace;
 pub use self::grace::KILL_GRACE;
@@ -614,11 +614,12 @@ impl Shared {
 
     /// Ends what is left of an execution that is no longer supervised, and returns how many
     /// processes, containers, pods or tasks that were.
-    async fn clear(&self, execution: ExecutionId) -> usize {
-        let notes = self.notes.clone();
-        // It fails only during shutdown.
-        let noted = spawn_blocking(move || notes.find(execution)).await.ok().flatten();
-        let count = match noted {
+    ///
+    /// # Errors
+    /// If its note may be damaged. Only the processes that are found without it are ended then.
+    async fn clear(&self, execution: ExecutionId) -> Result<usize, Damaged> {
+        let noted = self.notes.find(execution).await;
+        let count = match noted.clone().unwrap_or_default() {
             None => self.leftovers.end(execution, None).await,
             Some(Workload::Process(leader)) => self.leftovers.end(execution, Some(leader)).await,
             Some(Workload::Container(name)) => self.engine.end(&name).await,
@@ -632,7 +633,7 @@ impl Shared {
         };
         self.machine.remove_result_files(Some(execution)).await;
         self.forget(execution).await;
-        count
+        noted.map(|_| count)
     }
 
     /// Like [`clear`](Self::clear), but gives up after the execution was cancelled or the node
@@ -652,8 +653,10 @@ impl Shared {
         tokio::select! {
             biased;
             count = self.clear(execution) => match count {
-                0 => lost(cause),
-                _ => lost(&format!("{cause}, and its remaining processes were ended")),
+                Ok(0) => lost(cause),
+                Ok(_) => lost(&format!("{cause}, and its remaining processes were ended")),
+                Err(Damaged) => lost(&format!(
+                    "{cause}, and it may still be running: the list of processes is damaged")),
             },
             reason = given_up => lost(&format!(
                 "{reason}; {cause}, and it may still be running")),
@@ -666,7 +669,8 @@ impl Shared {
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
         let reason = format!("a bug in the agent: {}", text.unwrap_or("no details"));
         tracing::error!(%execution, reason, "an execution failed because of a bug");
-        let is_over = timeout(server_calls::SILENCE_MAX, self.clear(execution)).await.is_ok();
+        let cleared = timeout(server_calls::SILENCE_MAX, self.clear(execution)).await;
+        let is_over = matches!(cleared, Ok(Ok(_)));
         let reason = if is_over { reason } else { server_calls::may_go_on(reason) };
         let text = self.outputs.end_lost(execution);
         RunResult { output: text.text, output_truncated: text.truncated, ..failed(reason) }

@@ -45,6 +45,7 @@ use super::command::{ShellCommand, StartError, Started};
 use super::execution_notes::{Leader, Notes, Workload};
 use super::grace::{Grace, KILL_GRACE};
 use super::leases::{Guard, HeldLease};
+use super::leftover_processes::boot_ticks;
 use super::outputs::{Live, Outputs};
 use super::program_protocol::ProgramOutput;
 use super::result_file::{self, ResultFile};
@@ -142,11 +143,13 @@ impl Machine {
     ) -> Result<Started, StartError> {
         let mut guard = lease.map(HeldLease::guard);
         lease.map_or(Ok(()), |it| it.check()).map_err(StartError::NotAllowed)?;
+        let before = boot_ticks();
         let started = command.start(&self.limits, &self.allowed)?;
+        let ticks = before..=boot_ticks();
         let group = leader_of(&started.child);
         // Before the note, which waits for a disk.
         guard.iter_mut().for_each(|it| it.watch(group));
-        if let Some(leader) = Leader::of(group.as_raw(), command.settings.waits_for_output) {
+        if let Some(leader) = Leader::started_in(ticks, group, command.settings.waits_for_output) {
             self.notes.note(execution, &Workload::Process(leader));
         }
         Ok(Started { guard, ..started })

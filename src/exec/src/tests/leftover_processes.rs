@@ -66,6 +66,63 @@ async fn processes_are_found_without_a_note_and_those_of_other_agents_are_left_a
 }
 
 #[tokio::test]
+async fn a_process_without_variables_is_found_by_its_note_and_an_ended_one_leaves_none() {
+    let dir = tempfile::tempdir().unwrap();
+    let (killed, mut events) = agent(dir.path());
+    // The first start shows whether the clock can replace `/proc` for later ones.
+    killed.launch(launch(&[("command", "true")]));
+    while !matches!(events.recv().await.unwrap(), ExecEvent::Finished { .. }) {}
+    let table = std::fs::read_dir(dir.path().join("running")).unwrap().next().unwrap().unwrap();
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while std::fs::read(table.path()).unwrap()[32..] != [0; 32] {
+        assert!(Instant::now() < deadline, "the note stays");
+        sleep(Duration::from_millis(10)).await;
+    }
+
+    let file = dir.path().join("pid");
+    let command = format!("env -i sh -c 'echo $$ > {}; exec sleep 60'", file.display());
+    killed.launch(launch(&[("command", &command)]));
+    let execution = launch(&[]).execution;
+    assert_eq!(events.recv().await, Some(ExecEvent::Started { execution }));
+    while !std::fs::read_to_string(&file).is_ok_and(|it| it.ends_with('\n')) {
+        assert!(Instant::now() < deadline, "it does not begin");
+        sleep(Duration::from_millis(10)).await;
+    }
+    let (next, events) = agent(dir.path());
+    next.end_leftover(execution);
+    let reason = "its node stopped while it ran, and its remaining processes were ended";
+    assert_eq!(finished(events).await.0.reason, reason);
+    assert_ended(pid_in(&std::fs::read_to_string(&file).unwrap())).await;
+}
+
+#[tokio::test]
+async fn a_damaged_table_ends_no_other_process_and_the_reason_names_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (killed, mut events) = agent(dir.path());
+    let process = start(&killed, dir.path()).await;
+    let execution = launch(&[]).execution;
+    assert_eq!(events.recv().await, Some(ExecEvent::Started { execution }));
+    let table = std::fs::read_dir(dir.path().join("running")).unwrap().next().unwrap().unwrap();
+    let mut bytes = std::fs::read(table.path()).unwrap();
+    // The first slot now names another execution.
+    bytes[32] ^= 1;
+    std::fs::write(table.path(), bytes).unwrap();
+
+    let reason = "its node stopped while it ran, and it may still be running: the list of \
+                  processes is damaged";
+    let other = ExecutionId { claim: LogIndex(execution.claim.0 ^ 1), ..execution };
+    for lost in [other, execution] {
+        assert!(nix::sys::signal::kill(process, None).is_ok());
+        let (next, mut events) = agent(dir.path());
+        next.end_leftover(lost);
+        let Some(ExecEvent::Finished { result, .. }) = events.recv().await else { panic!() };
+        assert_eq!((result.outcome, result.reason.as_str()), (Outcome::Lost, reason));
+    }
+    // It was found by its variables.
+    assert_ended(process).await;
+}
+
+#[tokio::test]
 async fn a_run_whose_task_panics_fails_with_the_reason_and_does_not_go_on() {
     let dir = tempfile::tempdir().unwrap();
     let (executor, _events) = agent(dir.path());
