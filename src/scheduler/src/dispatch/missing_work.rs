@@ -4,7 +4,7 @@
 //!
 //! | command | selects |
 //! |---|---|
-//! | `rerun --since` | the bad times in the report of a period: [`reruns`](crate::planning::reruns) |
+//! | `rerun --since` | the bad times in a report: [`reruns`](crate::planning::reruns) |
 //! | `job backfill` | the times of a schedule: [`backfills`](crate::planning::backfills) |
 //! | `job run --for`, `rerun ID` | one time, or one run: [`Past`] |
 //! | a step that has called a job | the called run, when the step begins again |

@@ -1,7 +1,8 @@
 //! Finds the work that is missing in a period, and plans its runs: [`Planner`].
 //!
 //! A rerun has no rules of its own. The [report](super::report) says which times are not done,
-//! [`missing_work`](crate::dispatch::missing_work) what they lack, and a backfill for each job runs them.
+//! [`missing_work`](crate::dispatch::missing_work) what they lack, and a backfill for each job runs
+//! them.
 //!
 //! | module | contents |
 //! |---|---|

@@ -156,8 +156,8 @@ impl State {
         self.catalog.jobs().get(name)
     }
 
-    /// Returns the jobs with [late scheduled times](crate::model::late_times), sorted by name: first
-    /// those from `from` on, then those before it.
+    /// Returns the jobs with [late scheduled times](crate::model::late_times), sorted by name:
+    /// first those from `from` on, then those before it.
     pub fn late_from<'a>(&'a self, from: &'a JobName) -> impl Iterator<Item = &'a Arc<Job>> {
         let names = self.catalog.late().range::<_, JobName>(from..);
         let names = names.chain(self.catalog.late().range::<_, JobName>(..from));

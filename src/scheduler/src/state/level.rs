@@ -62,8 +62,8 @@ impl Level {
     /// the default time zone.
     pub const ACCESS: Self = Self(4);
 
-    /// The first level with executors other than `shell`, with [secrets](crate::model::secrets), and
-    /// with [notifications](crate::model::notifications).
+    /// The first level with executors other than `shell`, with [secrets](crate::model::secrets),
+    /// and with [notifications](crate::model::notifications).
     pub const EXECUTORS: Self = Self(5);
 
     /// The first level at which ended executions are

@@ -33,13 +33,10 @@ impl Model {
 
     /// Returns whether all that is left of one run of a job, or of all, waits for absent nodes.
     pub(super) fn only_awaits_nodes(&self, job: &Job, run: Option<ExecutionId>) -> bool {
-        let open = self.executions.open_of(job).filter(|expected| !expected.runs_steps());
+        let open = self.executions.open_of(job).filter(|it| !it.runs_steps());
         let mut open = open
-            .filter_map(|expected| {
-                self.actual
-                    .before
-                    .open_execution(expected.id)
-                    .or(self.actual.records.get(&expected.id))
+            .filter_map(|ours| {
+                self.actual.before.open_execution(ours.id).or(self.actual.records.get(&ours.id))
             })
             .filter(|it| run.is_none_or(|run| it.run() == run))
             .peekable();
@@ -48,12 +45,12 @@ impl Model {
 
     /// Returns the runs and steps that count for limits because of a found execution.
     pub(super) fn shares_of(&self, found: &Execution) -> Vec<(ExecutionId, Arc<JobSpec>)> {
-        let Some(expected) = self.executions.get(found.id) else { return Vec::new() };
-        let Some(Job { spec, .. }) = self.job_of(expected) else { return Vec::new() };
+        let Some(ours) = self.executions.get(found.id) else { return Vec::new() };
+        let Some(Job { spec, .. }) = self.job_of(ours) else { return Vec::new() };
         let step = found.course.step.as_ref().and_then(|own| {
             let run = self.actual.before.workflow_run(own.run);
             if run.is_some_and(|run| run.round == own.round) {
-                return expected.step.clone();
+                return ours.step.clone();
             }
             let step = spec.rules().steps.all().iter().find(|it| it.name == own.name)?;
             Some(Arc::new(spec.of_step(step)))

@@ -125,8 +125,7 @@ impl Model {
         let teams = &self.rules.teams;
         let mut own = self.rules.limits.iter().filter(|(label, _)| is_under(teams, spec, label));
         own.any(|(label, limit)| {
-            let waiting =
-                self.executions.all_waiting().filter_map(|expected| self.spec_of(expected));
+            let waiting = self.executions.all_waiting().filter_map(|it| self.spec_of(it));
             let waiting = waiting.filter(|it| is_under(teams, it, label)).count();
             let yielded =
                 self.actual.before.limits().yielded().values().filter(|it| it.contains(label));
@@ -135,11 +134,11 @@ impl Model {
     }
 
     /// Returns whether a workflow would hold one limit, and need another that workflows hold.
-    pub(crate) fn may_deadlock(&self, expected: &ExpectedExecution) -> bool {
-        let Some(spec) = self.spec_of(expected).filter(|it| self.rules.is_limited(it)) else {
+    pub(crate) fn may_deadlock(&self, ours: &ExpectedExecution) -> bool {
+        let Some(spec) = self.spec_of(ours).filter(|it| self.rules.is_limited(it)) else {
             return false;
         };
-        let rerun = expected.copy.as_ref().and_then(|it| it.course.workflow.as_ref());
+        let rerun = ours.copy.as_ref().and_then(|it| it.course.workflow.as_ref());
         let steps = rerun.map_or(&spec.rules().steps, |it| &it.definition).all();
         self.rules.limits.iter().any(|(label, limit)| {
             let mut holders = limit.runs.iter().filter_map(|id| self.executions.get(*id));
@@ -171,11 +170,10 @@ impl Model {
 
     /// Returns whether this failure is too early for a pause, and another run of its job ends later
     /// in the same entry.
-    pub(super) fn is_paused_later(&self, expected: &ExpectedExecution) -> bool {
-        let Some(job) = self.actual.before.job(&expected.job) else { return false };
+    pub(super) fn is_paused_later(&self, ours: &ExpectedExecution) -> bool {
+        let Some(job) = self.actual.before.job(&ours.job) else { return false };
         let closed = self.actual.closed.iter().filter_map(|id| self.executions.get(*id));
-        let others =
-            closed.filter(|it| it.job == expected.job && !it.is_step() && it.id != expected.id);
+        let others = closed.filter(|it| it.job == ours.job && !it.is_step() && it.id != ours.id);
         let (later, earlier): (Vec<_>, Vec<_>) = others.partition(|it| it.outcome.is_open());
         let failures = job.recent.failures + earlier.len() as u32 + 1;
         !later.is_empty() && Some(failures) < job.spec.rules().pause_after_failures

@@ -337,16 +337,12 @@ impl Model {
         self.relate(name, &job.spec.rules().parents, &[]);
         self.rules.forget(name);
 
-        for expected in self.executions.drop_waiting(&job, context.index) {
-            self.executions.leave_group(expected.group, expected.outcome);
-            if !self.executions.has_open(expected.group) {
-                self.rules.end_run(expected.group);
+        for ours in self.executions.drop_waiting(&job, context.index) {
+            self.executions.leave_group(ours.group, ours.outcome);
+            if !self.executions.has_open(ours.group) {
+                self.rules.end_run(ours.group);
             }
-            context.steps.push(Step::Closed {
-                id: expected.id,
-                has_row: false,
-                is_corrected: false,
-            });
+            context.steps.push(Step::Closed { id: ours.id, has_row: false, is_corrected: false });
         }
         true
     }

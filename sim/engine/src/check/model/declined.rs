@@ -50,9 +50,7 @@ fn is_for_older_time(before: &State, new: &Execution) -> bool {
 impl Model {
     /// Returns whether an execution is copied from the product.
     pub(crate) fn is_copied(&self, id: ExecutionId) -> bool {
-        self.executions
-            .get(id)
-            .is_some_and(|expected| expected.copy.is_some() || self.declined.has(&expected.job))
+        self.executions.get(id).is_some_and(|it| it.copy.is_some() || self.declined.has(&it.job))
     }
 
     /// Decides which jobs are declined in an entry. Returns the ids of the copies that it changes.
@@ -113,10 +111,10 @@ impl Model {
             }
         }
         for &id in &actual.closed {
-            let expected = self.executions.get(id).filter(|_| self.is_copied(id));
-            let Some(expected) = expected.cloned() else { continue };
+            let ours = self.executions.get(id).filter(|_| self.is_copied(id));
+            let Some(ours) = ours.cloned() else { continue };
             // Its job is deleted, so it has no record.
-            if self.executions.is_open(&expected) {
+            if self.executions.is_open(&ours) {
                 let outcome = if let Command::Finished { execution: execution_id, result } = command
                     && *execution_id == id
                 {
@@ -125,11 +123,11 @@ impl Model {
                     Outcome::Cancelled
                 };
                 let result = RunResult::new(outcome, String::new());
-                self.executions.close(&expected, &result, (context.index, context.stamp), false);
+                self.executions.close(&ours, &result, (context.index, context.stamp), false);
                 context.steps.push(Step::Closed { id, has_row: false, is_corrected: false });
             }
-            if !self.executions.has_open(expected.group) {
-                self.rules.end_run(expected.group);
+            if !self.executions.has_open(ours.group) {
+                self.rules.end_run(ours.group);
             }
         }
     }
@@ -153,21 +151,21 @@ impl Model {
         {
             context.steps.push(Step::RuleEffect(RuleEffect::Cancelled(id)));
         }
-        let mut expected = ExpectedExecution::copy_of(execution, old, context.index);
-        if expected.is_step() && expected.step.is_none() {
-            expected.step = self.actual.after.job_of(execution).map(|job| Arc::clone(&job.spec));
+        let mut ours = ExpectedExecution::copy_of(execution, old, context.index);
+        if ours.is_step() && ours.step.is_none() {
+            ours.step = self.actual.after.job_of(execution).map(|job| Arc::clone(&job.spec));
         }
-        let has_waited = was.map_or(expected.attempt == 1, |it| it == Outcome::Waiting);
-        let begins = is_open && expected.outcome != Outcome::Waiting && has_waited;
-        if let Some(spec) = self.spec_of(&expected).filter(|_| begins).cloned() {
+        let has_waited = was.map_or(ours.attempt == 1, |it| it == Outcome::Waiting);
+        let begins = is_open && ours.outcome != Outcome::Waiting && has_waited;
+        if let Some(spec) = self.spec_of(&ours).filter(|_| begins).cloned() {
             // The checker `steps` judges how many called runs share a place.
             let after = &self.actual.after;
             self.rules
                 .lent
-                .retain(|(run, label)| *run != expected.group || !after.has_own_place(*run, label));
-            self.rules.begin_run(&spec, expected.group);
+                .retain(|(run, label)| *run != ours.group || !after.has_own_place(*run, label));
+            self.rules.begin_run(&spec, ours.group);
         }
-        self.executions.replace(expected);
+        self.executions.replace(ours);
     }
 
     /// Takes the counters of the declined jobs whose executions have ended in this entry.
@@ -197,15 +195,13 @@ impl Model {
     pub(super) fn end_workflows(&mut self, context: &mut EntryContext<'_>) {
         let actual = Arc::clone(&self.actual);
         for execution in actual.closed.iter().filter_map(|id| actual.records.get(id)) {
-            let is_over = |expected: &&ExpectedExecution| {
-                expected.runs_steps()
-                    && expected.cancelled.is_some() == execution.course.cancelled.is_some()
+            let is_over = |ours: &&ExpectedExecution| {
+                ours.runs_steps()
+                    && ours.cancelled.is_some() == execution.course.cancelled.is_some()
             };
-            let expected = self.executions.get(execution.id).filter(is_over);
-            if let Some(expected) =
-                expected.filter(|expected| !self.is_copied(expected.id)).cloned()
-            {
-                self.end(context, &expected, &result_of(execution));
+            let ours = self.executions.get(execution.id).filter(is_over);
+            if let Some(ours) = ours.filter(|it| !self.is_copied(it.id)).cloned() {
+                self.end(context, &ours, &result_of(execution));
             }
         }
     }
@@ -214,19 +210,17 @@ impl Model {
     pub(super) fn correct_workflows(&mut self, context: &mut EntryContext<'_>) {
         let actual = Arc::clone(&self.actual);
         for execution in actual.records.values().filter(|it| it.course.workflow.is_some()) {
-            let has_ended = |expected: &&ExpectedExecution| {
-                !expected.outcome.is_open() && !self.is_copied(expected.id)
-            };
-            let Some(mut expected) = self.executions.get(execution.id).filter(has_ended).cloned()
+            let has_ended =
+                |ours: &&ExpectedExecution| !ours.outcome.is_open() && !self.is_copied(ours.id);
+            let Some(mut ours) = self.executions.get(execution.id).filter(has_ended).cloned()
             else {
                 continue;
             };
-            if expected.outcome != execution.outcome {
-                self.correct(context, &expected, &result_of(execution));
+            if ours.outcome != execution.outcome {
+                self.correct(context, &ours, &result_of(execution));
             } else {
-                (expected.reason, expected.exit_code) =
-                    (execution.reason.clone(), execution.exit_code);
-                self.executions.replace(expected);
+                (ours.reason, ours.exit_code) = (execution.reason.clone(), execution.exit_code);
+                self.executions.replace(ours);
             }
         }
     }

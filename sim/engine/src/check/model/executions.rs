@@ -107,8 +107,8 @@ impl ExpectedExecution {
         let Execution { attempt, not_before, started_at, finished_at, outcome, .. } = **execution;
         let (details, job) = (&execution.course, (execution.job.clone(), job_created, revision));
         let new = || blank_row((id, group), job, (trigger, due), claimed_at);
-        let mut expected = old.cloned().unwrap_or_else(new);
-        expected.become_at(index, outcome);
+        let mut ours = old.cloned().unwrap_or_else(new);
+        ours.become_at(index, outcome);
         Self {
             revision,
             attempt,
@@ -130,7 +130,7 @@ impl ExpectedExecution {
             expect: details.expect,
             marks: details.marks,
             copy: Some(Arc::clone(execution)),
-            ..expected
+            ..ours
         }
     }
 
@@ -279,7 +279,7 @@ impl ExpectedExecutions {
     /// Returns the executions that the entry at `index` created.
     pub(crate) fn made_by(&self, index: LogIndex) -> impl Iterator<Item = &ExpectedExecution> {
         let id = |slot| ExecutionId { claim: index, slot };
-        self.all.range(id(0)..=id(u32::MAX)).map(|(_, expected)| expected)
+        self.all.range(id(0)..=id(u32::MAX)).map(|(_, it)| it)
     }
 
     /// Returns the open executions of this job, oldest first, without those of a deleted job of the
@@ -287,7 +287,7 @@ impl ExpectedExecutions {
     pub(crate) fn open_of(&self, job: &Job) -> impl Iterator<Item = &ExpectedExecution> {
         let ids = self.open.get(&job.spec.name).into_iter().flatten();
         let (rows, created) = (ids.filter_map(|id| self.all.get(id)), job.created);
-        rows.filter(move |expected| expected.job_created == created)
+        rows.filter(move |it| it.job_created == created)
     }
 
     /// Returns all open executions.
@@ -295,8 +295,8 @@ impl ExpectedExecutions {
         self.open.values().flatten().filter_map(|id| self.all.get(id))
     }
 
-    pub(crate) fn is_open(&self, expected: &ExpectedExecution) -> bool {
-        self.open.get(&expected.job).is_some_and(|open| open.contains(&expected.id))
+    pub(crate) fn is_open(&self, ours: &ExpectedExecution) -> bool {
+        self.open.get(&ours.job).is_some_and(|open| open.contains(&ours.id))
     }
 
     /// Returns this execution if it has no node yet.
@@ -325,15 +325,15 @@ impl ExpectedExecutions {
 
     pub(crate) fn not_run(&mut self, id: ExecutionId, job: &Job, passed: NotRun<'_>, stamp: Wall) {
         let NotRun { trigger, span, outcome, reason } = passed;
-        let mut expected = new_row(id, id, job, (trigger, span.first), stamp);
-        expected.span = Some(span).filter(|span| span.count > 1);
-        expected.begin_as(outcome);
-        expected.closed_by = Some(id.claim);
-        expected.has_row = true;
-        expected.finished_at = Some(stamp);
-        reason.clone_into(&mut expected.reason);
+        let mut ours = new_row(id, id, job, (trigger, span.first), stamp);
+        ours.span = Some(span).filter(|span| span.count > 1);
+        ours.begin_as(outcome);
+        ours.closed_by = Some(id.claim);
+        ours.has_row = true;
+        ours.finished_at = Some(stamp);
+        reason.clone_into(&mut ours.reason);
 
-        self.insert(expected);
+        self.insert(ours);
     }
 
     /// Returns a copy without the ended executions.
@@ -367,49 +367,47 @@ impl ExpectedExecutions {
     }
 
     fn open_in(&self, run: ExecutionId) -> impl Iterator<Item = &ExpectedExecution> {
-        let open = self.get(run).and_then(|expected| self.open.get(&expected.job));
+        let open = self.get(run).and_then(|it| self.open.get(&it.job));
         let ids = open.into_iter().flat_map(move |ids| ids.range(run..));
-        ids.filter_map(|id| self.get(*id)).filter(move |expected| expected.group == run)
+        ids.filter_map(|id| self.get(*id)).filter(move |it| it.group == run)
     }
 
     /// Returns whether an execution may have to wait on its node: for slots, or for its turn.
-    pub(crate) fn waits_on_node(&self, expected: &ExpectedExecution) -> bool {
+    pub(crate) fn waits_on_node(&self, ours: &ExpectedExecution) -> bool {
         let is_ahead = |other: &ExpectedExecution| {
-            other.id != expected.id
-                && (other.id < expected.id || other.attempt > 1 || other.started_at.is_some())
+            other.id != ours.id
+                && (other.id < ours.id || other.attempt > 1 || other.started_at.is_some())
         };
-        expected.awaits_slots || (expected.is_in_turn && self.open_in(expected.group).any(is_ahead))
+        ours.awaits_slots || (ours.is_in_turn && self.open_in(ours.group).any(is_ahead))
     }
 
     /// Notes what the product lets an execution wait for on its node, or a workflow for its steps.
     pub(super) fn note_waits(&mut self, execution: &Execution, stamp: Wall) {
-        let Some(expected) = self.all.get_mut(&execution.id) else { return };
-        expected.marks.is_late |=
-            execution.course.workflow.is_some() && execution.course.marks.is_late;
-        if expected.awaits_slots && !execution.course.awaits_slots {
-            expected.not_before = expected.not_before.max(stamp);
+        let Some(ours) = self.all.get_mut(&execution.id) else { return };
+        ours.marks.is_late |= execution.course.workflow.is_some() && execution.course.marks.is_late;
+        if ours.awaits_slots && !execution.course.awaits_slots {
+            ours.not_before = ours.not_before.max(stamp);
         }
-        (expected.awaits_slots, expected.is_in_turn) =
+        (ours.awaits_slots, ours.is_in_turn) =
             (execution.course.awaits_slots, execution.course.in_turn.is_some());
     }
 
     /// The waiting run of a workflow begins.
     pub(super) fn begin_steps(
         &mut self,
-        mut expected: ExpectedExecution,
+        mut ours: ExpectedExecution,
         job: &Job,
         (index, stamp): (LogIndex, Wall),
     ) {
-        (expected.revision, expected.started_at, expected.has_steps) =
-            (job.revision, Some(stamp), true);
-        expected.become_at(index, Outcome::Running);
-        expected.note_misses(stamp);
-        self.replace(expected);
+        (ours.revision, ours.started_at, ours.has_steps) = (job.revision, Some(stamp), true);
+        ours.become_at(index, Outcome::Running);
+        ours.note_misses(stamp);
+        self.replace(ours);
     }
 
-    pub(super) fn replace(&mut self, expected: ExpectedExecution) {
-        self.take_open(&expected);
-        if expected.outcome.is_open() { self.insert_open(expected) } else { self.insert(expected) }
+    pub(super) fn replace(&mut self, ours: ExpectedExecution) {
+        self.take_open(&ours);
+        if ours.outcome.is_open() { self.insert_open(ours) } else { self.insert(ours) }
     }
 
     pub(crate) fn open(
@@ -422,9 +420,9 @@ impl ExpectedExecutions {
         let mut group = None;
         for (id, node) in targets {
             let first = *group.get_or_insert(id);
-            let expected =
+            let ours =
                 ExpectedExecution { node: Some(node), ..new_row(id, first, job, why, stamp) };
-            self.insert_open(expected);
+            self.insert_open(ours);
             self.groups.entry(first).or_default().open += 1;
         }
     }
@@ -433,12 +431,12 @@ impl ExpectedExecutions {
     /// their length.
     pub(crate) fn move_open(&mut self, moved: impl Fn(Wall) -> Wall) {
         for id in self.open.values().flatten() {
-            if let Some(expected) = self.all.get_mut(id) {
-                expected.not_before = moved(expected.not_before);
-                expected.started_at = expected.started_at.map(&moved);
+            if let Some(ours) = self.all.get_mut(id) {
+                ours.not_before = moved(ours.not_before);
+                ours.started_at = ours.started_at.map(&moved);
                 // The first start of its steps does not move, and decides whether it is late.
-                let has_steps = expected.runs_steps();
-                expected.expect.start_within.take_if(|_| has_steps);
+                let has_steps = ours.runs_steps();
+                ours.expect.start_within.take_if(|_| has_steps);
             }
         }
     }
@@ -466,7 +464,7 @@ impl ExpectedExecutions {
         let (is_same, is_other) = (rule.on == RetryOn::Same, rule.on == RetryOn::Other);
         let has_count = job.spec.tags.iter().any(|(_, value)| value.split_once(':').is_some());
         let stays = is_same && !is_lost && !(has_count && level >= Level::MOVABLE_RETRIES);
-        let mut expected = ExpectedExecution {
+        let mut ours = ExpectedExecution {
             node: before.node.filter(|_| stays),
             lost_first: if is_lost { Some(before.bond()) } else { before.lost_first },
             wants: before.node.filter(|_| is_same && is_lost),
@@ -479,49 +477,46 @@ impl ExpectedExecutions {
             ..new_row(id, before.group, job, (Trigger::Retry, before.due), stamp)
         };
         if level >= STEP_DETAILS {
-            expected.is_forced = before.is_forced;
+            ours.is_forced = before.is_forced;
             let was_late = self.get(before.id).is_some_and(|it| it.marks.is_late);
             let is_first_start =
                 before.started_at.is_none() && before.expect.start_within.is_some();
             if !is_first_start {
-                expected.expect.start_within = None;
+                ours.expect.start_within = None;
             }
-            expected.marks.is_late = expected.expect.start_within.is_some() && was_late;
+            ours.marks.is_late = ours.expect.start_within.is_some() && was_late;
         }
         if !stays {
-            expected.begin_as(Outcome::Waiting);
+            ours.begin_as(Outcome::Waiting);
         }
-        self.insert_open(expected);
+        self.insert_open(ours);
     }
 
     /// Notes whether a lost execution is known to be running still.
     pub(crate) fn find(&mut self, id: ExecutionId, goes_on: bool) {
-        if let Some(expected) = self.all.get_mut(&id)
-            && expected.outcome == Outcome::Lost
-            && (expected.has_row || expected.is_awaited)
+        if let Some(ours) = self.all.get_mut(&id)
+            && ours.outcome == Outcome::Lost
+            && (ours.has_row || ours.is_awaited)
         {
-            expected.is_found = goes_on;
+            ours.is_found = goes_on;
         }
     }
 
     pub(super) fn note_start(&mut self, id: ExecutionId, at: Wall, stamp: Wall) {
-        if let Some(expected) =
-            self.all.get_mut(&id).filter(|expected| expected.outcome == Outcome::Lost)
-        {
-            expected.late_start.get_or_insert(at.max(expected.not_before).min(stamp));
+        if let Some(ours) = self.all.get_mut(&id).filter(|it| it.outcome == Outcome::Lost) {
+            ours.late_start.get_or_insert(at.max(ours.not_before).min(stamp));
         }
     }
 
     pub(super) fn start_late(&mut self, execution: &Execution, stamp: Wall) {
-        if let Some(expected) = self.all.get_mut(&execution.id) {
-            (expected.node, expected.not_before) = (execution.node.as_ref().map(|it| it.id), stamp);
+        if let Some(ours) = self.all.get_mut(&execution.id) {
+            (ours.node, ours.not_before) = (execution.node.as_ref().map(|it| it.id), stamp);
         }
     }
 
     /// Returns the lost attempt before this one, if its node reports that it still runs.
-    pub(crate) fn found_before(&self, expected: &ExpectedExecution) -> Option<&ExpectedExecution> {
-        let before =
-            self.all.get(&expected.cause.filter(|_| expected.trigger == Trigger::Retry)?)?;
+    pub(crate) fn found_before(&self, ours: &ExpectedExecution) -> Option<&ExpectedExecution> {
+        let before = self.all.get(&ours.cause.filter(|_| ours.trigger == Trigger::Retry)?)?;
         let is_known = before.has_row || before.is_awaited;
         let goes_on = before.outcome == Outcome::Lost && before.is_found && is_known;
         goes_on.then_some(before)
@@ -530,25 +525,24 @@ impl ExpectedExecutions {
     /// One of the linked attempts has succeeded, so that no other one is needed.
     pub(crate) fn spare(&mut self, job: &JobName, bond: ExecutionId) {
         for id in self.by_job.get(job).into_iter().flatten() {
-            if let Some(expected) = self.all.get_mut(id).filter(|expected| expected.bond() == bond)
-            {
-                expected.is_spare = true;
+            if let Some(ours) = self.all.get_mut(id).filter(|it| it.bond() == bond) {
+                ours.is_spare = true;
             }
         }
     }
 
     /// An execution gets its own executor settings.
     pub(crate) fn give(&mut self, id: ExecutionId, settings: Option<&Arc<StringMap>>) {
-        if let Some(expected) = self.all.get_mut(&id) {
-            expected.with = settings.cloned();
+        if let Some(ours) = self.all.get_mut(&id) {
+            ours.with = settings.cloned();
         }
     }
 
     /// Creates a run that has no node yet.
     pub(crate) fn wait(&mut self, id: ExecutionId, job: &Job, why: (Trigger, Wall), stamp: Wall) {
-        let mut expected = new_row(id, id, job, why, stamp);
-        expected.begin_as(Outcome::Waiting);
-        self.insert_open(expected);
+        let mut ours = new_row(id, id, job, why, stamp);
+        ours.begin_as(Outcome::Waiting);
+        self.insert_open(ours);
         self.groups.entry(id).or_default().open += 1;
     }
 
@@ -556,20 +550,20 @@ impl ExpectedExecutions {
     /// created.
     pub(crate) fn place(
         &mut self,
-        expected: &ExpectedExecution,
+        ours: &ExpectedExecution,
         nodes: impl Iterator<Item = (ExecutionId, NodeId)>,
         (index, stamp): (LogIndex, Wall),
     ) {
-        self.waiting.remove(&expected.id);
+        self.waiting.remove(&ours.id);
         for (id, node) in nodes {
-            let mut placed = ExpectedExecution { id, node: Some(node), ..expected.clone() };
-            placed.not_before = expected.not_before.max(stamp);
-            if id == expected.id {
+            let mut placed = ExpectedExecution { id, node: Some(node), ..ours.clone() };
+            placed.not_before = ours.not_before.max(stamp);
+            if id == ours.id {
                 placed.become_at(index, Outcome::Claimed);
             } else {
                 placed.past = vec![(index, Outcome::Claimed)];
                 placed.outcome = Outcome::Claimed;
-                self.groups.entry(expected.group).or_default().open += 1;
+                self.groups.entry(ours.group).or_default().open += 1;
             }
             self.insert_open(placed);
         }
@@ -577,12 +571,12 @@ impl ExpectedExecutions {
 
     /// Removes the waiting executions of a deleted job, and returns them.
     pub(crate) fn drop_waiting(&mut self, job: &Job, index: LogIndex) -> Vec<ExpectedExecution> {
-        let waits = |expected: &&ExpectedExecution| expected.outcome == Outcome::Waiting;
+        let waits = |ours: &&ExpectedExecution| ours.outcome == Outcome::Waiting;
         let rows: Vec<ExpectedExecution> = self.open_of(job).filter(waits).cloned().collect();
-        for expected in &rows {
-            self.take_open(expected);
-            if let Some(expected) = self.all.get_mut(&expected.id) {
-                expected.closed_by = Some(index);
+        for ours in &rows {
+            self.take_open(ours);
+            if let Some(ours) = self.all.get_mut(&ours.id) {
+                ours.closed_by = Some(index);
             }
         }
         rows
@@ -590,107 +584,106 @@ impl ExpectedExecutions {
 
     /// Cancels an execution. The first reason counts.
     pub(crate) fn cancel(&mut self, id: ExecutionId, reason: &str) {
-        if let Some(expected) = self.all.get_mut(&id) {
-            expected.cancelled.get_or_insert_with(|| reason.to_owned());
+        if let Some(ours) = self.all.get_mut(&id) {
+            ours.cancelled.get_or_insert_with(|| reason.to_owned());
         }
     }
 
     pub(crate) fn set_cause(&mut self, id: ExecutionId, cause: ExecutionId) {
-        if let Some(expected) = self.all.get_mut(&id) {
-            expected.cause = Some(cause);
+        if let Some(ours) = self.all.get_mut(&id) {
+            ours.cause = Some(cause);
         }
     }
 
     pub(crate) fn force(&mut self, id: ExecutionId) {
-        if let Some(expected) = self.all.get_mut(&id) {
-            expected.is_forced = true;
+        if let Some(ours) = self.all.get_mut(&id) {
+            ours.is_forced = true;
         }
     }
 
     /// The leader has reported an open execution as late or overdue.
     pub(crate) fn mark(&mut self, id: ExecutionId, now: Wall) {
-        if let Some(expected) = self.all.get_mut(&id).filter(|expected| expected.outcome.is_open())
-        {
-            expected.note_misses(now);
+        if let Some(ours) = self.all.get_mut(&id).filter(|it| it.outcome.is_open()) {
+            ours.note_misses(now);
         }
     }
 
     /// The lost executions of a job hold up their retries even without their records.
     pub(crate) fn await_lost(&mut self, job: &JobName) {
         for id in self.by_job.get(job).into_iter().flatten() {
-            if let Some(expected) = self.all.get_mut(id).filter(|expected| expected.has_row) {
-                expected.is_awaited = expected.outcome == Outcome::Lost;
+            if let Some(ours) = self.all.get_mut(id).filter(|it| it.has_row) {
+                ours.is_awaited = ours.outcome == Outcome::Lost;
             }
         }
     }
 
     /// The real result of a lost execution has arrived.
     pub(crate) fn stop_awaiting(&mut self, id: ExecutionId) {
-        if let Some(expected) = self.all.get_mut(&id) {
-            expected.is_awaited = false;
+        if let Some(ours) = self.all.get_mut(&id) {
+            ours.is_awaited = false;
         }
     }
 
     /// Deletes the ended executions of a job from the history.
     pub(crate) fn forget_ended(&mut self, job: &JobName, index: LogIndex) {
         for id in self.by_job.get(job).into_iter().flatten() {
-            if let Some(expected) = self.all.get_mut(id).filter(|expected| expected.has_row) {
-                (expected.has_row, expected.forgotten_by) = (false, Some(index));
+            if let Some(ours) = self.all.get_mut(id).filter(|it| it.has_row) {
+                (ours.has_row, ours.forgotten_by) = (false, Some(index));
             }
         }
     }
 
-    fn take_open(&mut self, expected: &ExpectedExecution) {
-        if let Some(open) = self.open.get_mut(&expected.job) {
-            open.remove(&expected.id);
+    fn take_open(&mut self, ours: &ExpectedExecution) {
+        if let Some(open) = self.open.get_mut(&ours.job) {
+            open.remove(&ours.id);
         }
-        self.waiting.remove(&expected.id);
+        self.waiting.remove(&ours.id);
     }
 
-    fn insert_open(&mut self, expected: ExpectedExecution) {
-        if expected.outcome == Outcome::Waiting {
-            self.waiting.insert(expected.id);
+    fn insert_open(&mut self, ours: ExpectedExecution) {
+        if ours.outcome == Outcome::Waiting {
+            self.waiting.insert(ours.id);
         }
-        self.open.entry(expected.job.clone()).or_default().insert(expected.id);
-        self.insert(expected);
+        self.open.entry(ours.job.clone()).or_default().insert(ours.id);
+        self.insert(ours);
     }
 
-    fn insert(&mut self, expected: ExpectedExecution) {
-        self.by_job.entry(expected.job.clone()).or_default().insert(expected.id);
-        self.all.insert(expected.id, expected);
+    fn insert(&mut self, ours: ExpectedExecution) {
+        self.by_job.entry(ours.job.clone()).or_default().insert(ours.id);
+        self.all.insert(ours.id, ours);
     }
 
     /// A node reports that it started the execution at `at`. The cluster's clock shows `stamp`.
     pub(crate) fn start(&mut self, id: ExecutionId, at: Wall, (index, stamp): (LogIndex, Wall)) {
-        if let Some(expected) = self.all.get_mut(&id)
-            && expected.outcome == Outcome::Claimed
+        if let Some(ours) = self.all.get_mut(&id)
+            && ours.outcome == Outcome::Claimed
         {
-            expected.become_at(index, Outcome::Running);
-            expected.started_at = Some(at.max(expected.not_before).min(stamp));
-            expected.note_misses(stamp);
+            ours.become_at(index, Outcome::Running);
+            ours.started_at = Some(at.max(ours.not_before).min(stamp));
+            ours.note_misses(stamp);
         }
     }
 
     pub(crate) fn close(
         &mut self,
-        expected: &ExpectedExecution,
+        ours: &ExpectedExecution,
         result: &RunResult,
         (index, stamp): (LogIndex, Wall),
         has_row: bool,
     ) {
-        self.take_open(expected);
-        if let Some(expected) = self.all.get_mut(&expected.id) {
-            expected.become_at(index, result.outcome);
-            expected.closed_by = Some(index);
-            expected.has_row = has_row;
-            expected.finished_at = Some(stamp);
-            expected.exit_code = result.exit_code;
-            expected.started_at = expected.started_at.or(expected.late_start);
-            expected.reason.clone_from(&result.reason);
+        self.take_open(ours);
+        if let Some(ours) = self.all.get_mut(&ours.id) {
+            ours.become_at(index, result.outcome);
+            ours.closed_by = Some(index);
+            ours.has_row = has_row;
+            ours.finished_at = Some(stamp);
+            ours.exit_code = result.exit_code;
+            ours.started_at = ours.started_at.or(ours.late_start);
+            ours.reason.clone_from(&result.reason);
             if result.outcome == Outcome::Succeeded {
-                expected.started_at = expected.started_at.or(Some(stamp));
+                ours.started_at = ours.started_at.or(Some(stamp));
             }
-            expected.note_misses(stamp);
+            ours.note_misses(stamp);
         }
     }
 
@@ -742,9 +735,9 @@ fn new_row(
     why: (Trigger, Wall),
     stamp: Wall,
 ) -> ExpectedExecution {
-    let expected =
+    let ours =
         blank_row((id, group), (job.spec.name.clone(), job.created, job.revision), why, stamp);
-    ExpectedExecution { expect: job.spec.rules().expect, ..expected }
+    ExpectedExecution { expect: job.spec.rules().expect, ..ours }
 }
 
 fn blank_row(

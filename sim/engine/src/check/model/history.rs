@@ -54,7 +54,7 @@ impl KeptRecords {
         let mut reached = Vec::new();
         for change in changes {
             match change {
-                Change::Put(expected) => self.put(limits, index, expected, &mut reached),
+                Change::Put(ours) => self.put(limits, index, ours, &mut reached),
                 Change::Forget(job) => {
                     let ids: BTreeSet<_> = self
                         .by_job

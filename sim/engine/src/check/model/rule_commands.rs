@@ -115,23 +115,18 @@ impl Model {
             limit.max = max;
             return;
         }
-        let is_of = |expected: &&ExpectedExecution| {
+        let is_of = |ours: &&ExpectedExecution| {
             // Older clusters count a step by the labels of its job.
-            let step = expected.step.as_ref().filter(|_| self.level >= Level(10));
-            let spec = step.or(self.jobs.get(&expected.job).map(|job| &job.spec));
+            let step = ours.step.as_ref().filter(|_| self.level >= Level(10));
+            let spec = step.or(self.jobs.get(&ours.job).map(|job| &job.spec));
             spec.is_some_and(|spec| is_under(&self.rules.teams, spec, label))
         };
-        let started = self.executions.open_rows().filter(|expected| {
-            expected.outcome != Outcome::Waiting
-                || (expected.attempt > 1 && self.level >= Level(10))
+        let started = self.executions.open_rows().filter(|ours| {
+            ours.outcome != Outcome::Waiting || (ours.attempt > 1 && self.level >= Level(10))
         });
         let found = self.actual.before.found().flat_map(|it| self.shares_of(it));
         let found = found.filter(|(_, spec)| is_under(&self.rules.teams, spec, label));
-        let runs = started
-            .filter(is_of)
-            .map(|expected| expected.group)
-            .chain(found.map(|it| it.0))
-            .collect();
+        let runs = started.filter(is_of).map(|it| it.group).chain(found.map(|it| it.0)).collect();
         self.rules.limits.insert(label.to_owned(), Limit { max, runs });
     }
 

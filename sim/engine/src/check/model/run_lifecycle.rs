@@ -184,10 +184,10 @@ impl Model {
 
     fn replace(&mut self, context: &mut EntryContext<'_>, name: &JobName) {
         let Some(job) = self.jobs.get(name) else { return };
-        let earlier = self.executions.open_of(job).filter(|expected| !expected.is_step());
-        let earlier: Vec<ExecutionId> = earlier.map(|expected| expected.id).collect();
+        let earlier = self.executions.open_of(job).filter(|it| !it.is_step());
+        let earlier: Vec<ExecutionId> = earlier.map(|it| it.id).collect();
         context.steps.push(Step::RuleEffect(RuleEffect::Replaced));
-        let run_of = |id: &ExecutionId| self.executions.get(*id).map(|expected| expected.group);
+        let run_of = |id: &ExecutionId| self.executions.get(*id).map(|it| it.group);
         let is_active = |id: &&ExecutionId| earlier.iter().any(|it| run_of(it) == run_of(id));
         let absent = self.unreported.iter().filter(is_active).copied();
         for id in self.found_of(job).map(|it| it.id).chain(absent).collect::<Vec<_>>() {
@@ -199,31 +199,27 @@ impl Model {
     }
 
     /// Returns why a waiting execution cannot start; `None` if it can.
-    pub(crate) fn blocker_of(&self, expected: &ExpectedExecution) -> Option<Blocker> {
-        let (job, spec) = self.job_of(expected).zip(self.spec_of(expected))?;
-        if expected.attempt == 1
-            && !expected.is_forced
-            && !expected.is_step()
-            && self.rules.is_paused(spec)
-        {
+    pub(crate) fn blocker_of(&self, ours: &ExpectedExecution) -> Option<Blocker> {
+        let (job, spec) = self.job_of(ours).zip(self.spec_of(ours))?;
+        if ours.attempt == 1 && !ours.is_forced && !ours.is_step() && self.rules.is_paused(spec) {
             return Some(Blocker::Paused);
         }
-        let run = expected.copy.as_ref().and_then(|it| self.actual.after.open_execution(it.run()));
-        let may_be_held = expected.is_step() && expected.attempt == 1 && self.level >= Level(10);
+        let run = ours.copy.as_ref().and_then(|it| self.actual.after.open_execution(it.run()));
+        let may_be_held = ours.is_step() && ours.attempt == 1 && self.level >= Level(10);
         if may_be_held && self.rules.holds_step(spec) && run.is_none_or(|it| !it.course.is_forced) {
             return Some(Blocker::Paused);
         }
         let state = &self.actual.after;
-        let copy = state.open_execution(expected.id).filter(|_| self.is_copied(expected.id));
-        if self.executions.found_before(expected).is_some()
+        let copy = state.open_execution(ours.id).filter(|_| self.is_copied(ours.id));
+        if self.executions.found_before(ours).is_some()
             || copy.is_some_and(|it| state.found_before(it).is_some())
         {
             return Some(Blocker::Busy);
         }
-        if expected.is_forced {
+        if ours.is_forced {
             return None;
         }
-        let run = copy.map_or(expected.group, |it| it.run());
+        let run = copy.map_or(ours.group, |it| it.run());
         if job.spec.concurrency != Concurrency::Allow
             && self.found_of(job).any(|it| it.run() != run || copy.is_some())
         {
@@ -232,14 +228,12 @@ impl Model {
         // All attempts of a run belong together.
         let comes_first = |other: &ExpectedExecution| {
             // A forced run is in progress during its retries, and holds up no retry of another.
-            if other.is_forced
-                && self.level >= STEP_DETAILS
-                && expected.attempt.max(other.attempt) > 1
+            if other.is_forced && self.level >= STEP_DETAILS && ours.attempt.max(other.attempt) > 1
             {
-                return expected.attempt == 1;
+                return ours.attempt == 1;
             }
             let has_begun = other.outcome != Outcome::Waiting;
-            other.group < expected.group || (other.group != expected.group && has_begun)
+            other.group < ours.group || (other.group != ours.group && has_begun)
         };
         let is_alone = spec.concurrency != Concurrency::Allow;
         if is_alone && self.executions.open_of(job).any(comes_first) {
@@ -251,92 +245,81 @@ impl Model {
                 job.revision != it.revision || self.rules.is_full(&job.spec, Some(it.id))
             })
         });
-        (lacks_place || self.rules.is_full(spec, Some(expected.group))).then_some(Blocker::Limited)
+        (lacks_place || self.rules.is_full(spec, Some(ours.group))).then_some(Blocker::Limited)
     }
 
     /// Returns the job of an execution, unless it was deleted.
-    pub(crate) fn job_of(&self, expected: &ExpectedExecution) -> Option<&Job> {
-        self.jobs.get(&expected.job).filter(|job| job.created == expected.job_created)
+    pub(crate) fn job_of(&self, ours: &ExpectedExecution) -> Option<&Job> {
+        self.jobs.get(&ours.job).filter(|job| job.created == ours.job_created)
     }
 
     /// Returns the options of an execution: those of its step, or else of its job.
-    pub(crate) fn spec_of<'a>(
-        &'a self,
-        expected: &'a ExpectedExecution,
-    ) -> Option<&'a Arc<JobSpec>> {
-        self.job_of(expected).map(|job| expected.step.as_ref().unwrap_or(&job.spec))
+    pub(crate) fn spec_of<'a>(&'a self, ours: &'a ExpectedExecution) -> Option<&'a Arc<JobSpec>> {
+        self.job_of(ours).map(|job| ours.step.as_ref().unwrap_or(&job.spec))
     }
 
     /// The leader has chosen nodes for a waiting execution, or gives it up.
     pub(crate) fn place(&mut self, context: &mut EntryContext<'_>, placement: &Placement) {
-        let Some(expected) = self.executions.waiting(placement.execution).cloned() else { return };
-        let spec = self.spec_of(&expected).filter(|_| !self.is_copied(expected.id));
+        let Some(ours) = self.executions.waiting(placement.execution).cloned() else { return };
+        let spec = self.spec_of(&ours).filter(|_| !self.is_copied(ours.id));
         let Some(spec) = spec.cloned() else { return };
         if placement.targets.is_empty() && placement.begins.is_none() {
-            let before = expected
-                .cause
-                .filter(|_| expected.attempt > 1)
-                .and_then(|id| self.executions.get(id));
-            let is_scheduled = expected.trigger == Trigger::Schedule
+            let before =
+                ours.cause.filter(|_| ours.attempt > 1).and_then(|id| self.executions.get(id));
+            let is_scheduled = ours.trigger == Trigger::Schedule
                 && self.level >= ONE_DEADLINE
                 && spec.concurrency != Concurrency::Replace;
-            let from =
-                if is_scheduled { expected.due } else { expected.not_before.max(expected.due) };
+            let from = if is_scheduled { ours.due } else { ours.not_before.max(ours.due) };
             let given_up = GivenUp {
                 deadline: from + self.rules.patience(&spec, is_scheduled, context.stamp),
                 is_limited: self.rules.is_limited(&spec),
-                row: expected.clone(),
+                row: ours.clone(),
                 spec,
                 reason: placement.reason.clone(),
                 stamp: context.stamp,
-                is_unclear: self.rules.waited_across_jump.contains(&expected.id),
+                is_unclear: self.rules.waited_across_jump.contains(&ours.id),
                 lost_on: before
-                    .filter(|_| expected.lost_first.is_some())
+                    .filter(|_| ours.lost_first.is_some())
                     .and_then(|before| before.node),
-                next: self.job_of(&expected).and_then(|job| job.next),
+                next: self.job_of(&ours).and_then(|job| job.next),
             };
             context.steps.push(Step::RuleEffect(RuleEffect::GivenUp(Box::new(given_up))));
-            return self.give_up(context, &expected, &placement.reason);
+            return self.give_up(context, &ours, &placement.reason);
         }
         let (job, is_unchanged) =
-            (&self.jobs[&expected.job], !self.actual.records.contains_key(&expected.id));
-        let waits = match self.blocker_of(&expected) {
+            (&self.jobs[&ours.job], !self.actual.records.contains_key(&ours.id));
+        let waits = match self.blocker_of(&ours) {
             // A retry does not wait for nodes whose turn has not come.
             Some(Blocker::Busy) if self.executions.open_of(job).any(|it| it.is_in_turn) => {
                 is_unchanged
             }
             Some(Blocker::Limited) if self.declined.is_in_entry => is_unchanged,
             Some(_) => true,
-            None if self.may_deadlock(&expected) => is_unchanged,
-            None => self.is_held(expected.id, &spec, &placement.targets),
+            None if self.may_deadlock(&ours) => is_unchanged,
+            None => self.is_held(ours.id, &spec, &placement.targets),
         };
         // The job may have got or lost its steps since the leader has decided.
-        if waits || placement.begins.is_some() != (spec.is_workflow() && expected.attempt == 1) {
+        if waits || placement.begins.is_some() != (spec.is_workflow() && ours.attempt == 1) {
             return;
         }
-        self.rules.begin_run(&spec, expected.group);
+        self.rules.begin_run(&spec, ours.group);
         if placement.begins.is_some() {
-            return self.executions.begin_steps(expected, job, (context.index, context.stamp));
+            return self.executions.begin_steps(ours, job, (context.index, context.stamp));
         }
-        let nodes = self.nodes_of(expected.group, &placement.targets);
+        let nodes = self.nodes_of(ours.group, &placement.targets);
         let new: Vec<ExecutionId> = nodes.iter().skip(1).map(|_| context.draw()).collect();
-        let ids = std::iter::once(expected.id).chain(new.iter().copied());
-        self.executions.place(&expected, ids.zip(nodes), (context.index, context.stamp));
+        let ids = std::iter::once(ours.id).chain(new.iter().copied());
+        self.executions.place(&ours, ids.zip(nodes), (context.index, context.stamp));
         context.steps.extend(new.into_iter().map(Step::Opened));
-        let placed = Placed { row: expected, spec, targets: placement.targets.clone() };
+        let placed = Placed { row: ours, spec, targets: placement.targets.clone() };
         context.steps.push(Step::RuleEffect(RuleEffect::Placed(Box::new(placed))));
     }
 
     /// Gives up an execution without a node. A first attempt is missed; a retry has failed.
-    fn give_up(
-        &mut self,
-        context: &mut EntryContext<'_>,
-        expected: &ExpectedExecution,
-        reason: &str,
-    ) {
-        match expected.attempt {
-            0 | 1 => self.end_unbegun(context, expected, Outcome::Missed, reason),
-            _ => self.end(context, expected, &not_run(Outcome::Failed, reason)),
+    fn give_up(&mut self, context: &mut EntryContext<'_>, ours: &ExpectedExecution, reason: &str) {
+        match ours.attempt {
+            0 | 1 => self.end_unbegun(context, ours, Outcome::Missed, reason),
+            _ => self.end(context, ours, &not_run(Outcome::Failed, reason)),
         }
     }
 
@@ -344,19 +327,19 @@ impl Model {
     fn end_unbegun(
         &mut self,
         context: &mut EntryContext<'_>,
-        expected: &ExpectedExecution,
+        ours: &ExpectedExecution,
         outcome: Outcome,
         reason: &str,
     ) {
         self.executions.close(
-            expected,
+            ours,
             &not_run(outcome, reason),
             (context.index, context.stamp),
             true,
         );
-        self.leave_group(expected.group, outcome);
-        context.steps.push(Step::Closed { id: expected.id, has_row: true, is_corrected: false });
-        self.count_end(&expected.job, outcome);
+        self.leave_group(ours.group, outcome);
+        context.steps.push(Step::Closed { id: ours.id, has_row: true, is_corrected: false });
+        self.count_end(&ours.job, outcome);
     }
 }
 
@@ -369,8 +352,7 @@ impl Model {
         id: ExecutionId,
         reason: &str,
     ) -> bool {
-        let is_open =
-            self.executions.get(id).is_some_and(|expected| self.executions.is_open(expected));
+        let is_open = self.executions.get(id).is_some_and(|it| self.executions.is_open(it));
         if is_open && id.claim < context.index {
             self.cancel_row(context, id, reason);
             return true;
@@ -389,20 +371,20 @@ impl Model {
     /// An execution with a node ends when the node reports it. Any other ends at once.
     fn cancel_row(&mut self, context: &mut EntryContext<'_>, id: ExecutionId, reason: &str) {
         self.executions.cancel(id, reason);
-        let Some(expected) = self.executions.get(id).cloned() else { return };
+        let Some(ours) = self.executions.get(id).cloned() else { return };
         context.steps.push(Step::RuleEffect(RuleEffect::Cancelled(id)));
-        if expected.outcome == Outcome::Waiting {
-            match expected.attempt {
+        if ours.outcome == Outcome::Waiting {
+            match ours.attempt {
                 0 | 1 => {
-                    self.end_unbegun(context, &expected, Outcome::Cancelled, reason);
+                    self.end_unbegun(context, &ours, Outcome::Cancelled, reason);
                     if self.level >= Level::EACH_RUN
-                        && let Some(job) = self.jobs.get_mut(&expected.job)
+                        && let Some(job) = self.jobs.get_mut(&ours.job)
                     {
                         job.counts.on_end(Outcome::Cancelled, context.stamp, false);
                         self.days.on_end(Outcome::Cancelled, context.stamp, None);
                     }
                 }
-                _ => self.end(context, &expected, &not_run(Outcome::Failed, reason)),
+                _ => self.end(context, &ours, &not_run(Outcome::Failed, reason)),
             }
         }
     }
@@ -417,61 +399,61 @@ impl Model {
         let is_end = matches!(result.outcome, Outcome::Succeeded | Outcome::Failed | Outcome::Lost)
 // The ledger checks that one that is missed or skipped has not started.
 || (!result.outcome.is_open() && self.actual.refusal().is_none());
-        let Some(expected) =
+        let Some(ours) =
             self.executions.get(id).filter(|_| is_end && id.claim < context.index).cloned()
         else {
             return;
         };
-        if self.executions.is_open(&expected) {
-            return self.end(context, &expected, result);
+        if self.executions.is_open(&ours) {
+            return self.end(context, &ours, result);
         }
         if result.outcome == Outcome::Lost {
             return self.executions.find(id, false);
         }
         self.executions.stop_awaiting(id);
-        let is_correction = expected.outcome == Outcome::Lost;
-        if is_correction && expected.has_row && self.job_of(&expected).is_some() {
-            self.correct(context, &expected, result);
+        let is_correction = ours.outcome == Outcome::Lost;
+        if is_correction && ours.has_row && self.job_of(&ours).is_some() {
+            self.correct(context, &ours, result);
         }
     }
 
     pub(super) fn end(
         &mut self,
         context: &mut EntryContext<'_>,
-        expected: &ExpectedExecution,
+        ours: &ExpectedExecution,
         result: &RunResult,
     ) {
-        let result = &expected.cancelled_as(result);
-        let has_job = self.job_of(expected).is_some();
-        self.executions.close(expected, result, (context.index, context.stamp), has_job);
-        context.steps.push(Step::Closed { id: expected.id, has_row: has_job, is_corrected: false });
-        let Some(job) = self.jobs.get_mut(&expected.job).filter(|_| has_job) else {
-            self.leave_group(expected.group, result.outcome);
+        let result = &ours.cancelled_as(result);
+        let has_job = self.job_of(ours).is_some();
+        self.executions.close(ours, result, (context.index, context.stamp), has_job);
+        context.steps.push(Step::Closed { id: ours.id, has_row: has_job, is_corrected: false });
+        let Some(job) = self.jobs.get_mut(&ours.job).filter(|_| has_job) else {
+            self.leave_group(ours.group, result.outcome);
             return;
         };
         job.counts.on_end(result.outcome, context.stamp, false);
         if self.level >= Level::RULES {
             self.days.on_end(result.outcome, context.stamp, None);
         }
-        self.count_end(&expected.job, result.outcome);
-        let Some(job) = self.jobs.get_mut(&expected.job) else { return };
+        self.count_end(&ours.job, result.outcome);
+        let Some(job) = self.jobs.get_mut(&ours.job) else { return };
         let is_lost = result.outcome == Outcome::Lost;
         let is_held =
-            self.rules.is_paused(&job.spec) && waits_to_begin(&self.actual.before, expected.id);
-        if expected.attempt <= job.spec.retries
+            self.rules.is_paused(&job.spec) && waits_to_begin(&self.actual.before, ours.id);
+        if ours.attempt <= job.spec.retries
             && !is_held
-            && may_try_again(self.level, &job.spec, expected, result)
+            && may_try_again(self.level, &job.spec, ours, result)
         {
             let retry = context.draw();
-            self.executions.retry(retry, job, (expected, is_lost), (context.stamp, self.level));
+            self.executions.retry(retry, job, (ours, is_lost), (context.stamp, self.level));
             context.steps.push(Step::Opened(retry));
             return;
         }
-        if result.outcome == Outcome::Succeeded && expected.lost_first.is_some() {
-            self.executions.spare(&expected.job, expected.bond());
+        if result.outcome == Outcome::Succeeded && ours.lost_first.is_some() {
+            self.executions.spare(&ours.job, ours.bond());
         }
-        let counts_as = if expected.is_spare { Outcome::Succeeded } else { result.outcome };
-        self.end_run(context, expected, counts_as);
+        let counts_as = if ours.is_spare { Outcome::Succeeded } else { result.outcome };
+        self.end_run(context, ours, counts_as);
     }
 
     /// An execution has ended and is not retried. If it was the last one of its run, the run has
@@ -479,22 +461,21 @@ impl Model {
     fn end_run(
         &mut self,
         context: &mut EntryContext<'_>,
-        expected: &ExpectedExecution,
+        ours: &ExpectedExecution,
         counts_as: Outcome,
     ) {
-        let Some(group) = self.leave_group(expected.group, counts_as) else { return };
+        let Some(group) = self.leave_group(ours.group, counts_as) else { return };
         // The last node may be cancelled after another one has failed.
         let has_failed = group.failed > u32::from(counts_as == Outcome::Cancelled);
-        let is_paused = has_failed
-            && !self.is_paused_later(expected)
-            && self.pause_if_failing(context, &expected.job);
-        self.ended_runs.insert(expected.id, (group, is_paused));
+        let is_paused =
+            has_failed && !self.is_paused_later(ours) && self.pause_if_failing(context, &ours.job);
+        self.ended_runs.insert(ours.id, (group, is_paused));
 
-        if let Some(job) = self.jobs.get_mut(&expected.job) {
-            job.last_group = Some((expected.group, group));
+        if let Some(job) = self.jobs.get_mut(&ours.job) {
+            job.last_group = Some((ours.group, group));
         }
-        self.settle(context, &expected.job);
-        self.follow_at_once(context, expected.group);
+        self.settle(context, &ours.job);
+        self.follow_at_once(context, ours.group);
     }
 
     /// Counts a result in the totals, which exist from one level on.
@@ -511,25 +492,24 @@ impl Model {
     pub(super) fn correct(
         &mut self,
         context: &mut EntryContext<'_>,
-        expected: &ExpectedExecution,
+        ours: &ExpectedExecution,
         result: &RunResult,
     ) {
-        let result = &expected.cancelled_as(result);
-        self.executions.close(expected, result, (context.index, context.stamp), true);
-        context.steps.push(Step::Closed { id: expected.id, has_row: true, is_corrected: true });
-        let Some(job) = self.jobs.get_mut(&expected.job) else { return };
+        let result = &ours.cancelled_as(result);
+        self.executions.close(ours, result, (context.index, context.stamp), true);
+        context.steps.push(Step::Closed { id: ours.id, has_row: true, is_corrected: true });
+        let Some(job) = self.jobs.get_mut(&ours.job) else { return };
         job.counts.on_end(result.outcome, context.stamp, true);
         if self.level >= Level::RULES {
-            self.days.on_end(result.outcome, context.stamp, expected.finished_at);
+            self.days.on_end(result.outcome, context.stamp, ours.finished_at);
         }
-        self.count_end(&expected.job, result.outcome);
-        let is_news = result.outcome == Outcome::Succeeded && !expected.is_spare;
+        self.count_end(&ours.job, result.outcome);
+        let is_news = result.outcome == Outcome::Succeeded && !ours.is_spare;
         if is_news {
-            self.executions.spare(&expected.job, expected.bond());
+            self.executions.spare(&ours.job, ours.bond());
         }
-        let Some(job) = self.jobs.get_mut(&expected.job) else { return };
-        let later =
-            self.executions.open_of(job).find(|later| later.bond() == expected.bond()).cloned();
+        let Some(job) = self.jobs.get_mut(&ours.job) else { return };
+        let later = self.executions.open_of(job).find(|later| later.bond() == ours.bond()).cloned();
         if let Some(later) = later {
             // The run continues, unless this attempt has already done the work of the retry that
             // still waits.
@@ -541,22 +521,22 @@ impl Model {
                     has_row: true,
                     is_corrected: false,
                 });
-                self.count_end(&expected.job, Outcome::Cancelled);
-                self.end_run(context, expected, Outcome::Succeeded);
+                self.count_end(&ours.job, Outcome::Cancelled);
+                self.end_run(context, ours, Outcome::Succeeded);
             }
             return;
         }
         let was_well = job.is_well();
-        let last = job.last_group.as_mut().filter(|last| last.0 == expected.group);
+        let last = job.last_group.as_mut().filter(|last| last.0 == ours.group);
         let is_last = last.is_some();
         if is_news {
-            self.executions.correct_group(expected.group, last.map(|last| &mut last.1), result);
+            self.executions.correct_group(ours.group, last.map(|last| &mut last.1), result);
         }
         let succeeds = job.is_well() && !was_well;
         if succeeds || (is_last && self.level < Level::QUIET_CORRECTIONS) {
-            self.settle(context, &expected.job);
+            self.settle(context, &ours.job);
         }
-        self.follow_at_once(context, expected.group);
+        self.follow_at_once(context, ours.group);
     }
 
     /// Below level 9, children are decided with the end of a run, and not after the command.
@@ -612,17 +592,16 @@ impl ExpectedExecution {
 fn may_try_again(
     level: Level,
     spec: &JobSpec,
-    expected: &ExpectedExecution,
+    ours: &ExpectedExecution,
     result: &RunResult,
 ) -> bool {
     let has_failed = result.outcome == Outcome::Failed;
     if level < Level::LOST {
         return has_failed;
     }
-    let was_lost = result.outcome == Outcome::Lost && expected.cancelled.is_none();
-    let may =
-        (has_failed && expected.node.is_some()) || (was_lost && !spec.rules().retry.never_lost);
-    may && !expected.is_spare && !expected.has_steps
+    let was_lost = result.outcome == Outcome::Lost && ours.cancelled.is_none();
+    let may = (has_failed && ours.node.is_some()) || (was_lost && !spec.rules().retry.never_lost);
+    may && !ours.is_spare && !ours.has_steps
 }
 
 fn not_run(outcome: Outcome, reason: &str) -> RunResult {

@@ -61,8 +61,7 @@ impl Model {
     fn of_all(&self, limits: Limits) -> Option<(JobName, ExecutionId)> {
         let first =
             self.rows.values().min_by_key(|execution| (execution.finished_at, execution.id))?;
-        let bytes: u64 =
-            self.rows.values().map(|execution| weight(execution, execution.output.len())).sum();
+        let bytes: u64 = self.rows.values().map(|it| weight(it, it.output.len())).sum();
         let aged = first.finished_at? < self.newest? - limits.age;
         (aged || bytes > limits.bytes).then(|| (first.job.clone(), first.id))
     }
@@ -310,10 +309,10 @@ proptest! {
             for (_, change) in part {
                 model.carry_out(limits, change);
             }
-            let expected: Vec<Execution> = model.rows.values().map(|execution| (**execution).clone()).collect();
+            let expected: Vec<Execution> = model.rows.values().map(|it| (**it).clone()).collect();
             prop_assert_eq!(all(&store), expected);
         }
-        let bytes = model.rows.values().map(|execution| weight(execution, execution.output.len())).sum::<u64>();
+        let bytes = model.rows.values().map(|it| weight(it, it.output.len())).sum::<u64>();
         prop_assert_eq!((store.rows(), store.bytes()), (model.rows.len() as u64, bytes));
         for query in &queries {
             prop_assert_eq!(store.page(query).unwrap(), model.page(query));

@@ -238,9 +238,7 @@ async fn wait_for_end(
 async fn next_end(first: ExecutionId, listener: &mut Listener) {
     loop {
         match listener.next.recv().await {
-            Ok(published) if matches!(&published.event, Event::RunEnded(row) if row.group == first) => {
-                return;
-            }
+            Ok(next) if matches!(&next.event, Event::RunEnded(it) if it.group == first) => return,
             Ok(_) => {}
             // The end of the run may be among the missed events.
             Err(RecvError::Lagged(_)) => return,

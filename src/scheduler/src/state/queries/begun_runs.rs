@@ -84,7 +84,8 @@ impl State {
             })
     }
 
-    /// Returns whether `execution` is a workflow that gets a node for further steps if that is drained.
+    /// Returns whether `execution` is a workflow that gets a node for further steps if that is
+    /// drained.
     #[doc(hidden)]
     pub fn run_needs_node(&self, execution: &Execution, node: &NodeName) -> bool {
         self.steps_need(execution, node, |_| true)

@@ -2,9 +2,9 @@
 //!
 //! A run for a number of nodes gets them only when all of them have room, and waits without a node
 //! until then. A run for all matching nodes gets them at once, and each of its executions
-//! [waits for slots](crate::model::execution::ExecutionDetails::awaits_slots) on its own node. So do
-//! retries that are tied to a node, and runs that go through their nodes in turns. Both kinds wait
-//! in the same [queues](crate::state::capacity::run_queues).
+//! [waits for slots](crate::model::execution::ExecutionDetails::awaits_slots) on its own node. So
+//! do retries that are tied to a node, and runs that go through their nodes in turns. Both kinds
+//! wait in the same [queues](crate::state::capacity::run_queues).
 //!
 //! **Invariants**
 //! - No entry gives slots to an execution beyond the `max-runs` of its node.

@@ -48,13 +48,15 @@ impl State {
             .filter(|it| it.course.workflow.is_some() && it.outcome == Outcome::Running)
     }
 
-    /// Returns the attempt before `execution`, if it was given up as lost and has no real result yet.
+    /// Returns the attempt before `execution`, if it was given up as lost and has no real result
+    /// yet.
     pub fn lost_before(&self, execution: &Execution) -> Option<&Arc<Execution>> {
         let before = execution.course.after.filter(|_| execution.trigger == Trigger::Retry)?;
         self.runs.lost().get(&before)
     }
 
-    /// Returns the lost attempt before `execution`, if its node has reported since that it still runs.
+    /// Returns the lost attempt before `execution`, if its node has reported since that it still
+    /// runs.
     pub fn found_before(&self, execution: &Execution) -> Option<&Arc<Execution>> {
         self.lost_before(execution).filter(|before| before.outcome == Outcome::Running)
     }
