@@ -37,8 +37,9 @@ exemptions! {
         "A restored data directory lacks entries that the node had acknowledged, and votes that \
          it had given.",
     RejoinAfterLoss in "guides/recovery":
-        "An agent, or a server with peers, that has lost something that it acknowledged moves \
-         its data to `replaced-*`, and joins as a new node.",
+        "If an agent, or a server with peers, has lost data that it had acknowledged, it can no \
+         longer act under its old identity. It moves its remaining data to a directory \
+         `replaced-*`, and joins as a new node.",
     HaltOnBadDisk in "guides/recovery":
         "A node also exits if a sync fails, or if it cannot read or repair its data at a start.",
     HaltOfOldVersion in "reference/compatibility":
@@ -49,7 +50,7 @@ exemptions! {
     StartForgotten in "internals/guarantees":
         "An older disk can repeat a start.",
     ResultLostWithDisk in "guides/recovery":
-        "Its unreported results are lost.",
+        "Results that it had not yet reported to the leader are lost.",
     ResultNotSynced in "reference/runs":
         "An execution is `lost` when its node is silent for a minute, or restarts without it.",
     ResultOfDeletedHistory in "reference/runs":
@@ -57,7 +58,8 @@ exemptions! {
     ResultMissing in "guides/workflows":
         "The execution fails if a declared result is missing, too large, or contains a secret.",
     LateResult in "guides/workflows":
-        "A late result corrects a lost step and its run.",
+        "If the node comes back and reports the real result, that corrects the outcome of the \
+         step and of its run.",
     Forced in "reference/runs":
         "`--force` overrides pauses, limits and `concurrency`, also for its retries, but not \
          slots and drains.",
@@ -69,54 +71,58 @@ exemptions! {
     DueOutsidePause in "internals/guarantees":
         "A paused job gets no new run, unless that is forced or was due outside the pause.",
     CalledInPause in "guides/workflows":
-        "A pause that covers the caller lets it finish its calls.",
+        "If a pause covers the calling workflow, its active run can still finish its calls.",
     CalledInOtherTeam in "guides/workflows":
-        "Both jobs need the same team.",
+        "Both jobs have to belong to the same team.",
     CalledJobDeleted in "guides/workflows":
         "If the job is missing or disabled, the step fails.",
     DeadlockAfterChange in "guides/workflows":
-        "A limit that is lowered during the runs can still cause a deadlock, and then a step is \
-         missed.",
+        "Lowering a limit while runs are active can still cause a deadlock, which ends when a \
+         waiting step is missed.",
     LateReplacement in "reference/late":
         "runs with `concurrency: replace` use only the first and the last of these, from the \
          time at which they could first start.",
     LateByTurns in "reference/late":
         "No run is missed for the turns of `at_once`.",
     LateBesideRerun in "guides/rerun":
-        "Regular runs go first, and are never missed because of a backfill.",
+        "Regular runs take precedence, and are never missed because of a backfill.",
     RerunBeyondAtOnce in "guides/rerun":
-        "If all its runs wait for other jobs, these start beyond `--at-once`.",
+        "If all active runs are waiting for other jobs of the rerun, those jobs start even though \
+         that exceeds `--at-once`.",
     TimeTaken in "guides/rerun":
-        "A time is left out if another run does work for it first.",
+        "A time is left out if another run for that time starts before the backfill reaches it.",
     PlannedRunSkipped in "reference/late":
         "With `concurrency: forbid` or `replace`, all but the newest are `skipped`.",
     NodeTooSmall in "guides/fleet":
-        "A job for a number of nodes never gets a node that is too small, and a job for all \
-         nodes fails there.",
+        "A job for a number of nodes is never assigned to a node that has fewer slots in total \
+         than the job needs. A job for all nodes fails on such a node.",
     NoticeRepeated in "internals/guarantees":
         "Duplicates need a new leader, a changed rule or a lost answer",
     NoticeDropped in "guides/notifications":
         "dropped after a day or when its queue is full.",
     SecretOfOtherTeam in "guides/teams":
-        "These apply only within the team.",
+        "Its secrets, rules, calendars and limits apply only to its own jobs.",
     ChildDetached in "guides/teams":
-        "If its owner deletes it or stops sharing it, these children are disabled.",
+        "If the owning team deletes the job or stops sharing it, the other team's child jobs are \
+         disabled.",
     ChildReattached in "guides/teams":
-        "An `undo` enables them again.",
+        "An `undo` of that change enables them again.",
     ChildOfOtherTeam in "guides/teams":
-        "that team can name it in `parents` or in a `wait` step",
+        "the team `web` can name that job in `parents` or in a `wait` step",
     FollowsRename in "guides/apply":
-        "Child jobs follow, and so do rules, roles and secrets with its exact name",
+        "References in child jobs are updated, and so are those in notification rules, roles and \
+         secrets that name the job exactly",
     StepsFollowRename in "guides/workflows":
-        "Steps follow a rename",
+        "If the job is renamed, the steps that call it are updated.",
     RerunGoesOn in "guides/rerun":
-        "When one of its runs ends, also by a cancel, the next one starts, whichever team it \
+        "When a run ends or is cancelled, the next run of the rerun starts, whichever team it \
          belongs to.",
     UndoKeepsSecret in "guides/apply":
         "Earlier values of secrets and tokens, key rotations and expulsions cannot be taken \
          back.",
     UndoOfActiveJob in "guides/workflows":
-        "An active run keeps the steps with which it began, and its job cannot be deleted.",
+        "An active run keeps the steps with which it began, and its job cannot be deleted until \
+         the run has ended.",
     PauseIsOver in "guides/apply":
         "A pause whose end has passed does not return.",
     PausedByFailures in "guides/fleet":
@@ -125,13 +131,15 @@ exemptions! {
     Frozen in "guides/leases":
         "No lease can stop a virtual machine that is frozen together with its clock",
     LeaseForgotten in "guides/leases":
-        "A run that a node with an older disk has forgotten stays open until its lease has ended.",
+        "If a node comes back with an older copy of its disk, and no longer knows a run, that run \
+         stays active until its lease has expired.",
     ShortResultRepeated in "internals/guarantees":
         "Only a result of less than 1 KiB may be sent twice.",
     SnapshotRetried in "guides/recovery":
-        "A snapshot for which it had no room is sent again within ten seconds.",
+        "If it had no room for a snapshot that it was sent, that snapshot is sent again within \
+         ten seconds.",
     ParametersForgotten in "guides/rerun":
-        "If the history has deleted the regular run, the present defaults apply.",
+        "If the history has deleted the regular run, the parameters get their present defaults.",
     WrongClocks in "internals/guarantees":
         "The guarantees assume that a majority of the servers keeps its synced data and has \
          correct clocks.",
