@@ -118,9 +118,11 @@ impl From<Fault> for Detection {
             Fault::RuleHearsOfAllTeams => by(&["notices"]).plan("scenarios/teams_at_work"),
             Fault::TeamsTakeNoTurns => by(&["teams", "runs"]).plan("scenarios/teams_at_one_slot"),
             Fault::LargeChangeStaysInTheCopy => {
-                by(&["transactions"]).plan("scenarios/large_change_outside_the_turn")
+                by(&["linearizability"]).plan("scenarios/large_change_outside_the_turn")
             }
-            Fault::LargePendingChangeIgnored => by(&["run ledger"]),
+            Fault::LargePendingChangeIgnored => {
+                by(&["expectations"]).plan("scenarios/save_behind_a_large_change")
+            }
             Fault::CutOffVoterCounts => by(&["progress"])
                 .plan("scenarios/followers_cut_off_from_each_other")
                 .seen_in(CRONCLAVE),

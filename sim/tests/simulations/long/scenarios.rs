@@ -37,6 +37,7 @@ scenarios! {
     changes_in_steps,
     changes_of_many_jobs,
     large_change_outside_the_turn,
+    save_behind_a_large_change,
     clock_of_a_leader_of_five_ahead,
     clock_of_a_leader_of_three_ahead,
     clock_of_a_leader_of_three_back,
