@@ -1,5 +1,15 @@
 //! Periodic work of an engine: snapshots, purges, leadership transfers, and the completion of
 //! interrupted membership changes.
+//!
+//! The *driver* is the code that calls the engine, and a *turn* is one call of [`Engine::run`].
+//! Every input clears `idle_at`, or a further turn at the same time would be skipped. The *host*
+//! runs openraft's tasks. It is *entered* while the guard from `Host::enter` lives, and only then
+//! may openraft read the clock or spawn a task. A *reading* is a copy of openraft's metrics, and a
+//! *session* is one connection to a peer.
+//!
+//! The *history* is the execution history, which a snapshot may contain after the state. A server
+//! is *in doubt* if it had to cut an unreadable end off its log at boot. It may have acknowledged
+//! those entries, so it does not campaign and its vote is restricted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +33,7 @@ use crate::planted::stress::{Rare, is_provoked};
 use crate::time::Mono;
 
 /// A leader transfers its leadership when its oldest write has been unsynced for longer than this,
-/// and a follower needs only half as long.
+/// and a follower has confirmed its latest entries in at most half this time.
 const UNSYNCED_MAX: Duration = Duration::from_secs(2);
 /// The new leader of a transfer must have answered within this time.
 const TRANSFER_ACK_MAX: Duration = Duration::from_secs(1);
@@ -37,13 +47,13 @@ const REWRITE_AFTER: Duration = Duration::from_secs(10);
 /// Snapshots contain the history for this long after a follower has needed one, so that its next
 /// attempt finds it.
 const HISTORY_FOR: Duration = Duration::from_secs(10);
-/// With fewer voters, a server that loses its history cannot rejoin: the others are no quorum. So
-/// its snapshots have a copy.
+/// With fewer voters, a server that loses its history cannot rejoin: the others are no quorum.
+/// So in such a small cluster every snapshot contains a copy of the history.
 const REPAIRING_VOTERS_MIN: usize = 3;
 
 /// Lowers the growth of the log after which a snapshot is due by up to a quarter, differently for
-/// each `rank` among `servers`. All logs grow alike, and a quorum should have its disks free. The
-/// steps are whole MiB, since smaller snapshots delay nothing.
+/// each `rank` among `servers`. All logs grow alike, so otherwise all disks would be busy with a
+/// snapshot at once. The steps are whole MiB, since smaller snapshots delay nothing.
 pub(super) fn staggered(bound: u64, rank: usize, servers: usize) -> u64 {
     let step = bound / 4 / servers.max(1) as u64;
     bound - (step >> 20 << 20) * rank as u64
@@ -117,7 +127,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Returns how recently a peer must have answered to count as reachable. Followers acknowledge
-    /// heartbeats, which are rare if Raft's times are multiplied.
+    /// heartbeats, which are rare if `multiplier`, the factor for all of Raft's timeouts, is high.
     fn ack_max(&self) -> Duration {
         TRANSFER_ACK_MAX.max(self.config.heartbeat * self.multiplier * 4)
     }
@@ -131,6 +141,7 @@ impl<M: Machine> Engine<M> {
 
     /// Does the work that is due. The host must be entered.
     pub(crate) fn run_upkeep(&mut self) {
+        // `is_dirty` means that openraft was given a message and its tasks have not finished.
         debug_assert!(!self.pending.is_dirty, "openraft has run since the last message");
         let Some(reading) = self.reading().map(Arc::clone) else { return };
         // When openraft's core stops, as after a storage error, its metrics are where that shows.
@@ -221,12 +232,13 @@ impl<M: Machine> Engine<M> {
         // A follower could not use the current file, or it could not be read. Sending it again
         // would fail again, so a new one is written.
         let is_suspect = self.net.take_suspect().is_some_and(|file| current == Some(file));
+        // Tests can force this rare case. In a normal build `is_provoked` is always false.
         let is_suspect = is_suspect || (is_provoked(Rare::RewrittenSnapshot) && current.is_some());
         let is_rewritten = is_suspect && self.now >= self.upkeep.next_rewrite;
         let needs_history =
             self.status.voters.len() < REPAIRING_VOTERS_MIN || self.now < self.upkeep.history_until;
         // A follower installs state and history together, so it cannot catch up from a snapshot
-        // without the history.
+        // without the history. Such a file is withheld: it is never sent.
         let lacks_history = needs_history && current.is_some_and(|file| self.net.is_withheld(file));
         let damaged = self.damaged_upto();
         // A leader postpones a purge while it sends these entries. If it stops leading meanwhile,
@@ -236,6 +248,7 @@ impl<M: Machine> Engine<M> {
             && self.now >= self.upkeep.purge_due.max(self.upkeep.next_snapshot)
             && covered < Some(index_of(&applied));
         // Damaged entries can be purged only once a snapshot covers them, so they must be applied.
+        // `wants_rewrite` means that the driver has asked for a new snapshot.
         let is_repair = std::mem::take(&mut self.upkeep.wants_rewrite)
             || is_purge_stuck
             || (covered < damaged && damaged <= Some(index_of(&applied)));
@@ -255,7 +268,7 @@ impl<M: Machine> Engine<M> {
         // Only entries that a snapshot covers may leave the log.
         let Some(covered) = reading.snapshot.as_ref().map(index_of) else { return };
         let LogBounds { keep_bytes, keep_entries, bytes_max, .. } = self.config.log;
-        // Purging in small steps would add a record to each group.
+        // Purging in small steps would add a purge record to each batch of writes to the disk.
         let is_much = self.store.bytes() > keep_bytes + keep_bytes / PURGE_PART
             || self.store.len() > keep_entries + keep_entries / PURGE_PART;
         let damaged = self.damaged_upto().filter(|it| *it <= covered).map(|it| it.0);
@@ -263,8 +276,8 @@ impl<M: Machine> Engine<M> {
             if is_much { self.store.purgeable(covered, keep_bytes, keep_entries) } else { None };
         let Some(upto) = surplus.max(damaged) else { return };
         debug_assert!(upto <= covered.0, "only entries that a snapshot covers are purged");
-        // openraft purges nothing that a replication stream still uses. The streams need the
-        // urgency to decide whether to give up, and it can rise after the purge was requested.
+        // openraft purges nothing that a replication stream still uses. So the streams are told
+        // whether the purge can wait for their followers, which can change after it was requested.
         let is_overdue =
             damaged.is_some() || self.store.bytes() > keep_bytes.saturating_add(bytes_max);
         self.net.want_purge(upto, if is_overdue { Purge::Overdue } else { Purge::Wanted });
@@ -334,6 +347,7 @@ impl<M: Machine> Engine<M> {
         // If all entries are durable here, the slow write holds other records, and no follower can
         // be ahead.
         let is_ahead = matched > durable || durable >= self.status.last;
+        // `unslowed` converts real time to openraft's clock, which slows when `multiplier` rises.
         is_ahead && self.net.append_time(peer) <= Host::unslowed(UNSYNCED_MAX / 2)
     }
 
@@ -355,6 +369,7 @@ impl<M: Machine> Engine<M> {
         };
         let leader = self.live_leader(&reading);
         let store = &self.store;
+        // A store is fresh if nothing was ever written to it.
         let stored = (self.unsynced_since(), store.bytes(), store.is_fresh(), store.doubt());
         let known = &self.status;
         let was = (known.unsynced_since, known.log_bytes, known.is_fresh, known.doubt);

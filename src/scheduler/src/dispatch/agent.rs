@@ -7,6 +7,20 @@
 //! committed it. Every node has an [`Agent`], including servers, because a job without tags runs on
 //! all nodes.
 //!
+//! The journal is *sealed* when a mark on the disk says that it was synced, so that later damage is
+//! not mistaken for an unfinished write. The *driver* is the code that calls the agent and carries
+//! out its effects. A *supervisor* is a separate process that runs executions, so that they can
+//! outlive the agent.
+//!
+//! A node has `max-runs` *slots*, and an execution takes one unless its job sets a number. An
+//! execution is *claimed* once a Raft entry has created it, and `claim` in its id is the index of
+//! that entry. A [*lease*](super::lease) is a permission to run that expires unless a leader renews
+//! it. A *withdrawal* is a leader's request to end an execution only if it has not started.
+//!
+//! `@2` in the name of a stored field is the version of the data format. Items with
+//! `#[doc(hidden)]` are for this project's crates only. `is_planted` injects a bug and
+//! `is_provoked` forces a rare case, both for tests: in a normal build they are always false.
+//!
 //! **Invariants**
 //! - An execution is started at most once in the life of a data directory.
 //! - A result that was synced is reported until it is acknowledged, even if the leader changes.
@@ -133,12 +147,14 @@ pub struct Agent {
     journal: BTreeMap<ExecutionId, Entry>,
     outbox: Outbox,
     forgotten: VecDeque<ExecutionId>,
-    /// No id in `forgotten` is greater. That of a new order nearly always is.
+    /// Upper bound of the ids in `forgotten`. It spares most new orders a search of that list.
     forgotten_max: ExecutionId,
     term_max: Term,
+    /// Whether the node stops without starting even the executions that it has accepted.
     stopping: bool,
     /// Whether the node stops after the executions that it has accepted.
     is_draining: bool,
+    /// Whether orders are refused because the disk is full.
     held: bool,
     /// Whether the node stops and leaves its executions to its next start.
     is_detached: bool,
@@ -502,6 +518,7 @@ impl Agent {
         let Some(entry) = self.journal.get_mut(&execution) else { return };
         // Only the first result counts, because it may be on its way to the leader already.
         if entry.stage == Stage::Running {
+            // `fit` shortens the output if the outbox lacks room. `hold` only reserves that room.
             let result = self.outbox.fit(result);
             self.outbox.hold(execution, &result);
             // It is reported once it is durable, so that a crash cannot change a reported result.
@@ -542,6 +559,8 @@ impl Agent {
         if now >= self.report_at {
             self.start(now);
             self.report_starts();
+            // The probe is one repeated result. Its acknowledgement shows that earlier ones were
+            // lost.
             let probe = self.outbox.on_timeout();
             let probe = probe.and_then(|id| report_of(id, self.journal.get(&id)?));
             self.effects.extend(probe.map(Effect::Report));
@@ -644,6 +663,8 @@ impl Agent {
     /// a result of this node: the cluster would use the id again, or wait for ever.
     #[doc(hidden)]
     pub fn continues_at(&self, fork: Fork, term: Term, open: &[ExecutionId]) -> bool {
+        // `fork` is the last log entry that the recovery kept. Up to the index `common`, the
+        // recovered log is certainly the same as that of the leaders that this node has followed.
         let common = if self.term_max <= fork.term { fork.index } else { fork.committed };
         self.term_max <= term
             && self.journal.keys().chain([&self.forgotten_max]).all(|id| id.claim <= common)

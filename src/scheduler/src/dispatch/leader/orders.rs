@@ -1,7 +1,16 @@
 //! Sends the orders for executions that have a node, and gives up those whose node is silent.
 //!
-//! A step looks at the executions that have got their node since the last one. It looks at all of
-//! them only as often as their number allows, so a step costs no more with a long backlog.
+//! A *step* is one call of [`Leader::step`], and a [`Step`] collects the actions that it requests.
+//! It looks at the executions that have got their node since the last one. The pause between scans
+//! of all executions grows with their number, so a step costs no more with a long backlog.
+//!
+//! A *placement* is the leader's decision about an execution that waits for a node. An execution's
+//! `course` holds its further details: `course.step` is a step of a workflow, and `course.with` has
+//! executor settings for this run alone. `claim` in its id is the index of the Raft entry that
+//! created it. [`old_levels`] checks what nodes of older versions can do.
+//!
+//! `spend`, `limit` and `is_provoked` let tests count work, lower limits and force rare cases. They
+//! change nothing in a normal build.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,7 +80,8 @@ impl Leader {
         self.inherited = state.applied();
     }
 
-    /// A node with a stalled disk has reported that an execution runs, so that one is not lost.
+    /// Records that a node with a stalled disk has reported an execution as running. Such a node
+    /// counts as unreachable, so without these reports the execution would be given up as lost.
     #[doc(hidden)]
     pub fn on_heard(&mut self, now: Mono, execution: ExecutionId) {
         self.heard.insert(execution, now);
@@ -119,6 +129,7 @@ impl Leader {
         self.heard.retain(|_, at| now.mono < *at + self.patience.lost_after);
         self.leases.tidy(state);
         let (mut looks, mut backlog) = (0, Backlog::default());
+        // `found` returns executions that were given up as lost, but run after all or start late.
         for execution in state.assigned().chain(state.found()) {
             if is_full(step) {
                 return wake_at(step, now.mono);
@@ -131,6 +142,7 @@ impl Leader {
             }
         }
         self.order_scan.all_at = now.mono + pause_after_scan(looks);
+        // The backlog counts the unstarted executions of each node. A full node gets no new runs.
         self.recount(now, backlog, step);
     }
 
@@ -145,6 +157,8 @@ impl Leader {
         debug_assert!(execution.outcome.is_open());
         spend(1);
         let Some(target) = &execution.node else { return };
+        // No order is due while it waits for its node to return, or for other executions of its run
+        // because `at_once` limits how many run at the same time.
         if execution.awaits_node()
             || (execution.course.cancelled.is_none() && pass.view.awaits_turn(execution))
         {
@@ -180,11 +194,12 @@ impl Leader {
         debug_assert_eq!(execution.node.as_ref().map(|it| it.id), Some(node.id));
         debug_assert_eq!(node.session, Some(session), "an order counts for the current session");
         // If its failure is proposed, it must not start, even if it has got its slots meanwhile.
+        // `reporting` holds the proposed reports: `true` for an end, `false` for a start.
         if self.reporting.contains(&(execution.id, true)) {
             return;
         }
         // An order is repeated early if the last one cannot have worked: its session has ended, the
-        // disk was full, or it lacked the lease that is granted now.
+        // disk was full, or it lacked a lease that is granted now and waits in `leases.unsent`.
         self.order_scan.refused.extend(node.disk_full.then_some(execution.id));
         let has_room_again = !node.disk_full && self.order_scan.refused.remove(&execution.id);
         if let Some(&(to, at)) = self.sent.get(&execution.id)
@@ -220,6 +235,7 @@ impl Leader {
             let hold = Hold::TooLarge { needs, largest, node: Some(node.name.clone()) };
             return self.fail(execution.id, hold.to_string(), step);
         }
+        // If this cluster replaces a lost one, that one's leases may have to expire first.
         if let Some(until) = self.leases.hold(state, &job, execution) {
             return wake_at(step, until);
         }
@@ -247,19 +263,22 @@ impl Leader {
         result: RunResult,
         step: &mut Step,
     ) {
+        // The outcomes "skipped" and "missed" are only for executions that were never ordered.
         debug_assert!(
             matches!(result.outcome, Outcome::Failed | Outcome::Lost),
             "the state rejects a skip or a miss of an ordered execution"
         );
         let id = execution.id;
         // `sent` has only the orders of this term. Earlier leaders may have ordered all that was
-        // claimed before it.
+        // claimed before it. `Silent` marks an execution that was given up as lost, and whose node
+        // has not reported its end.
         let may_be_ordered = Some(id.claim) <= self.inherited
             || self.sent.contains_key(&id)
             || execution.course.absence == Some(Absence::Silent);
         match may_be_ordered {
             true if old_levels::can_withdraw(node) => self.withdraw(now, (node, id), result, step),
-            // Its node has been downgraded, and a supervisor may still hold the lease.
+            // Its node now runs an older version that cannot withdraw it. A process that the newer
+            // version started may run on until the lease expires.
             true if self.leases.may_be_held(execution) => wake_at(step, now.mono + ORDER_REPEAT),
             // An older node cannot say whether it has started the process. `Lost` is the only
             // outcome that a real result can still replace.
@@ -304,8 +323,10 @@ impl Leader {
         let also = processors.iter().flat_map(|it| it.config.iter().map(|(_, text)| text));
         let texts = config.values().map(String::as_str).chain(also);
         let secrets = state.secrets_for(&execution.job, texts.clone());
+        // Confinement restricts what the process of a team or of a restricted role can access.
         let confinement = confinement::of(state, (&job.spec, execution), view, &config)?;
         confinement::check_secrets(state, &execution.job, view, texts, &secrets)?;
+        // Once the team has used up its daily quota of output, the node keeps only the tail.
         let keeps = Some(job.spec.rules().keeps).filter(|_| !state.has_used_output(&execution.job));
         if secrets.values().map(Vec::len).sum::<usize>() > SECRETS_LEN_MAX {
             return Err(format!(
