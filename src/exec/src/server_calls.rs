@@ -26,10 +26,10 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// The reason why a call to a server has not succeeded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
-    /// It has reached this timeout.
+    /// The call has reached this timeout.
     #[error("timeout: no complete answer within {}", format_go_duration(*.0))]
     TimedOut(Duration),
-    /// It has failed, or was killed.
+    /// The call has failed or was killed, for this reason.
     #[error("{0}")]
     Failed(String),
 }
