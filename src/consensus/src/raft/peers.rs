@@ -145,7 +145,8 @@ impl View<'_> {
         check(is_its_own, Inadmissible::NotItsVote)
     }
 
-    fn check_leader(&self, peer: NodeId, vote: &Vote) -> Result<(), Inadmissible> {
+    /// Checks that `peer` can be the leader with this vote.
+    pub(crate) fn check_leader(&self, peer: NodeId, vote: &Vote) -> Result<(), Inadmissible> {
         self.check_owner(peer, vote)?;
         check(vote.committed, Inadmissible::WrongVoteState)?;
         let is_second = self.vote.is_some_and(|known| {

@@ -363,6 +363,14 @@ impl<M: Machine> Engine<M> {
         self.effects.push(Effect::Snapshot { id, task: SnapshotTask::Discard { file } });
     }
 
+    /// Detaches the transfer from its sender if the dropped request is one of its chunks. The chunks
+    /// that follow are then ignored, and the gap before them is not held against the sender.
+    pub(crate) fn on_dropped_request(&self, peer: NodeId, request: &Message) {
+        if let (Message::SnapshotChunk { rpc, .. }, Some(incoming)) = (request, &self.incoming) {
+            lock(&incoming.sender).take_if(|sender| (sender.peer, sender.rpc) == (peer, *rpc));
+        }
+    }
+
     /// Detaches the transfer from its sender when the session with `peer` has ended or begins anew.
     /// The received part is kept.
     pub(crate) fn interrupt_incoming(&self, peer: NodeId) {

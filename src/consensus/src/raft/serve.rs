@@ -40,9 +40,12 @@ impl<M: Machine> Engine<M> {
         self.set_now(now);
         if let Message::Heartbeat { vote, .. } | Message::Append { vote, .. } = message
             && self.is_disk_full()
+            && self.net.session(peer).is_some()
+            && self.view().check_leader(peer, &vote).is_ok()
         {
             // The request may be dropped below, since openraft can be blocked until there is room
-            // on the disk. It still shows that the leader is alive.
+            // on the disk. It still shows that the leader is alive. Only its vote is checked here,
+            // because its entries can be compared only with an up-to-date log.
             self.note_leader_alive(peer, vote);
         }
         let Some(raft) = self.raft() else { return };
@@ -78,7 +81,9 @@ impl<M: Machine> Engine<M> {
     fn hold(&mut self, peer: NodeId, session: u64, message: Message) {
         debug_assert!(is_request(&message), "replies are never held");
         if self.is_disk_full() {
-            for (peer, session, message) in self.held.drain(..).chain([(peer, session, message)]) {
+            let held = std::mem::take(&mut self.held);
+            for (peer, session, message) in held.into_iter().chain([(peer, session, message)]) {
+                self.on_dropped_request(peer, &message);
                 // The sender of a snapshot would try again only after its long timeout.
                 if let Message::SnapshotBegin { rpc, .. } | Message::SnapshotChunk { rpc, .. } =
                     message
@@ -90,6 +95,7 @@ impl<M: Machine> Engine<M> {
             self.held.push_back((peer, session, message));
         } else {
             tracing::debug!(%peer, "too many requests are waiting: one is not answered");
+            self.on_dropped_request(peer, &message);
         }
     }
 
@@ -263,18 +269,22 @@ impl<M: Machine> Engine<M> {
     }
 
     pub(crate) fn admit(&self, peer: NodeId, message: &Message) -> Result<(), Inadmissible> {
+        self.view().admit(peer, message)
+    }
+
+    /// Returns what messages are checked against.
+    fn view(&self) -> View<'_> {
         let committed = self.reading().and_then(|reading| reading.local_committed);
         // Commits in waiting requests count too, since openraft processes those first.
         let floor = committed.map(|committed| committed.index).max(self.pending.commit);
-        let view = View {
+        View {
             me: self.config.id,
             vote: self.accepted_vote(),
             committed,
             floor,
             agreed: self.agreed,
             log: &self.store,
-        };
-        view.admit(peer, message)
+        }
     }
 
     /// Returns the vote with which openraft compares that of a request. During the installation of

@@ -153,6 +153,11 @@ impl<M: Machine> StateMachine<M> {
         lock(&self.inner).decoded = Some((meta, machine));
     }
 
+    #[cfg(test)]
+    pub(crate) fn has_decoded(&self) -> bool {
+        lock(&self.inner).decoded.is_some()
+    }
+
     /// Drops the decoded state if it was not needed.
     pub(crate) fn forget_decoded(&self) {
         let decoded = lock(&self.inner).decoded.take();

@@ -19,20 +19,20 @@ use crate::raft::types::{Membership, StoredMembership};
 use crate::raft::*;
 use crate::time::Mono;
 
-const ME: NodeId = NodeId(1);
-const PEER: NodeId = NodeId(2);
+pub(super) const ME: NodeId = NodeId(1);
+pub(super) const PEER: NodeId = NodeId(2);
 const RPC: RpcId = RpcId(1);
 
-fn log_id(term: u64, index: u64) -> LogId {
+pub(super) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new_term_index(term, index)
 }
 
-fn entry(term: u64, index: u64) -> Entry {
+pub(super) fn entry(term: u64, index: u64) -> Entry {
     let payload = EntryPayload::Normal(Payload(Bytes::from_static(b"x")));
     Entry { log_id: log_id(term, index), payload }
 }
 
-fn leader(term: u64, node: NodeId) -> Vote {
+pub(super) fn leader(term: u64, node: NodeId) -> Vote {
     Vote::new_committed(term, node)
 }
 
@@ -40,11 +40,16 @@ fn candidate(term: u64, node: NodeId) -> Vote {
     Vote::new(term, node)
 }
 
-fn append(vote: Vote, prev: Option<LogId>, entries: Vec<Entry>, commit: Option<LogId>) -> Message {
+pub(super) fn append(
+    vote: Vote,
+    prev: Option<LogId>,
+    entries: Vec<Entry>,
+    commit: Option<LogId>,
+) -> Message {
     Message::Append { rpc: RPC, vote, prev, entries, commit }
 }
 
-fn heartbeat(vote: Vote) -> Message {
+pub(super) fn heartbeat(vote: Vote) -> Message {
     Message::Heartbeat { rpc: RPC, vote, prev: None, commit: None }
 }
 
@@ -382,7 +387,7 @@ fn snapshot_of_committed_entries_is_confirmed_only_when_they_are_synced() {
 }
 
 /// Returns the messages with which a leader sends a snapshot up to entry 3 of term 1.
-fn transfer(vote: Vote) -> [(NodeId, Message); 2] {
+pub(super) fn transfer(vote: Vote) -> [(NodeId, Message); 2] {
     let last_membership = StoredMembership::new(Some(log_id(0, 0)), members());
     let meta = SnapshotMeta { last_log_id: Some(log_id(1, 3)), last_membership };
     let (mut files, history) = (MemorySnapshots::default(), History::default());

@@ -1,6 +1,7 @@
 //! Tests of consensus. Those of whole clusters run in the [simulator](crate::simulator).
 
 mod admission;
+mod blocked_disk;
 mod chaos;
 mod cluster;
 mod determinism;
