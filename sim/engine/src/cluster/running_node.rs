@@ -271,7 +271,7 @@ impl Sim {
         let Some(host) = &mut self.machines[index].host else { return };
         let Some(mut node) = host.node.take() else { return };
         self.turns += 1;
-        let mut port = Port { sim: self, index, acted: false, work: 0 };
+        let mut port = Port { sim: self, index, acted: false, has_ended: false, work: 0 };
         // The checkers apply entries too.
         take_spent();
         let next = turn(&mut node, &mut port);
@@ -687,6 +687,8 @@ struct Port<'a> {
     index: usize,
     /// Whether there was an input or an output.
     acted: bool,
+    /// Whether the node has said that it ends.
+    has_ended: bool,
     /// The work of the node up to its last output, without that of the checkers.
     work: usize,
 }
@@ -705,6 +707,19 @@ impl World for Port<'_> {
     fn perform(&mut self, output: Output) {
         self.acted = true;
         self.sim.trace_output(self.index, &output);
+        // The real driver would carry it out, such as the launch of a process that nothing ends.
+        if self.has_ended {
+            let text = format!("{} acts after it has ended: {output:?}", host_name(self.index));
+            self.sim.violated("halts", &text);
+        }
+        self.has_ended |= matches!(
+            output,
+            Output::Stopped
+                | Output::Restart
+                | Output::Rehome { .. }
+                | Output::Reincarnate { .. }
+                | Output::Halt { .. }
+        );
         self.work += take_spent();
         self.sim.perform(self.index, output);
         take_spent();

@@ -390,6 +390,20 @@ pub enum Output {
     Renew(ExecutionId, LeaseRequest),
 }
 
+impl Output {
+    /// Returns whether the node ends with this output.
+    pub(super) fn is_last(&self) -> bool {
+        matches!(
+            self,
+            Self::Stopped
+                | Self::Restart
+                | Self::Rehome { .. }
+                | Self::Reincarnate { .. }
+                | Self::Halt { .. }
+        )
+    }
+}
+
 /// Something that matters to an operator or to a checker of the simulator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {

@@ -298,13 +298,21 @@ impl Node {
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
             self.halt(format!("a bug: {}", text.unwrap_or("no details")));
         }
-        // A halt can come in the middle of a turn, and what the parts do after it may rest on a
-        // state that lacks an entry. A read could be answered from that state.
-        if self.lifecycle.is_over()
-            && let Some(halt) = self.outputs.iter().position(|it| matches!(it, Output::Halt { .. }))
-        {
-            self.outputs.truncate(halt + 1);
+        if self.lifecycle.is_over() {
+            self.drop_outputs_after_the_end();
         }
+    }
+
+    /// The end can come in the middle of a turn. What the parts do after it rests on data that the
+    /// node has given up: they could answer a read without an entry, or launch a process that
+    /// nothing ends.
+    fn drop_outputs_after_the_end(&mut self) {
+        let Some(end) = self.outputs.iter().position(Output::is_last) else { return };
+        // A halt replaces a planned end, or its reason would never be reported.
+        if let Some(halt) = self.outputs.iter().position(|it| matches!(it, Output::Halt { .. })) {
+            self.outputs.swap(end, halt);
+        }
+        self.outputs.truncate(end + 1);
     }
 
     /// Returns the next output, in order. Call it until it returns `None` after every

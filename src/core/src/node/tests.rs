@@ -216,6 +216,7 @@ impl Bench {
     }
 
     fn perform(&mut self, output: Output) {
+        assert!(self.moved.is_none(), "{output:?} follows {:?}", self.moved);
         match output {
             Output::Persist { write, records } => self.writes.push_back((write, records)),
             Output::Snapshot { id, task } => self.tasks.push_back((id, task)),

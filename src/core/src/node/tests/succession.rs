@@ -34,7 +34,10 @@ fn exchange(nodes: [&mut Bench; 2]) {
     for turn in 0..20 {
         nodes[turn % 2].pass(Duration::from_millis(50));
         for (session, payload) in std::mem::take(&mut nodes[turn % 2].sent) {
-            nodes[1 - turn % 2].input(Input::Frame { session, payload });
+            let receiver = &mut *nodes[1 - turn % 2];
+            receiver.node.push(receiver.now, Input::Frame { session, payload });
+            // In the same turn. A node that the frame makes move must not answer any more.
+            receiver.input(Input::Request { id: RequestId(u64::MAX), request: Request::Status });
         }
     }
 }
