@@ -56,7 +56,7 @@ fn main() -> ExitCode {
 
 /// Answers every call with `text`, and gives the address.
 fn serve(text: String) -> String {
-    let (tell, told) = std::sync::mpsc::channel();
+    let (address_tx, address_rx) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         let text: bytes::Bytes = text.into();
         let answer = move || {
@@ -67,11 +67,11 @@ fn serve(text: String) -> String {
         runtime.block_on(async {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
             let listener = listener.expect("a port is free");
-            tell.send(listener.local_addr()).expect("the main thread waits for it");
+            address_tx.send(listener.local_addr()).expect("the main thread waits for it");
             axum::serve(listener, Router::new().route("/", get(answer))).await
         })
     });
-    let addr = told.recv().expect("it listens").expect("it has an address");
+    let addr = address_rx.recv().expect("it listens").expect("it has an address");
     format!("http://{addr}/")
 }
 

@@ -60,9 +60,9 @@ pub fn names(of: &str) -> io::Result<BTreeSet<String>> {
 /// If it does not exist, or is not valid.
 pub fn read(of: &str, name: &str) -> Result<Plan, String> {
     let path = directory(of).join(format!("{name}.plan"));
-    let told = |error: String| format!("{}: {error}", path.display());
-    let text = fs::read_to_string(&path).map_err(|error| told(error.to_string()))?;
-    text.parse().map_err(|error| told(format!("{error}")))
+    let in_file = |error: String| format!("{}: {error}", path.display());
+    let text = fs::read_to_string(&path).map_err(|error| in_file(error.to_string()))?;
+    text.parse().map_err(|error| in_file(format!("{error}")))
 }
 
 /// Runs a plan from a directory of this package.

@@ -382,19 +382,19 @@ impl Drop for Cluster {
                 (working_in(&node.dir).inspect(kill_process).count() == 0).then_some(())
             });
         }
-        let mut told = String::new();
+        let mut log_ends = String::new();
         for node in &self.nodes {
             let log = fs::read_to_string(node.log_path()).unwrap_or_default();
             if std::thread::panicking() {
                 let lines: Vec<&str> = log.lines().collect();
                 let from = lines.len().saturating_sub(LOG_LINES_SHOWN);
-                let _ = writeln!(told, "--- {}\n{}", node.name, lines[from..].join("\n"));
+                let _ = writeln!(log_ends, "--- {}\n{}", node.name, lines[from..].join("\n"));
             } else {
                 let bad = log.lines().find(|l| l.contains(" ERROR ") || l.contains("panicked at"));
                 assert!(bad.is_none(), "{} logged an error: {bad:?}", node.name);
             }
         }
-        eprint!("{told}");
+        eprint!("{log_ends}");
     }
 }
 

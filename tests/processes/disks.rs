@@ -35,12 +35,12 @@ const STOPPED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Jobs that were acknowledged, and those of which that is not known: text by name.
 #[derive(Default)]
-struct Told {
+struct Saves {
     acknowledged: BTreeMap<String, String>,
     unknown: BTreeMap<String, String>,
 }
 
-impl Told {
+impl Saves {
     /// Stores jobs until the server says that its disk is full.
     fn write_until_refused(&mut self, cluster: &Cluster, label: &str) {
         for number in 0..WRITES_MAX {
@@ -99,9 +99,9 @@ fn a_full_disk_refuses_writes_and_goes_on_when_there_is_space() {
     wait("a run", || (!lines(&file).is_empty()).then_some(()));
     let process = cluster.pid(0);
 
-    let mut told = Told::default();
+    let mut saves = Saves::default();
     disk.fill();
-    told.write_until_refused(&cluster, "first");
+    saves.write_until_refused(&cluster, "first");
     // What was claimed before may still run; nothing is claimed any more.
     poll(Duration::from_secs(1), || None::<()>);
     let ran = lines(&file).len();
@@ -113,7 +113,7 @@ fn a_full_disk_refuses_writes_and_goes_on_when_there_is_space() {
         assert_names_the_disk(&answer.json());
         assert!(asked.elapsed() <= REFUSED_WITHIN, "{:?}", asked.elapsed());
     }
-    told.check(&cluster);
+    saves.check(&cluster);
     let status = wait("its status", || cluster.status(0));
     let shown = status["agent"]["disk"].as_str().unwrap_or_default();
     assert!(shown.starts_with("full: "), "{status}");
@@ -130,20 +130,20 @@ fn a_full_disk_refuses_writes_and_goes_on_when_there_is_space() {
         assert!([201, 503, 507].contains(&answer.status), "{answer:?}");
         (answer.status == 201).then_some(())
     });
-    told.acknowledged.insert("after".into(), "after".into());
+    saves.acknowledged.insert("after".into(), "after".into());
     assert_eq!((cluster.pid(0), cluster.has_process(0)), (process, true), "it was not restarted");
     wait("a run", || (lines(&file).len() > ran).then_some(()));
-    told.check(&cluster);
+    saves.check(&cluster);
 
     disk.fill();
-    told.write_until_refused(&cluster, "second");
+    saves.write_until_refused(&cluster, "second");
     cluster.kill(0);
     disk.free();
     cluster.spawn(0);
     cluster.settle(1, 0);
-    told.check(&cluster);
+    saves.check(&cluster);
     cluster.put_job(0, &job("last", "last"));
-    told.acknowledged.insert("last".into(), "last".into());
+    saves.acknowledged.insert("last".into(), "last".into());
     // A change of the job may overtake what is due at that time: first what is late has to run.
     let ran = lines(&file).len();
     wait("two more runs", || (lines(&file).len() > ran + 1).then_some(()));
@@ -170,9 +170,9 @@ fn server_without_space_stops_on_a_signal_and_starts_when_there_is_some() {
     let disk = SmallDisk::mount(&cluster.nodes[0].dir.join("data"), DISK_LEN);
     cluster.spawn(0);
     cluster.settle(1, 0);
-    let mut told = Told::default();
+    let mut saves = Saves::default();
     disk.fill();
-    told.write_until_refused(&cluster, "job");
+    saves.write_until_refused(&cluster, "job");
     cluster.signal(0, Signal::SIGTERM);
     let asked = Instant::now();
     assert_eq!(cluster.wait_exit(0).code(), Some(0));
@@ -191,7 +191,7 @@ fn server_without_space_stops_on_a_signal_and_starts_when_there_is_some() {
     wait("the server to wait again", || (waits(&cluster) == 2).then_some(()));
     disk.free();
     cluster.settle(1, 0);
-    told.check(&cluster);
+    saves.check(&cluster);
 }
 
 #[test]
@@ -205,9 +205,9 @@ fn a_server_starts_on_a_full_disk_again_and_again_and_answers_reads() {
     let disk = SmallDisk::mount(&dir.join("data"), 2 * DISK_LEN);
     cluster.spawn(0);
     cluster.settle(1, 0);
-    let mut told = Told::default();
-    told.acknowledged.insert("first".into(), "x".repeat(TEXT_LEN));
-    cluster.put_job(0, &job("first", &told.acknowledged["first"]));
+    let mut saves = Saves::default();
+    saves.acknowledged.insert("first".into(), "x".repeat(TEXT_LEN));
+    cluster.put_job(0, &job("first", &saves.acknowledged["first"]));
     wait("the reserve", || fs::metadata(dir.join(RESERVE)).ok().filter(|file| file.len() > 0));
     wait("a snapshot", || {
         let mut files = fs::read_dir(dir.join("data/snapshots")).ok()?.flatten();
@@ -215,7 +215,7 @@ fn a_server_starts_on_a_full_disk_again_and_again_and_answers_reads() {
     });
     for start in 0..3 {
         disk.fill();
-        told.write_until_refused(&cluster, &format!("before-{start}"));
+        saves.write_until_refused(&cluster, &format!("before-{start}"));
         cluster.kill(0);
         match start {
             // With smaller segments the last one is complete, so the election needs a new one.
@@ -230,7 +230,7 @@ fn a_server_starts_on_a_full_disk_again_and_again_and_answers_reads() {
         disk.fill();
         cluster.spawn(0);
         cluster.settle(1, 0);
-        told.check(&cluster);
+        saves.check(&cluster);
         wait("a list of executions", || cluster.rows(0, "first"));
     }
     disk.free();

@@ -122,8 +122,8 @@ fn check_traces(variable: &str, protocol: &str, path: &str) {
     cluster.post(0, "/v1/jobs/bad/run", "").unwrap();
     let mut spans: Vec<Value> = wait("the call and both attempts to be told", || {
         let lines = fs::read_to_string(file).ok()?;
-        let told = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-        let spans = told.filter(|it| it["protocol"] == protocol).flat_map(|it| {
+        let received = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        let spans = received.filter(|it| it["protocol"] == protocol).flat_map(|it| {
             let spans = it["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().cloned();
             spans.unwrap_or_default()
         });
@@ -144,7 +144,7 @@ fn check_traces(variable: &str, protocol: &str, path: &str) {
     assert_eq!(attribute(&spans[1], "cronclave.trigger"), "retry");
     // The process was told where it belongs.
     let rows = cluster.get(0, "/v1/jobs/bad/executions").unwrap().json();
-    let told = rows[0]["output"].as_str().unwrap().trim();
+    let received = rows[0]["output"].as_str().unwrap().trim();
     let hex = |id: &Value| {
         let bytes = STANDARD.decode(id.as_str().unwrap()).unwrap();
         bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()
@@ -152,7 +152,7 @@ fn check_traces(variable: &str, protocol: &str, path: &str) {
     let span = spans.iter().find(|span| attribute(span, "cronclave.execution") == &rows[0]["id"]);
     let span = span.unwrap();
     assert_eq!(
-        told,
+        received,
         format!("exit status 3\n00-{}-{}-01", hex(&span["traceId"]), hex(&span["spanId"]))
     );
 }

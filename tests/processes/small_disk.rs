@@ -44,10 +44,10 @@ pub(crate) fn has_own_mounts(test: &str) -> bool {
         .env("TMPDIR", dir.path())
         .output()
         .expect("unshare was there a moment ago");
-    let told = String::from_utf8_lossy(&output.stdout);
-    eprintln!("{told}{}", String::from_utf8_lossy(&output.stderr));
+    let printed = String::from_utf8_lossy(&output.stdout);
+    eprintln!("{printed}{}", String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{test} failed in a mount namespace of its own");
-    assert!(told.contains("1 passed"), "{test} is not the name of a test");
+    assert!(printed.contains("1 passed"), "{test} is not the name of a test");
     false
 }
 

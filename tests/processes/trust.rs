@@ -149,6 +149,6 @@ fn a_revoked_token_is_refused_by_every_server_at_once() {
     (0..3).for_each(|node| wait("the token to be refused", || (!listed(node)).then_some(())));
     let most = Duration::from_secs(10).mul_f64(slowness());
     assert!(revoked.elapsed() < most, "{:?}", revoked.elapsed());
-    let (_, told) = asks(2, &["audit"]);
-    assert!(told.contains("token ci revoked") && told.contains("local"), "{told}");
+    let (_, audit_log) = asks(2, &["audit"]);
+    assert!(audit_log.contains("token ci revoked") && audit_log.contains("local"), "{audit_log}");
 }

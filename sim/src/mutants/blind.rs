@@ -97,8 +97,8 @@ pub(super) fn judge(
                 }
                 (trial.is_dropped, trial.found_by) = (true, by.clone());
                 let place = chosen.iter().find(|place| place.id == fault).ok_or("no such fault")?;
-                let told = line(place, &by.map_or(Fate::Unseen, Fate::Simulator));
-                writeln!(out, "{told}").map_err(|error| error.to_string())?;
+                let verdict = line(place, &by.map_or(Fate::Unseen, Fate::Simulator));
+                writeln!(out, "{verdict}").map_err(|error| error.to_string())?;
             }
         }
         Ok::<_, String>(())

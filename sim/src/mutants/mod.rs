@@ -136,13 +136,13 @@ fn judge(
     let failed = |error: io::Error| error.to_string();
     let bench = Bench::new(schema, options.seeds as u64 * SEEDS_MAPPED, options.jobs)?;
     // A run that is interrupted has saved its results so far, and `again` continues from there.
-    let told = Mutex::new((out, last.clone()));
+    let progress = Mutex::new((out, last.clone()));
     parallel(options.jobs, chosen, |place| {
         if let Some(found @ (Fate::Tests | Fate::Simulator(_))) = last.get(&place.name) {
             return Ok(found.clone());
         }
         let fate = bench.judge(place, options.seeds)?;
-        let (out, so_far) = &mut *lock(&told);
+        let (out, so_far) = &mut *lock(&progress);
         writeln!(out, "{}", line(place, &fate)).map_err(failed)?;
         so_far.insert(place.name.clone(), fate.clone());
         write_fates(memory, so_far).map_err(failed)?;
@@ -188,9 +188,9 @@ pub fn read_excuses(text: &str) -> Result<BTreeMap<String, String>, String> {
         match line.strip_prefix("    ") {
             Some(reason) => {
                 for name in &names {
-                    let told = excuses.entry((*name).to_owned()).or_default();
-                    told.push_str(reason);
-                    told.push(' ');
+                    let excuse = excuses.entry((*name).to_owned()).or_default();
+                    excuse.push_str(reason);
+                    excuse.push(' ');
                 }
                 is_told = true;
             }
@@ -273,11 +273,11 @@ fn report(trials: &[(&Place, Fate)], excuses: &BTreeMap<String, String>) -> Stri
                 Fate::Unreached => sums.unreached += 1,
             }
         }
-        let told = format!("  {}:{} {}\n", place.file, place.line, place.name);
+        let listed = format!("  {}:{} {}\n", place.file, place.line, place.name);
         match fate {
             Fate::Simulator(by) => *checkers.entry(by).or_default() += 1,
-            Fate::Unseen if !is_excused => unseen.push_str(&told),
-            Fate::Unreached if !is_excused => unreached.push_str(&told),
+            Fate::Unseen if !is_excused => unseen.push_str(&listed),
+            Fate::Unreached if !is_excused => unreached.push_str(&listed),
             Fate::Tests | Fate::Unseen | Fate::Unreached => {}
         }
     }

@@ -147,7 +147,7 @@ impl Finder<'_> {
             let middle = Edit { at: op.clone(), side: Side::Instead, text: middle.to_owned() };
             vec![Edit::before(&left, head), middle, Edit::after(&right, tail)]
         };
-        let told = |to: &str| format!("`{}` with `{to}`", self.shown(whole.clone()));
+        let label = |to: &str| format!("`{}` with `{to}`", self.shown(whole.clone()));
         let other = match expr.op {
             BinOp::Lt(_) => "<=",
             BinOp::Le(_) => "<",
@@ -161,25 +161,25 @@ impl Finder<'_> {
             BinOp::Or(_) => "&&",
             _ => return,
         };
-        let told = told(other);
+        let label = label(other);
         match expr.op {
             BinOp::Eq(_) | BinOp::Ne(_) => {
-                self.plant(whole.clone(), &told, |is| negated(&whole, is));
+                self.plant(whole.clone(), &label, |is| negated(&whole, is));
             }
             BinOp::And(_) | BinOp::Or(_)
                 if asks_planted(&expr.left).is_some() || asks_planted(&expr.right).is_some() => {}
             BinOp::And(_) if has_let(&expr.left) || has_let(&expr.right) => {}
-            BinOp::And(_) => self.plant(whole, &told, |is| {
+            BinOp::And(_) => self.plant(whole, &label, |is| {
                 wrap("(if (".into(), &format!(") != {is} {{"), format!("}} else {{ {is} }})"))
             }),
-            BinOp::Or(_) => self.plant(whole, &told, |is| {
+            BinOp::Or(_) => self.plant(whole, &label, |is| {
                 wrap("(if (".into(), &format!(") == {is} {{"), format!("}} else {{ !{is} }})"))
             }),
-            BinOp::Add(_) | BinOp::Sub(_) => self.plant(whole, &told, |is| {
+            BinOp::Add(_) | BinOp::Sub(_) => self.plant(whole, &label, |is| {
                 let arm = format!("(l, r) => if {is} {{ l {other} r }} else {{ l {has} r }}");
                 wrap("(match ((".into(), "), (", format!(")) {{ {arm} }})"))
             }),
-            _ => self.plant(whole, &told, |is| {
+            _ => self.plant(whole, &label, |is| {
                 let arm = format!("(l, r) => if {is} {{ l {other} r }} else {{ l {has} r }}");
                 wrap("(match (&(".into(), "), &(", format!(")) {{ {arm} }})"))
             }),
@@ -211,8 +211,8 @@ impl Finder<'_> {
     fn answer(&mut self, expr: &Expr) {
         if is_atom(expr) && asks_planted(expr).is_none() {
             let at = range(expr);
-            let told = format!("`{}` negated", self.shown(at.clone()));
-            self.plant(at.clone(), &told, |is| negated(&at, is));
+            let label = format!("`{}` negated", self.shown(at.clone()));
+            self.plant(at.clone(), &label, |is| negated(&at, is));
         }
     }
 
@@ -225,8 +225,8 @@ impl Finder<'_> {
             _ => false,
         };
         if is_effect {
-            let told = format!("`{}` left out", self.shown(at.clone()));
-            self.plant(at.clone(), &told, |is| {
+            let label = format!("`{}` left out", self.shown(at.clone()));
+            self.plant(at.clone(), &label, |is| {
                 vec![Edit::before(&at, format!("if !{is} {{ ")), Edit::after(&at, " }".into())]
             });
         }
@@ -241,8 +241,8 @@ impl Finder<'_> {
         };
         let Some(argument) = call.args.first().filter(|_| call.args.len() == 1) else { return };
         let (whole, left, right) = (range(call), range(&*call.receiver), range(argument));
-        let told = format!("`{}` with `{other}`", self.shown(whole.clone()));
-        self.plant(whole.clone(), &told, |is| {
+        let label = format!("`{}` with `{other}`", self.shown(whole.clone()));
+        self.plant(whole.clone(), &label, |is| {
             let arm = format!("(l, r) => if {is} {{ l.{other}(r) }} else {{ l.{name}(r) }}");
             let instead = |at, text: String| Edit { at, side: Side::Instead, text };
             vec![
@@ -262,8 +262,8 @@ impl Finder<'_> {
             let at = range(argument);
             let (has, more) = (&self.source[at.clone()], value + 1);
             let other = format!("{more}{}", number.suffix());
-            let told = format!("`{has}` is {other}");
-            self.plant(at.clone(), &told, |is| {
+            let label = format!("`{has}` is {other}");
+            self.plant(at.clone(), &label, |is| {
                 let text = format!("(if {is} {{ {other} }} else {{ {has} }})");
                 vec![Edit { at, side: Side::Instead, text }]
             });
@@ -363,8 +363,8 @@ impl<'ast> Visit<'ast> for Finder<'_> {
             Expr::If(condition) => self.condition(condition),
             Expr::Lit(literal) => {
                 if let Lit::Bool(value) = &literal.lit {
-                    let (at, told) = (range(expr), format!("`{}` negated", value.value));
-                    self.plant(at.clone(), &told, |is| negated(&at, is));
+                    let (at, label) = (range(expr), format!("`{}` negated", value.value));
+                    self.plant(at.clone(), &label, |is| negated(&at, is));
                 }
             }
             Expr::MethodCall(call) => {

@@ -66,8 +66,8 @@ impl Schema {
                 let places = sources.all().filter(|place| !refused.contains(&place.id));
                 return Ok(Self { places: places.cloned().collect(), tree });
             }
-            let told = format!("round {round}: {count} faults, {} errors", errors.len());
-            writeln!(out, "{told}").map_err(in_tree)?;
+            let summary = format!("round {round}: {count} faults, {} errors", errors.len());
+            writeln!(out, "{summary}").map_err(in_tree)?;
             let blamed: BTreeSet<u32> =
                 errors.iter().flat_map(|error| error.blame(&planted)).collect();
             let before = refused.len();

@@ -198,13 +198,14 @@ fn map_tests(tests: &Path, map: &Path, jobs: usize) -> Result<ByTests, String> {
     };
     let listed = said(Command::new(tests).arg("--list"))?;
     let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
-    let told = said(
+    let listing = said(
         Command::new(tests)
             .args(["--exact", "--test-threads", &jobs.max(2).to_string()])
             .args(names)
             .env(VARIABLE, in_map(map)),
     )?;
-    let green = told.lines().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... ok"));
+    let green =
+        listing.lines().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... ok"));
     let green: BTreeSet<&str> = green.collect();
     if green.is_empty() {
         return Err("no unit test is green without a fault".to_owned());

@@ -537,9 +537,9 @@ impl Runs {
             Self::PlanAtLevel(path, level) => (*path, Some(level.0)),
         };
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("{path}.plan"));
-        let told = |error: String| format!("{}: {error}", file.display());
-        let text = fs::read_to_string(&file).map_err(|error| told(error.to_string()))?;
-        let mut plan: Plan = text.parse().map_err(|error| told(format!("{error}")))?;
+        let in_file = |error: String| format!("{}: {error}", file.display());
+        let text = fs::read_to_string(&file).map_err(|error| in_file(error.to_string()))?;
+        let mut plan: Plan = text.parse().map_err(|error| in_file(format!("{error}")))?;
         let own = plan.options.seed;
         plan.options.level = level.unwrap_or(plan.options.level);
         Ok(Cases { seeds: own..=own + SEEDS_OF_PLAN - 1, plan: Some((path, plan)) })

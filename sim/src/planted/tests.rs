@@ -143,9 +143,9 @@ fn each_result_is_printed_at_once_and_the_control_comes_first() {
     let [(suite, subjects)] = &choose(options).unwrap()[..] else { panic!("not one suite") };
     let judge = |subject| Trial { options, simulator: &Watchful }.judge(subject);
     try_each(*suite, subjects, &judge, &mut text).unwrap();
-    let told = String::from_utf8(text).unwrap();
-    assert!(told.starts_with("none: No fault is planted.\n    green\ncanary: "), "{told}");
-    assert!(told.contains("\n    found by canary (seed 5)\n"), "{told}");
+    let printed = String::from_utf8(text).unwrap();
+    assert!(printed.starts_with("none: No fault is planted.\n    green\ncanary: "), "{printed}");
+    assert!(printed.contains("\n    found by canary (seed 5)\n"), "{printed}");
 }
 
 #[test]

@@ -29,11 +29,11 @@ fn a_selection_without_experiments_is_refused() {
 
 #[test]
 fn a_slice_of_the_lattice_is_as_it_has_to_be() {
-    let mut told = Vec::new();
-    let summary = run(&options(), &mut told).expect("a vector takes everything");
-    let told = String::from_utf8(told).expect("it is text");
-    assert!(summary.is_green(), "{told}");
-    assert_eq!(summary.planted_rows.len(), 2, "{told}");
+    let mut printed = Vec::new();
+    let summary = run(&options(), &mut printed).expect("a vector takes everything");
+    let printed = String::from_utf8(printed).expect("it is text");
+    assert!(summary.is_green(), "{printed}");
+    assert_eq!(summary.planted_rows.len(), 2, "{printed}");
     let page = page(&summary);
     assert!(page.contains("all red") && page.contains("all green"), "{page}");
     assert!(!page.contains("RED"), "{page}");

@@ -26,11 +26,11 @@ fn entry(index: u64) -> Record {
 fn start(dir: &DataDir) -> (Recovered, Disk, Receiver<Completion>) {
     let (recovered, files) = dir.recover().unwrap();
     let (sender, receiver) = channel();
-    let tell = Box::new(move |event| match event {
+    let on_event = Box::new(move |event| match event {
         DiskEvent::Written(completion) => sender.send(completion).unwrap(),
         DiskEvent::Full { .. } | DiskEvent::Free => panic!("there is space: {event:?}"),
     });
-    (recovered, Disk::start(files, tell).unwrap(), receiver)
+    (recovered, Disk::start(files, on_event).unwrap(), receiver)
 }
 
 fn write(disk: &Disk, done: &Receiver<Completion>, write: u64, batch: Vec<Record>) {

@@ -138,9 +138,10 @@ mod tests {
 
     #[test]
     fn unknown_or_too_small_limit_is_refused() {
-        let told = |line| format!("plan 1\n{line}\nt=1 end").parse::<Plan>().unwrap_err().reason;
-        assert!(told("limits claim=2").contains("\"claim\" is not one of append-bytes, "));
-        assert!(told("limits claims=1").ends_with("claims=N, with at least 2"));
-        assert!(told("provoke all").contains("repeated-order"));
+        let error_of =
+            |line| format!("plan 1\n{line}\nt=1 end").parse::<Plan>().unwrap_err().reason;
+        assert!(error_of("limits claim=2").contains("\"claim\" is not one of append-bytes, "));
+        assert!(error_of("limits claims=1").ends_with("claims=N, with at least 2"));
+        assert!(error_of("provoke all").contains("repeated-order"));
     }
 }

@@ -665,22 +665,23 @@ t=30.000 end
 
     #[test]
     fn what_is_wrong_is_named_with_its_line() {
-        let told = |text: &str| text.parse::<Plan>().unwrap_err().to_string();
-        assert!(told("plan 2\nt=1 end").starts_with("line 1: \"plan 2\""));
+        let error_of = |text: &str| text.parse::<Plan>().unwrap_err().to_string();
+        assert!(error_of("plan 2\nt=1 end").starts_with("line 1: \"plan 2\""));
         assert!(
-            told("plan 1\nsize 3\nt=1 end").starts_with("line 2: \"size\" is not a known option")
+            error_of("plan 1\nsize 3\nt=1 end")
+                .starts_with("line 2: \"size\" is not a known option")
         );
-        assert!(told("plan 1\nt=1 crash n3\nt=2 end").starts_with("line 2: \"crash n3\""));
-        assert!(told("plan 1\nt=1 kill n9\nt=2 end").contains("there is no machine n9"));
-        assert!(told("plan 1\nt=2 mark\nt=1 mark\nt=3 end").starts_with("line 3:"));
-        assert!(told("plan 1\nt=-1 mark\nt=3 end").contains("not a time in seconds"));
-        assert!(told("plan 1\nservers 8\nt=3 end").contains("1 to 7"));
-        assert!(told("plan 1\nt=1 config n1 raft-multiplier=11\nt=3 end").contains("1 to 10"));
-        assert!(told("plan 1\nt=1 burst n1 5000\nt=3 end").contains("from 1 to 1000"));
-        assert!(told("plan 1\nt=1 narrow n1 0\nt=3 end").contains("at least 1000"));
-        assert!(told("plan 1\nt=1 output 300000\nt=3 end").contains("at most 256000"));
-        assert!(told("plan 1").contains("end"));
-        assert!(told("").contains("a plan begins"));
+        assert!(error_of("plan 1\nt=1 crash n3\nt=2 end").starts_with("line 2: \"crash n3\""));
+        assert!(error_of("plan 1\nt=1 kill n9\nt=2 end").contains("there is no machine n9"));
+        assert!(error_of("plan 1\nt=2 mark\nt=1 mark\nt=3 end").starts_with("line 3:"));
+        assert!(error_of("plan 1\nt=-1 mark\nt=3 end").contains("not a time in seconds"));
+        assert!(error_of("plan 1\nservers 8\nt=3 end").contains("1 to 7"));
+        assert!(error_of("plan 1\nt=1 config n1 raft-multiplier=11\nt=3 end").contains("1 to 10"));
+        assert!(error_of("plan 1\nt=1 burst n1 5000\nt=3 end").contains("from 1 to 1000"));
+        assert!(error_of("plan 1\nt=1 narrow n1 0\nt=3 end").contains("at least 1000"));
+        assert!(error_of("plan 1\nt=1 output 300000\nt=3 end").contains("at most 256000"));
+        assert!(error_of("plan 1").contains("end"));
+        assert!(error_of("").contains("a plan begins"));
     }
 
     #[test]

@@ -198,9 +198,9 @@ mod tests {
 
     #[test]
     fn a_fault_that_a_plan_cannot_have_is_refused_with_a_way_out() {
-        let told = |name: &str| name.parse::<Mutant>().unwrap_err().to_string();
-        assert!(told("nothing").starts_with("there is no planted fault \"nothing\""));
-        assert!(told("quorum-too-small").ends_with("run `mutants quorum-too-small`"));
-        assert!(told("window-lost").ends_with("`mutants window-lost` builds one that has it"));
+        let error_of = |name: &str| name.parse::<Mutant>().unwrap_err().to_string();
+        assert!(error_of("nothing").starts_with("there is no planted fault \"nothing\""));
+        assert!(error_of("quorum-too-small").ends_with("run `mutants quorum-too-small`"));
+        assert!(error_of("window-lost").ends_with("`mutants window-lost` builds one that has it"));
     }
 }

@@ -38,8 +38,8 @@ pub(super) fn without_time(line: &str) -> &str {
 
 /// Returns the answer that `text` is about.
 pub(super) fn answer(text: &str) -> Answer {
-    let told = |listed: &&[&str]| words(text).any(|word| listed.contains(&word.as_str()));
-    let found = ANSWERS.iter().find(|(_, listed)| told(listed));
+    let mentions = |listed: &&[&str]| words(text).any(|word| listed.contains(&word.as_str()));
+    let found = ANSWERS.iter().find(|(_, listed)| mentions(listed));
     found.map_or(Answer::Asked, |(answer, _)| *answer)
 }
 

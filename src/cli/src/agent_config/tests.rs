@@ -319,13 +319,13 @@ fn notification_settings_are_read_as_in_dkron() {
     let file = "server: true\nstatsd-addr: stats\ndog-statsd-addr: '127.0.0.1:9125'\n\
                 dog-statsd-tags: ['env:test', cron]\nenable-prometheus: true\n\
                 metrics-addr: ':9000'\notel-endpoint: 'otel:4317'\n";
-    let told = bench().file("dkron.yml", file).config().services.telemetry;
-    let addrs: Vec<&str> = told.statsd.iter().map(|target| &*target.addr).collect();
+    let read = bench().file("dkron.yml", file).config().services.telemetry;
+    let addrs: Vec<&str> = read.statsd.iter().map(|target| &*target.addr).collect();
     assert_eq!(addrs, ["stats:8125", "127.0.0.1:9125"]);
     let tags = [("env".to_owned(), "test".to_owned()), (String::new(), "cron".to_owned())];
-    assert_eq!(told.statsd[1].dialect, Dialect::Tags(tags.to_vec()));
-    assert_eq!(told.addr, Some("0.0.0.0:9000".parse().unwrap()));
-    assert_eq!((told.has_dkron_names, told.traces.as_deref()), (true, Some("otel:4317")));
+    assert_eq!(read.statsd[1].dialect, Dialect::Tags(tags.to_vec()));
+    assert_eq!(read.addr, Some("0.0.0.0:9000".parse().unwrap()));
+    assert_eq!((read.has_dkron_names, read.traces.as_deref()), (true, Some("otel:4317")));
     let silent = bench().file("dkron.yml", "server: true\n").config().services.telemetry;
     assert!(silent.addr.is_none() && silent.statsd.is_empty() && silent.traces.is_none());
 }

@@ -476,17 +476,17 @@ fn change_right_after_another_one_of_its_job_does_not_overtake_what_is_due() {
 #[test]
 fn an_operator_learns_which_time_zone_counts() {
     let mut bench = Bench::start();
-    let told = |bench: &mut Bench| -> Vec<String> {
+    let logged = |bench: &mut Bench| -> Vec<String> {
         let notice = |event| if let Event::SettingNotice(text) = event { Some(text) } else { None };
         std::mem::take(&mut bench.events).into_iter().filter_map(notice).collect()
     };
-    assert_eq!(told(&mut bench), [""; 0]);
+    assert_eq!(logged(&mut bench), [""; 0]);
 
     let mut bench = Bench::boot(config(1));
     let zone = ZoneOrigin::Machine("Asia/Tokyo".to_owned());
     bench.node.set_policy(Policy { zone, ..Policy::default() });
     bench.lead();
-    let notices = told(&mut bench);
+    let notices = logged(&mut bench);
     assert_eq!(notices.len(), 1, "{notices:?}");
     assert!(notices[0].contains("the time zone Asia/Tokyo,"));
 
@@ -494,7 +494,7 @@ fn an_operator_learns_which_time_zone_counts() {
     bench.restart_as(NodeConfig { timezone, ..config(2) }, None);
     bench.node.set_policy(Policy { zone: ZoneOrigin::Set, ..Policy::default() });
     bench.lead();
-    let notices = told(&mut bench);
+    let notices = logged(&mut bench);
     assert_eq!(notices.len(), 1, "{notices:?}");
     assert!(notices[0].ends_with("run on UTC; to change this: cronclave timezone Europe/Berlin"));
 }

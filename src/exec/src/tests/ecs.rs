@@ -109,8 +109,8 @@ async fn ecs_runs_a_task_whose_lines_are_read_and_which_can_be_stopped() {
     let url = format!("{url}/moto-api/state-manager/set-transition");
     let ends = json!({ "model_name": "ecs::task", "transition": { "progression": "immediate" } });
     cronclave_net::tls::install();
-    let told = reqwest::Client::new().post(url).json(&ends).send().await.unwrap();
-    assert!(told.status().is_success());
+    let received = reqwest::Client::new().post(url).json(&ends).send().await.unwrap();
+    assert!(received.status().is_success());
     let (result, _) = finished(events).await;
     assert_eq!((result.outcome, result.exit_code), (Outcome::Succeeded, Some(0)), "{result:?}");
 
@@ -125,12 +125,12 @@ async fn ecs_runs_a_task_whose_lines_are_read_and_which_can_be_stopped() {
 #[tokio::test]
 async fn a_task_is_followed_while_aws_has_nothing_to_say_of_it() {
     let calls = Arc::new(Mutex::new(Vec::<(String, Value)>::new()));
-    let told = Arc::clone(&calls);
+    let received = Arc::clone(&calls);
     let answer = move |headers: HeaderMap, call: Bytes| {
         let action = headers["x-amz-target"].to_str().unwrap().rsplit_once('.').unwrap().1;
-        let mut told = told.lock().unwrap();
-        told.push((action.to_owned(), serde_json::from_slice(&call).unwrap()));
-        let count = told.iter().filter(|(known, _)| known == action).count();
+        let mut received = received.lock().unwrap();
+        received.push((action.to_owned(), serde_json::from_slice(&call).unwrap()));
+        let count = received.iter().filter(|(known, _)| known == action).count();
         let answer = match (action, count) {
             ("DescribeTaskDefinition", _) => {
                 json!({ "taskDefinition": { "containerDefinitions": [{ "name": "one" }] } })

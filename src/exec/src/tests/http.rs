@@ -207,10 +207,10 @@ async fn a_program_can_be_an_executor() {
     executor.launch(LaunchSpec { executor: "exec".to_owned(), ..launch(&config) });
     let result = finished(events).await.0;
     assert_eq!((result.outcome, result.reason.as_str()), (Outcome::Failed, "no room"));
-    let (told, output) = result.output.split_once('\n').unwrap();
-    let told: serde_json::Value = serde_json::from_str(told).unwrap();
-    assert_eq!(told["job"], "nightly");
-    assert_eq!((&told["attempt"], &told["config"]["to"]), (&2.into(), &"a \"b\"".into()));
+    let (received, output) = result.output.split_once('\n').unwrap();
+    let received: serde_json::Value = serde_json::from_str(received).unwrap();
+    assert_eq!(received["job"], "nightly");
+    assert_eq!((&received["attempt"], &received["config"]["to"]), (&2.into(), &"a \"b\"".into()));
     assert_eq!(output, "half\n");
 }
 

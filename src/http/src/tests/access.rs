@@ -178,10 +178,10 @@ async fn audit_log_has_each_change_with_its_author_and_old_version() {
     assert_eq!(server.by("operator", Method::POST, "/v1/jobs/a/run", None).await, 200);
     assert_eq!(server.by("editor", Method::DELETE, "/v1/jobs/a", None).await, 200);
     let (_, versions) = server.call(Method::GET, "/v1/jobs/a/versions", editor, None).await;
-    let told: Vec<_> =
+    let listed: Vec<_> =
         versions.as_array().unwrap().iter().map(|it| (&it["act"], &it["by"])).collect();
     assert_eq!(
-        json!(told),
+        json!(listed),
         json!([["delete", "editor"], ["change", "admin"], ["create", "editor"]])
     );
     assert_eq!(versions[1]["before"]["schedule"], "@every 1h");

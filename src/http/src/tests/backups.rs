@@ -59,8 +59,8 @@ async fn a_backup_makes_another_cluster_what_this_one_was() {
     assert_eq!(lines_of(&backup.text, "node").len(), 1);
 
     let dry = new.restore("dry_run", &backup.text).await.json();
-    let told = |name: &str, result: &str| json!({ "job": name, "result": result });
-    assert_eq!(dry["jobs"], json!([told("first", "new"), told("after", "new")]));
+    let result_of = |name: &str, result: &str| json!({ "job": name, "result": result });
+    assert_eq!(dry["jobs"], json!([result_of("first", "new"), result_of("after", "new")]));
     assert!(new.get("/v1/jobs").await.names().is_empty());
 
     let report = new.restore("", &backup.text).await;
@@ -73,7 +73,7 @@ async fn a_backup_makes_another_cluster_what_this_one_was() {
     let first = new.get("/v1/jobs/first").await.json();
     assert_eq!((&first["success_count"], &first["dependent_jobs"]), (&json!(1), &json!(["after"])));
     let again = new.restore("", &backup.text).await.json();
-    assert_eq!(again["jobs"], json!([told("first", "same"), told("after", "same")]));
+    assert_eq!(again["jobs"], json!([result_of("first", "same"), result_of("after", "same")]));
 }
 
 #[tokio::test]

@@ -110,11 +110,11 @@ async fn the_manual_has_every_metric_and_no_other() {
     let rows = manual
         .lines()
         .filter(|line| line.starts_with("| `cronclave_") || line.starts_with("| `process_"));
-    let told = rows.flat_map(|row| {
+    let returned = rows.flat_map(|row| {
         let names = row.split('|').nth(1).unwrap_or_default().split('`').skip(1).step_by(2);
         names.map(|name| name.split('{').next().unwrap_or_default().to_owned())
     });
-    assert_eq!(told.collect::<BTreeSet<_>>(), shown.collect::<BTreeSet<_>>());
+    assert_eq!(returned.collect::<BTreeSet<_>>(), shown.collect::<BTreeSet<_>>());
 }
 
 #[tokio::test]

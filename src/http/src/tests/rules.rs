@@ -213,8 +213,8 @@ async fn a_saved_list_of_jobs_is_restored_with_parents_first_and_counters() {
     let request = request.header("content-type", "multipart/form-data; boundary=x");
     let restored = bench.send(request).await;
     assert_eq!(restored.status, StatusCode::OK, "{}", restored.text);
-    let told: Vec<String> = serde_json::from_str(restored.json().as_str().unwrap()).unwrap();
-    assert_eq!(told, ["success create root", "success create leaf"]);
+    let results: Vec<String> = serde_json::from_str(restored.json().as_str().unwrap()).unwrap();
+    assert_eq!(results, ["success create root", "success create leaf"]);
     let leaf = bench.get("/v1/jobs/leaf").await.json();
     assert_eq!((&leaf["success_count"], &leaf["error_count"]), (&json!(7), &json!(2)));
     assert_eq!(leaf["last_success"], "2026-12-01T02:00:00Z");

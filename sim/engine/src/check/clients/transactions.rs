@@ -414,8 +414,9 @@ impl Transactions {
             let may_be_void = edits.iter().all(|Edit { before, after, .. }| {
                 before == after || after.job().map(confined).as_ref() == Some(before)
             });
-            let holds =
-                answer.is_none_or(|told| told == *saved_by || (may_be_void && saved_by.is_none()));
+            let holds = answer.is_none_or(|answered| {
+                answered == *saved_by || (may_be_void && saved_by.is_none())
+            });
             self.whole.check(judge, holds, || {
                 format!("change {} was answered with {answer:?}, but saved by {saved_by:?}", op.0)
             });

@@ -40,15 +40,15 @@ mod tests {
     #[test]
     fn many_idle_turns_in_a_row_are_reported_once() {
         let mut spins = BusyLoops::new(2);
-        let told = (0..200).filter(|_| spins.on_turn(1, true)).count();
-        assert_eq!((told, spins.compared()), (1, 200));
+        let alarms = (0..200).filter(|_| spins.on_turn(1, true)).count();
+        assert_eq!((alarms, spins.compared()), (1, 200));
     }
 
     #[test]
     fn a_node_that_does_something_now_and_then_does_not_spin() {
         let mut spins = BusyLoops::new(2);
-        let told = (0..200).filter(|turn| spins.on_turn(0, turn % 50 != 0)).count();
-        assert_eq!(told, 0);
+        let alarms = (0..200).filter(|turn| spins.on_turn(0, turn % 50 != 0)).count();
+        assert_eq!(alarms, 0);
         assert!((0..200).all(|_| !spins.on_turn(1, false)));
     }
 }

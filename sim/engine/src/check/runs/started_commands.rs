@@ -128,17 +128,17 @@ impl StartedCommands {
         for name in named {
             let all = self.secrets.get(name).map_or(&never[..], Vec::as_slice);
             let claimed = all.partition_point(|(from, _)| *from <= start.execution.claim);
-            let told = start.secrets.get(name);
+            let passed = start.secrets.get(name);
             let is_it = |(_, secret): &Since| {
-                secret.as_ref().filter(may_use).map(|secret| &secret.sealed) == told
+                secret.as_ref().filter(may_use).map(|secret| &secret.sealed) == passed
             };
             let is_good = all[claimed.saturating_sub(1)..].iter().any(is_it);
             // The checker `teams` sees to it that it is withheld.
-            let is_withheld = told.is_none() && !reaches(&model.rules.teams, name, &start.job);
+            let is_withheld = passed.is_none() && !reaches(&model.rules.teams, name, &start.job);
             self.count.check(
                 judge,
                 is_good || Exemption::SecretOfOtherTeam.allows(is_withheld),
-                || format!("{start:?} gets {told:?} as the secret {name}, which was {all:?}"),
+                || format!("{start:?} gets {passed:?} as the secret {name}, which was {all:?}"),
             );
         }
     }

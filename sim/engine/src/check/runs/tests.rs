@@ -46,7 +46,7 @@ fn a_command_from_before_the_claim_is_found() {
 
 #[test]
 fn a_secret_that_is_not_for_the_job_or_another_one_is_found() {
-    let found = |jobs: &str, told: &[&[u8]]| {
+    let found = |jobs: &str, passed: &[&[u8]]| {
         let config = BTreeMap::from([("command".to_owned(), "${secret:s}".to_owned())]);
         let names_it = JobSpec { executor_config: config.clone().into(), ..spec("a", "@manually") };
         let mut run = TestRun::new(&names_it);
@@ -59,8 +59,8 @@ fn a_secret_that_is_not_for_the_job_or_another_one_is_found() {
         let rule = ClusterRule::Secret { name: "s".to_owned(), secret: Some(Arc::new(secret)) };
         run.apply(&stamped(1, Command::Rule(rule)));
         let claim = run.claim_as(Trigger::Manual, 10, None, Plan::Run(vec![target(0)]));
-        let told = told.iter().map(|secret| ("s".to_owned(), secret.to_vec()));
-        (run.cluster.config, run.cluster.secrets) = (config, told.collect());
+        let passed = passed.iter().map(|secret| ("s".to_owned(), secret.to_vec()));
+        (run.cluster.config, run.cluster.secrets) = (config, passed.collect());
         run.cluster.start(execution(claim, 0), "a", 10, 0);
         run.cluster.found("what is started").len()
     };
@@ -151,9 +151,9 @@ fn recipient_that_is_left_out_or_gets_a_letter_twice_is_found() {
 #[test]
 fn missing_and_invented_notifications_are_found() {
     use Occasion::{Failure, Success};
-    let found = |told: &[Occasion]| {
+    let found = |passed: &[Occasion]| {
         let accepted: &[Receipt] = &[Receipt::Accepted];
-        notice_violations(&Vec::from_iter(told.iter().map(|occasion| (*occasion, accepted))))
+        notice_violations(&Vec::from_iter(passed.iter().map(|occasion| (*occasion, accepted))))
     };
     assert_eq!((found(&[Failure]), found(&[])), (0, 1));
     assert_eq!((found(&[Failure, Success]), found(&[Failure, Failure, Failure])), (1, 1));

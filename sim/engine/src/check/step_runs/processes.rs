@@ -83,8 +83,8 @@ impl StepRuns {
         place: &StepExecution,
         spec: &LaunchSpec,
     ) -> Option<String> {
-        let told = spec.run.variables.get("CRONCLAVE_OUTCOME")?;
-        if told != "succeeded" || !round.is_stopped_early {
+        let passed = spec.run.variables.get("CRONCLAVE_OUTCOME")?;
+        if passed != "succeeded" || !round.is_stopped_early {
             return None;
         }
         let work = round.iter().filter(|it| it.0.run_on != StepRunOn::Always && it.1.has_failed());

@@ -52,7 +52,7 @@ impl Bench {
     }
 
     /// Returns the events since the last call, as an operator reads them.
-    fn told(&mut self) -> Vec<String> {
+    fn logged(&mut self) -> Vec<String> {
         std::mem::take(&mut self.events).iter().map(ToString::to_string).collect()
     }
 }
@@ -64,17 +64,17 @@ fn agent(hello: &mut Hello) {
 #[test]
 fn people_learn_who_came_who_left_and_who_is_lost() {
     let mut bench = Bench::start();
-    bench.told();
+    bench.logged();
     let mut session = bench.meet(1, "a1", agent);
-    assert!(bench.told().contains(&"member a1 at a1:6868 is up".to_owned()));
+    assert!(bench.logged().contains(&"member a1 at a1:6868 is up".to_owned()));
     bench.part(session);
-    assert_eq!(bench.told(), ["member a1 does not answer"]);
+    assert_eq!(bench.logged(), ["member a1 does not answer"]);
     session = bench.meet(2, "a1", agent);
     bench.part(session);
     session = bench.meet(3, "a1", |hello| (hello.server, hello.left) = (false, true));
-    bench.told();
+    bench.logged();
     bench.part(session);
-    assert_eq!(bench.told(), ["member a1 has left"]);
+    assert_eq!(bench.logged(), ["member a1 has left"]);
 }
 
 #[test]
@@ -107,16 +107,16 @@ fn a_peer_that_comes_again_has_one_session() {
 fn an_agent_says_every_ten_seconds_what_is_missing() {
     let mut bench = Bench::boot(NodeConfig { role: NodeRole::Agent, ..config(1) });
     bench.pass(Duration::from_secs(11));
-    let told = bench.told().concat();
-    assert!(told.contains("no leader: waiting for a server to answer"), "{told}");
+    let logged = bench.logged().concat();
+    assert!(logged.contains("no leader: waiting for a server to answer"), "{logged}");
     bench.meet(1, "a2", agent);
     bench.pass(Duration::from_secs(11));
-    let told = bench.told().concat();
-    assert!(told.contains("no leader: waiting for a server to answer"), "{told}");
+    let logged = bench.logged().concat();
+    assert!(logged.contains("no leader: waiting for a server to answer"), "{logged}");
     bench.meet(2, "s1", |hello| hello.server = true);
     bench.pass(Duration::from_secs(11));
-    let told = bench.told().concat();
-    assert!(told.contains("one server answers, but is not the leader"), "{told}");
+    let logged = bench.logged().concat();
+    assert!(logged.contains("one server answers, but is not the leader"), "{logged}");
 }
 
 #[test]

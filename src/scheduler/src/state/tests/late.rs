@@ -85,8 +85,8 @@ fn what_waits_when_the_times_of_its_job_are_changed_is_missed() {
     bench.put(JobSpec { schedule: "@every 7s".to_owned(), ..spec("a") });
     assert_eq!(bench.late(), []);
     let rows = bench.rows_of("a");
-    let told: Vec<_> = rows.iter().map(|execution| (execution.due, execution.span)).collect();
-    assert_eq!(told, [(secs(10), Some(span(10, 30))), (secs(40), None)]);
+    let recorded: Vec<_> = rows.iter().map(|execution| (execution.due, execution.span)).collect();
+    assert_eq!(recorded, [(secs(10), Some(span(10, 30))), (secs(40), None)]);
     assert!(rows.iter().all(|execution| execution.reason.contains("changed before it could run")));
 }
 

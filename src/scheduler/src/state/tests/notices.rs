@@ -51,7 +51,7 @@ impl Bench {
         self.finish(rows.first, outcome);
     }
 
-    fn told(&mut self, upto: u64, refusal: &str) -> Applied {
+    fn deliver(&mut self, upto: u64, refusal: &str) -> Applied {
         let (rule, refusal) = ("a".to_owned(), refusal.to_owned());
         self.run(Command::Told { rule, upto, refusal })
     }
@@ -152,7 +152,7 @@ fn what_was_taken_goes_and_what_was_not_is_tried_again_for_a_day() {
     for _ in 0..3 {
         bench.run_to("web", Outcome::Failed);
     }
-    bench.told(2, "");
+    bench.deliver(2, "");
     let queue = bench.outlet("a");
     assert_eq!((queue.begin, queue.told, queue.waiting.len()), (2, 2, 1));
     assert_eq!(queue.ready_at(bench.now), Some(bench.now + Duration::from_secs(60)));
@@ -161,10 +161,10 @@ fn what_was_taken_goes_and_what_was_not_is_tried_again_for_a_day() {
     let right = Wall::from_secs(bench.now.as_secs() - 3_600);
     assert_eq!(queue.ready_at(right), Some(right));
     // A delivery result that is reported twice removes no further notifications.
-    bench.told(2, "");
+    bench.deliver(2, "");
     assert_eq!(bench.outlet("a").waiting.len(), 1);
     for tries in 1..=3 {
-        bench.told(3, "status 500");
+        bench.deliver(3, "status 500");
         let trouble = bench.outlet("a").trouble.clone().unwrap();
         assert_eq!((trouble.tries, trouble.reason.as_str()), (tries, "status 500"));
         let pause = Duration::from_secs(5 << (tries - 1));
@@ -172,15 +172,15 @@ fn what_was_taken_goes_and_what_was_not_is_tried_again_for_a_day() {
     }
     // The day begins after the gap, for which a notification may have to wait.
     bench.now = bench.now + KEPT_FOR + Duration::from_secs(60);
-    bench.told(3, "status 500");
+    bench.deliver(3, "status 500");
     assert_eq!((bench.outlet("a").waiting.len(), bench.outlet("a").dropped_at), (1, None));
     bench.now = bench.now + Duration::from_secs(1);
-    bench.told(3, "status 500");
+    bench.deliver(3, "status 500");
     let queue = bench.outlet("a");
     assert_eq!((queue.waiting.len(), queue.dropped, queue.begin), (0, 1, 3));
     assert_eq!(queue.dropped_at, Some(bench.now));
     assert_eq!(bench.notify("a", None), Applied::SettingsChanged);
-    assert_eq!(bench.told(3, ""), Applied::Rejected(Reject::RuleNotFound));
+    assert_eq!(bench.deliver(3, ""), Applied::Rejected(Reject::RuleNotFound));
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn retry_of_a_late_attempt_that_never_started_is_not_announced_again() {
 fn queued_notifications_stay_when_their_rule_is_changed() {
     let mut bench = bench(&[Occasion::Failure], &[]);
     bench.run_to("web", Outcome::Failed);
-    bench.told(1, "status 500");
+    bench.deliver(1, "status 500");
     let other = rule(&[Occasion::Success], &[]);
     bench.notify("a", Some(Arc::clone(&other)));
     assert_eq!(bench.unsent("a"), ["web failure"]);

@@ -211,7 +211,7 @@ fn a_copy_of_a_living_node_is_refused_by_name_and_address() {
 
 #[test]
 fn only_a_server_of_the_same_cluster_that_speaks_of_this_boot_is_believed() {
-    let told = |by: Hello, boot: u64| {
+    let seen_boot = |by: Hello, boot: u64| {
         let mut links = Links::new(hello("a", 5, 1), BTreeMap::new(), 1);
         let (now, session) = (Mono::from_micros(1), SessionId(1));
         links.on_connected(now, session, None, somebody());
@@ -221,11 +221,11 @@ fn only_a_server_of_the_same_cluster_that_speaks_of_this_boot_is_believed() {
             encode(&Envelope { wall: Wall::from_micros(0), messages, stamp: None, flow: None });
         seen(&links.on_frame(now, session, &payload, |_| Known::default()))
     };
-    assert_eq!(told(hello("b", 1, 1), 5), Some(Boot(9)));
-    assert_eq!(told(hello("b", 1, 1), 4), None);
-    assert_eq!(told(Hello { server: false, ..hello("b", 1, 1) }, 5), None);
-    assert_eq!(told(Hello { cluster: None, ..hello("b", 1, 1) }, 5), None);
-    assert_eq!(told(Hello { cluster: Some(ClusterId(8)), ..hello("b", 1, 1) }, 5), None);
+    assert_eq!(seen_boot(hello("b", 1, 1), 5), Some(Boot(9)));
+    assert_eq!(seen_boot(hello("b", 1, 1), 4), None);
+    assert_eq!(seen_boot(Hello { server: false, ..hello("b", 1, 1) }, 5), None);
+    assert_eq!(seen_boot(Hello { cluster: None, ..hello("b", 1, 1) }, 5), None);
+    assert_eq!(seen_boot(Hello { cluster: Some(ClusterId(8)), ..hello("b", 1, 1) }, 5), None);
 }
 
 /// For example, a server that came back without its disk may connect to this node while this node
@@ -331,7 +331,7 @@ fn what_a_node_says_of_its_disk_in_the_life_of_a_session_counts_and_so_does_what
 
 #[test]
 fn a_node_that_holds_what_it_is_said_to_have_lost_does_not_believe_it() {
-    let told = |promise: Promise| {
+    let seen_boot = |promise: Promise| {
         let mut links = Links::new(with((3, 9), 5, 1), BTreeMap::new(), 1);
         let (now, session) = (Mono::from_micros(1), SessionId(1));
         links.on_connected(now, session, None, somebody());
@@ -342,8 +342,8 @@ fn a_node_that_holds_what_it_is_said_to_have_lost_does_not_believe_it() {
         seen(&links.on_frame(now, session, &payload, |_| Known::default()))
     };
     let upto = |index| Some((Term(3), LogIndex(index)));
-    assert_eq!(told(Promise { term: Term(3), upto: upto(9) }), None);
-    assert_eq!(told(Promise { term: Term(3), upto: upto(10) }), Some(Boot(4)));
+    assert_eq!(seen_boot(Promise { term: Term(3), upto: upto(9) }), None);
+    assert_eq!(seen_boot(Promise { term: Term(3), upto: upto(10) }), Some(Boot(4)));
 }
 
 #[test]

@@ -34,15 +34,15 @@ impl Bench {
         self.apply(Command::Claim(step.claims));
         self.leader.on_claimed();
         let reasons = step.placements.iter().map(|it| it.reason.clone());
-        let mut told: Vec<String> = reasons.filter(|reason| !reason.is_empty()).collect();
+        let mut messages: Vec<String> = reasons.filter(|reason| !reason.is_empty()).collect();
         self.apply(Command::Place(step.placements));
         self.leader.on_placed();
         for (execution, result) in step.lost {
-            told.push(format!("{execution}: {}", result.reason));
+            messages.push(format!("{execution}: {}", result.reason));
             self.apply(Command::Finished { execution, result });
             self.leader.on_reported(execution);
         }
-        told
+        messages
     }
 
     /// Returns the nodes of the open executions; `-` for one that waits.
@@ -138,12 +138,12 @@ fn a_run_that_waited_behind_another_waits_for_its_node_as_well() {
         bench.leave(0);
         assert_eq!(bench.work(), [""; 0]);
         bench.pass(SECOND * 40);
-        let told = bench.work();
+        let messages = bench.work();
         if node_wait.is_some() {
-            assert!(told[0].contains("30 s (node_wait): no node"), "{told:?}");
+            assert!(messages[0].contains("30 s (node_wait): no node"), "{messages:?}");
             continue;
         }
-        assert_eq!(told, [""; 0]);
+        assert_eq!(messages, [""; 0]);
         bench.come_back(0);
         bench.work();
         assert_eq!(bench.runs_on(), ["alpha"]);
@@ -153,8 +153,8 @@ fn a_run_that_waited_behind_another_waits_for_its_node_as_well() {
         bench.finish(due);
         bench.leave(0);
         bench.pass(MINUTE * 61);
-        let told = bench.work();
-        assert!(told[0].contains("3600 s (misfire grace): no node"), "{told:?}");
+        let messages = bench.work();
+        assert!(messages[0].contains("3600 s (misfire grace): no node"), "{messages:?}");
     }
 }
 
@@ -165,8 +165,8 @@ fn lose(bench: &mut Bench) {
     bench.leave(0);
     bench.work();
     bench.pass(MINUTE);
-    let told = bench.work();
-    assert!(told[0].contains("did not answer for 60 s"), "{told:?}");
+    let messages = bench.work();
+    assert!(messages[0].contains("did not answer for 60 s"), "{messages:?}");
     bench.pass(SECOND);
 }
 
@@ -225,8 +225,8 @@ fn a_lost_run_that_goes_on_is_not_tried_again_beside_itself() {
     bench.leave(0);
     bench.work();
     bench.pass(MINUTE);
-    let told = bench.work();
-    assert!(told[0].starts_with(&format!("{lost}: its node did not answer")), "{told:?}");
+    let messages = bench.work();
+    assert!(messages[0].starts_with(&format!("{lost}: its node did not answer")), "{messages:?}");
     let execution = bench.state.open().next().unwrap();
     assert_eq!(bench.state.kept_back(bench.job(), execution), None);
 }
@@ -244,8 +244,8 @@ fn a_retry_that_waits_for_one_node_does_not_hold_up_the_others() {
         assert_eq!(bench.work(), [""; 0]);
         let next = bench.job().next.unwrap();
         bench.pass(next.saturating_since(bench.now.wall) - SECOND);
-        let told = bench.work();
-        assert!(told[0].contains("only alpha can run it"), "{told:?}");
+        let messages = bench.work();
+        assert!(messages[0].contains("only alpha can run it"), "{messages:?}");
         bench.pass(SECOND);
         bench.work();
         assert_eq!(bench.runs_on(), ["beta"], "{concurrency:?}");
@@ -275,8 +275,8 @@ fn a_retry_without_a_node_keeps_no_place_in_a_limit() {
     bench.apply(Command::Claim(vec![claim]));
     assert_eq!(bench.work(), [""; 0], "its node may be back in a moment");
     bench.pass(SECOND * 30);
-    let told = bench.work();
-    assert!(told[0].starts_with("it gave way to another run: no node"), "{told:?}");
+    let messages = bench.work();
+    assert!(messages[0].starts_with("it gave way to another run: no node"), "{messages:?}");
 }
 
 #[test]

@@ -30,11 +30,11 @@ impl Bench {
     }
 
     /// Takes a step, and returns the number of notices in its message.
-    fn tells(&mut self) -> Option<usize> {
+    fn next_batch(&mut self) -> Option<usize> {
         self.step().tellings.first().map(|outgoing| outgoing.notices.len())
     }
 
-    fn told(&mut self, upto: u64, refusal: &str) {
+    fn deliver(&mut self, upto: u64, refusal: &str) {
         let (rule, refusal) = ("ops".to_owned(), refusal.to_owned());
         self.apply(Command::Told { rule, upto, refusal });
     }
@@ -81,7 +81,7 @@ fn a_failed_message_is_sent_again_at_once_after_a_save_of_its_rule_or_a_step_bac
         let attempt = bench.attempt();
         bench.report(&attempt, Vec::new(), "status 500");
         change(&mut bench);
-        assert_eq!(bench.tells(), Some(1));
+        assert_eq!(bench.next_batch(), Some(1));
     }
 }
 
@@ -91,15 +91,15 @@ fn many_failures_are_batched_into_two_notifications() {
     bench.put("@manually", &[]);
     bench.notify(MINUTE);
     bench.fail(3);
-    assert_eq!(bench.tells(), None, "others may fail in this moment");
+    assert_eq!(bench.next_batch(), None, "others may fail in this moment");
     bench.pass(Duration::from_secs(1));
-    assert_eq!(bench.tells(), Some(3));
+    assert_eq!(bench.next_batch(), Some(3));
     bench.fail(40);
-    assert_eq!(bench.tells(), None, "one message is on its way");
-    bench.told(3, "");
-    assert_eq!(bench.tells(), None, "the last one was a moment ago");
+    assert_eq!(bench.next_batch(), None, "one message is on its way");
+    bench.deliver(3, "");
+    assert_eq!(bench.next_batch(), None, "the last one was a moment ago");
     bench.pass(MINUTE);
-    assert_eq!(bench.tells(), Some(40));
+    assert_eq!(bench.next_batch(), Some(40));
 }
 
 #[test]
@@ -108,17 +108,17 @@ fn a_message_that_is_refused_or_forgotten_is_sent_again_also_by_the_next_leader(
     bench.put("@manually", &[]);
     bench.notify(Duration::ZERO);
     bench.fail(2);
-    assert_eq!(bench.tells(), Some(1), "each by itself");
-    bench.told(1, "status 500");
-    assert_eq!(bench.tells(), None);
+    assert_eq!(bench.next_batch(), Some(1), "each by itself");
+    bench.deliver(1, "status 500");
+    assert_eq!(bench.next_batch(), None);
     bench.pass(Duration::from_secs(5));
-    assert_eq!(bench.tells(), Some(1));
+    assert_eq!(bench.next_batch(), Some(1));
     bench.elect_leader();
-    assert_eq!(bench.tells(), Some(1), "nobody knows whether it was taken");
+    assert_eq!(bench.next_batch(), Some(1), "nobody knows whether it was taken");
     bench.pass(Duration::from_secs(91));
-    assert_eq!(bench.tells(), Some(1));
-    bench.told(1, "");
-    assert_eq!(bench.tells(), Some(1), "the second one");
+    assert_eq!(bench.next_batch(), Some(1));
+    bench.deliver(1, "");
+    assert_eq!(bench.next_batch(), Some(1), "the second one");
 }
 
 #[test]
@@ -127,13 +127,13 @@ fn the_result_for_a_deleted_rule_does_not_count_for_a_new_one_of_its_name() {
     bench.put("@manually", &[]);
     bench.notify(Duration::ZERO);
     bench.fail(1);
-    assert_eq!(bench.tells(), Some(1));
+    assert_eq!(bench.next_batch(), Some(1));
     bench.apply(Command::Rule(ClusterRule::Notify { name: "ops".to_owned(), rule: None }));
     bench.notify(Duration::ZERO);
     bench.fail(1);
-    assert_eq!(bench.tells(), None, "the two results could not be told apart");
+    assert_eq!(bench.next_batch(), None, "the two results could not be told apart");
     assert!(!bench.leader.on_delivered(&bench.state, "ops", 1));
-    assert_eq!(bench.tells(), Some(1));
+    assert_eq!(bench.next_batch(), Some(1));
     assert!(bench.leader.on_delivered(&bench.state, "ops", 1));
 }
 
@@ -148,20 +148,20 @@ fn full_queue_keeps_its_backoff_and_its_results() {
         bench.fail(WAITING_MAX);
         let upto = bench.step().tellings[0].upto;
         bench.fail(2);
-        assert_eq!(bench.tells(), None, "one message is on its way");
+        assert_eq!(bench.next_batch(), None, "one message is on its way");
         assert!(bench.leader.on_delivered(&bench.state, "ops", upto));
-        bench.told(upto, "status 500");
+        bench.deliver(upto, "status 500");
         bench.fail(2);
-        assert_eq!(bench.tells(), None, "the receiver has just failed");
+        assert_eq!(bench.next_batch(), None, "the receiver has just failed");
         bench.pass(Duration::from_secs(5));
         let upto = bench.step().tellings[0].upto;
         bench.fail(2);
         assert!(bench.leader.on_delivered(&bench.state, "ops", upto));
-        bench.told(upto, "");
+        bench.deliver(upto, "");
         let queue = bench.state.outlet("ops").unwrap();
         assert_eq!((&queue.trouble, queue.dropped), (&None, 6));
         assert_eq!(queue.told, u64::from(level == Level::KNOWN));
-        assert_eq!(bench.tells(), Some(1), "the next one follows at once");
+        assert_eq!(bench.next_batch(), Some(1), "the next one follows at once");
     }
 }
 
@@ -182,11 +182,11 @@ fn deferred_recipient_is_retried_alone_by_the_next_leader_and_holds_up_nobody() 
     bench.elect_leader();
     for (pause, deferred) in [(5, &["ada"][..]), (10, &["ada"]), (20, &[])] {
         bench.pass(Duration::from_secs(pause - 1));
-        assert_eq!(bench.tells(), None);
+        assert_eq!(bench.next_batch(), None);
         bench.pass(Duration::from_secs(1));
         let retry = bench.attempt();
         assert_eq!(messages(&retry), ["ada 1"]);
-        assert_eq!(bench.tells(), None, "it is on its way");
+        assert_eq!(bench.next_batch(), None, "it is on its way");
         bench.defer(&retry, deferred);
     }
     let second = bench.attempt();
@@ -209,7 +209,7 @@ fn deferred_recipients_are_retried_in_turn() {
         bench.report(&retry, Vec::new(), "no answer");
     }
     bench.now.wall = bench.now.wall - 60 * MINUTE;
-    assert_eq!(bench.tells(), Some(3), "the clocks were ahead");
+    assert_eq!(bench.next_batch(), Some(3), "the clocks were ahead");
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn attempt_is_repeated_without_the_messages_that_were_sent() {
         let mut bench = Bench::with_notices(level, MINUTE, 3);
         let first = bench.attempt();
         bench.report(&first, vec![SentMessage::new(&first.notices[1..2], Vec::new())], "403");
-        assert_eq!(bench.tells(), None);
+        assert_eq!(bench.next_batch(), None);
         bench.pass(Duration::from_secs(5));
         if level == Level::KNOWN {
             bench.elect_leader();

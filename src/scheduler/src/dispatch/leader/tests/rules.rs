@@ -409,9 +409,9 @@ fn a_node_gets_the_secrets_that_its_run_names_and_its_job_may_use() {
     bench.put_with("@manually", |spec| JobSpec { executor_config: config, ..spec });
     bench.run();
     let step = bench.settle();
-    let told = &step.orders[0].1.spec.secrets;
-    assert_eq!(told.keys().collect::<Vec<_>>(), ["a", "b"]);
-    assert_eq!(told["b"], b"b");
+    let passed = &step.orders[0].1.spec.secrets;
+    assert_eq!(passed.keys().collect::<Vec<_>>(), ["a", "b"]);
+    assert_eq!(passed["b"], b"b");
 
     // An older agent would use the reference to a secret instead of the secret.
     let execution = bench.run();

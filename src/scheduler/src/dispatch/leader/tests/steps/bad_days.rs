@@ -305,10 +305,10 @@ fn cleanup_sees_a_success_only_if_the_run_has_succeeded() {
             cluster.record(Command::Cancel { execution: run, reason: "no need".to_owned() });
         }
         end(&mut cluster, "a");
-        let told = cluster.variable("z", "OUTCOME").to_owned();
+        let passed = cluster.variable("z", "OUTCOME").to_owned();
         cluster.succeed("z");
         let outcome = cluster.row(run).outcome;
-        assert_eq!(told == "succeeded", outcome == Outcome::Succeeded, "{told}, {outcome:?}");
+        assert_eq!(passed == "succeeded", outcome == Outcome::Succeeded, "{passed}, {outcome:?}");
     }
 }
 
