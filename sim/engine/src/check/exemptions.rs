@@ -45,8 +45,8 @@ exemptions! {
     HaltOfOldVersion in "reference/compatibility":
         "Older servers are rejected from then on.",
     LearnerVotes in "internals/identity":
-        "A server that is a learner by its own log also votes for a shorter log, because no \
-         commit has needed it.",
+        "a server whose log does not yet contain its promotion to voter may vote for a candidate \
+         that lacks some of its entries.",
     StartForgotten in "internals/guarantees":
         "An older disk can repeat a start.",
     ResultLostWithDisk in "guides/recovery":
@@ -69,7 +69,8 @@ exemptions! {
     BegunBeforePause in "reference/runs":
         "Active runs continue with their retries and steps",
     DueOutsidePause in "internals/guarantees":
-        "A paused job gets no new run, unless that is forced or was due outside the pause.",
+        "A paused job gets a new run only if a user forces it, or if its scheduled time lies \
+         outside the pause.",
     CalledInPause in "guides/workflows":
         "If a pause covers the calling workflow, its active run can still finish its calls.",
     CalledInOtherTeam in "guides/workflows":
@@ -97,7 +98,8 @@ exemptions! {
         "A job for a number of nodes is never assigned to a node that has fewer slots in total \
          than the job needs. A job for all nodes fails on such a node.",
     NoticeRepeated in "internals/guarantees":
-        "Duplicates need a new leader, a changed rule or a lost answer",
+        "It is sent twice only after a change of the leader or the rule, or if the receiver's \
+         answer is lost",
     NoticeDropped in "guides/notifications":
         "dropped after a day or when its queue is full.",
     SecretOfOtherTeam in "guides/teams":

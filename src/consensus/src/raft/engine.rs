@@ -66,7 +66,8 @@ pub(crate) type Raft<M> = Arc<openraft::Raft<TypeConfig, StateMachine<M>>>;
 /// Raft for one server. See the documentation of the module [`consensus`](super).
 pub struct Engine<M: Machine> {
     pub(crate) config: EngineConfig,
-    /// Current factor for Raft's timeouts: that of `config`, or more.
+    /// Factor for Raft's timeouts. It begins as in `config`, and the driver raises it on slow
+    /// links.
     pub(crate) multiplier: u32,
     pub(crate) host: Host,
     pub(crate) raft_tasks: RaftTasks<M>,
@@ -132,10 +133,10 @@ pub(crate) struct Pending {
 /// State of the periodic work between turns.
 #[derive(Debug, Default)]
 pub(crate) struct Upkeep {
-    /// Last entry of the snapshot that was current when a new one was last requested. `None` before
+    /// Index of the newest snapshot at the time of the last request for another one. `None` before
     /// the first request; `Some(None)` if there was no snapshot then.
     pub(super) covered_at_request: Option<Option<LogIndex>>,
-    /// Earliest time to request a new snapshot again if the current one is still the same.
+    /// When to repeat that request if it has produced no snapshot.
     pub(super) next_snapshot: Mono,
     /// Last entry for which a purge was requested.
     pub(super) purged_upto: Option<u64>,
@@ -196,8 +197,8 @@ impl<M: Machine> Engine<M> {
         now: Mono,
     ) -> Result<Self, BootError> {
         let BootOptions { replay_through, snapshot_state, log, works_in_turn, .. } = options;
-        // With `log`, old entries stay on the disk. The driver then does slow work such as reading
-        // them (`Effect::Work`), unless `works_in_turn` makes the engine do it and wait.
+        // `log` reads old entries from the disk, so they need not stay in memory. The driver does
+        // such slow work (`Effect::Work`). With `works_in_turn` the engine does it synchronously.
         let driver_does_work = log.is_some() && !works_in_turn;
         let raft_config = config.raft()?;
         let host = Host::with_seed(seed);
@@ -230,8 +231,9 @@ impl<M: Machine> Engine<M> {
         }
         let timeout = SNAPSHOT_TIMEOUT * config.multiplier;
         let net = Net::new(config.id, host.draw(), timeout, tasks.clone(), store.clone());
-        // A follower installs state and history together, so a file that ends after the state must
-        // not be sent to one. `u64::MAX - state.limit()` is the number of bytes read as the state.
+        // A follower installs state and history together, so a snapshot that contains only the
+        // state must not be sent to one. `u64::MAX - state.limit()` is the number of bytes read as
+        // the state.
         if let Some(found) = &recovered.snapshot
             && may_omit
             && found.ends_with_state(u64::MAX - state.limit())
@@ -369,7 +371,8 @@ impl<M: Machine> Engine<M> {
             (_, Some(error)) => Err(error),
             (RaftTasks::On { proposals, .. }, None) => {
                 // `id.node` has received the command from a client, which may read its write there.
-                // So commits are sent to that node without delay for a while.
+                // So for a while that node gets each new commit index at once, and not with the
+                // next entries.
                 self.net.note_write(id.node);
                 proposals.try_send((id, payload)).map_err(|_| ProposeError::Busy)
             }
@@ -462,11 +465,11 @@ impl<M: Machine> Engine<M> {
         for (peer, reason) in self.net.take_rejected() {
             self.effects.push(Effect::Rejected { peer, reason });
         }
-        // Lets other readers of the log files know up to which entry these are committed.
+        // Publishes the commit index to the history store, which reads the log files directly.
         self.store.share_committed();
         let before = Arc::clone(&self.status);
         self.update_status();
-        // Positions in the log change with every entry, and are not worth an effect.
+        // Log indexes change with every entry, so only a change of anything else is an effect.
         if !Arc::ptr_eq(&self.status, &before) && !self.status.is_same_shape(&before) {
             self.effects.push(Effect::StatusChanged);
         }

@@ -132,7 +132,8 @@ impl Node {
             Input::HistoryRoom(short) => self.storage.on_history_room(short),
             Input::Repair(event) => self.repair.on_event(now, event, &self.peers, &self.replica),
             Input::Request { id, request } => self.on_request(id, request),
-            // Results of notifications: `Told` has one for all, `Delivery` one per recipient.
+            // Results of a notification: `Told` has a single result for all its recipients, and
+            // `Delivery` has one for each.
             Input::Told { rule, upto, refusal } => {
                 self.lead.on_delivery(DeliveryResult::whole(rule, upto, refusal));
             }
@@ -161,8 +162,8 @@ impl Node {
 
     /// Carries out queued effects until none is left. Handling an effect may queue further ones,
     /// which have to come before the next older effect, as they would with direct calls. So the
-    /// loop starts from the top after each effect, and polls first the parts that are called for
-    /// the effects of others.
+    /// loop starts from the top after each effect, and first polls the parts in which a handler may
+    /// have queued new ones.
     fn drain_effects(&mut self) {
         loop {
             if let Some(effect) = self.clients.poll_effect() {
@@ -210,16 +211,16 @@ impl Node {
             PeersEffect::Down(peer) => {
                 let now = self.now.mono;
                 self.replica.with(|engine| {
-                    // If the peer was the leader, each voter campaigns after a delay of its own,
-                    // which counts from the engine's time. An idle engine still has the time of its
-                    // last turn, and by that all these delays would be over already.
+                    // If the peer was the leader, the voters campaign after staggered delays. The
+                    // engine's clock is set first: counted from its last turn, these delays could
+                    // be over already, and all voters would campaign at once.
                     engine.set_now(now);
                     engine.on_disconnected(peer);
                 });
                 self.clients.on_session_end(peer);
                 self.repair.on_peer_lost(now, peer);
                 self.clients.on_peer_lost(&self.peers, peer);
-                // Has the leader check jobs and nodes in the next round.
+                // Makes the leader check jobs and nodes in the next round.
                 self.lead.look_again();
             }
             PeersEffect::Changed(peer) => self.on_hello(peer),
@@ -234,13 +235,13 @@ impl Node {
             }
             // The leader has announced itself, and needs the state of this node's executions.
             PeersEffect::Report => self.agent.report_all(),
-            // Stores the last boot of that server that this node has seen.
+            // Stores the highest boot number (count of starts) that this node has seen of `peer`.
             PeersEffect::Met(peer, met) => self.storage.keep_met(peer, met),
             PeersEffect::Server(addr) => self.storage.keep_server(&addr, || self.peers.servers()),
             PeersEffect::Pledge(pledge) => self.storage.keep_pledge(pledge),
             // "To found" is to bootstrap: all proposed servers have pledged themselves.
             PeersEffect::Found(proposal) => self.replica.found(&proposal),
-            // A cluster that has replaced this agent's own asks it to move over.
+            // After a recovery or a restore, the new cluster invites this agent to join it.
             PeersEffect::Invited(invitation) => {
                 self.lifecycle.on_invited(*invitation, &self.agent, &self.storage);
             }
@@ -269,8 +270,9 @@ impl Node {
         // `standing` is the state of the peer's Raft log, which a server in doubt needs to know.
         let log_state = hello.standing.clone();
         self.replica.with(|engine| engine.on_standing(peer, log_state));
-        // A pledge to bootstrap keeps this node out of other clusters. But a proposer that knows of
-        // a cluster never completes its own bootstrap, so a pledge to it no longer binds.
+        // A pledge to bootstrap keeps this node out of other clusters. But if this node or this
+        // peer has proposed that bootstrap, it gives it up now that it knows of a cluster. The
+        // pledge is void then.
         let is_pledge_void = self.storage.is_only_pledged_to([self.peers.id(), peer]);
         if let Some(cluster) = cluster.filter(|it| is_pledge_void || self.storage.can_join(*it)) {
             self.belong_to(cluster);
@@ -378,6 +380,7 @@ impl Node {
             }
             // The status is read after each run of the engine.
             Effect::StatusChanged => {}
+            // This server had cut its log after a crash, and may now vote again.
             Effect::Settled { doubt, how } => self.event(Event::Settled { doubt, how }),
             Effect::Rejected { peer, reason } => {
                 let reason = reason.to_string();
@@ -388,7 +391,7 @@ impl Node {
     }
 
     fn on_applied(&mut self, index: LogIndex, outcome: Outcome) {
-        // Has the leader check the jobs. Unlike `look_again`, it mostly spares checking the nodes.
+        // Makes the leader check the jobs. It checks the nodes too only while members change.
         self.lead.look_at_jobs(self.replica.raft());
         // A restart replays the log, which must not repeat the events of its entries.
         if self.replica.is_new(index) {
@@ -397,8 +400,9 @@ impl Node {
         // Replayed entries do go to the history: it is not synced for each entry, so a crash may
         // have lost their changes.
         self.storage.history_mut().push(index, outcome.changes);
-        // The first entry of each interval (a tick) is where servers may compare digests of their
-        // data, to find damage. `before` is the time of the previous entry.
+        // Every ten seconds of log time, servers may compare digests of their data, to find damage.
+        // `tick` marks the first entry of such a period. `before` is the time of the previous
+        // entry.
         if let Some((before, state)) = outcome.tick {
             self.begin_comparison(index, before, state);
         }

@@ -6,8 +6,8 @@
 //! other, or are recorded as missed in whole ranges. So the work of a step and the number of log
 //! entries depend on the number of jobs, and not on how long the cluster was down.
 //!
-//! - A *step* is one pass of the leader over the state. Only `first_step` means a step of a
-//!   workflow: the one whose nodes a new run waits for, or else the job itself.
+//! - A *step* is one pass of the leader over the state. `first_step` is unrelated: it is the step
+//!   of a workflow that needs a node first, or the job itself if that is no workflow.
 //! - A *claim* is the leader's decision about scheduled times of one job, which counts once the log
 //!   has committed it. A *span* is a range of such times.
 //! - A job's *cursor* is the last time that has had a claim. If that claim only made the time late,
@@ -109,8 +109,9 @@ impl Leader {
         if !self.claiming.is_empty() {
             return;
         }
-        // The history has to keep up with the claims. And for `patience.settle` after its node has
-        // booted, a leader would choose among the few nodes that have connected so far.
+        // Wait for the rate limit that lets the history keep up, and for `patience.settle` after
+        // the boot of this node, or the leader would choose among the few nodes that have
+        // connected.
         let earliest = self.pace.next_at().max(self.booted + self.patience.settle);
         if now.mono < earliest {
             return wake_at(step, earliest);
@@ -173,7 +174,7 @@ impl Leader {
                 break;
             }
             self.sweep.pass(job);
-            // If all these jobs have to wait, no entry is applied that would cause the next step.
+            // Set a timer: if nothing is claimed, no applied entry will wake the leader.
             wake_at(step, now.mono + SWEEP_PAUSE);
             // The gate holds a job back if all its nodes are overloaded.
             let may_run = !gate.holds(&self.backlog, &job.spec, Urgency::Due);
@@ -203,7 +204,8 @@ impl Leader {
         if job.spec.disabled || job.next.is_none_or(|due| due > now.wall) {
             return Some(claims);
         }
-        // Nodes that first have to report on lost executions count as unreachable.
+        // A node that has returned counts as unreachable until it has reported on the executions
+        // that were declared lost.
         let nodes = &*self.settled(state, nodes);
         let can_decide = now.mono >= self.booted + self.patience.settle && !state.is_recovering();
         // Some servers may be too old to read claims for ranges.
@@ -216,8 +218,8 @@ impl Leader {
             // log.
             return None;
         }
-        // A `next` at or before the cursor is stale: the real one has yet to be calculated. If that
-        // shows nothing due, the change need not wait until the leader can decide.
+        // Just after its boot and during a recovery, the leader cannot make claims. A `next` at or
+        // before the cursor is stale, though: if the real one lies ahead, the change need not wait.
         let stale_next =
             if can_decide { None } else { job.next.filter(|next| *next <= job.cursor) };
         // No time up to `claimed` needs a further claim.
@@ -267,9 +269,9 @@ impl Leader {
         spend(1);
         let first = job.next.filter(|due| *due <= now.wall)?;
         if first <= job.cursor {
-            // This time has had its claim. Servers evaluate no schedules when they apply an entry,
-            // so they leave such a `next` for the leader to replace. This claim does only that: no
-            // time waits, so it needs no reason.
+            // `job.next` is stale: this time has had its claim. Servers evaluate no schedules when
+            // they apply an entry, so only the leader can replace it. This `Wait` does only that.
+            // It makes no time late, so its reason is empty.
             let next = self.schedules.next_after(state, job, job.cursor);
             let plan = Plan::Wait { last: first, count: 1, reason: String::new() };
             claims.push(claim(job, first, next, plan));
@@ -292,8 +294,9 @@ impl Leader {
             return Some(span);
         }
         // The result of the previous time has to be read from the history, which takes more than
-        // one step. So the time becomes late, and runs from there. The reason names a lack of nodes
-        // first: `matching(..).0` are the nodes that can run the job.
+        // one step. So even a punctual time joins the job's late times, and is started like those.
+        // The reason names a lack of nodes first: `matching(..).0` are the nodes that can run the
+        // job.
         if job.spec.rules().depends_on_past {
             let first_step = &state.first_step_of(job).spec;
             let reason = match !first_step.is_workflow() && matching(first_step, nodes).0.is_empty()
@@ -490,9 +493,10 @@ impl Leader {
         let oldest = *job.late.spans.first()?;
         let first_step = &state.first_step_of(job).spec;
         let wait = first_step.rules().node_wait?;
-        // `node_wait` counts only time without a node. If the job had one when it became late, the
-        // wait begins now. Otherwise it begins with this term (`self.since`) at the earliest,
-        // because nodes need time to reach a new leader. `shown_at` converts that to wall time.
+        // `node_wait` counts only time without a node. If the job became late for lack of a node,
+        // count from the start of this term (`self.since`), because nodes need time to reach a new
+        // leader. Otherwise count from now. Never count from before the scheduled time. `shown_at`
+        // converts that to wall time.
         let since = if is_waiting_for_node(&job.late) { self.since } else { now.mono };
         let since = *self.without_node_since.entry(job.spec.name.clone()).or_insert(since);
         let give_up_at = shown_at(now, since).max(oldest.first) + wait;
