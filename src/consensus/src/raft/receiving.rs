@@ -363,8 +363,8 @@ impl<M: Machine> Engine<M> {
         self.effects.push(Effect::Snapshot { id, task: SnapshotTask::Discard { file } });
     }
 
-    /// Detaches the transfer from its sender if the dropped request is one of its chunks. The chunks
-    /// that follow are then ignored, and the gap before them is not held against the sender.
+    /// Detaches the transfer from its sender if the dropped request is one of its chunks. Later
+    /// chunks are then ignored, and the gap before them is not held against the sender.
     pub(crate) fn on_dropped_request(&self, peer: NodeId, request: &Message) {
         if let (Message::SnapshotChunk { rpc, .. }, Some(incoming)) = (request, &self.incoming) {
             lock(&incoming.sender).take_if(|sender| (sender.peer, sender.rpc) == (peer, *rpc));
