@@ -228,12 +228,17 @@ impl Lifecycle {
 
     /// Waits until the leader has removed this node. `request` is answered then.
     pub(super) fn await_removal(&mut self, request: RequestId) {
-        self.stage = Stage::Leaving(request);
+        // An earlier input of this turn may have ended the node.
+        if self.stage == Stage::Running {
+            self.stage = Stage::Leaving(request);
+        }
     }
 
     /// The node stays in the cluster, because the leader has not removed it in time.
     pub(super) fn stay(&mut self) {
-        self.stage = Stage::Running;
+        if matches!(self.stage, Stage::Leaving(_)) {
+            self.stage = Stage::Running;
+        }
     }
 
     /// Handles the leader's message that this node is removed from the Raft configuration.
@@ -477,6 +482,16 @@ mod tests {
             assert_eq!(life.run(until, &agent, &storage), Some(Ending::Regular));
             assert_eq!(effects(&mut life)[..2], ["RefuseOrders", "LeaveGossip"]);
         }
+    }
+
+    #[test]
+    fn neither_a_leave_nor_its_timeout_revives_a_node_that_has_ended() {
+        let (mut life, _, _) = node();
+        life.end();
+        life.await_removal(RequestId(7));
+        assert!(life.is_over());
+        life.stay();
+        assert!(life.is_over());
     }
 
     #[test]
