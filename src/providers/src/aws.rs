@@ -192,9 +192,7 @@ impl Aws {
             true => format!("{}: ", Self::SILENT),
             false => String::new(),
         };
-        let kind = answer["__type"]
-            .as_str()
-            .map_or(status.as_str(), |kind| kind.rsplit('#').next().unwrap_or_default());
+        let kind = answer["__type"].as_str().map_or(status.as_str(), error_code);
         let message = answer["message"].as_str().or(answer["Message"].as_str()).unwrap_or_default();
         let text = format!("{silent}AWS returned an error: {kind}: {message}");
         Err(AwsError { text, is_silent, kind: kind.to_owned() })
@@ -356,11 +354,24 @@ fn array<const N: usize>(bytes: &[u8]) -> Result<[u8; N], Error> {
     bytes.try_into().map_err(|_| Error::unexpected("a digest of another length"))
 }
 
+/// Returns the code in the `__type` of an error, which may have the form `NAMESPACE#CODE:URL`.
+fn error_code(kind: &str) -> &str {
+    let name = kind.split_once(':').map_or(kind, |(name, _)| name);
+    name.rsplit_once('#').map_or(name, |(_, code)| code)
+}
+
 #[cfg(test)]
 mod tests {
     use reqsign_core::StaticEnv;
 
     use super::*;
+
+    #[test]
+    fn the_code_of_an_error_has_neither_namespace_nor_url() {
+        for kind in ["Gone", "aws.ssm#Gone", "Gone:http://a.example/#b", "aws.ssm#Gone:http://a/"] {
+            assert_eq!(error_code(kind), "Gone", "{kind}");
+        }
+    }
 
     #[tokio::test]
     async fn the_region_comes_from_the_environment_or_the_profile() {
