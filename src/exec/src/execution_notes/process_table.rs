@@ -7,7 +7,7 @@
 //! **Invariants**
 //! - No record crosses a page, so a process that is killed has written all of it or nothing.
 //! - Only its owner writes a table, and holds a lock on it. A table without an owner is deleted
-//!   once none of its process groups is left.
+//!   once none of its process groups is left, and a damaged one only after [`DAMAGED_KEPT`].
 //! - A damaged record names no process, and [`read`] reports damage and truncation. A slot that was
 //!   overwritten with zeros, or a table that was deleted, cannot be told from no note.
 
@@ -17,6 +17,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _};
 use cronclave_base::id::LogIndex;
@@ -30,6 +31,16 @@ use super::{Leader, create, system};
 
 /// Extension of the files.
 const EXTENSION: &str = "processes";
+
+/// Extension of a table that is being created.
+const NEW: &str = "new";
+
+/// Extension of an empty file, whose time says when the table of that name was found damaged.
+const DAMAGED: &str = "damaged";
+
+/// How long a damaged table without an owner is kept. Meanwhile the agent reports its executions,
+/// and has to see that their notes may be missing.
+const DAMAGED_KEPT: Duration = Duration::from_secs(3_600);
 
 const RECORD_LEN: usize = 32;
 
@@ -75,8 +86,10 @@ impl ProcessTable {
     /// Creates an empty table in `dir`, and deletes those that are of no use any more. Blocks.
     pub(super) fn create(dir: &Path) -> io::Result<Self> {
         tables(dir).for_each(|path| drop(remove_if_useless(&path)));
+        let markers = files(dir, NEW).chain(files(dir, DAMAGED));
+        markers.filter(|path| !is_of_this_boot(path)).for_each(|path| drop(fs::remove_file(path)));
         let name = format!("{}.{:016x}", system(), rand::random::<u64>());
-        let path = dir.join(format!("{name}.new"));
+        let path = dir.join(format!("{name}.{NEW}"));
         let mut table = Self { file: create(&path)?, path, slots: Mutex::default() };
         // Where files cannot be locked, no other process deletes the table either.
         let _ = table.file.lock();
@@ -170,8 +183,12 @@ pub(super) fn read(dir: &Path) -> Contents {
 }
 
 fn tables(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    files(dir, EXTENSION)
+}
+
+fn files(dir: &Path, extension: &'static str) -> impl Iterator<Item = PathBuf> {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.filter(|path| path.extension().is_some_and(|it| it == EXTENSION))
+    paths.filter(move |path| path.extension().is_some_and(|it| it == extension))
 }
 
 fn remove_if_useless(path: &Path) -> io::Result<()> {
@@ -185,7 +202,13 @@ fn remove_if_useless(path: &Path) -> io::Result<()> {
         return Ok(());
     }
     if contents.is_incomplete {
+        let marker = path.with_extension(DAMAGED);
+        let Ok(found) = fs::metadata(&marker) else { return create(&marker).map(drop) };
+        if found.modified()?.elapsed().unwrap_or_default() < DAMAGED_KEPT {
+            return Ok(());
+        }
         tracing::warn!(?path, "deleting a damaged list of processes: some may still be running");
+        fs::remove_file(marker)?;
     }
     fs::remove_file(path)
 }
@@ -312,7 +335,7 @@ mod tests {
         child.kill().and_then(|()| child.wait()).unwrap();
         // A process that another test starts holds the lock for a moment.
         let is_gone = (0..100).any(|_| {
-            std::thread::sleep(std::time::Duration::from_millis(10));
+            std::thread::sleep(Duration::from_millis(10));
             drop(ProcessTable::create(dir).unwrap());
             !path.exists()
         });
@@ -363,13 +386,36 @@ mod tests {
     }
 
     #[test]
+    fn a_damaged_table_without_an_owner_is_reported_for_an_hour() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(format!("{}.1.{EXTENSION}", system()));
+        fs::write(&path, [head(1), [7; RECORD_LEN]].concat()).unwrap();
+        for _ in 0..2 {
+            drop(ProcessTable::create(dir.path()).unwrap());
+            assert!(read(dir.path()).is_incomplete);
+        }
+        let found = std::time::SystemTime::now() - 2 * DAMAGED_KEPT;
+        File::open(path.with_extension(DAMAGED)).unwrap().set_modified(found).unwrap();
+        // A process that another test starts holds the lock for a moment.
+        let is_gone = (0..100).any(|_| {
+            std::thread::sleep(Duration::from_millis(10));
+            drop(ProcessTable::create(dir.path()).unwrap());
+            !path.exists()
+        });
+        assert!(is_gone);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
     fn a_table_of_another_boot_does_not_count_and_is_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let [full, cut] = ["a.1", "a.2"].map(|it| dir.path().join(format!("{it}.{EXTENSION}")));
         fs::write(&full, [head(1), encode(id(1), &ended(1))].concat()).unwrap();
         fs::write(&cut, "").unwrap();
+        let new = dir.path().join(format!("a.3.{NEW}"));
+        fs::write(&new, "").unwrap();
         assert_eq!(read(dir.path()), whole([]));
         let _table = ProcessTable::create(dir.path()).unwrap();
-        assert!(!full.exists() && !cut.exists());
+        assert!(!full.exists() && !cut.exists() && !new.exists());
     }
 }
