@@ -405,7 +405,8 @@ impl Node {
         let tested = Path::new(env!("CARGO_BIN_EXE_cronclave"));
         let mut command = Command::new(self.binary.as_deref().unwrap_or(tested));
         command.env_clear().env("HOME", &self.dir).envs(self.zone_rules().map(|it| ("TZDIR", it)));
-        command.envs(self.variables.iter().cloned());
+        // No test needs the machine's root certificates, and they take a third of a start.
+        command.env("SSL_CERT_FILE", "/dev/null").envs(self.variables.iter().cloned());
         command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         if let Some(id) = self.account {
             command.uid(id).gid(id);
