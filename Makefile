@@ -59,8 +59,9 @@ engine: ## Verify the same with only the consensus engine, and simulate faults (
 check: ## Format, lint and unit tests of what changed since main (BASE=REV)
 	.ci/check
 
+# The tests of `cargo test --features sim`, in less time.
 test: ## Unit tests, real processes, the fuzz corpus and fixed simulation seeds
-	$(TEST) --no-fail-fast
+	CARGO="$(CARGO)" .ci/tests both
 
 # The examples in tests/transcripts and sim/scenarios/examples. `git diff` shows what has changed.
 transcripts: export CRONCLAVE_TRANSCRIPTS = write
