@@ -3,7 +3,7 @@
 #
 #   CRONCLAVE_RELEASES=URL sh install.sh
 #
-# Options: --version 0.7.0 (default: the newest), --dir DIR (default: /usr/local/bin for root, else ~/.local/bin).
+# Options: --version 0.8.0 (default: the newest), --dir DIR (default: /usr/local/bin for root, else ~/.local/bin).
 # CRONCLAVE_RELEASES is the address of the releases, for a mirror.
 set -eu
 

@@ -2,8 +2,8 @@ apiVersion: v2
 name: cronclave
 description: Highly available cron on a Raft cluster. Replaces Dkron
 type: application
-version: 0.7.0
-appVersion: 0.7.0
+version: 0.8.0
+appVersion: 0.8.0
 kubeVersion: ">=1.21.0-0"
 keywords: [cron, scheduler, jobs, raft, dkron]
 maintainers:
@@ -14,5 +14,5 @@ annotations:
   artifacthub.io/license: Apache-2.0
   artifacthub.io/images: |
     - name: cronclave
-      image: ghcr.io/cronclave/cronclave:0.7.0
+      image: ghcr.io/cronclave/cronclave:0.8.0
       platforms: [linux/amd64, linux/arm64]

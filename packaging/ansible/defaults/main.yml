@@ -1,6 +1,6 @@
 ---
 # Version to install. A newer one upgrades the node, which restarts it.
-cronclave_version: "0.7.0"
+cronclave_version: "0.8.0"
 
 # Address of the releases, for a mirror.
 cronclave_releases: https://github.com/cronclave/cronclave/releases
