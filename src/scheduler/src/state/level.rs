@@ -13,6 +13,7 @@
 //! | 9 | 0.5.0 | all from `ZoneRules` on; steps, joins by run, teams, slots and drains |
 //! | 10 | 0.6.0 | none; larger patterns, header filters of hooks, exact numbers, one deadline |
 //! | 11 | 0.7.0 | none; booleans, trusted values, `cannot confine`, incidents, leases, YAML |
+//! | 12 | 0.8.0 | none; processes that survive their end, leases of deleted jobs |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -20,7 +21,7 @@
 //!
 //! **To add a command**, see [`command`](super::command). The first command, job option or
 //! executor that is added after a release begins a new level: raise [`Level::KNOWN`] and add a line
-//! to the table. Later ones share that level until the next release. Level 11 is not released.
+//! to the table. Later ones share that level until the next release. Level 12 is not released.
 //!
 //! [job options]: crate::model::options
 //! [tokens and roles]: crate::model::access
@@ -258,7 +259,7 @@ impl Level {
     pub const SOURCES: Self = Self(11);
 
     /// The newest level that this version supports.
-    pub const KNOWN: Self = Self(11);
+    pub const KNOWN: Self = Self(12);
 }
 
 impl Level {
@@ -400,11 +401,12 @@ mod tests {
     #[test]
     fn released_levels_gain_no_options() {
         let count = |level| JobOption::all().filter(|it| Level(it.level) == level).count();
-        assert_eq!([Level::RULES, Level::LOST, Level::STEPS, Level(10)].map(count), [14, 3, 11, 4]);
-        let later = (1..=Level::KNOWN.0).skip(10).map(Level).map(count).sum::<usize>();
+        let released = [Level::RULES, Level::LOST, Level::STEPS, Level(10), Level(11)];
+        assert_eq!(released.map(count), [14, 3, 11, 4, 1]);
+        let later = (1..=Level::KNOWN.0).skip(11).map(Level).map(count).sum::<usize>();
         assert_eq!(
             JobOption::all().count(),
-            14 + 3 + 11 + 4 + later,
+            14 + 3 + 11 + 4 + 1 + later,
             "a new option needs Level::KNOWN"
         );
     }

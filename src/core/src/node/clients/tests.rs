@@ -206,7 +206,7 @@ fn a_leader_of_an_older_version_gets_no_job_that_it_would_cut_short() {
     bench.request(save(r#", "lease": "30s""#));
     bench.clients.pass_on(NOW, ID, Ready::ForAll, &bench.peers);
     let error = bench.error().unwrap().to_string();
-    assert!(error.contains(&format!("needs level {}", Level::KNOWN)), "{error}");
+    assert!(error.contains(&format!("needs level {}", Level::LEASES)), "{error}");
     bench.request(save(""));
     assert_eq!(bench.pass_on(NOW).len(), 1);
 }
