@@ -166,7 +166,7 @@ impl Run<'_> {
     /// Asks the container to end, and has the engine kill it after its grace period. Returns
     /// whether `ended` has completed in time.
     async fn stop(&self, ended: impl Future) -> bool {
-        let (Self { engine, name, .. }, grace) = (self, &self.task.grace);
+        let (Self { engine, name, .. }, grace) = (self, &self.task.ending.grace);
         let secs = grace.duration().as_secs() + u64::from(grace.duration().subsec_nanos() > 0);
         let path = format!("/containers/{name}/stop?t={secs}");
         let late = async {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_jobs::executors::{Executor, kill_grace};
+use cronclave_process::boot_clock;
 use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -28,11 +29,11 @@ pub(super) struct Grace {
 
 impl Grace {
     pub(super) fn new(
-        spec: &LaunchSpec,
+        own: Option<Duration>,
         must_stop: watch::Receiver<bool>,
         lease: Option<Arc<HeldLease>>,
     ) -> Self {
-        Self { own: of_job(spec), must_stop, lease }
+        Self { own, must_stop, lease }
     }
 
     /// Returns the grace period of an execution whose job sets none.
@@ -47,6 +48,12 @@ impl Grace {
 
     pub(super) fn duration(&self) -> Duration {
         self.own.unwrap_or(KILL_GRACE)
+    }
+
+    /// Returns the length of a grace period that begins now. It ends with the lease at the latest.
+    pub(super) fn left(&self) -> Duration {
+        let of_lease = |it: &Arc<HeldLease>| it.get().kill_at().saturating_since(boot_clock::now());
+        self.duration().min(self.lease.as_ref().map_or(Duration::MAX, of_lease))
     }
 
     /// Waits for the end of a grace period that begins now. Returns whether the stop of the node

@@ -26,6 +26,7 @@ mod confinement;
 mod container;
 #[cfg(feature = "aws")]
 mod ecs;
+mod ending;
 mod environment;
 mod execution_notes;
 mod execution_task;
@@ -86,6 +87,7 @@ use cronclave_scheduler::dispatch::lease::LeaseRequest;
 use cronclave_scheduler::dispatch::output::{Answer, Question};
 use cronclave_scheduler::dispatch::start_record::StartRecord;
 use cronclave_scheduler::dispatch::trace::TraceId;
+use rustix::thread::{CapabilitySet, capabilities};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -97,6 +99,7 @@ pub use self::confinement::{Confiner, start_confined_if_asked};
 pub use self::container::Engine;
 #[cfg(feature = "aws")]
 pub use self::ecs::Ecs;
+use self::ending::{Ending, Survivors};
 use self::execution_notes::{Damaged, Notes, Workload};
 use self::execution_task::{needs_cpu_to_start, run};
 use self::grace::Grace;
@@ -198,7 +201,7 @@ struct Task {
     executor: Kind,
     spec: LaunchSpec,
     secrets: Known,
-    grace: Grace,
+    ending: Ending,
     confined: Option<Confined>,
 }
 
@@ -233,6 +236,7 @@ struct Shared {
     running: Mutex<BTreeMap<ExecutionId, Running>>,
     /// Set when the node can wait no more for its stop. That cuts grace periods short.
     must_stop: watch::Sender<bool>,
+    survivors: Arc<Survivors>,
     /// Cloned for each execution that waits for its start, so that they can be counted.
     starting: Arc<()>,
     machine: Arc<process::Machine>,
@@ -323,6 +327,7 @@ impl Executor {
             runtime,
             running: Mutex::default(),
             must_stop: watch::Sender::new(false),
+            survivors: Arc::default(),
             starting: Arc::default(),
             machine,
             plugins,
@@ -416,6 +421,25 @@ impl Executor {
     #[doc(hidden)]
     pub fn enforces_leases(&self) -> bool {
         self.shared.supervisors.get().is_some_and(Supervisors::can_start)
+    }
+
+    /// Returns whether this node may kill the processes of all accounts.
+    #[doc(hidden)]
+    pub fn can_signal_any_account(&self) -> bool {
+        capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::KILL))
+    }
+
+    /// Returns the executions that had to end, but of which something is not known to be gone, each
+    /// with the name of that. They report no [`ExecEvent::Finished`] meanwhile.
+    #[doc(hidden)]
+    pub fn survivors(&self) -> watch::Receiver<BTreeMap<ExecutionId, String>> {
+        self.shared.survivors.subscribe()
+    }
+
+    /// Like [`kill`](Self::kill), but reports the execution as lost if something of it survives.
+    #[doc(hidden)]
+    pub fn give_up(&self, execution: ExecutionId, reason: String) {
+        self.shared.give_up(execution, reason);
     }
 
     /// Returns all that earlier agents may have started, if their supervisors have recorded that.
@@ -558,6 +582,15 @@ impl Shared {
         }
     }
 
+    fn give_up(&self, execution: ExecutionId, reason: String) {
+        self.kill(execution, reason.clone());
+        // Under the lock, so that the execution cannot have been forgotten in between.
+        let running = self.running();
+        if running.contains_key(&execution) {
+            self.survivors.give_up(execution, reason);
+        }
+    }
+
     fn lease_of(&self, execution: ExecutionId) -> Option<Arc<HeldLease>> {
         self.running().get(&execution)?.lease.clone()
     }
@@ -608,8 +641,13 @@ impl Shared {
             // It may have been renewed while the secrets were looked up.
             spec.run.lease = Some(lease.get());
         }
-        let grace = Grace::new(&spec, self.must_stop.subscribe(), lease);
-        Ok(Task { executor, spec, secrets, grace, confined })
+        let ending = Ending {
+            execution: spec.execution,
+            needs_proof: lease.is_some(),
+            grace: Grace::new(grace::of_job(&spec), self.must_stop.subscribe(), lease),
+            survivors: Arc::clone(&self.survivors),
+        };
+        Ok(Task { executor, spec, secrets, ending, confined })
     }
 
     /// Ends what is left of an execution that is no longer supervised, and returns how many
@@ -688,6 +726,7 @@ impl Shared {
         let permit = self.events.reserve().await;
         // A receiver of the event must not find the execution still counted.
         self.running().remove(&execution);
+        self.survivors.forget(execution);
         if let Ok(permit) = permit {
             permit.send(ExecEvent::Finished { execution, result });
         }

@@ -201,7 +201,7 @@ pub(super) async fn carry_out(
             let mut measured = DKRON.command(&task.spec.job, group);
             // In a box, so that executions that wait for their start are small.
             let supervised =
-                Box::pin(supervise(machine, started, settings, &task.grace, output, killed));
+                Box::pin(supervise(machine, started, settings, &task.ending.grace, output, killed));
             let ((), mut result) = tokio::join!(on_start, supervised);
             measured.exit_code = result.exit_code;
             drop(measured);
@@ -257,7 +257,7 @@ async fn start(
     loop {
         let (shared, once, execution) =
             (Arc::clone(machine), Arc::clone(&command), task.spec.execution);
-        let lease = task.grace.lease.clone();
+        let lease = task.ending.grace.lease.clone();
         let begun = machine.starts.push(move || shared.start(execution, &once, lease.as_ref()));
         let error = match begun.await {
             Ok(Ok(started)) => return Ok((started, Arc::unwrap_or_clone(command).settings)),
@@ -301,7 +301,7 @@ impl PluginProcess {
             start(machine, task, command, killed).await?;
         let (leader, limits) = (leader_of(&child), Limits { memory: None, processors: None });
         let group = Group { leader, cgroup: machine.cgroups.move_soon(leader.as_raw(), limits) };
-        let grace = task.grace.standard();
+        let grace = task.ending.grace.standard();
         Ok((Self { child, group, grace, _awaited: awaited, _guard: guard }, output))
     }
 

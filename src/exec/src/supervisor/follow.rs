@@ -105,7 +105,7 @@ pub(crate) fn take_over(shared: &Arc<Shared>, execution: ExecutionId) -> bool {
     true
 }
 
-/// Passes on the start, a cancellation and the end of an execution.
+/// Passes on the start, a cancellation, a survivor and the end of an execution.
 async fn follow(
     shared: &Shared,
     Supervised { execution, link, active, mut reports }: Supervised,
@@ -114,6 +114,7 @@ async fn follow(
 ) {
     let measure = |group: Option<i32>| Some(DKRON.command(active.job.as_ref()?, group?));
     let (begun, mut measured, mut reason) = (Instant::now(), measure(active.group), None);
+    let mut awaits_give_up = false;
     let result = {
         let mut cancelled = pin!(cancelled(&mut killed));
         loop {
@@ -127,8 +128,16 @@ async fn follow(
                         let _ = shared.events.send(ExecEvent::Started { execution }).await;
                     }
                     Some(Progress::Finished(result)) => break Some(result),
+                    Some(Progress::Survivor(name)) => {
+                        awaits_give_up = name.is_some();
+                        shared.survivors.set(execution, name);
+                    }
                     None => break None,
                 },
+                why = async { shared.survivors.given_up(execution).await }, if awaits_give_up => {
+                    link.send(&Order::GiveUp(execution, why));
+                    awaits_give_up = false;
+                }
                 why = &mut cancelled, if reason.is_none() => {
                     link.send(&Order::Kill(execution, why.clone()));
                     reason = Some(why);

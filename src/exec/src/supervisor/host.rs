@@ -90,6 +90,8 @@ struct Host {
     results: BTreeMap<ExecutionId, RunResult>,
     /// Running executions whose results nobody wants.
     unwanted: BTreeSet<ExecutionId>,
+    /// The survivors of which the connected agent knows.
+    survivors: BTreeMap<ExecutionId, String>,
     /// Whether its first agent is gone, so that it gets no new executions.
     is_retired: bool,
     /// Whether it has to exit, even if it loses results.
@@ -123,6 +125,7 @@ pub(super) async fn serve(
         running: BTreeMap::new(),
         results: BTreeMap::new(),
         unwanted: BTreeSet::new(),
+        survivors: BTreeMap::new(),
         is_retired: false,
         must_exit: false,
         idle_since: None,
@@ -137,6 +140,7 @@ pub(super) async fn serve(
     tasks.spawn(accept(listener, setup.key.clone().into(), admitted));
     let mut checks = interval(CHECK_EVERY);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut survivors = host.executor.survivors();
     while !host.is_done() {
         let is_alone = host.agent.is_none();
         let takes_log = host.agent.as_ref().is_some_and(|it| it.1.queued() < QUEUED_LEN_MAX);
@@ -146,6 +150,7 @@ pub(super) async fn serve(
                 None => host.lose_agent().await,
             },
             Some(event) = events.recv() => host.observe(event).await,
+            Ok(()) = survivors.changed() => host.report_survivors(),
             Some(agent) = agents.recv(), if is_alone => host.greet(agent),
             Some(lines) = log.recv(), if takes_log => host.report(&Report::Log(lines)),
             // An agent that gets the signal too decides itself how long its executions go on.
@@ -258,6 +263,7 @@ impl Host {
             Order::Stop => self.drop_all(),
             Order::Ping => self.report(&Report::Pong),
             Order::Renew(execution, request) => self.executor.renew(execution, request),
+            Order::GiveUp(execution, reason) => shared.give_up(execution, reason),
         }
     }
 
@@ -297,6 +303,16 @@ impl Host {
         self.results.insert(execution, result);
     }
 
+    /// Reports how the survivors differ from those of which the agent knows.
+    fn report_survivors(&mut self) {
+        let known =
+            std::mem::replace(&mut self.survivors, self.executor.survivors().borrow().clone());
+        let changed = self.survivors.iter().filter(|(id, name)| known.get(id) != Some(name));
+        changed.for_each(|(id, name)| self.report(&Report::Survivor(*id, Some(name.clone()))));
+        let gone = known.keys().filter(|id| !self.survivors.contains_key(id));
+        gone.for_each(|id| self.report(&Report::Survivor(*id, None)));
+    }
+
     fn report_untaken(&mut self) {
         let untaken = RUNS.untaken.value();
         if self.agent.is_some() && untaken > self.untaken {
@@ -327,6 +343,8 @@ impl Host {
         }
         self.agents += 1;
         self.agent = Some(agent);
+        self.survivors.clear();
+        self.report_survivors();
     }
 
     /// Moves the results to files, if no agent is connected.

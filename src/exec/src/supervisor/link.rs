@@ -38,6 +38,8 @@ pub(super) enum Progress {
     /// The execution has started, a command with this process group.
     Started(Option<i32>),
     Finished(RunResult),
+    /// The name of what has survived its kill, or `None` if that is gone.
+    Survivor(Option<String>),
 }
 
 /// The reports about one execution. They end without a result if the connection does.
@@ -190,6 +192,10 @@ impl Link {
             Report::Log(lines) => log(&lines),
             Report::Untaken(count) => RUNS.untaken.add(count),
             Report::Pong => {}
+            Report::Survivor(execution, name) => {
+                let state = self.state();
+                let _ = state.runs.get(&execution).map(|it| it.send(Progress::Survivor(name)));
+            }
         }
     }
 

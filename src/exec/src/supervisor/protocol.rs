@@ -134,6 +134,8 @@ pub(super) enum Order {
     Ping,
     /// Count the lease of an execution from this request.
     Renew(ExecutionId, LeaseRequest),
+    /// Stop waiting for the survivor of an execution, for this reason.
+    GiveUp(ExecutionId, String),
 }
 
 impl Order {
@@ -160,6 +162,8 @@ pub(super) enum Report {
     Untaken(u64),
     /// The answer to [`Order::Ping`].
     Pong,
+    /// The name of what has survived the kill of an execution, or `None` if that is gone.
+    Survivor(ExecutionId, Option<String>),
 }
 
 /// The messages that arrive on a connection.
