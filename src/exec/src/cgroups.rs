@@ -7,27 +7,32 @@
 //! A process is moved into its group after it has run for a while. Moving takes the system ten
 //! milliseconds or more, in which starting any process is slow, so one process is moved at a time,
 //! and none that ends soon. Processes that it has started before are moved as well, as long as it
-//! is still their parent. If an execution has limits, its process is moved at once.
+//! is still their parent. If an execution has limits, its process is moved at once. A command with
+//! a lease begins in its group, because its guard [enters](Entry) that for the moment of the start.
 //!
 //! Limits need controllers, which can be enabled only if the parent group contains no processes
 //! itself. So an agent that is alone in its group moves into a group next to those of its
 //! executions. Its supervisors stay in that group too.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Once, OnceLock};
 use std::time::Duration;
 
 use nix::unistd::{Uid, geteuid};
 use procfs::ProcResult;
 use procfs::process::Process;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::sleep;
+
+use super::process_list::children;
 
 /// Prefix of group names. The ID of the agent's process and a number follow.
 const PREFIX: &str = "cronclave";
@@ -37,6 +42,12 @@ const OWN: &str = "agent";
 
 /// The controllers that limit CPU and memory of a group.
 const CONTROLLERS: &str = "+cpu +memory";
+
+/// The file of a group that kills its processes. Linux has it since 5.14.
+const KILL: &str = "cgroup.kill";
+
+/// The reason why a limit has no effect on a node without groups.
+const NO_CGROUPS: &str = "this node has no cgroups for jobs";
 
 /// Period in which the CPU time of a group is measured, in microseconds.
 const PERIOD: u64 = 100_000;
@@ -89,7 +100,33 @@ struct Place {
 #[derive(Debug)]
 struct Cgroup {
     dir: PathBuf,
-    place: Arc<Place>,
+    /// `None` in a guard, which neither limits nor removes the group.
+    place: Option<Arc<Place>>,
+}
+
+/// The way into the group of an execution and back, for its guard.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Entry {
+    dir: OsString,
+    /// The group of the supervisor.
+    home: OsString,
+}
+
+impl Entry {
+    /// Moves this process into the group.
+    pub(super) fn enter(&self) -> io::Result<()> {
+        fs::write(Path::new(&self.dir).join("cgroup.procs"), "0")
+    }
+
+    /// Moves this process back.
+    pub(super) fn leave(&self) -> io::Result<()> {
+        fs::write(Path::new(&self.home).join("cgroup.procs"), "0")
+    }
+
+    /// Returns the file that kills all processes of the group when it gets a `1`.
+    pub(super) fn kill_file(&self) -> PathBuf {
+        Path::new(&self.dir).join(KILL)
+    }
 }
 
 impl Cgroups {
@@ -141,6 +178,14 @@ impl Cgroups {
         self.place.is_some()
     }
 
+    /// Creates an empty group for a guard to enter. Blocks.
+    pub(super) fn create(&self) -> RunCgroup {
+        let made = self.place.as_ref().map(Cgroup::make).transpose().inspect_err(|error| {
+            tracing::warn!(%error, "cannot create a cgroup: a run with a lease starts without one");
+        });
+        RunCgroup::of(made.ok().flatten())
+    }
+
     /// Moves `process` into its own group soon, together with its child processes.
     pub(super) fn move_soon(&self, process: i32, limits: Limits) -> RunCgroup {
         let run_cgroup = RunCgroup::default();
@@ -148,7 +193,7 @@ impl Cgroups {
             let mover = tokio::spawn(run_cgroup.clone().fill(place, process, limits));
             run_cgroup.1.get_or_init(|| mover.abort_handle());
         } else if limits.processors.is_some() {
-            warn_unlimited("this node has no cgroups for jobs");
+            warn_unlimited(NO_CGROUPS);
         }
         run_cgroup
     }
@@ -170,6 +215,31 @@ enum Stage {
 }
 
 impl RunCgroup {
+    fn of(cgroup: Option<Cgroup>) -> Self {
+        Self(Arc::new(Mutex::new(cgroup.map_or(Stage::Over, Stage::In))), Arc::default())
+    }
+
+    /// Returns the group as a guard has it.
+    pub(super) fn of_entry(entry: &Entry) -> Self {
+        Self::of(Some(Cgroup { dir: entry.dir.clone().into(), place: None }))
+    }
+
+    /// Returns how a child of this process enters the group, if there is one.
+    pub(super) fn entry(&self) -> Option<Entry> {
+        static HOME: LazyLock<Option<PathBuf>> = LazyLock::new(|| place_of_groups().ok().flatten());
+        let Stage::In(cgroup) = &*self.stage() else { return None };
+        Some(Entry { dir: cgroup.dir.clone().into(), home: HOME.clone()?.into() })
+    }
+
+    /// Sets the limits of a group that its guard has left.
+    pub(super) fn limit(&self, limits: Limits) {
+        match &*self.stage() {
+            Stage::In(cgroup) => cgroup.limit(limits),
+            Stage::Open | Stage::Over if limits.processors.is_some() => warn_unlimited(NO_CGROUPS),
+            Stage::Open | Stage::Over => {}
+        }
+    }
+
     async fn fill(self, place: Arc<Place>, process: i32, limits: Limits) {
         if limits == Limits::default() {
             sleep(MOVED_AFTER).await;
@@ -230,12 +300,19 @@ impl RunCgroup {
         }
     }
 
-    /// Returns the processes in the group; `None` if there is no group.
-    pub(super) fn members(&self) -> Option<Vec<i32>> {
+    /// Returns the processes in the group, if there is one.
+    pub(super) fn members(&self) -> Vec<i32> {
         match &*self.stage() {
-            Stage::In(cgroup) => Some(cgroup.members()),
-            Stage::Open | Stage::Over => None,
+            Stage::In(cgroup) => cgroup.members(),
+            Stage::Open | Stage::Over => Vec::new(),
         }
+    }
+
+    /// Returns whether a process runs in the group, or in one that the job has created within it.
+    pub(super) fn is_populated(&self) -> bool {
+        let Stage::In(cgroup) = &*self.stage() else { return false };
+        let events = fs::read_to_string(cgroup.dir.join("cgroup.events"));
+        events.is_ok_and(|events| events.lines().any(|line| line == "populated 1"))
     }
 
     /// Kills all processes in the group at once.
@@ -251,20 +328,21 @@ impl Cgroup {
         let number = MADE.fetch_add(1, Ordering::Relaxed);
         let dir = place.dir.join(format!("{PREFIX}.{}.{number}", std::process::id()));
         fs::create_dir(&dir)?;
-        Ok(Self { dir, place: Arc::clone(place) })
+        Ok(Self { dir, place: Some(Arc::clone(place)) })
     }
 
     fn limit(&self, limits: Limits) {
+        let Some(place) = &self.place else { return };
         if limits == Limits::default() {
             return;
         }
-        if let Some(reason) = &self.place.unlimited {
+        if let Some(reason) = &place.unlimited {
             if limits.processors.is_some() {
                 warn_unlimited(reason);
             }
             return;
         }
-        self.place.limited().insert(self.dir.clone(), limits);
+        place.limited().insert(self.dir.clone(), limits);
         write_limits(&self.dir, limits);
     }
 
@@ -280,16 +358,11 @@ impl Cgroup {
 
     /// Moves the child processes of `process` that were started in the agent's own group.
     fn take_in_children_of(&self, process: i32) {
-        let group_of = |process: &Process| {
-            let groups = process.cgroups().ok()?.0.into_iter();
-            groups.into_iter().find(|group| group.hierarchy == 0).map(|group| group.pathname)
-        };
-        let own = Process::myself().ok().and_then(|agent| group_of(&agent));
+        let group_of = |id: i32| path_of(&Process::new(id).ok()?);
+        let own = group_of(std::process::id().cast_signed());
         for _ in 0..FOLLOWED_MAX {
-            let all = descendants(process);
-            let is_outside = |process: &Process| own.is_some() && group_of(process) == own;
-            let outside: Vec<i32> =
-                all.into_iter().filter(is_outside).map(|process| process.pid).collect();
+            let mut outside = descendants(process);
+            outside.retain(|id| own.is_some() && group_of(*id) == own);
             if outside.is_empty() {
                 return;
             }
@@ -310,8 +383,7 @@ impl Cgroup {
 
     /// Kills all processes in the group at once.
     fn kill(&self) {
-        if let Err(error) = fs::write(self.dir.join("cgroup.kill"), "1") {
-            // Linux supports this since 5.14.
+        if let Err(error) = fs::write(self.dir.join(KILL), "1") {
             tracing::debug!(%error, "cannot kill a cgroup as a whole");
         }
     }
@@ -344,8 +416,9 @@ fn write_limits(dir: &Path, limits: Limits) {
 
 impl Drop for Cgroup {
     fn drop(&mut self) {
-        self.place.limited().remove(&self.dir);
-        let mut left = self.place.left.lock().expect("no holder of this lock panics");
+        let Some(place) = &self.place else { return };
+        place.limited().remove(&self.dir);
+        let mut left = place.left.lock().expect("no holder of this lock panics");
         left.push_front(std::mem::take(&mut self.dir));
         for _ in 0..left.len().min(LOOKS_MAX) {
             let Some(dir) = left.pop_front() else { return };
@@ -357,19 +430,19 @@ impl Drop for Cgroup {
 }
 
 /// Returns all descendants of a process.
-pub(super) fn descendants(process: i32) -> Vec<Process> {
-    let (mut all, mut next) = (Vec::new(), vec![process]);
-    while let Some(parent) = next.pop() {
-        let threads = Process::new(parent).and_then(|process| process.tasks());
-        let threads = threads.into_iter().flatten().flatten();
-        let children = threads.filter_map(|thread| thread.children().ok()).flatten();
-        let children = children.filter_map(|child| i32::try_from(child).ok());
-        let found = children.filter_map(|child| Process::new(child).ok());
-        let before = all.len();
-        all.extend(found);
-        next.extend(all[before..].iter().map(|process| process.pid));
+fn descendants(process: i32) -> Vec<i32> {
+    let (mut all, mut followed) = (children(process), 0);
+    while let Some(&parent) = all.get(followed) {
+        all.extend(children(parent));
+        followed += 1;
     }
     all
+}
+
+/// Returns the path of the control group of a process.
+pub(super) fn path_of(process: &Process) -> Option<String> {
+    let groups = process.cgroups().ok()?.0;
+    groups.into_iter().find(|group| group.hierarchy == 0).map(|group| group.pathname)
 }
 
 /// Returns the control group of an execution that contains `path`, the group of a process. A group

@@ -1,8 +1,8 @@
-//! Starts a process from a job's settings: [`ShellCommand`].
+//! Prepares a process from a job's settings: [`ShellCommand`].
 
 use std::ffi::{CString, OsStr, OsString};
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::fchown;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -10,26 +10,20 @@ use std::process::Stdio;
 use cronclave_jobs::executors::{
     Account, Executor, ProgramSettings, Quoted, SettingsError, ShellSettings, secret_refs,
 };
-use cronclave_process::child_environment::hide_settings;
-use cronclave_process::inherited_state::leave_terminal;
-use cronclave_process::orphans;
-use cronclave_process::orphans::Awaited;
 use cronclave_process::process_limits::Inherited;
 use nix::errno::Errno;
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 use rustix::fs::{Mode, fchmod};
-use rustix::process::Pid;
-use tokio::process::{Child, Command};
 
-use super::confinement::{self, Confined, Failure, Sandbox};
-use super::environment::AGENT;
-use super::leases::Guard;
+use super::confinement::{self, Confined, Failure};
+use super::environment::{AGENT, EXECUTION};
+use super::launch::{Credentials, Launch, Rights};
 use super::result_file::{self, ResultFile};
 use super::results::Results;
 use super::run_values::{self, Marked};
 use super::secrets::VARIABLE;
 use super::work_dir::{WorkDir, WorkDirSpec};
-use super::{Allowed, Task, environment, program_protocol, supplementary_groups};
+use super::{Allowed, Task, environment, program_protocol};
 
 /// The command of an execution.
 #[derive(Clone, Debug)]
@@ -43,7 +37,7 @@ pub(super) struct ShellCommand {
     /// The file for its results, if something reads them.
     wanted: Option<WantedFile>,
     /// Whether the program is a plugin, which a node allows by its name and not by its account.
-    is_plugin: bool,
+    pub(super) is_plugin: bool,
     /// Its confinement, and its temporary directory.
     confined: Option<(Confined, WorkDirSpec)>,
 }
@@ -56,22 +50,24 @@ struct WantedFile {
     is_needed: bool,
 }
 
-/// A started process, and its output.
-pub(super) struct Started {
-    /// The process, which leads its own process group.
-    pub(super) child: Child,
+/// A command that is ready to start.
+pub(super) struct Prepared {
+    pub(super) launch: Launch,
+    /// The standard input and the output of the process.
+    pub(super) streams: (Stdio, OwnedFd),
+    pub(super) belongings: Belongings,
+}
+
+/// What an execution holds of its process.
+pub(super) struct Belongings {
     /// The standard input, if the job has a payload.
     pub(super) input: Option<io::PipeWriter>,
     /// Both output streams, in the order of writing.
     pub(super) output: io::PipeReader,
-    /// Has to be dropped after the process was waited for.
-    pub(super) awaited: Awaited,
     /// The file for its results.
     pub(super) result_file: Option<ResultFile>,
     /// The temporary directory of a confined process.
     pub(super) work_dir: Option<WorkDir>,
-    /// Has to be dropped after its processes have ended, if they have a lease.
-    pub(super) guard: Option<Guard>,
 }
 
 /// Reason why an execution could not be started. The text is stored as the reason of the execution,
@@ -181,22 +177,25 @@ impl ShellCommand {
         Self { settings, ours, inserted: Vec::new(), wanted: None, is_plugin: true, confined: None }
     }
 
-    /// Starts the process with these resource limits. Blocks: looks up accounts, forks, and waits
-    /// for the new program to load.
+    /// Returns the account of the process; `None` for that of the agent.
+    fn account(&self) -> Result<Option<Account>, String> {
+        match &self.confined {
+            Some((confined, _)) => confined.account(self.settings.account.as_ref()),
+            None => Ok(self.settings.account.clone()),
+        }
+    }
+
+    /// Creates what the process needs, which gets these resource limits. Blocks.
     ///
     /// # Errors
-    /// If the account or the directory does not exist, or the system cannot start the process.
-    pub(super) fn start(
+    /// If the account or the directory does not exist, or the system lacks resources.
+    pub(super) fn prepare(
         &self,
         limits: &Inherited,
         allowed: &Allowed,
-    ) -> Result<Started, StartError> {
+    ) -> Result<Prepared, StartError> {
         let settings = &self.settings;
-        let account = match &self.confined {
-            Some((confined, _)) => confined.account(settings.account.as_ref()),
-            None => Ok(settings.account.clone()),
-        };
-        let account = account.map_err(StartError::NotAllowed)?;
+        let account = self.account().map_err(StartError::NotAllowed)?;
         let identity = account.as_ref().map(Identity::look_up).transpose()?;
         let user = identity.as_ref().map_or_else(Uid::effective, |identity| identity.user.uid);
         let forbidden = |name| StartError::Forbidden(name, allowed.users.join(", "));
@@ -206,41 +205,74 @@ impl ShellCommand {
         if let Some(directory) = settings.directory.as_ref().filter(|_| self.confined.is_none()) {
             self.check_directory(directory)?;
         }
-        let file = self.result_file(user)?;
-        let failed = |error: io::Error| {
-            let command = Quoted::new(&settings.command);
-            match &account {
-                _ if error.kind() == io::ErrorKind::ArgumentListTooLong => StartError::TooLong,
-                Some(account) => StartError::SpawnAs(error, command, quoted(account)),
-                None => StartError::Spawn(error, command),
+        let (result_file, identity) = (self.result_file(user)?, identity.as_ref());
+        let file = result_file.as_ref();
+        let (rights, variables, work_dir) = match &self.confined {
+            Some((confined, dir)) => {
+                let dir = dir.open(user.as_raw()).map_err(StartError::WorkDir)?;
+                let directory = settings.directory.clone().unwrap_or_else(|| dir.path());
+                let own = file.into_iter().map(ResultFile::directory).chain([dir.path()]).collect();
+                let ids = identity.map(|it| (&it.user, it.group, it.groups.as_slice()));
+                let sandbox =
+                    confined.sandbox(ids, directory, own).map_err(StartError::NotAllowed)?;
+                (
+                    Rights::Confined(sandbox),
+                    self.confined_variables(identity, file, &dir),
+                    Some(dir),
+                )
+            }
+            None => {
+                let account = identity.map(Identity::credentials);
+                let directory = settings.directory.clone().map(Into::into);
+                let of_account = identity.into_iter().flat_map(Identity::environment);
+                let variables = of_account.chain(self.variables(file)).collect();
+                (Rights::Plain { account, directory }, variables, None)
             }
         };
-        let identity = identity.as_ref();
-        let Some((confined, dir)) = &self.confined else {
-            let command = self.command(identity, file.as_ref());
-            return self.spawn(command, identity, limits, file, None).map_err(failed);
+        let (program, arguments) = (settings.program.clone(), settings.arguments.clone());
+        let launch = Launch { program, arguments, variables, rights, limits: limits.clone() };
+        let pipe = || io::pipe().map_err(|error| self.error(error.into(), None));
+        let (output, writer) = pipe()?;
+        share(&writer, Mode::WGRP | Mode::WOTH, identity);
+        let (stdin, input) = if settings.payload.is_empty() {
+            (Stdio::null(), None)
+        } else {
+            let (reader, input) = pipe()?;
+            share(&reader, Mode::RGRP | Mode::ROTH, identity);
+            (reader.into(), Some(input))
         };
-        let dir = dir.open(user.as_raw()).map_err(StartError::WorkDir)?;
-        let directory = settings.directory.clone().unwrap_or_else(|| dir.path());
-        let own = file.iter().map(ResultFile::directory).chain([dir.path()]).collect();
-        let ids = identity.map(|it| (&it.user, it.group, it.groups.as_slice()));
-        let sandbox = confined.sandbox(ids, directory.clone(), own);
-        let variables = self.confined_variables(identity, file.as_ref(), &dir);
-        let command =
-            sandbox.map_err(StartError::NotAllowed)?.command(&settings.program, variables);
-        let (report, reporter) = io::pipe().map_err(failed)?;
-        let started =
-            self.spawn(command, identity, limits, file, Some(reporter)).map_err(failed)?;
-        match Sandbox::wait(report) {
-            Ok(()) => Ok(Started { work_dir: Some(dir), ..started }),
-            Err(Failure::Refused(reason)) => Err(StartError::NotAllowed(reason)),
-            Err(Failure::Program(number)) => Err(failed(io::Error::from_raw_os_error(number))),
-            Err(Failure::Directory(number)) => Err(StartError::Directory(
-                io::Error::from_raw_os_error(number),
-                Quoted::new(&settings.command),
-                Quoted::new(&directory.to_string_lossy()),
-            )),
+        let belongings = Belongings { input, output, result_file, work_dir };
+        Ok(Prepared { launch, streams: (stdin, writer.into()), belongings })
+    }
+
+    /// Describes why the process has not started.
+    pub(super) fn error(&self, failure: Failure, work_dir: Option<&WorkDir>) -> StartError {
+        let command = Quoted::new(&self.settings.command);
+        let error = match failure {
+            Failure::Refused(reason) => return StartError::NotAllowed(reason),
+            Failure::Directory(number) => {
+                let directory = self.settings.directory.clone().or(work_dir.map(WorkDir::path));
+                let directory = Quoted::new(&directory.unwrap_or_default().to_string_lossy());
+                return StartError::Directory(
+                    io::Error::from_raw_os_error(number),
+                    command,
+                    directory,
+                );
+            }
+            Failure::Program(number) => io::Error::from_raw_os_error(number),
+            Failure::Invalid(text) => io::Error::other(text),
+        };
+        match self.account().ok().flatten() {
+            _ if error.kind() == io::ErrorKind::ArgumentListTooLong => StartError::TooLong,
+            Some(account) => StartError::SpawnAs(error, command, quoted(&account)),
+            None => StartError::Spawn(error, command),
         }
+    }
+
+    /// Returns the variables by which the processes of the execution are found.
+    pub(super) fn marks(&self) -> impl Iterator<Item = (OsString, OsString)> {
+        let marks = self.ours.iter().filter(|(name, _)| [AGENT, EXECUTION].contains(&&**name));
+        marks.map(|(name, value)| (name.into(), value.into()))
     }
 
     /// Returns the variables of the job, and ours, which replace those of the job.
@@ -258,29 +290,13 @@ impl ShellCommand {
         dir: &WorkDir,
     ) -> Vec<(OsString, OsString)> {
         let mut all: Vec<_> = confinement::inherited_variables().collect();
-        let of_account = identity.into_iter().flat_map(Identity::environment);
-        all.extend(of_account.map(|(key, value)| (key.into(), value.into())));
+        all.extend(identity.into_iter().flat_map(Identity::environment));
         if !identity.is_some_and(|identity| identity.user.dir.is_dir()) {
             all.push(("HOME".into(), dir.path().into()));
         }
         all.push(("TMPDIR".into(), dir.path().into()));
         all.extend(self.variables(file));
         all
-    }
-
-    /// Returns the command of a process that is not confined, without its arguments.
-    fn command(&self, identity: Option<&Identity>, file: Option<&ResultFile>) -> Command {
-        let mut command = Command::new(&self.settings.program);
-        hide_settings(&mut command);
-        if let Some(identity) = identity {
-            command.uid(identity.user.uid.as_raw()).gid(identity.group.as_raw());
-            command.envs(identity.environment());
-        }
-        command.envs(self.variables(file));
-        if let Some(directory) = &self.settings.directory {
-            command.current_dir(directory);
-        }
-        command
     }
 
     /// Creates the file for the results of a command that runs as `user`, if it gets one.
@@ -306,48 +322,6 @@ impl ShellCommand {
         };
         let directory = Quoted::new(&directory.to_string_lossy());
         Err(StartError::Directory(error, Quoted::new(&self.settings.command), directory))
-    }
-
-    /// Starts `command`. That of a confined process gets `reporter` as its standard error, and
-    /// changes the account itself.
-    fn spawn(
-        &self,
-        mut command: Command,
-        identity: Option<&Identity>,
-        limits: &Inherited,
-        result_file: Option<ResultFile>,
-        reporter: Option<io::PipeWriter>,
-    ) -> io::Result<Started> {
-        let settings = &self.settings;
-        // Both streams share one pipe, because the order of writing would be lost with two.
-        let (output, writer) = io::pipe()?;
-        share(&writer, Mode::WGRP | Mode::WOTH, identity);
-        let (stdin, input) = if settings.payload.is_empty() {
-            (Stdio::null(), None)
-        } else {
-            let (reader, input) = io::pipe()?;
-            share(&reader, Mode::RGRP | Mode::ROTH, identity);
-            (reader.into(), Some(input))
-        };
-        let changes_account = reporter.is_none();
-        command.args(&settings.arguments);
-        command.stdin(stdin);
-        command.stdout(writer.try_clone()?);
-        command.stderr(reporter.unwrap_or(writer));
-        if !leave_terminal(&mut command)? {
-            command.process_group(0);
-        }
-        let (child, awaited) = match identity.filter(|_| changes_account) {
-            Some(Identity { group, groups, .. }) => {
-                supplementary_groups::start(&mut command, group.as_raw(), groups)?
-            }
-            None => orphans::start(&mut command)?,
-        };
-        let id = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-        if let Some(id) = id {
-            limits.give(id);
-        }
-        Ok(Started { child, input, output, awaited, result_file, work_dir: None, guard: None })
     }
 }
 
@@ -432,7 +406,7 @@ impl Identity {
 
     /// Returns the variables that name the user: a job of another account must not look for its
     /// files in the home of the agent's account.
-    fn environment(&self) -> [(&'static str, &OsStr); 4] {
+    fn environment(&self) -> [(OsString, OsString); 4] {
         let User { name, dir, shell, .. } = &self.user;
         [
             ("HOME", dir.as_os_str()),
@@ -440,6 +414,12 @@ impl Identity {
             ("LOGNAME", name.as_ref()),
             ("SHELL", shell.as_os_str()),
         ]
+        .map(|(name, value): (_, &OsStr)| (name.into(), value.into()))
+    }
+
+    fn credentials(&self) -> Credentials {
+        let (user, group) = (self.user.uid.as_raw(), self.group.as_raw());
+        Credentials { user, group, groups: self.groups.clone() }
     }
 }
 

@@ -75,6 +75,13 @@ pub(super) enum Ended {
     Unconfirmed(String),
 }
 
+impl Ended {
+    /// Returns whether the work was seen to be gone.
+    pub(super) fn is_gone(&self) -> bool {
+        matches!(self, Self::Verified | Self::Late(..))
+    }
+}
+
 /// The executions of which something has survived its kill, and those that were given up.
 #[derive(Debug, Default)]
 pub(super) struct Survivors {
@@ -127,6 +134,13 @@ pub(super) struct Ending {
 }
 
 impl Ending {
+    /// Returns the terms of a guard, which nobody can interrupt.
+    pub(super) fn of_guard() -> Self {
+        let grace = Grace::new(None, watch::channel(false).1, None);
+        let (execution, survivors) = Default::default();
+        Self { execution, grace, needs_proof: true, survivors }
+    }
+
     /// Asks the work to end, kills it after the grace period, and waits until it is gone.
     pub(super) async fn end(&self, work: &mut impl Work) -> Ended {
         self.end_by(work, pending()).await
@@ -202,7 +216,7 @@ impl Ending {
     }
 
     /// Adds to the result of an execution that was ended what is true of its end. The reason of
-    /// `result` says why it was ended.
+    /// `result` says why it was ended. A success stays one, or the work would be repeated.
     pub(super) fn explain(&self, ended: &Ended, result: RunResult) -> RunResult {
         let lease = self.grace.lease.as_ref().map(|lease| lease.get());
         let cause = match lease.filter(|lease| lease.reason() == result.reason) {
@@ -212,6 +226,7 @@ impl Ending {
         };
         let (outcome, reason) = match ended {
             Ended::Verified => return result,
+            _ if result.outcome == Outcome::Succeeded => return result,
             Ended::Late(name, after) => {
                 let after = format_go_duration(Duration::from_secs(after.as_secs()));
                 (result.outcome, format!("{cause}; {name} could not be stopped for {after}"))
@@ -236,4 +251,95 @@ fn pause<W: Work>(wanted: Duration) -> Duration {
 fn shown(name: &str) -> String {
     let name = name.replace(char::is_control, "?");
     name[..name.floor_char_boundary(NAME_LEN_MAX)].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use cronclave_scheduler::dispatch::lease::Lease;
+
+    use super::*;
+    use crate::leases::HeldLease;
+    use crate::{failed, succeeded};
+
+    /// Work that shows `sighting` until `gone_at`, whatever it is sent.
+    struct Stubborn {
+        sighting: Sighting,
+        gone_at: Instant,
+        calls: Vec<&'static str>,
+    }
+
+    impl Work for Stubborn {
+        const PAUSE_MIN: Duration = Duration::from_millis(100);
+        const KILL_TIME: Duration = Duration::from_secs(3);
+
+        async fn ask(&mut self, _grace: Duration) {
+            self.calls.push("ask");
+        }
+
+        async fn kill(&mut self) {
+            self.calls.push("kill");
+        }
+
+        async fn look(&mut self) -> Sighting {
+            if Instant::now() < self.gone_at { self.sighting.clone() } else { Sighting::Gone }
+        }
+    }
+
+    fn work(sighting: fn(String) -> Sighting, secs: u64) -> Stubborn {
+        let gone_at = Instant::now() + Duration::from_secs(secs);
+        Stubborn { sighting: sighting("process\n7".to_owned()), gone_at, calls: Vec::new() }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn work_is_killed_only_after_its_grace_period() {
+        let ending = Ending::of_guard();
+        let (mut quick, mut slow) = (work(Sighting::Alive, 1), work(Sighting::Alive, 4));
+        assert_eq!((ending.end(&mut quick).await, quick.calls), (Ended::Verified, vec!["ask"]));
+        assert_eq!(ending.end(&mut slow).await, Ended::Verified);
+        assert_eq!(slow.calls[..2], ["ask", "kill"]);
+        let mut at_once = work(Sighting::Alive, 0);
+        assert_eq!(
+            (ending.kill(&mut at_once).await, at_once.calls),
+            (Ended::Verified, vec!["kill"])
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_survivor_keeps_its_execution_open_until_it_is_given_up() {
+        let ending = Ending { needs_proof: false, ..Ending::of_guard() };
+        let (mut work, listed) = (work(Sighting::Alive, 1 << 20), ending.survivors.subscribe());
+        let operator = async {
+            sleep(10 * SILENCE_MAX).await;
+            assert_eq!(listed.borrow()[&ending.execution], "process?7");
+            ending.survivors.give_up(ending.execution, "given up by ada".to_owned());
+        };
+        let (ended, ()) = tokio::join!(ending.end(&mut work), operator);
+        let result = ending.explain(&ended, failed("timeout after 1s".to_owned()));
+        let reason = "given up by ada; process?7 may still be running";
+        assert_eq!((result.outcome, result.reason.as_str()), (Outcome::Lost, reason));
+        assert_eq!(ending.explain(&ended, succeeded()), succeeded());
+        assert!(listed.borrow().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silence_ends_only_an_execution_that_needs_no_proof() {
+        for needs_proof in [false, true] {
+            let ending = Ending { needs_proof, ..Ending::of_guard() };
+            let ended = ending.end(&mut work(Sighting::Unknown, 3_600)).await;
+            assert_eq!(ended.is_gone(), needs_proof, "{ended:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_reason_does_not_credit_a_lease_with_the_end_of_a_survivor() {
+        let lease = Lease::new(Duration::from_secs(20), None, None);
+        let grace = Grace::new(None, watch::channel(false).1, Some(HeldLease::new(lease)));
+        let ending = Ending { grace, ..Ending::of_guard() };
+        for (secs, is_credited) in [(1, true), (60, false)] {
+            let ended = ending.kill(&mut work(Sighting::Alive, secs)).await;
+            let reason = ending.explain(&ended, failed(lease.reason())).reason;
+            assert_eq!(reason.contains("has ended the run"), is_credited, "{reason}");
+            assert_eq!(reason.contains("process?7 could not be stopped for 1m"), !is_credited);
+        }
+    }
 }

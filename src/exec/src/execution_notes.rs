@@ -55,12 +55,12 @@ pub(super) enum Workload {
     },
 }
 
-/// The first process of an execution, which leads its own process group.
+/// The first process of an execution, or its guard. It leads its own process group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Leader {
     /// Process ID, which is also the ID of its group.
     pub(super) id: i32,
-    /// Session ID: that of the agent, or `id` if the agent has a terminal.
+    /// Session ID: that of the agent, or `id` for a guard and if the agent has a terminal.
     pub(super) session: i32,
     /// Start time, in clock ticks since the system was booted.
     pub(super) start: u64,
@@ -69,7 +69,7 @@ pub(super) struct Leader {
     pub(super) start_margin: u8,
     /// Boot ID of the system.
     pub(super) system: String,
-    /// Whether the execution also waits for processes in the background.
+    /// Whether the execution also waits for processes in the background, as one with a guard does.
     pub(super) waits_for_output: bool,
 }
 
@@ -157,7 +157,11 @@ impl Notes {
             *last = (number, read.map_err(|_| Damaged)?);
         }
         match last.1.leaders.get(&execution) {
-            Some(it) => Ok(process_table::exists(it.id).then(|| Workload::Process(it.clone()))),
+            // Daemons of an execution that waits for them can outlive its process group.
+            Some(it) if it.waits_for_output || process_table::exists(it.id) => {
+                Ok(Some(Workload::Process(it.clone())))
+            }
+            Some(_) => Ok(None),
             None if last.1.is_incomplete => Err(Damaged),
             None => Ok(None),
         }

@@ -1,58 +1,44 @@
 //! Ends executions whose [leases](cronclave_scheduler::dispatch::lease) run out.
 //!
 //! The task of an execution ends it as after a cancel, with a grace period that is cut short at the
-//! end of the lease. Two things do not depend on that task:
-//!
-//! - The [`Timer`] has a thread of its own, which never touches a disk. It kills the process group
-//!   of a command even if the task hangs.
-//! - A [`Guard`] kills that group if this whole process dies, and no lease could be enforced.
+//! end of the lease. The [`Timer`] says when: its clock goes on while the machine is suspended. A
+//! command also has a [guard](super::guard), which depends on neither.
 
-use std::io::{self, Write as _};
-use std::process::Stdio;
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread;
 
 use cronclave_base::time::Mono;
 use cronclave_process::boot_clock::{self, Alarm};
-use cronclave_process::orphans;
 use cronclave_scheduler::dispatch::lease::{Lease, LeaseRequest};
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
-use tokio::process::Command;
 use tokio::sync::watch;
 
 use super::Shared;
 
-/// Reads a process group, and kills it if the input ends without another line. It does not name
-/// this program, so `pkill -f` leaves it alone.
-const GUARD: &str =
-    r#"trap '' HUP INT TERM; read group && { read ended || kill -s KILL -- "-$group"; }"#;
-
 /// The lease of an execution that has not reported its end.
 #[derive(Debug)]
 pub(super) struct HeldLease {
-    /// The lease, and the process group of the command while that runs.
-    state: Mutex<(Lease, Option<Pid>)>,
+    lease: watch::Sender<Lease>,
     has_ended: watch::Sender<bool>,
 }
 
 impl HeldLease {
     pub(super) fn new(lease: Lease) -> Arc<Self> {
-        Arc::new(Self { state: Mutex::new((lease, None)), has_ended: watch::Sender::new(false) })
-    }
-
-    fn state(&self) -> MutexGuard<'_, (Lease, Option<Pid>)> {
-        self.state.lock().expect("no holder of this lock panics")
+        Arc::new(Self { lease: watch::Sender::new(lease), has_ended: watch::Sender::new(false) })
     }
 
     pub(super) fn get(&self) -> Lease {
-        self.state().0
+        *self.lease.borrow()
+    }
+
+    /// Returns a receiver of the renewals.
+    pub(super) fn subscribe(&self) -> watch::Receiver<Lease> {
+        self.lease.subscribe()
     }
 
     pub(super) fn renew(&self, request: LeaseRequest) {
         // The clock is read under the lock, so the timer cannot have seen a later time.
-        let lease = &mut self.state().0;
-        lease.renew(boot_clock::now(), request);
+        self.lease.send_modify(|lease| lease.renew(boot_clock::now(), request));
     }
 
     /// Fails with the reason if it is too late to start anything.
@@ -67,65 +53,15 @@ impl HeldLease {
         let _ = self.has_ended.subscribe().wait_for(|it| *it).await;
     }
 
-    /// Kills the command if the lease has ended. Returns the reason if the execution has to stop,
-    /// and when to call this again.
+    /// Returns the reason if the execution has to stop, and when to call this again.
     fn enforce(&self) -> (Option<String>, Option<Mono>) {
-        let (lease, group) = &*self.state();
+        let lease = self.lease.borrow();
         let now = boot_clock::now();
         if now >= lease.kill_at() {
             self.has_ended.send_replace(true);
-            // It may have ended at this very moment.
-            let _ = group.map(|it| killpg(it, Signal::SIGKILL));
         }
         let next = [lease.stop_at(), lease.kill_at()].into_iter().find(|at| now < *at);
         ((now >= lease.stop_at()).then(|| lease.reason()), next)
-    }
-
-    /// Starts the guard for a command that is about to start. Blocks.
-    pub(super) fn guard(self: &Arc<Self>) -> Guard {
-        let input = start_guard().inspect_err(|error| {
-            tracing::warn!(%error, "cannot start /bin/sh to guard the lease of a run");
-        });
-        Guard { lease: Arc::clone(self), input: input.ok() }
-    }
-}
-
-fn start_guard() -> io::Result<io::PipeWriter> {
-    let (reader, writer) = io::pipe()?;
-    let mut command = Command::new("/bin/sh");
-    command.args(["-c", GUARD]).env_clear().current_dir("/").process_group(0);
-    command.stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
-    // The runtime reaps it.
-    orphans::start(&mut command).map(|_| writer)
-}
-
-/// Ties a process group to its lease, and to the life of this process, until it is dropped.
-#[derive(Debug)]
-pub(super) struct Guard {
-    lease: Arc<HeldLease>,
-    input: Option<io::PipeWriter>,
-}
-
-impl Guard {
-    /// Names the group of the command that has started.
-    pub(super) fn watch(&mut self, group: Pid) {
-        self.write(&format!("{group}\n"));
-        self.lease.state().1 = Some(group);
-        // The start may have hung beyond the end of the lease.
-        self.lease.enforce();
-    }
-
-    fn write(&mut self, line: &str) {
-        // It fails only if somebody has killed the shell.
-        let _ = self.input.as_mut().map(|input| input.write_all(line.as_bytes()));
-    }
-}
-
-impl Drop for Guard {
-    fn drop(&mut self) {
-        if self.lease.state().1.take().is_some() {
-            self.write("\n");
-        }
     }
 }
 

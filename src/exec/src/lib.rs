@@ -6,15 +6,17 @@
 //! the plugins of Dkron. `run_values` inserts the values of a run into their settings, and
 //! `results` reads what they give to later steps. `confinement` keeps the rights of the node from
 //! executions of teams and of restricted roles. `supervisor` runs all of this in a process that
-//! outlives the agent, and `leases` ends there what no leader allows to run any more.
+//! outlives the agent. `ending` has the one way to end an execution, and `run_processes` says which
+//! processes belong to it. `leases` ends what no leader allows to run any more, and a command with a
+//! lease runs below a `guard`.
 //!
 //! **Invariants**
 //! - Every launch is answered by one [`ExecEvent::Finished`], after an [`ExecEvent::Started`] if it
 //!   could be started. No report is dropped: if the receiver is slow, the report waits, and the
 //!   execution is still supervised.
 //! - An execution is reported as ended only when none of its processes runs any more, even if the
-//!   agent was killed meanwhile or the task has panicked. If this cannot be found out, the reason
-//!   says so.
+//!   agent was killed meanwhile or the task has panicked. If it was given up, or this cannot be found
+//!   out, the reason says so.
 //!
 //! **Left out on purpose**
 //! - A limit on simultaneous executions: the cluster decides what runs.
@@ -31,8 +33,10 @@ mod environment;
 mod execution_notes;
 mod execution_task;
 mod grace;
+mod guard;
 mod http;
 mod http_hosts;
+mod launch;
 mod leases;
 mod mask;
 mod message;
@@ -50,11 +54,13 @@ mod request_pace;
 mod result_file;
 mod result_lines;
 mod results;
+mod run_processes;
 mod run_values;
 mod secrets;
 mod server_calls;
 mod sinks;
 mod start_queue;
+mod started_process;
 mod supervisor;
 mod supplementary_groups;
 mod sweeps;
@@ -99,7 +105,7 @@ pub use self::confinement::{Confiner, start_confined_if_asked};
 pub use self::container::Engine;
 #[cfg(feature = "aws")]
 pub use self::ecs::Ecs;
-use self::ending::{Ending, Survivors};
+use self::ending::{Ended, Ending, Survivors};
 use self::execution_notes::{Damaged, Notes, Workload};
 use self::execution_task::{needs_cpu_to_start, run};
 use self::grace::Grace;
@@ -112,7 +118,8 @@ use self::outputs::Outputs;
 pub use self::plugin::PluginDirs;
 pub use self::pod::Pods;
 pub use self::process::DRAIN_TIMEOUT;
-use self::process_list::Leftovers;
+use self::process_list::ProcessList;
+use self::run_processes::RunProcesses;
 use self::secrets::Known;
 pub use self::secrets::Secrets;
 use self::supervisor::Supervisors;
@@ -255,7 +262,7 @@ struct Shared {
     secret_stores: OnceLock<Arc<SecretStores>>,
     has_traces: bool,
     notes: Notes,
-    leftovers: Leftovers,
+    processes: Arc<ProcessList>,
     plugins: plugin::Host,
     confiner: Arc<Confiner>,
     refuses_jobs: bool,
@@ -306,14 +313,17 @@ impl Executor {
         outputs: Outputs,
     ) -> Self {
         let Terms { limits, allowed, secrets, engine, pods, has_traces, agent, .. } = terms;
-        let agent = server_calls::mark(&agent);
+        // Agents without a name cannot tell their processes from each other's by the variables.
+        let (has_name, agent) = (!agent.is_empty(), server_calls::mark(&agent));
+        let processes = ProcessList::new(if has_name { agent.clone() } else { String::new() });
         let (outputs, notes) = (Arc::new(outputs), Notes::new(terms.notes));
         let machine = process::Machine::new(
             limits,
             allowed.clone(),
             Arc::clone(&outputs),
             notes.clone(),
-            agent.clone(),
+            Arc::clone(&processes),
+            agent,
         );
         let machine = Arc::new(machine);
         let plugins = plugin::Host {
@@ -346,7 +356,7 @@ impl Executor {
             secret_stores: OnceLock::new(),
             has_traces,
             notes,
-            leftovers: Leftovers::new(agent),
+            processes,
             confiner: Arc::new(terms.confiner),
             refuses_jobs: terms.refuses_jobs,
             supervisors: OnceLock::new(),
@@ -487,11 +497,11 @@ impl Executor {
     /// Ends what is left of an execution that this agent started before its restart, and reports
     /// one [`ExecEvent::Finished`] when none of its processes runs any more.
     pub fn end_leftover(&self, execution: ExecutionId) {
-        let (running, killed) = Running::inherited(None);
-        self.shared.running().insert(execution, running);
+        // It is being ended already, so a cancel has no effect.
+        self.shared.running().insert(execution, Running::inherited(None).0);
         let shared = Arc::clone(&self.shared);
         self.shared.runtime.spawn(async move {
-            let result = shared.clear_until(execution, killed, LEFT_ALONE).await;
+            let result = shared.clear(execution, LEFT_ALONE).await;
             shared.finish(execution, result).await;
         });
     }
@@ -509,7 +519,7 @@ impl Executor {
             let notes = shared.notes.clone();
             // It fails only during shutdown.
             let mut known = spawn_blocking(move || notes.all()).await.unwrap_or_default();
-            known.extend(shared.leftovers.running().await);
+            known.extend(shared.processes.executions().await);
             let mut clearing = JoinSet::new();
             for execution in known {
                 tracing::warn!(
@@ -517,7 +527,10 @@ impl Executor {
                     "ending what an execution of the previous agent process has left"
                 );
                 let owner = Arc::clone(shared);
-                clearing.spawn_on(async move { owner.clear(execution).await }, &shared.runtime);
+                clearing.spawn_on(
+                    async move { owner.clear(execution, LEFT_ALONE).await },
+                    &shared.runtime,
+                );
             }
             if shared.allowed.check_executor(Kind::Docker).is_ok() {
                 // Containers have a label with the name of their agent.
@@ -531,7 +544,7 @@ impl Executor {
         }
     }
 
-    /// Asks the execution's process group to end, and kills it after the job's `kill_grace`, or
+    /// Asks the execution's processes to end, and kills them after the job's `kill_grace`, or
     /// [`KILL_GRACE`]. The execution fails with `reason`. Nothing happens if it is not running, or
     /// was already asked. If the reason is the stop of the node, no execution gets more than
     /// [`KILL_GRACE`] from now on.
@@ -641,64 +654,57 @@ impl Shared {
             // It may have been renewed while the secrets were looked up.
             spec.run.lease = Some(lease.get());
         }
-        let ending = Ending {
-            execution: spec.execution,
-            needs_proof: lease.is_some(),
-            grace: Grace::new(grace::of_job(&spec), self.must_stop.subscribe(), lease),
-            survivors: Arc::clone(&self.survivors),
-        };
+        let ending = self.ending(spec.execution, grace::of_job(&spec), lease);
         Ok(Task { executor, spec, secrets, ending, confined })
     }
 
-    /// Ends what is left of an execution that is no longer supervised, and returns how many
-    /// processes, containers, pods or tasks that were.
-    ///
-    /// # Errors
-    /// If its note may be damaged. Only the processes that are found without it are ended then.
-    async fn clear(&self, execution: ExecutionId) -> Result<usize, Damaged> {
-        let noted = self.notes.find(execution).await;
-        let count = match noted.clone().unwrap_or_default() {
-            None => self.leftovers.end(execution, None).await,
-            Some(Workload::Process(leader)) => self.leftovers.end(execution, Some(leader)).await,
-            Some(Workload::Container(name)) => self.engine.end(&name).await,
-            Some(Workload::Pod { namespace, name }) => self.pods.end(&namespace, &name).await,
+    /// Returns the terms on which an execution with this `kill_grace` and lease is ended.
+    fn ending(
+        &self,
+        execution: ExecutionId,
+        grace: Option<Duration>,
+        lease: Option<Arc<HeldLease>>,
+    ) -> Ending {
+        let (needs_proof, survivors) = (lease.is_some(), Arc::clone(&self.survivors));
+        let grace = Grace::new(grace, self.must_stop.subscribe(), lease);
+        Ending { execution, grace, needs_proof, survivors }
+    }
+
+    /// Ends what is left of an execution that is no longer supervised. Returns its result, whose
+    /// reason begins with `cause`.
+    async fn clear(&self, execution: ExecutionId, cause: &str) -> RunResult {
+        // Whether it has a lease is not known here.
+        let ending = &Ending { needs_proof: true, ..self.ending(execution, None, None) };
+        let (noted, list) = (self.notes.find(execution).await, Arc::clone(&self.processes));
+        let (count, ended) = match noted.clone().unwrap_or_default() {
+            None => RunProcesses::end_leftovers(list, ending, None).await,
+            Some(Workload::Process(leader)) => {
+                RunProcesses::end_leftovers(list, ending, Some(leader)).await
+            }
+            Some(Workload::Container(name)) => (self.engine.end(&name).await, Ended::Verified),
+            Some(Workload::Pod { namespace, name }) => {
+                (self.pods.end(&namespace, &name).await, Ended::Verified)
+            }
             #[cfg(feature = "aws")]
             Some(Workload::Task { region, cluster, arn }) => {
-                self.ecs.end((region, cluster), arn).await
+                (self.ecs.end((region, cluster), arn).await, Ended::Verified)
             }
             #[cfg(not(feature = "aws"))]
-            Some(Workload::Task { .. }) => 0,
+            Some(Workload::Task { .. }) => (0, Ended::Verified),
         };
         self.machine.remove_result_files(Some(execution)).await;
         self.forget(execution).await;
-        noted.map(|_| count)
-    }
-
-    /// Like [`clear`](Self::clear), but gives up after the execution was cancelled or the node
-    /// stops. `cause` says why it is lost.
-    async fn clear_until(
-        &self,
-        execution: ExecutionId,
-        killed: oneshot::Receiver<String>,
-        cause: &str,
-    ) -> RunResult {
-        let given_up = async {
-            let reason = server_calls::stop(None, killed).await;
-            // Most of them end within this time.
-            sleep(2 * KILL_GRACE).await;
-            reason
+        let reason = match noted {
+            // Only the processes that are found without the note were ended.
+            Err(Damaged) => {
+                format!("{cause}, and it may still be running: the list of processes is damaged")
+            }
+            Ok(_) if count > 0 && ended == Ended::Verified => {
+                format!("{cause}, and its remaining processes were ended")
+            }
+            Ok(_) => cause.to_owned(),
         };
-        tokio::select! {
-            biased;
-            count = self.clear(execution) => match count {
-                Ok(0) => lost(cause),
-                Ok(_) => lost(&format!("{cause}, and its remaining processes were ended")),
-                Err(Damaged) => lost(&format!(
-                    "{cause}, and it may still be running: the list of processes is damaged")),
-            },
-            reason = given_up => lost(&format!(
-                "{reason}; {cause}, and it may still be running")),
-        }
+        ending.explain(&ended, lost(&reason))
     }
 
     /// Ends an execution whose task has panicked, with everything that it has started.
@@ -707,9 +713,7 @@ impl Shared {
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
         let reason = format!("a bug in the agent: {}", text.unwrap_or("no details"));
         tracing::error!(%execution, reason, "an execution failed because of a bug");
-        let cleared = timeout(server_calls::SILENCE_MAX, self.clear(execution)).await;
-        let is_over = matches!(cleared, Ok(Ok(_)));
-        let reason = if is_over { reason } else { server_calls::may_go_on(reason) };
+        let reason = self.clear(execution, &reason).await.reason;
         let text = self.outputs.end_lost(execution);
         RunResult { output: text.text, output_truncated: text.truncated, ..failed(reason) }
     }

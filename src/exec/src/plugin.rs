@@ -75,7 +75,7 @@ pub(super) async fn carry_out(
     let ((), answer, seen) = tokio::join!(on_start, called, follow);
     let (rest, error) = match &answer {
         Ok((output, error)) => (unseen(&seen, output), error),
-        Err(Failure { reason, log }) => (log.as_bytes(), reason),
+        Err(Failure { reason, log, .. }) => (log.as_bytes(), reason),
     };
     live.push(spec.execution, outputs, rest).await;
     let mut text = outputs.end(spec.execution, &live);
@@ -91,7 +91,11 @@ pub(super) async fn carry_out(
         true => succeeded(),
         false => failed(masked(&task, error.as_bytes()).text),
     };
-    RunResult { output: text.text, output_truncated: text.truncated, ..result }
+    let result = RunResult { output: text.text, output_truncated: text.truncated, ..result };
+    match &answer {
+        Ok(_) => result,
+        Err(Failure { ended, .. }) => task.ending.explain(ended, result),
+    }
 }
 
 /// Returns the part of an answer that is new after status updates that ended with `seen`. Many
@@ -124,7 +128,7 @@ pub(super) async fn process(
         let (_kill, killed) = oneshot::channel();
         let answer = match host.call(PluginKind::Processor, &named.name, task, killed, call).await {
             Ok(answer) => answer,
-            Err(Failure { reason, log }) => {
+            Err(Failure { reason, log, .. }) => {
                 RUNS.untaken.add(1);
                 let reason = masked(task, reason.as_bytes()).text;
                 tracing::warn!(

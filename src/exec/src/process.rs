@@ -1,22 +1,21 @@
 //! The executors `shell` and `exec`: a process on this machine ([`carry_out`]).
 //!
-//! The process leads its own process group. Its output is read, and it is ended when a limit is
-//! exceeded or it is cancelled, together with all processes that it has started. These are known by
-//! their [control group](super::cgroups), or without one by their parents, as long as these still
-//! run.
+//! The process leads its own process group. Its output is read, and it is [ended](super::ending)
+//! when a limit is exceeded or it is cancelled, together with [all processes](super::run_processes)
+//! that it has started.
 //!
 //! **Invariants**
-//! - An execution ends when its process ends. Processes that it leaves in the background can delay
-//!   that by [`DRAIN_TIMEOUT`] if they keep its output open, and longer only if the job asks for
-//!   it. With a lease they are ended first, since nothing would renew it for them.
-//! - A group is signalled only while its leader is not reaped, or while it still has members, so
-//!   its ID cannot belong to another group by then.
+//! - Without a lease, an execution that is not ended from outside ends when its process does.
+//!   Processes that it leaves in the background can delay that by [`DRAIN_TIMEOUT`] if they keep its
+//!   output open, and longer only if the job asks for it.
+//! - Any other execution ends only when all its processes have, or when it is given up.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::future::{Future, pending};
 use std::io;
 use std::os::unix::process::ExitStatusExt;
+use std::pin::pin;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -28,11 +27,7 @@ use cronclave_jobs::model::exit_status;
 use cronclave_process::orphans::Awaited;
 use cronclave_process::process_limits::Inherited;
 use cronclave_schedule::id::ExecutionId;
-use nix::errno::Errno;
-use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::{Pid, getpgid};
-use procfs::WithCurrentSystemInfo;
-use procfs::process::{Process, Stat};
+use nix::sys::signal::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::process::Child;
@@ -40,18 +35,23 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::cgroups::{Cgroups, Limits, RunCgroup, descendants};
-use super::command::{ShellCommand, StartError, Started};
+use super::cgroups::{Cgroups, Limits, RunCgroup};
+use super::command::{Belongings, Prepared, ShellCommand, StartError};
+use super::ending::{Ended, Ending};
 use super::execution_notes::{Leader, Notes, Workload};
-use super::grace::{Grace, KILL_GRACE};
-use super::leases::{Guard, HeldLease};
+use super::grace::Grace;
+use super::guard::NewGuard;
+use super::launch::id_of;
+use super::leases::HeldLease;
 use super::outputs::{Live, Outputs};
-use super::process_list::boot_ticks;
+use super::process_list::{ProcessList, boot_ticks};
 use super::program_protocol::ProgramOutput;
 use super::result_file::{self, ResultFile};
 use super::results::Results;
+use super::run_processes::RunProcesses;
 use super::start_queue::StartQueue;
-use super::{Allowed, Task, cancelled, confinement, failed, succeeded, work_dir};
+use super::started_process::{FirstProcess, StartedProcess};
+use super::{Allowed, Task, cancelled, confinement, failed, succeeded, supervisor, work_dir};
 
 /// How long the output of an ended process may stay open before it is abandoned.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -64,16 +64,6 @@ const START_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Time between two measurements of memory, if it is limited.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Time between two checks of a process group whose leader has ended and which was asked to end.
-const GROUP_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The same after [`KILL_GRACE`], when each check reads the process table.
-const GROUP_INTERVAL_LATER: Duration = Duration::from_millis(500);
-
-/// How long processes that were killed may delay the end of an execution with a lease. Those of
-/// another account cannot be killed.
-const REST_MAX: Duration = Duration::from_secs(10);
 
 /// Number of outputs that are still read, and dropped, after their executions have ended. Further
 /// ones are closed, and processes that write to them get SIGPIPE.
@@ -89,20 +79,30 @@ pub(super) struct Machine {
     cgroups: Cgroups,
     outputs: Arc<Outputs>,
     notes: Notes,
+    list: Arc<ProcessList>,
     /// The name of the agent in the environment of its processes.
     agent: String,
     /// The process groups of commands that have just started, if somebody takes them.
     groups: Mutex<Option<BTreeMap<ExecutionId, i32>>>,
 }
 
+/// A process that the queue of starts has created.
+enum Spawned {
+    /// The command itself.
+    Command(Child, Awaited),
+    /// The guard that will start the command, in this control group.
+    Guard(Box<NewGuard>, RunCgroup),
+}
+
 impl Machine {
     /// Returns the shared state: resource limits and permissions of processes, `outputs` for what
-    /// they write, `notes` about those that run, and the `agent` name for their environment.
+    /// they write, `notes` about those that run, the `list` to find them, and the `agent` name for their environment.
     pub(super) fn new(
         limits: Inherited,
         allowed: Allowed,
         outputs: Arc<Outputs>,
         notes: Notes,
+        list: Arc<ProcessList>,
         agent: String,
     ) -> Self {
         let left_open = Arc::new(Semaphore::new(LEFT_OPEN_MAX));
@@ -115,6 +115,7 @@ impl Machine {
             cgroups,
             outputs,
             notes,
+            list,
             agent,
             groups: Mutex::default(),
         }
@@ -134,25 +135,73 @@ impl Machine {
         self.groups().as_mut()?.remove(&execution)
     }
 
-    /// Starts a command, and notes its process. Blocks.
-    fn start(
+    /// Starts a command, or with a lease its guard, and notes that process. Blocks.
+    fn spawn(
         &self,
         execution: ExecutionId,
         command: &ShellCommand,
-        lease: Option<&Arc<HeldLease>>,
-    ) -> Result<Started, StartError> {
-        let mut guard = lease.map(HeldLease::guard);
-        lease.map_or(Ok(()), |it| it.check()).map_err(StartError::NotAllowed)?;
+        lease: Option<Arc<HeldLease>>,
+    ) -> Result<(Spawned, Leader, Belongings), StartError> {
+        let Prepared { launch, streams, belongings } =
+            command.prepare(&self.limits, &self.allowed)?;
+        let failed = |failure| command.error(failure, belongings.work_dir.as_ref());
         let before = boot_ticks();
-        let started = command.start(&self.limits, &self.allowed)?;
-        let ticks = before..=boot_ticks();
-        let group = leader_of(&started.child);
-        // Before the note, which waits for a disk.
-        guard.iter_mut().for_each(|it| it.watch(group));
-        if let Some(leader) = Leader::started_in(ticks, group, command.settings.waits_for_output) {
-            self.notes.note(execution, &Workload::Process(leader));
-        }
-        Ok(Started { guard, ..started })
+        let (spawned, leader) = match lease {
+            Some(lease) => {
+                lease.check().map_err(StartError::NotAllowed)?;
+                if !supervisor::is_supported() {
+                    let reason = "the program on this node cannot guard a lease: use cronclave";
+                    return Err(StartError::NotAllowed(reason.to_owned()));
+                }
+                let guard = NewGuard::start(launch, streams, command.marks(), lease);
+                let guard = guard.map_err(|error| failed(error.into()))?;
+                let leader = Leader::started_in(before..=boot_ticks(), guard.id(), true);
+                // It may not have begun its session yet.
+                let leader = Leader { session: leader.id, ..leader };
+                (Spawned::Guard(Box::new(guard), self.cgroups.create()), leader)
+            }
+            None => {
+                let (child, awaited) = launch.start(streams.0, streams.1).map_err(failed)?;
+                let waits = command.settings.waits_for_output;
+                let leader = Leader::started_in(before..=boot_ticks(), id_of(&child), waits);
+                (Spawned::Command(child, awaited), leader)
+            }
+        };
+        self.notes.note(execution, &Workload::Process(leader.clone()));
+        Ok((spawned, leader, belongings))
+    }
+
+    /// Tries once to start a command.
+    async fn start(
+        self: &Arc<Self>,
+        task: &Task,
+        command: &Arc<ShellCommand>,
+    ) -> Result<(StartedProcess, i32, Belongings), StartError> {
+        let (machine, once, execution) =
+            (Arc::clone(self), Arc::clone(command), task.spec.execution);
+        let lease = task.ending.grace.lease.clone();
+        let spawned = self.starts.push(move || machine.spawn(execution, &once, lease)).await;
+        let bug = |_| StartError::NotAllowed("cannot start: a bug in the agent".to_owned());
+        let (spawned, leader, belongings) = spawned.map_err(bug)??;
+        let settings = &command.settings;
+        let limits = Limits { memory: settings.memory_max, processors: settings.processors_max };
+        let (first, group, cgroup, guard) = match spawned {
+            Spawned::Command(child, _awaited) => {
+                let cgroup = self.cgroups.move_soon(leader.id, limits);
+                (FirstProcess::Child { child, _awaited }, leader.id, cgroup, None)
+            }
+            Spawned::Guard(guard, cgroup) => {
+                let guard = Box::pin(guard.assign(&cgroup)).await;
+                let guard = guard.map_err(|it| command.error(it, belongings.work_dir.as_ref()))?;
+                cgroup.limit(limits);
+                let (group, state) = (guard.command, guard.state());
+                (FirstProcess::Guarded(guard), group, cgroup, Some(state))
+            }
+        };
+        // A plugin that processes an output has the variables of the daemons that the job has left.
+        let execution = (!command.is_plugin).then_some(execution);
+        let all = RunProcesses::started(Arc::clone(&self.list), execution, leader, cgroup, guard);
+        Ok((StartedProcess { first, all }, group, belongings))
     }
 
     /// Sets the limits of all control groups again.
@@ -188,20 +237,20 @@ pub(super) async fn carry_out(
         Err(error) => return failed(error.to_string()),
     };
     let mut result = match start(machine, &task, command, &mut killed).await {
-        Ok((mut started, settings)) => {
-            let (file, work_dir) = (started.result_file.take(), started.work_dir.take());
+        Ok(Started { process, group, belongings, settings }) => {
+            let Belongings { input, output: pipe, result_file: file, work_dir } = belongings;
             let (execution, live) = (task.spec.execution, machine.outputs.begin(&task));
             let program = (task.executor == Executor::Exec).then(|| ProgramOutput::new(&task.spec));
             let program = Arc::new(Mutex::new(program));
             let output = Written { execution, live, program: Arc::clone(&program) };
-            let group = leader_of(&started.child).as_raw();
             if let Some(groups) = &mut *machine.groups() {
                 groups.insert(execution, group);
             }
             let mut measured = DKRON.command(&task.spec.job, group);
             // In a box, so that executions that wait for their start are small.
+            let streams = Streams { input, output: pipe, written: output };
             let supervised =
-                Box::pin(supervise(machine, started, settings, &task.ending.grace, output, killed));
+                Box::pin(supervise(machine, process, settings, &task.ending, streams, killed));
             let ((), mut result) = tokio::join!(on_start, supervised);
             measured.exit_code = result.exit_code;
             drop(measured);
@@ -244,6 +293,15 @@ async fn results_in(file: ResultFile, task: &Task) -> Option<Results> {
     Some(results)
 }
 
+/// A command that has started.
+struct Started {
+    process: StartedProcess,
+    /// The ID of its first process.
+    group: i32,
+    belongings: Belongings,
+    settings: ShellSettings,
+}
+
 /// Starts the process, or returns the reason why it cannot be started. Retries for a while if the
 /// cause is temporary.
 async fn start(
@@ -251,18 +309,16 @@ async fn start(
     task: &Task,
     command: ShellCommand,
     killed: &mut oneshot::Receiver<String>,
-) -> Result<(Started, ShellSettings), String> {
+) -> Result<Started, String> {
     let command = Arc::new(command);
     let until = Instant::now() + START_PATIENCE;
     loop {
-        let (shared, once, execution) =
-            (Arc::clone(machine), Arc::clone(&command), task.spec.execution);
-        let lease = task.ending.grace.lease.clone();
-        let begun = machine.starts.push(move || shared.start(execution, &once, lease.as_ref()));
-        let error = match begun.await {
-            Ok(Ok(started)) => return Ok((started, Arc::unwrap_or_clone(command).settings)),
-            Ok(Err(error)) => error,
-            Err(_) => return Err("cannot start: a bug in the agent".to_owned()),
+        let error = match machine.start(task, &command).await {
+            Ok((process, group, belongings)) => {
+                let settings = Arc::unwrap_or_clone(command).settings;
+                return Ok(Started { process, group, belongings, settings });
+            }
+            Err(error) => error,
         };
         if !error.may_pass() || Instant::now() >= until {
             return Err(error.to_string());
@@ -281,11 +337,8 @@ async fn start(
 
 /// The process of a plugin. It belongs to an execution as the process of a command does.
 pub(super) struct PluginProcess {
-    child: Child,
-    group: Group,
-    grace: Grace,
-    _awaited: Awaited,
-    _guard: Option<Guard>,
+    process: StartedProcess,
+    ending: Ending,
 }
 
 impl PluginProcess {
@@ -297,19 +350,14 @@ impl PluginProcess {
         killed: &mut oneshot::Receiver<String>,
     ) -> Result<(Self, io::PipeReader), String> {
         let command = ShellCommand::of_plugin(task, settings, &machine.agent);
-        let (Started { child, output, awaited, guard, .. }, _) =
-            start(machine, task, command, killed).await?;
-        let (leader, limits) = (leader_of(&child), Limits { memory: None, processors: None });
-        let group = Group { leader, cgroup: machine.cgroups.move_soon(leader.as_raw(), limits) };
-        let grace = task.ending.grace.standard();
-        Ok((Self { child, group, grace, _awaited: awaited, _guard: guard }, output))
+        let Started { process, belongings, .. } = start(machine, task, command, killed).await?;
+        let ending = Ending { grace: task.ending.grace.standard(), ..task.ending.clone() };
+        Ok((Self { process, ending }, belongings.output))
     }
 
     /// Waits for the end of the process, and describes it.
     pub(super) async fn exit(&mut self) -> String {
-        let status = self.child.wait().await;
-        self.group.cgroup.close();
-        match status {
+        match self.process.wait().await {
             Ok(status) if status.success() => "exit code 0".to_owned(),
             Ok(status) => result_of(status).reason,
             Err(error) => error.to_string(),
@@ -317,13 +365,22 @@ impl PluginProcess {
     }
 
     /// Ends the process with all that it has started, as for a cancelled execution.
-    pub(super) async fn end(mut self) {
-        if self.child.id().is_some() || self.group.lives() {
-            // The result of the execution does not depend on this status.
-            let _ = end_gracefully(&mut self.child, &self.group, &self.grace, None).await;
-        }
-        self.group.cgroup.close();
+    pub(super) async fn end(mut self) -> Ended {
+        self.process.end_by(&self.ending, pending()).await
     }
+
+    /// Ends what a plugin with a lease has left running after its own end.
+    pub(super) async fn end_rest(mut self) -> Ended {
+        let rest = self.process.end_rest(&self.ending, pending::<()>()).await;
+        rest.map_or(Ended::Verified, |(_, ended)| ended)
+    }
+}
+
+/// The streams of a process, and the target of its output.
+struct Streams {
+    input: Option<io::PipeWriter>,
+    output: io::PipeReader,
+    written: Written,
 }
 
 /// Target of a process's output.
@@ -349,54 +406,81 @@ impl Written {
 
 async fn supervise(
     machine: &Machine,
-    started: Started,
+    mut process: StartedProcess,
     mut settings: ShellSettings,
-    grace: &Grace,
-    written: Written,
+    ending: &Ending,
+    Streams { input, output, written }: Streams,
     mut killed: oneshot::Receiver<String>,
 ) -> RunResult {
-    let Started { mut child, input, output, awaited, guard, .. } = started;
     let payload = std::mem::take(&mut settings.payload);
     let outputs = Arc::clone(&machine.outputs);
     let mut reader = tokio::spawn(read_output(output, written.clone(), outputs));
     let Written { execution, live, program } = written;
     let writer = input.map(|input| tokio::spawn(write_payload(input, payload)));
-    let leader = leader_of(&child);
-    let limits = Limits { memory: settings.memory_max, processors: settings.processors_max };
-    let group = Group { leader, cgroup: machine.cgroups.move_soon(leader.as_raw(), limits) };
-    let ended = async {
-        let status = child.wait().await;
-        group.cgroup.close();
-        if settings.waits_for_output {
+    let memory_limit = settings.memory_max.map(|max| (process.all.clone(), max));
+    let mut stop = pin!(stop_of(&settings, memory_limit.clone(), &mut killed));
+    let finished = async {
+        if process.wait().await.is_ok() && settings.waits_for_output {
             // A reader that has panicked has nothing more to read.
             let _ = (&mut reader).await;
         }
-        status
     };
-    let (status, stopped) = tokio::select! {
+    let (mut stopped, mut left) = (None, None);
+    let ended = tokio::select! {
         biased;
-        status = ended => (status, None),
-        stop = stop_of(&settings, &group, &mut killed) => {
-            let status = if stop.is_graceful(grace) {
-                end_gracefully(&mut child, &group, grace, settings.memory_max).await
-            } else {
-                group.kill();
-                child.wait().await
+        () = finished => {
+            let rest = process.end_rest(ending, stop).await;
+            rest.map_or(Ended::Verified, |(name, ended)| {
+                left = Some(name);
+                ended
+            })
+        }
+        stop = &mut stop => {
+            let is_graceful = stop.is_graceful(&ending.grace);
+            stopped = Some(stop.reason());
+            let deadline = async {
+                if is_graceful {
+                    over_memory(memory_limit).await;
+                }
             };
-            (status, Some(stop.reason()))
+            Box::pin(process.end_by(ending, deadline)).await
         }
     };
-    group.cgroup.close();
-    if let Some(_guard) = guard {
-        end_rest(&mut child, &group, grace).await;
-    }
-    drop(awaited);
+    let mut result = match ended.is_gone() || stopped.is_none() {
+        true => result_for(process.wait().await, &settings),
+        // The first process may be the survivor.
+        false => failed(String::new()),
+    };
     if let Some(writer) = writer {
         writer.abort();
     }
     drain(machine, reader).await;
+    if let Some(name) = left {
+        let line = match ended.is_gone() {
+            true => format!("\n[ended what this job with a lease had left running: {name}]\n"),
+            false => format!("\n[given up, and may still be running: {name}]\n"),
+        };
+        live.push(execution, &machine.outputs, line.as_bytes()).await;
+    }
     let text = machine.outputs.end(execution, &live);
-    let mut result = match status {
+    if result.outcome != Outcome::Succeeded {
+        stopped = stopped.or_else(|| cause_of_failure(&process, &settings, &ending.grace));
+    }
+    if let Some(reason) = stopped {
+        result.outcome = Outcome::Failed;
+        result.reason = reason;
+    } else if let Some(program) = &*program.lock().expect("no holder of this lock panics") {
+        result = program.judge(result);
+    }
+    ending.explain(
+        &ended,
+        RunResult { output: text.text, output_truncated: text.truncated, ..result },
+    )
+}
+
+/// Returns the result of a command whose first process has ended.
+fn result_for(status: io::Result<ExitStatus>, settings: &ShellSettings) -> RunResult {
+    match status {
         Ok(status) => match status.code().filter(|it| settings.allowed_exit_codes.contains(it)) {
             Some(code) => RunResult { exit_code: Some(code), ..succeeded() },
             None => result_of(status),
@@ -405,22 +489,22 @@ async fn supervise(
             outcome: Outcome::Lost,
             ..failed(format!("the result of the process is unknown: {error}"))
         },
-    };
-    let is_out_of_memory = result.outcome != Outcome::Succeeded && group.cgroup.ran_out_of_memory();
-    let out_of_memory = settings.memory_max.filter(|_| is_out_of_memory);
-    let out_of_memory = out_of_memory.map(|max| format!("mem_limit exceeded: {max} bytes allowed"));
-    if let Some(reason) = stopped.or(out_of_memory) {
-        result.outcome = Outcome::Failed;
-        result.reason = reason;
-    } else if let Some(program) = &*program.lock().expect("no holder of this lock panics") {
-        result = program.judge(result);
     }
-    RunResult { output: text.text, output_truncated: text.truncated, ..result }
 }
 
-fn leader_of(child: &Child) -> Pid {
-    let leader = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
-    leader.expect("a child that was not waited for has its id")
+/// Returns the reason if the kernel or the guard has killed a command.
+fn cause_of_failure(
+    process: &StartedProcess,
+    settings: &ShellSettings,
+    grace: &Grace,
+) -> Option<String> {
+    if let Some(max) = settings.memory_max
+        && process.all.cgroup().ran_out_of_memory()
+    {
+        return Some(format!("mem_limit exceeded: {max} bytes allowed"));
+    }
+    let lease = grace.lease.as_ref()?;
+    process.has_expired().then(|| lease.get().reason())
 }
 
 /// Reason why a process is ended.
@@ -455,7 +539,7 @@ impl Stop {
 /// Waits until there is a reason to end the process.
 async fn stop_of(
     settings: &ShellSettings,
-    group: &Group,
+    memory_limit: Option<(RunProcesses, u64)>,
     killed: &mut oneshot::Receiver<String>,
 ) -> Stop {
     let timed_out = async {
@@ -470,179 +554,18 @@ async fn stop_of(
     tokio::select! {
         reason = cancelled(killed) => Stop::Killed(reason),
         text = timed_out => Stop::Timeout(text),
-        stop = over_memory(group, settings.memory_max) => stop,
+        stop = over_memory(memory_limit) => stop,
     }
 }
 
-/// Waits until the processes use more memory than `max`.
-async fn over_memory(group: &Group, max: Option<u64>) -> Stop {
-    let Some(max) = max else { return pending().await };
+/// Waits until the processes use more memory than their limit, if they have one.
+async fn over_memory(limit: Option<(RunProcesses, u64)>) -> Stop {
+    let Some((mut processes, max)) = limit else { return pending().await };
     loop {
         sleep(MEMORY_INTERVAL).await;
-        // If memory cannot be measured, it does not count as over the limit.
-        let group = group.clone();
-        if let Ok(Some(used)) = spawn_blocking(move || group.memory_above(max)).await {
+        if let Some(used) = Box::pin(processes.memory_above(max)).await {
             return Stop::Memory { used, max };
         }
-    }
-}
-
-/// Returns the resident memory of a process, with each shared page divided among those that have
-/// it. Linux hides that for a process with other rights, whose shared pages then count in full.
-fn memory_share(id: i32) -> Option<u64> {
-    let process = Process::new(id).ok()?;
-    let maps = process.smaps_rollup().ok().map(|it| it.memory_map_rollup);
-    let share = maps.and_then(|maps| maps.iter().next()?.extension.map.get("Pss").copied());
-    share.or_else(|| Some(process.stat().ok()?.rss_bytes().get()))
-}
-
-/// A process with everything that it has started: its process group, and its control group, which
-/// processes cannot leave. Without a control group, processes count as long as their parents still
-/// run.
-#[derive(Clone)]
-struct Group {
-    leader: Pid,
-    cgroup: RunCgroup,
-}
-
-impl Group {
-    /// Returns the resident memory of all its processes, in bytes, if it is more than `max`.
-    fn memory_above(&self, max: u64) -> Option<u64> {
-        let processes = procfs::process::all_processes().ok()?;
-        let members = self.members();
-        // A process may end while the list is read.
-        let stats = processes.filter_map(|process| process.ok()?.stat().ok());
-        let is_of = |stat: &Stat| stat.pgrp == self.leader.as_raw() || members.contains(&stat.pid);
-        let own: Vec<Stat> = stats.filter(is_of).collect();
-        // This sum is cheap, but has a shared page once for each process.
-        if own.iter().map(|stat| stat.rss_bytes().get()).sum::<u64>() <= max {
-            return None;
-        }
-        Some(own.iter().filter_map(|stat| memory_share(stat.pid)).sum()).filter(|used| *used > max)
-    }
-
-    fn members(&self) -> Vec<i32> {
-        let found =
-            || descendants(self.leader.as_raw()).iter().map(|process| process.pid).collect();
-        self.cgroup.members().unwrap_or_else(found)
-    }
-
-    /// Returns the processes that have left the process group, as far as they can be found.
-    fn apart(&self) -> Vec<Process> {
-        let is_apart = |process: &Process| {
-            getpgid(Some(Pid::from_raw(process.pid))).is_ok_and(|group| group != self.leader)
-        };
-        let members = self.members().into_iter();
-        members.filter_map(|id| Process::new(id).ok()).filter(is_apart).collect()
-    }
-
-    /// Asks all processes to end, and returns those that have left the process group. These get
-    /// their own signals, since a control group cannot send SIGTERM to all members.
-    fn ask(&self) -> Vec<Process> {
-        let apart = self.apart();
-        // A stopped process handles no signal until it continues, and would get SIGHUP if its
-        // leader ended first.
-        for sent in [Signal::SIGCONT, Signal::SIGTERM] {
-            signal(self.leader, sent);
-            signal_each(&apart, sent);
-        }
-        apart
-    }
-
-    fn kill(&self) {
-        // After the end of the leader, they can no longer be found by their parent.
-        let apart = self.apart();
-        signal(self.leader, Signal::SIGKILL);
-        self.cgroup.kill();
-        signal_each(&apart, Signal::SIGKILL);
-    }
-
-    fn lives(&self) -> bool {
-        let members = self.cgroup.members().unwrap_or_default();
-        killpg(self.leader, None).is_ok() || !members.is_empty()
-    }
-
-    /// Like [`lives`](Self::lives), but without zombies, which stay for ever in a container whose
-    /// first process reaps none. Blocks.
-    fn runs(&self) -> bool {
-        let Ok(processes) = procfs::process::all_processes() else { return self.lives() };
-        // A process may end while the list is read.
-        let mut stats = processes.filter_map(|process| process.ok()?.stat().ok());
-        let runs = |stat: &Stat| stat.state != 'Z' || stat.num_threads > 1;
-        self.cgroup.members().is_some_and(|members| !members.is_empty())
-            || stats.any(|stat| stat.pgrp == self.leader.as_raw() && runs(&stat))
-    }
-
-    /// Waits until the processes of the group have ended, and those in `apart`.
-    async fn ended(&self, apart: &[Process]) {
-        let begin = Instant::now();
-        loop {
-            let is_late = begin.elapsed() >= KILL_GRACE;
-            let mut lives = self.lives();
-            if lives && is_late {
-                let group = self.clone();
-                // It fails only during shutdown.
-                lives = spawn_blocking(move || group.runs()).await.unwrap_or(true);
-            }
-            if !lives && !apart.iter().any(Process::is_alive) {
-                return;
-            }
-            sleep(if is_late { GROUP_INTERVAL_LATER } else { GROUP_INTERVAL }).await;
-        }
-    }
-}
-
-/// Asks the group to end, and returns the status of its leader. Processes are killed when `grace`
-/// is over, or as soon as they use more memory than `memory_max`.
-async fn end_gracefully(
-    child: &mut Child,
-    group: &Group,
-    grace: &Grace,
-    memory_max: Option<u64>,
-) -> io::Result<ExitStatus> {
-    let apart = group.ask();
-    let ended = async {
-        let status = child.wait().await;
-        group.cgroup.close();
-        // The leader has ended, but the processes that it started may still run.
-        group.ended(&apart).await;
-        status
-    };
-    tokio::select! {
-        biased;
-        status = ended => return status,
-        _ = grace.pass() => {}
-        _ = over_memory(group, memory_max) => {}
-    }
-    group.kill();
-    signal_each(&apart, Signal::SIGKILL);
-    child.wait().await
-}
-
-/// Ends the processes that a command has left in the background, and waits until they are gone.
-async fn end_rest(child: &mut Child, group: &Group, grace: &Grace) {
-    if group.lives() {
-        // The status of the command is known.
-        let _ = end_gracefully(child, group, grace, None).await;
-        if timeout(REST_MAX, group.ended(&[])).await.is_err() {
-            tracing::warn!(group = %group.leader, "cannot end all processes of a run with a lease");
-        }
-    }
-}
-
-/// Signals the processes that still run. The check ensures that no ID belongs to another process by
-/// now.
-fn signal_each(processes: &[Process], signal: Signal) {
-    for process in processes.iter().filter(|process| process.is_alive()) {
-        // The process may end at this very moment.
-        let _ = kill(Pid::from_raw(process.pid), signal);
-    }
-}
-
-fn signal(group: Pid, signal: Signal) {
-    match killpg(group, signal) {
-        Ok(()) | Err(Errno::ESRCH) => {}
-        Err(errno) => tracing::warn!(%group, %signal, %errno, "cannot signal a process group"),
     }
 }
 

@@ -1,18 +1,14 @@
-//! Ends processes that still run after the agent that started them was killed: [`Leftovers`].
+//! Reads the processes of this machine, and picks those of an execution: [`ProcessList`], [`Clues`].
 //!
-//! An execution has ended only when none of its processes is left, or the next run of its job would
-//! overlap with it. The processes are found by the variables that they inherit, by the note about
-//! the first process ([`Leader`]), and from these on by parents and control groups. Their output
-//! and exit codes are lost, so they are asked to end, and killed if they do not.
-//!
-//! A process in its own session is a daemon, which may keep running after its execution. So if only
-//! daemons are left, they are not touched, unless the execution had to wait for them.
+//! Processes are found by the variables that they inherit, by the group and the session of the
+//! first process ([`Leader`]), and from these on by parents and control groups.
 //!
 //! **Invariants**
-//! - A process is signalled only if it is still the one that was found, because IDs are reused.
-//! - If a process belongs to another account and cannot be signalled, this part waits for its end.
+//! - A process is known by its ID and its start time, because IDs are reused.
+//! - A list that could not be read is an error, and never an empty list.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -22,114 +18,105 @@ use cronclave_schedule::id::ExecutionId;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getsid};
-use procfs::process::{Process, all_processes};
+use procfs::process::{Process, Stat, all_processes};
+use procfs::{ProcError, ProcResult, WithCurrentSystemInfo as _};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::cgroups;
 use super::environment::{AGENT, EXECUTION};
 use super::execution_notes::{Leader, system};
-use super::grace::KILL_GRACE;
 
-/// Time between the first scans of the process table. It grows to [`LOOK_EVERY_MAX`].
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The name of a [guard](super::guard) in the list of processes. It does not contain the name of
+/// this program, so `pkill` and `killall` with that name leave guards alone.
+pub(super) const GUARD_NAME: &str = "lease-guard";
 
-/// Longest time between two scans.
-const LOOK_EVERY_MAX: Duration = Duration::from_secs(2);
+/// Age in seconds from which the variables and the control group of a process are not read again.
+const SETTLED_SECS: u64 = 2;
 
-/// How long a process that is just being started may take until its variables are visible.
-const START_MAX: Duration = Duration::from_millis(100);
-
-/// Time after which the log warns about processes that do not end.
-const PATIENCE: Duration = Duration::from_secs(10);
-
-/// Finds and ends processes from before this agent's restart.
+/// The processes of this machine. Executions that end together share one read.
 #[derive(Debug, Default)]
-pub(super) struct Leftovers {
+pub(super) struct ProcessList {
+    /// The value of [`AGENT`] in the processes of this agent. If it is empty, no variables count.
     agent: String,
-    /// The last scan of the process table, shared by all executions.
+    /// The last read, and when it began.
     last: Mutex<Option<(Instant, Arc<Vec<Found>>)>>,
 }
 
-/// An entry of the process table.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Found {
-    id: i32,
+/// The system lacks the resources to show a process, so it is unknown whether that runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Unreadable;
+
+/// An entry of the process list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Found {
+    pub(super) id: i32,
     parent: i32,
-    group: i32,
+    pub(super) group: i32,
     session: i32,
     /// Start time, in clock ticks since the system was booted.
-    start: u64,
-    /// The execution of this agent to which the process belongs according to its variables.
+    pub(super) start: u64,
+    pub(super) name: String,
+    /// Resident memory in bytes.
+    pub(super) memory: u64,
+    /// Whether it has ended, and its parent has not waited for it yet.
+    pub(super) is_zombie: bool,
+    marks: Marks,
+}
+
+/// The signs by which a process belongs to an execution, apart from its relatives.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Marks {
+    /// The execution of this agent that its variables name.
     run: Option<ExecutionId>,
     /// The control group of its execution, if it has one.
     cgroup: Option<String>,
+    /// Whether they were read when the process had run for [`SETTLED_SECS`].
+    is_settled: bool,
 }
 
-impl Leftovers {
-    /// Returns the leftovers of this agent. Its processes have the value `agent` in the variable
-    /// [`AGENT`].
-    pub(super) fn new(agent: String) -> Self {
-        Self { agent, last: Mutex::default() }
+/// What is known of the processes of one execution.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Clues {
+    /// The execution, if processes with its variables belong to it.
+    pub(super) execution: Option<ExecutionId>,
+    /// Its first process, or its guard.
+    pub(super) leader: Option<Leader>,
+    /// The processes that were found last.
+    pub(super) known: Vec<Found>,
+    /// Whether the execution counts as over if only daemons are left, which are processes that have
+    /// started a session of their own.
+    pub(super) spares_daemons: bool,
+}
+
+impl ProcessList {
+    pub(super) fn new(agent: String) -> Arc<Self> {
+        Arc::new(Self { agent, last: Mutex::default() })
     }
 
-    /// Ends what is left of an execution, and returns the number of its processes.
-    pub(super) async fn end(&self, execution: ExecutionId, leader: Option<Leader>) -> usize {
-        let leader = leader.filter(|leader| leader.system == system());
-        let (begin, mut pause, mut has_logged) = (Instant::now(), LOOK_EVERY, false);
-        let mut asked = BTreeSet::new();
-        loop {
-            let all = self.look().await;
-            let left = of_run(&all, execution, leader.as_ref());
-            let passed = begin.elapsed();
-            if left.is_empty() && (passed >= START_MAX || !asked.is_empty()) {
-                return asked.len();
-            }
-            for process in left {
-                let is_new = asked.insert((process.id, process.start));
-                if passed >= KILL_GRACE {
-                    process.signal(Signal::SIGKILL);
-                } else if is_new {
-                    process.signal(Signal::SIGTERM);
-                }
-            }
-            if passed >= PATIENCE && !has_logged {
-                has_logged = true;
-                tracing::warn!(
-                    %execution,
-                    "cannot end a process of the previous agent process: its run stays open until \
-                     the process ends by itself, or the run is cancelled"
-                );
-            }
-            sleep(pause).await;
-            if passed >= KILL_GRACE {
-                pause = (pause * 2).min(LOOK_EVERY_MAX);
-            }
-        }
-    }
-
-    /// Returns the executions whose first process still runs, even if there is no note about them.
-    pub(super) async fn running(&self) -> BTreeSet<ExecutionId> {
-        let all = self.look().await;
-        let leads = |process: &&Found| process.id == process.group && !process.is_daemon();
-        all.iter().filter(leads).filter_map(|process| process.run).collect()
-    }
-
-    async fn look(&self) -> Arc<Vec<Found>> {
+    /// Returns all processes except this one, from a read that has begun after this call.
+    pub(super) async fn read(&self) -> Result<Arc<Vec<Found>>, Unreadable> {
+        let asked = Instant::now();
         let mut last = self.last.lock().await;
-        if let Some((at, all)) = &*last
-            && at.elapsed() < LOOK_EVERY / 2
-        {
-            return Arc::clone(all);
-        }
-        let agent = self.agent.clone();
-        // It fails only during shutdown.
-        let all = spawn_blocking(move || table(&agent)).await.unwrap_or_default();
-        let all = Arc::new(all);
-        *last = Some((Instant::now(), Arc::clone(&all)));
-        all
+        let earlier = match &*last {
+            Some((begun, all)) if *begun > asked => return Ok(Arc::clone(all)),
+            Some((_, all)) => Arc::clone(all),
+            None => Arc::default(),
+        };
+        let (agent, begun) = (self.agent.clone(), Instant::now());
+        let all = spawn_blocking(move || read_all(&agent, &earlier)).await;
+        let all = Arc::new(all.map_err(|_| Unreadable)??);
+        *last = Some((begun, Arc::clone(&all)));
+        Ok(all)
+    }
+
+    /// Returns the executions whose first process or guard still runs, even without a note.
+    pub(super) async fn executions(&self) -> BTreeSet<ExecutionId> {
+        let all = self.read().await.unwrap_or_default();
+        let leads = |it: &&Found| it.is_guard() || it.id == it.group && !it.is_daemon();
+        all.iter().filter(leads).filter_map(|process| process.marks.run).collect()
     }
 }
 
@@ -144,24 +131,19 @@ impl Leader {
     /// Like [`of`](Self::of), for a process that was started between two calls of [`boot_ticks`].
     /// These identify it as well as its exact start time, and cost less than reading `/proc`: no
     /// other process gets its ID before the agent has waited for it.
-    pub(super) fn started_in(
-        ticks: RangeInclusive<u64>,
-        id: Pid,
-        waits_for_output: bool,
-    ) -> Option<Self> {
+    pub(super) fn started_in(ticks: RangeInclusive<u64>, id: i32, waits_for_output: bool) -> Self {
         /// Whether the last start time in `/proc` agreed with the clock. In a sandbox it may not.
         static AGREES: AtomicBool = AtomicBool::new(false);
-        if let Ok(start_margin) = u8::try_from(ticks.end().saturating_sub(*ticks.start()))
-            && AGREES.load(Ordering::Relaxed)
-            && let Ok(session) = getsid(Some(id))
+        let margin = u8::try_from(ticks.end().saturating_sub(*ticks.start())).ok();
+        if (margin.is_none() || !AGREES.load(Ordering::Relaxed))
+            && let Some(leader) = Self::of(id, waits_for_output)
         {
-            let (id, session, start) = (id.as_raw(), session.as_raw(), *ticks.start());
-            let system = system().to_owned();
-            return Some(Self { id, session, start, start_margin, system, waits_for_output });
+            AGREES.store(ticks.contains(&leader.start), Ordering::Relaxed);
+            return leader;
         }
-        let leader = Self::of(id.as_raw(), waits_for_output)?;
-        AGREES.store(ticks.contains(&leader.start), Ordering::Relaxed);
-        Some(leader)
+        let session = getsid(Some(Pid::from_raw(id))).map_or(0, Pid::as_raw);
+        let (start, start_margin) = (*ticks.start(), margin.unwrap_or(u8::MAX));
+        Self { id, session, start, start_margin, system: system().to_owned(), waits_for_output }
     }
 
     /// Describes the process with this ID, which the agent has just started.
@@ -173,8 +155,14 @@ impl Leader {
     }
 
     /// Returns whether a process with its ID and this start time is this process.
-    fn has_start(&self, start: u64) -> bool {
+    pub(super) fn has_start(&self, start: u64) -> bool {
         start.checked_sub(self.start).is_some_and(|later| later <= self.start_margin.into())
+    }
+
+    /// Returns whether its ID belongs to another process by now. Blocks.
+    pub(super) fn is_replaced(&self) -> bool {
+        let stat = Process::new(self.id).and_then(|process| process.stat());
+        stat.is_ok_and(|stat| !self.has_start(stat.starttime))
     }
 
     /// Kills this process, if it still runs.
@@ -188,88 +176,149 @@ impl Leader {
 }
 
 impl Found {
-    fn read(process: &Process, agent: &str, own: &str) -> Option<Self> {
-        let stat = process.stat().ok().filter(|stat| !matches!(stat.state, 'Z' | 'X'))?;
-        // The variables of other accounts' processes cannot be read.
-        let variables = process.environ().unwrap_or_default();
-        let text = |name: &str| variables.get(name.as_ref() as &std::ffi::OsStr)?.to_str();
-        let is_own = !agent.is_empty() && text(AGENT) == Some(agent);
-        let groups = process.cgroups().map(|groups| groups.0).unwrap_or_default();
-        let group = groups.into_iter().find(|group| group.hierarchy == 0);
-        let cgroup = group.and_then(|group| cgroups::of_run(&group.pathname, own));
-        Some(Self {
+    /// Reads a process without its marks. Returns `None` if it does not exist. Blocks.
+    pub(super) fn of(id: i32) -> Result<Option<Self>, Unreadable> {
+        let stat = if_there(Process::new(id).and_then(|process| process.stat()))?;
+        Ok(stat.as_ref().map(Self::from_stat))
+    }
+
+    fn from_stat(stat: &Stat) -> Self {
+        Self {
             id: stat.pid,
             parent: stat.ppid,
             group: stat.pgrp,
             session: stat.session,
             start: stat.starttime,
-            run: text(EXECUTION).filter(|_| is_own).and_then(|id| id.parse().ok()),
-            cgroup,
-        })
+            name: stat.comm.clone(),
+            memory: stat.rss_bytes().get(),
+            // A process whose first thread has ended looks like a zombie too.
+            is_zombie: matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1,
+            marks: Marks::default(),
+        }
+    }
+
+    pub(super) fn key(&self) -> (i32, u64) {
+        (self.id, self.start)
+    }
+
+    pub(super) fn is_guard(&self) -> bool {
+        self.name == GUARD_NAME && self.id == self.session
     }
 
     fn is_daemon(&self) -> bool {
         self.group == self.session
     }
-
-    fn signal(&self, signal: Signal) {
-        let Ok(process) = Process::new(self.id) else { return };
-        // This handle refers to the process that was opened, so an ID that was reused is noticed.
-        if process.stat().is_ok_and(|stat| stat.starttime == self.start) {
-            match kill(Pid::from_raw(self.id), signal) {
-                Ok(()) | Err(Errno::ESRCH) => {}
-                Err(errno) => tracing::debug!(process = self.id, %errno, "cannot end a process"),
-            }
-        }
-    }
 }
 
-/// Returns the processes of an execution that still runs. Empty if only daemons are left.
-fn of_run<'a>(all: &'a [Found], execution: ExecutionId, leader: Option<&Leader>) -> Vec<&'a Found> {
-    let is_another = |leader: &&Leader| {
-        all.iter().any(|process| process.id == leader.id && !leader.has_start(process.start))
-    };
-    let group = leader.filter(|leader| !is_another(leader));
-    let is_in_group = |process: &&Found| {
-        group.is_some_and(|leader| {
-            (process.group, process.session) == (leader.id, leader.session)
-                && process.start >= leader.start
-        })
-    };
-    let is_known = |process: &&Found| process.run == Some(execution) || is_in_group(process);
-    let mut members: Vec<&Found> = all.iter().filter(is_known).collect();
-    loop {
-        let ids: BTreeSet<i32> = members.iter().map(|process| process.id).collect();
-        let cgroups: BTreeSet<&String> =
-            members.iter().filter_map(|process| process.cgroup.as_ref()).collect();
-        let belongs = |process: &&Found| {
-            let is_near = ids.contains(&process.parent)
-                || process.cgroup.as_ref().is_some_and(|it| cgroups.contains(it));
-            is_near && process.run.is_none() && !ids.contains(&process.id)
+impl Marks {
+    fn read(process: &Process, stat: &Stat, agent: &str, own: &str) -> Result<Self, Unreadable> {
+        // Reading the memory of a process that waits for a disk can take as long as that wait.
+        let is_waiting = stat.state == 'D';
+        let variables = match is_waiting || agent.is_empty() {
+            true => None,
+            // Those of other accounts cannot be read.
+            false => if_there(process.environ())?,
         };
-        let more: Vec<&Found> = all.iter().filter(belongs).collect();
-        if more.is_empty() {
-            break;
-        }
-        members.extend(more);
+        let variables = variables.unwrap_or_default();
+        let text = |name: &str| variables.get(OsStr::new(name))?.to_str();
+        let is_own = text(AGENT) == Some(agent);
+        let age = boot_ticks().saturating_sub(stat.starttime) / procfs::ticks_per_second();
+        Ok(Self {
+            run: text(EXECUTION).and_then(|id| id.parse().ok()).filter(|_| is_own),
+            cgroup: cgroups::path_of(process).and_then(|path| cgroups::of_run(&path, own)),
+            is_settled: !is_waiting && age >= SETTLED_SECS,
+        })
     }
-    let waits = leader.is_some_and(|leader| leader.waits_for_output);
-    // The first process has a session of its own if its agent had a terminal.
-    let goes_on = waits || members.iter().any(|it| !it.is_daemon() || is_in_group(it));
-    if goes_on { members } else { Vec::new() }
 }
 
-/// Returns all running processes except this one.
-fn table(agent: &str) -> Vec<Found> {
-    let Ok(processes) = all_processes() else { return Vec::new() };
-    let groups = Process::myself().and_then(|agent| agent.cgroups()).map(|groups| groups.0);
-    let own = groups.into_iter().flatten().find(|group| group.hierarchy == 0);
-    let own = own.map(|group| group.pathname).unwrap_or_default();
-    // If a job has restarted the agent, the agent itself looks like a part of its execution.
-    let me = i32::try_from(std::process::id()).ok();
-    // A process may end while the list is read.
-    let others = processes.filter_map(Result::ok).filter(|process| Some(process.pid) != me);
-    others.filter_map(|process| Found::read(&process, agent, &own)).collect()
+impl Clues {
+    /// Returns the processes of the execution that run.
+    pub(super) fn pick(&self, all: &[Found]) -> Vec<Found> {
+        let is_replaced = |leader: &&Leader| {
+            all.iter().any(|process| process.id == leader.id && !leader.has_start(process.start))
+        };
+        // Long after the end of a guard, a daemon of the system may have a session with its ID.
+        let is_doubtful = |leader: &&Leader| {
+            let is_guard = leader.waits_for_output && leader.session == leader.id;
+            self.spares_daemons && is_guard && !all.iter().any(|process| process.id == leader.id)
+        };
+        let leader = self.leader.as_ref().filter(|it| !is_replaced(it) && !is_doubtful(it));
+        let is_with_leader = |process: &Found| {
+            leader.is_some_and(|leader| {
+                (process.group, process.session) == (leader.id, leader.session)
+                    || process.parent == leader.id
+                    || [process.session, leader.session] == [leader.id; 2]
+            })
+        };
+        let known: BTreeSet<_> = self.known.iter().map(Found::key).collect();
+        let has_variables = |it: &Found| it.marks.run.is_some() && it.marks.run == self.execution;
+        // An older process belongs to an earlier cluster, which had the same IDs of executions.
+        let since = self.leader.as_ref().map_or(0, |leader| leader.start);
+        let (mut members, mut others): (Vec<&Found>, Vec<&Found>) = all
+            .iter()
+            .filter(|process| !process.is_zombie && process.start >= since)
+            .partition(|it| has_variables(it) || is_with_leader(it) || known.contains(&it.key()));
+        // These belong to other executions.
+        others.retain(|process| process.marks.run.is_none());
+        let mut followed = 0;
+        while followed < members.len() {
+            let new = &members[followed..];
+            let ids: BTreeSet<i32> = new.iter().map(|process| process.id).collect();
+            let cgroups: BTreeSet<&String> = new.iter().flat_map(|it| &it.marks.cgroup).collect();
+            followed = members.len();
+            members.extend(others.extract_if(.., |process| {
+                ids.contains(&process.parent)
+                    || process.marks.cgroup.as_ref().is_some_and(|it| cgroups.contains(it))
+            }));
+        }
+        let waits = self.leader.as_ref().is_some_and(|leader| leader.waits_for_output);
+        // The first process has a session of its own if its agent had a terminal.
+        let works = |it: &&Found| !it.is_daemon() || is_with_leader(it) || it.is_guard();
+        if self.spares_daemons && !waits && !members.iter().any(works) {
+            return Vec::new();
+        }
+        members.into_iter().cloned().collect()
+    }
+}
+
+/// Returns all processes except this one. Settled marks are taken from an `earlier` read.
+fn read_all(agent: &str, earlier: &[Found]) -> Result<Vec<Found>, Unreadable> {
+    let own = Process::myself().ok().and_then(|it| cgroups::path_of(&it)).unwrap_or_default();
+    let mut settled = BTreeMap::new();
+    settled.extend(earlier.iter().filter(|it| it.marks.is_settled).map(|it| (it.key(), &it.marks)));
+    let mut all = Vec::new();
+    for process in all_processes().map_err(|_| Unreadable)? {
+        // If a job has restarted the agent, the agent itself looks like a part of its execution.
+        let is_other = |process: &Process| process.pid.cast_unsigned() != std::process::id();
+        let Some(process) = if_there(process)?.filter(is_other) else { continue };
+        let Some(stat) = if_there(process.stat())? else { continue };
+        let found = Found::from_stat(&stat);
+        let marks = match settled.get(&found.key()) {
+            Some(&marks) => marks.clone(),
+            None => Marks::read(&process, &stat, agent, &own)?,
+        };
+        all.push(Found { marks, ..found });
+    }
+    Ok(all)
+}
+
+/// Returns the children of a process; none on a kernel that does not list them. Blocks.
+pub(super) fn children(parent: i32) -> Vec<i32> {
+    let threads = Process::new(parent).and_then(|process| process.tasks());
+    let threads = threads.into_iter().flatten().flatten();
+    let children = threads.filter_map(|thread| thread.children().ok()).flatten();
+    children.map(u32::cast_signed).collect()
+}
+
+/// Returns `None` for a process that has ended, or that this account may not read.
+fn if_there<T>(read: ProcResult<T>) -> Result<Option<T>, Unreadable> {
+    let shortages = [Errno::EMFILE, Errno::ENFILE, Errno::ENOMEM].map(|it| Some(it as i32));
+    match read {
+        Err(ProcError::Io(error, _)) if shortages.contains(&error.raw_os_error()) => {
+            Err(Unreadable)
+        }
+        read => Ok(read.ok()),
+    }
 }
 
 #[cfg(test)]
@@ -288,7 +337,8 @@ mod tests {
 
     fn found(id: i32, parent: i32, group: i32, run: Option<ExecutionId>) -> Found {
         let start = u64::try_from(id).unwrap();
-        Found { id, parent, group, session: SESSION, start, run, cgroup: None }
+        let marks = Marks { run, ..Marks::default() };
+        Found { id, parent, group, session: SESSION, start, marks, ..Found::default() }
     }
 
     fn daemon(id: i32, run: Option<ExecutionId>) -> Found {
@@ -302,7 +352,12 @@ mod tests {
     }
 
     fn ids(all: &[Found], leader: Option<&Leader>) -> Vec<i32> {
-        let mut ids: Vec<i32> = of_run(all, RUN, leader).iter().map(|found| found.id).collect();
+        let (execution, leader) = (Some(RUN), leader.cloned());
+        picked(all, &Clues { execution, leader, known: Vec::new(), spares_daemons: true })
+    }
+
+    fn picked(all: &[Found], clues: &Clues) -> Vec<i32> {
+        let mut ids: Vec<i32> = clues.pick(all).iter().map(|found| found.id).collect();
         ids.sort_unstable();
         ids
     }
@@ -314,7 +369,7 @@ mod tests {
             let mut child = std::process::Command::new("true").spawn().unwrap();
             let (ticks, id) = (before..=boot_ticks(), child.id().cast_signed());
             let shown = Leader::of(id, true).unwrap();
-            let noted = Leader::started_in(ticks, Pid::from_raw(id), true).unwrap();
+            let noted = Leader::started_in(ticks, id, true);
             assert!(noted.has_start(shown.start), "{noted:?} {shown:?}");
             assert_eq!((noted.id, noted.session), (shown.id, shown.session));
             child.wait().unwrap();
@@ -332,8 +387,8 @@ mod tests {
             found(400, 1, 400, None),
         ];
         assert_eq!(ids(&all, None), [200, 201, 202, 203]);
-        all[2].cgroup = Some("/a/cronclave.9.1".to_owned());
-        all[5].cgroup = Some("/a/cronclave.9.1".to_owned());
+        all[2].marks.cgroup = Some("/a/cronclave.9.1".to_owned());
+        all[5].marks.cgroup = Some("/a/cronclave.9.1".to_owned());
         assert_eq!(ids(&all, None), [200, 201, 202, 203, 400]);
     }
 
@@ -374,5 +429,31 @@ mod tests {
         let leader = Leader { session: 200, ..leader(200) };
         assert_eq!(ids(&all, Some(&leader)), [200, 203]);
         assert_eq!(ids(&all[1..], Some(&leader)), NONE);
+    }
+
+    #[test]
+    fn a_process_stays_known_after_its_parent_has_ended() {
+        let all = [daemon(203, None), found(204, 203, 204, None), daemon(205, None)];
+        let clues = Clues { known: vec![all[0].clone()], ..Clues::default() };
+        assert_eq!(picked(&all, &clues), [203, 204]);
+        let again = Found { start: 900, ..all[0].clone() };
+        assert_eq!(picked(&[again], &clues), NONE);
+    }
+
+    #[test]
+    fn the_session_of_a_killed_guard_and_its_daemons_belong_to_the_run() {
+        let in_session = Found { session: 200, ..found(201, 1, 201, None) };
+        let all = [daemon(150, Some(RUN)), in_session, daemon(203, Some(RUN))];
+        let guard = Leader { session: 200, waits_for_output: true, ..leader(200) };
+        assert_eq!(
+            ids(&all, Some(&guard)),
+            [203],
+            "a note alone does not show whose session it is"
+        );
+        let clues = Clues { execution: Some(RUN), leader: Some(guard), ..Clues::default() };
+        assert_eq!(picked(&all, &clues), [201, 203]);
+        // A guard that lives is found without a note.
+        let guard = Found { name: GUARD_NAME.to_owned(), ..daemon(200, Some(RUN)) };
+        assert_eq!(ids(&[guard, Found { parent: 200, ..daemon(204, None) }], None), [200, 204]);
     }
 }

@@ -71,10 +71,18 @@ pub(crate) enum Failure {
     Directory(i32),
     /// The error number from starting the program.
     Program(i32),
+    /// An error without a number from starting the program, such as a zero byte in an argument.
+    Invalid(String),
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        error.raw_os_error().map_or_else(|| Self::Invalid(error.to_string()), Self::Program)
+    }
 }
 
 /// The start of one confined process.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Sandbox(String);
 
 impl Sandbox {
@@ -87,7 +95,11 @@ impl Sandbox {
 
     /// Returns the command that confines `program`. Its arguments have to be added, and its
     /// standard error has to be a pipe for [`Sandbox::wait`].
-    pub(crate) fn command(&self, program: &str, variables: Vec<(OsString, OsString)>) -> Command {
+    pub(crate) fn command(
+        &self,
+        program: &str,
+        variables: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Command {
         let mut command = Command::new("/proc/self/exe");
         command.arg0(NAME).arg(program).env_clear().env(PLAN, &self.0);
         for (name, value) in variables {

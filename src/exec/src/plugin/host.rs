@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::dirs::PluginDirs;
+use crate::ending::Ended;
 use crate::grace::KILL_GRACE;
 use crate::mask::Mask;
 use crate::process::{Machine, PluginProcess};
@@ -60,11 +61,13 @@ pub(super) struct Failure {
     pub(super) reason: String,
     /// The last lines that the plugin has printed.
     pub(super) log: String,
+    /// The end of its processes.
+    pub(super) ended: Ended,
 }
 
 impl From<String> for Failure {
     fn from(reason: String) -> Self {
-        Self { reason, log: String::new() }
+        Self { reason, log: String::new(), ended: Ended::Verified }
     }
 }
 
@@ -110,18 +113,19 @@ impl Host {
             biased;
             answer = &mut talk => answer,
             reason = cancelled(&mut killed) => {
-                process.end().await;
+                let ended = process.end().await;
                 reader.abort();
-                return Err(reason.into());
+                return Err(Failure { ended, ..reason.into() });
             }
             // The answer may still be on its way.
             status = process.exit() => timeout(KILL_GRACE, &mut talk).await.unwrap_or(Err(status)),
         };
         drop(talk);
         let status = timeout(KILL_GRACE, process.exit()).await;
-        if answer.is_err() || status.is_err() {
-            process.end().await;
-        }
+        let ended = match answer.is_ok() && status.is_ok() {
+            true => process.end_rest().await,
+            false => process.end().await,
+        };
         let reason = match (answer, status) {
             (Ok(answer), _) => {
                 reader.abort();
@@ -132,7 +136,7 @@ impl Host {
         };
         let log = timeout(KILL_GRACE, &mut reader).await.ok().and_then(Result::ok);
         reader.abort();
-        Err(Failure { reason, log: log.unwrap_or_default() })
+        Err(Failure { reason, log: log.unwrap_or_default(), ended })
     }
 
     /// Returns the program of a plugin, if this node has it and allows it.

@@ -97,7 +97,7 @@ pub(crate) fn take_over(shared: &Arc<Shared>, execution: ExecutionId) -> bool {
             Ok(result) => result,
             Err(error) => {
                 tracing::warn!(%execution, %error, "cannot read the saved result of a run");
-                owner.clear_until(execution, killed, LEFT_ALONE).await
+                owner.clear(execution, LEFT_ALONE).await
             }
         };
         owner.finish(execution, result).await;
@@ -113,7 +113,7 @@ async fn follow(
     mut killed: oneshot::Receiver<String>,
 ) {
     let measure = |group: Option<i32>| Some(DKRON.command(active.job.as_ref()?, group?));
-    let (begun, mut measured, mut reason) = (Instant::now(), measure(active.group), None);
+    let (begun, mut measured, mut is_cancelled) = (Instant::now(), measure(active.group), false);
     let mut awaits_give_up = false;
     let result = {
         let mut cancelled = pin!(cancelled(&mut killed));
@@ -138,9 +138,9 @@ async fn follow(
                     link.send(&Order::GiveUp(execution, why));
                     awaits_give_up = false;
                 }
-                why = &mut cancelled, if reason.is_none() => {
-                    link.send(&Order::Kill(execution, why.clone()));
-                    reason = Some(why);
+                why = &mut cancelled, if !is_cancelled => {
+                    link.send(&Order::Kill(execution, why));
+                    is_cancelled = true;
                 }
             }
         }
@@ -149,15 +149,7 @@ async fn follow(
     let result = match result {
         Some(result) => result,
         None if link.is_detached() => return,
-        None => {
-            if let Some(reason) = reason {
-                let kill;
-                (kill, killed) = oneshot::channel();
-                // The receiver is here.
-                let _ = kill.send(reason);
-            }
-            Box::pin(shared.clear_until(execution, killed, SUPERVISOR_ENDED)).await
-        }
+        None => Box::pin(shared.clear(execution, SUPERVISOR_ENDED)).await,
     };
     if let Some(mut measured) = measured {
         measured.exit_code = result.exit_code;

@@ -31,7 +31,8 @@ use tokio::sync::mpsc;
 use super::host::{self, Surroundings};
 use super::protocol::{Setup, split};
 use crate::cgroups::Cgroups;
-use crate::{Allowed, Confiner, Engine, PluginDirs, Pods, Terms};
+use crate::process_list::GUARD_NAME;
+use crate::{Allowed, Confiner, Engine, PluginDirs, Pods, Terms, guard};
 
 /// The name under which the program is started as a supervisor.
 const NAME: &str = "cronclave-supervisor";
@@ -39,8 +40,8 @@ const NAME: &str = "cronclave-supervisor";
 /// Whether this program calls [`supervise_if_asked`].
 static IS_SUPPORTED: AtomicBool = AtomicBool::new(false);
 
-/// Returns whether this program can be started as a supervisor.
-pub(super) fn is_supported() -> bool {
+/// Returns whether this program can be started as a supervisor, and as a guard.
+pub(crate) fn is_supported() -> bool {
     IS_SUPPORTED.load(Ordering::Relaxed)
 }
 
@@ -58,8 +59,10 @@ pub(super) fn start(
     orphans::start(&mut command)
 }
 
-/// Supervises executions until none is left, if an agent has started this process for that. Returns
-/// `None` in any other process. `start_log` gets the settings `log-level` and `log-format`, and
+/// Supervises executions until none is left, or guards one with a lease, if this process was started
+/// for that. Returns `None` in any other process.
+///
+/// `start_log` gets the settings `log-level` and `log-format`, and
 /// returns a function that changes the level.
 ///
 /// A program that runs a node has to call this in `main`. Otherwise its executions do not survive
@@ -67,9 +70,11 @@ pub(super) fn start(
 pub fn supervise_if_asked<F: Fn(&str) + Send + 'static>(
     start_log: impl FnOnce(&str, &str) -> F,
 ) -> Option<ExitCode> {
-    if env::args_os().next().is_none_or(|name| name != NAME) {
-        IS_SUPPORTED.store(true, Ordering::Relaxed);
-        return None;
+    IS_SUPPORTED.store(true, Ordering::Relaxed);
+    match env::args_os().next()? {
+        name if name == GUARD_NAME => return Some(guard::program::run()),
+        name if name == NAME => {}
+        _ => return None,
     }
     // It fails if the process has its own session already.
     let _ = setsid();

@@ -129,7 +129,8 @@ async fn a_run_whose_task_panics_fails_with_the_reason_and_does_not_go_on() {
     let process = start(&executor, dir.path()).await;
     let panic = tokio::spawn(async { panic!("an index is out of bounds") }).await.unwrap_err();
     let result = executor.shared.end_after(launch(&[]).execution, panic.into_panic()).await;
-    let reason = "a bug in the agent: an index is out of bounds";
+    let reason =
+        "a bug in the agent: an index is out of bounds, and its remaining processes were ended";
     assert_eq!((result.outcome, result.reason.as_str()), (Outcome::Failed, reason));
     assert_ended(process).await;
 
