@@ -22,17 +22,27 @@ const INSTANTS_APART: i64 = 3;
 /// Seconds of load before the starts are counted.
 const WARM_UP: i64 = 2;
 
+/// Jobs with a lease get this many times less load, because each of their runs has three processes.
+const LEASED_FEWER: usize = 5;
+
 /// Prints a line for each round and each program. `None` is this build.
-pub(crate) fn measure(rounds: usize, seconds: i64, programs: &[Option<&Path>]) {
+pub(crate) fn measure(
+    rounds: usize,
+    seconds: i64,
+    programs: &[Option<&Path>],
+    lease: Option<&str>,
+) {
+    let fewer = if lease.is_some() { LEASED_FEWER } else { 1 };
+    let at_once = TOGETHER / fewer;
     println!("\ncommands on three servers, in turns with one loop of `posix_spawn` on each core");
     for _ in 0..rounds {
         let limit = machine::processes_per_second(Duration::from_secs(seconds.unsigned_abs()));
-        let alone = 0.99 * TOGETHER as f64 / limit * 1_000.0;
-        println!("the loops: {limit:.0} started/s, so p99 of {TOGETHER} at once is {alone:.0} ms");
+        let alone = 0.99 * at_once as f64 / limit * 1_000.0;
+        println!("the loops: {limit:.0} started/s, so p99 of {at_once} at once is {alone:.0} ms");
         for program in programs {
             let setup = Setup::start(*program, HISTORY_MIB);
-            let late = together(&setup);
-            let (rate, costs) = overloaded(&setup, (0.8 * limit) as usize, seconds);
+            let late = together(&setup, at_once, lease);
+            let (rate, costs) = overloaded(&setup, (0.8 * limit) as usize / fewer, seconds, lease);
             println!(
                 "  {}: {rate:.0} started/s ({:.2} of the loops), p99 {late:.0} ms \
                  ({:.2} times)\n    {costs}",
@@ -46,25 +56,36 @@ pub(crate) fn measure(rounds: usize, seconds: i64, programs: &[Option<&Path>]) {
 
 /// Saves `count` jobs that are due at each multiple of `every` seconds, `times` times. Returns the
 /// first of these times.
-fn save(setup: &Setup, prefix: &str, count: usize, every: i64, times: i64) -> DateTime<Utc> {
+fn save(
+    setup: &Setup,
+    prefix: &str,
+    count: usize,
+    (every, times): (i64, i64),
+    lease: Option<&str>,
+) -> DateTime<Utc> {
     let soon = Utc::now() + TimeDelta::seconds(2 + i64::try_from(count / 2_000).expect("few"));
     let from = soon.duration_round_up(TimeDelta::seconds(every)).expect("it is near");
     let period = [from, from + TimeDelta::seconds(every * (times - 1))];
     calls::store(setup.addr(setup.cluster.leader()), count, Duration::ZERO, |number| {
-        jobs::running_within(&format!("{prefix}{number}"), &format!("*/{every} * * * * *"), period)
+        let schedule = format!("*/{every} * * * * *");
+        let mut job = jobs::running_within(&format!("{prefix}{number}"), &schedule, period);
+        if let Some(lease) = lease {
+            job["lease"] = lease.into();
+        }
+        job
     });
     assert!(Utc::now() < from, "jobs are saved too slowly");
     from
 }
 
 /// Returns the 99th percentile of the delay of commands that are due at once, in milliseconds.
-fn together(setup: &Setup) -> f64 {
-    let from = save(setup, "together-", TOGETHER, INSTANTS_APART, INSTANTS as i64);
+fn together(setup: &Setup, count: usize, lease: Option<&str>) -> f64 {
+    let from = save(setup, "together-", count, (INSTANTS_APART, INSTANTS as i64), lease);
     sleep_until(from + TimeDelta::seconds(INSTANTS_APART * INSTANTS as i64));
-    let all_ended = || (ended(setup) == TOGETHER * INSTANTS).then_some(());
+    let all_ended = || (ended(setup) == count * INSTANTS).then_some(());
     poll(Duration::from_secs(60), all_ended).expect("each job runs once at each instant");
     let leader = setup.addr(setup.cluster.leader());
-    let mut rows = calls::rows(leader, TOGETHER, |number| format!("together-{number}"));
+    let mut rows = calls::rows(leader, count, |number| format!("together-{number}"));
     rows.iter_mut().for_each(|of_job| of_job.sort_by_key(|row| row["group"].as_i64()));
     let of_instant = |at: usize| {
         Late::of(&[rows.iter().map(|of_job| of_job[at].clone()).collect()]).quantile(0.99)
@@ -75,8 +96,8 @@ fn together(setup: &Setup) -> f64 {
 }
 
 /// Has `due` commands be due each second. Returns how many run in a second, and what each costs.
-fn overloaded(setup: &Setup, due: usize, seconds: i64) -> (f64, String) {
-    let from = save(setup, "often-", due, 1, WARM_UP + seconds + 1);
+fn overloaded(setup: &Setup, due: usize, seconds: i64, lease: Option<&str>) -> (f64, String) {
+    let from = save(setup, "often-", due, (1, WARM_UP + seconds + 1), lease);
     let [before, after] = [WARM_UP, WARM_UP + seconds].map(|since| {
         sleep_until(from + TimeDelta::seconds(since));
         (ended(setup), Utc::now(), ticks(setup))

@@ -15,6 +15,7 @@
 //!   Both also apply to workflows.
 //! - `-- --only commands` measures how many commands start in a second, and how late 1,000 that are
 //!   due at once, in `--rounds 3` of `--seconds 10`. It also takes `--beside` and `--program`.
+//!   With `--lease 1m` the jobs have that lease, and are a fifth as many.
 //! - `-- --only overload` has the last of `--rates` be due for two minutes, and then the first.
 //! - `-- --only lasting` runs the first of `--rates` beside commands with much output, for
 //!   `--seconds 1800`, through restarts and the catch-up of a new server.
@@ -89,7 +90,12 @@ fn main() {
         Some("callbacks") => callbacks::measure(&rates, seconds(120), history, &programs),
         Some("commands") => {
             let rounds = value("--rounds").map(|it| it.parse().expect("--rounds takes a number"));
-            commands::measure(rounds.unwrap_or(3), seconds(10), &programs)
+            commands::measure(
+                rounds.unwrap_or(3),
+                seconds(10),
+                &programs,
+                value("--lease").as_deref(),
+            )
         }
         Some("overload") => {
             callbacks::overload(rates[rates.len() - 1], rates[0], history, programs[0])
