@@ -9,6 +9,7 @@ use super::info::{ENVIRONMENT, ExecutorInfo, Field, MEMORY, PROCESSORS, Starts, 
 use super::kill_grace;
 use super::shell::ShellSettings;
 use super::values::{SettingsError, processors, wrong};
+use crate::collections::insertion::InsertAll as _;
 
 pub(super) static INFO: ExecutorInfo = ExecutorInfo {
     name: "exec",
@@ -53,7 +54,7 @@ impl ProgramSettings {
         // A program reports its result itself, so this key is its own too.
         let ours = ours.filter(|(key, _)| *key != "allowed_exitcodes");
         let ours = ours.map(|(key, value)| (key.clone(), value.clone()));
-        ShellSettings::parse(&ours.collect())
+        ShellSettings::parse(&ours.insert_all())
     }
 
     /// Checks the `executor_config` of a job that is to be saved.

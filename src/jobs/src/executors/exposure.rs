@@ -16,6 +16,7 @@ use super::script::syntax::{Command, Part, Script, Word, leading_name};
 use super::secret_refs;
 use super::values::{Config, Quoted};
 use super::variables::{self, environment};
+use crate::collections::insertion::InsertAll as _;
 
 /// The characters besides letters and digits that mean nothing to a shell.
 const PLAIN: &str = "_-.,/:@+=%";
@@ -122,7 +123,7 @@ impl Executor {
         let found = config.values().flat_map(|text| references::valid(text, kinds));
         let found = found.filter(|it| !it.is_time_or_id()).map(|it| it.text);
         let variables = config.values().flat_map(|text| references::variables(text));
-        let sources = Vec::from_iter(found.chain(variables).collect::<BTreeSet<_>>());
+        let sources = Vec::from_iter(found.chain(variables).insert_all::<BTreeSet<_>>());
         if sources.is_empty() {
             return Vec::new();
         }

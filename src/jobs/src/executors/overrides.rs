@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::executor::Executor;
 use super::http::headers;
 use super::variables::{entries, merged_objects};
+use crate::collections::insertion::InsertAll as _;
 
 impl Executor {
     /// Returns the setting `key` for a run that has `given` for it, while the job has `saved`.
@@ -34,7 +35,8 @@ impl Executor {
 
 /// Combines two lists with commas, whose entries are identified by `name`.
 fn merged_list(saved: &str, given: &str, name: fn(&str) -> Option<&str>) -> String {
-    let names: BTreeSet<_> = entries(given).into_iter().filter_map(name).map(str::trim).collect();
+    let names: BTreeSet<_> =
+        entries(given).into_iter().filter_map(name).map(str::trim).insert_all();
     let is_kept = |entry: &&str| name(entry).is_none_or(|name| !names.contains(name.trim()));
     entries(saved).into_iter().filter(is_kept).chain([given]).collect::<Vec<_>>().join(",")
 }
@@ -42,7 +44,7 @@ fn merged_list(saved: &str, given: &str, name: fn(&str) -> Option<&str>) -> Stri
 /// Combines two lists of headers; `None` if one is not valid, which the check of the run reports.
 fn merged_headers(saved: &str, given: &str) -> Option<String> {
     let (mut all, given) = (headers(saved.trim()).ok()?, headers(given.trim()).ok()?);
-    let names: BTreeSet<_> = given.iter().map(|(name, _)| name.to_ascii_lowercase()).collect();
+    let names: BTreeSet<_> = given.iter().map(|(name, _)| name.to_ascii_lowercase()).insert_all();
     all.retain(|(name, _)| !names.contains(&name.to_ascii_lowercase()));
     let lines = all.into_iter().chain(given).map(|(name, value)| format!("{name}: {value}"));
     Some(lines.collect::<Value>().to_string())

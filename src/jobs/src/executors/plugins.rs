@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::info::{ExecutorInfo, Starts};
+use crate::collections::insertion::InsertAll as _;
 
 /// The tag of a node with its plugins, as in `executor-ssh,processor-teams`.
 pub const TAG: &str = "dkron_plugins";
@@ -74,7 +75,7 @@ impl Plugins {
     /// Returns the plugins of the nodes that have these values of [`TAG`].
     pub fn of_tags<'a>(tags: impl Iterator<Item = &'a str>) -> Self {
         let all = tags.flat_map(|tag| tag.split(',')).filter_map(PluginKind::split);
-        Self::Only(all.map(|(kind, name)| (kind, name.to_owned())).collect())
+        Self::Only(all.map(|(kind, name)| (kind, name.to_owned())).insert_all())
     }
 
     /// Returns whether a job may use this plugin.
@@ -85,6 +86,6 @@ impl Plugins {
     /// Returns the names of the known plugins of a kind.
     pub fn names(&self, kind: PluginKind) -> BTreeSet<&str> {
         let Self::Only(all) = self else { return BTreeSet::new() };
-        all.iter().filter(|(its, _)| *its == kind).map(|(_, name)| name.as_str()).collect()
+        all.iter().filter(|(its, _)| *its == kind).map(|(_, name)| name.as_str()).insert_all()
     }
 }

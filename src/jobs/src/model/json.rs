@@ -10,6 +10,7 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Value, json};
 
+use crate::collections::insertion::InsertAll as _;
 use crate::executors::Quoted;
 use crate::executors::plugins::Plugins;
 use crate::id::JobName;
@@ -164,7 +165,7 @@ fn expanded(fields: Vec<(String, Value)>) -> Result<Vec<(String, Value)>, SpecEr
     if !fields.iter().any(|(name, _)| short_forms::concerns(name)) {
         return Ok(fields);
     }
-    let mut job = fields.into_iter().collect();
+    let mut job = fields.into_iter().insert_all();
     short_forms::expand(&mut job)?;
     Ok(job.into_iter().collect())
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
+use crate::collections::insertion::InsertAll as _;
 use crate::id::{NodeId, NodeName};
 use crate::model::restrictions::Restrictions;
 use crate::model::teams::{Audience, Teams};
@@ -217,7 +218,7 @@ impl LostServers {
         // A replacement can vote before the dead server is removed.
         let most = if self.names.is_empty() { usize::MAX } else { self.expected };
         let expected = most.min(voters.len() + missing.len());
-        let names: BTreeSet<_> = missing.into_iter().cloned().chain(dead).collect();
+        let names: BTreeSet<_> = missing.into_iter().cloned().chain(dead).insert_all();
         if names.is_empty() { Self::default() } else { Self { names, expected } }
     }
 

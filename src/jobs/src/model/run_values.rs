@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::exact_numbers::{ExactNumbers, quote_long_numbers};
+use crate::collections::insertion::InsertAll as _;
 use crate::executors::references::NAME_LEN_MAX;
 
 /// The most results of one execution.
@@ -94,7 +95,7 @@ impl From<&str> for Datum {
 
 /// Returns the values as a JSON object.
 pub fn as_json(values: &Values) -> Value {
-    Value::Object(values.iter().map(|(name, datum)| (name.clone(), datum.shown())).collect())
+    Value::Object(values.iter().map(|(name, datum)| (name.clone(), datum.shown())).insert_all())
 }
 
 /// Returns the number of bytes of the values and their names.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use crate::collections::insertion::InsertAll as _;
 use crate::id::{JobName, NodeName};
 use crate::model::restrictions::Restrictions;
 use crate::model::wildcard::{matches, overlap};
@@ -187,13 +188,13 @@ impl Index {
     /// Returns the teams with a start that begins with one of `team`, or is the beginning of one.
     fn similar_to(&self, team: &Team) -> BTreeSet<&str> {
         let from = |start: &str| self.starts.range((start.to_owned(), String::new())..);
-        let own: BTreeSet<&str> = team.starts().collect();
+        let own: BTreeSet<&str> = team.starts().insert_all();
         let heads = own.iter().flat_map(|it| it.char_indices().map(|(at, _)| &it[..at]));
-        let heads: BTreeSet<&str> = heads.collect();
+        let heads: BTreeSet<&str> = heads.insert_all();
         let longer =
             own.iter().flat_map(|own| from(own).take_while(move |it| it.0.starts_with(own)));
         let shorter = heads.iter().flat_map(|head| from(head).take_while(move |it| it.0 == *head));
-        longer.chain(shorter).map(|(_, name)| name.as_str()).collect()
+        longer.chain(shorter).map(|(_, name)| name.as_str()).insert_all()
     }
 
     fn into_teams(self) -> Teams {

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::job::JobSpec;
 use super::options::parameters::Params;
 use super::options::steps::{Elements, Source, Step, Steps};
+use crate::collections::insertion::InsertAll as _;
 use crate::executors::references::{self, Kinds, RunFact, Subject};
 
 /// The declarations that a job or one of its steps can refer to.
@@ -32,7 +33,7 @@ impl<'a> TrustedValues<'a> {
     pub fn among<'t>(&self, texts: impl Iterator<Item = &'t String>) -> BTreeSet<String> {
         match self.is_empty() {
             true => BTreeSet::new(),
-            false => texts.filter(|it| self.contains(it)).cloned().collect(),
+            false => texts.filter(|it| self.contains(it)).cloned().insert_all(),
         }
     }
 

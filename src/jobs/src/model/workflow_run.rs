@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collections::insertion::InsertAll as _;
 use crate::id::{ExecutionId, NodeName, Revision};
 use crate::model::options::steps::{Inherited, Source, Step, StepRunOn, Steps};
 use crate::model::run_details::{LinkProgress, RunTimes, StepExecution};
@@ -291,7 +292,7 @@ impl WorkflowRun {
     /// `may_fail`, these lists have the results of the items or nodes that have succeeded.
     pub fn results_of(&self, at: usize) -> Values {
         let names = self.step(at).into_iter().flat_map(|(step, _)| step.results.keys());
-        names.filter_map(|name| Some((name.clone(), self.result(at, name)?))).collect()
+        names.filter_map(|name| Some((name.clone(), self.result(at, name)?))).insert_all()
     }
 
     fn result(&self, at: usize, name: &str) -> Option<Datum> {
@@ -423,7 +424,7 @@ impl WorkflowRun {
             Some(datum) => Ok((name.clone(), datum.clone())),
             None => Err(WorkflowError::ResultNotGiven(name.clone())),
         };
-        let results: Values = names.map(take).collect::<Result<_, _>>()?;
+        let results: Values = names.map(take).try_insert_all()?;
         run_values::check_results(&results).map_err(WorkflowError::InvalidResults)?;
         self.check_room(run_values::len_of(&results)).map(|()| results)
     }

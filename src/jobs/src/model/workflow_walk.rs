@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::collections::insertion::InsertAll as _;
 use crate::id::{ExecutionId, NodeName, Revision};
 use crate::model::job::JobSpec;
 use crate::model::options::steps::{Elements, Source, Step, StepRunOn};
@@ -43,7 +44,7 @@ pub fn walk(spec: &JobSpec, script: &Script) -> Result<WorkflowRun, String> {
     let mut run = WorkflowRun::new(definition, RunTimes::default(), params);
     run.edition = Edition::Level10;
     let failures = script.failures.iter().map(|(name, item)| Ok((steps.find(name)?, item.clone())));
-    let failures: BTreeSet<(usize, Option<String>)> = failures.collect::<Result<_, String>>()?;
+    let failures: BTreeSet<(usize, Option<String>)> = failures.try_insert_all::<_, _, String>()?;
     let cancel_in = script.cancel_in.as_ref().map(|name| steps.find(name)).transpose()?;
     let timeout_in = script.timeout_in.as_ref().map(|name| steps.find(name)).transpose()?;
     run.timeout = spec.rules().timeout;
@@ -117,7 +118,7 @@ fn given_results(
             false => Err(format!("the step {step} has no result {name}")),
         }
     };
-    script.results.iter().map(read).collect()
+    script.results.iter().map(read).try_insert_all()
 }
 
 /// Returns the results of a step that succeeds. One on which no decision depends is invented.
@@ -142,7 +143,7 @@ fn results_of(
             None => Ok((name.clone(), format!("<{name}>").as_str().into())),
         }
     };
-    step.results.keys().map(result).collect()
+    step.results.keys().map(result).try_insert_all()
 }
 
 /// Returns the steps that a failure of the step at `at` blocks, whatever the other steps do.

@@ -10,6 +10,7 @@ use super::graph::{Graph, Name, Node};
 use super::parser::{DEPTH_MAX, parse};
 use super::programs::{CODE_VARIABLES, Runner, base_name, is_among};
 use super::syntax::{Command, Part, Pipeline, Redirection, Script, Word, is_in_name};
+use crate::collections::insertion::InsertAll as _;
 
 mod calls;
 
@@ -54,7 +55,7 @@ pub(crate) fn exposed(script: &Script) -> Option<BTreeMap<String, Danger>> {
         let (Name::Placeholder(name) | Name::Variable(name)) = name else { return None };
         Some((name, flow.sinks[reached[node]?].0.clone()))
     });
-    Some(found.collect())
+    Some(found.insert_all())
 }
 
 /// The parameters and the streams of a command.

@@ -4,6 +4,7 @@
 
 use serde_json::{Map, Value, json};
 
+use crate::collections::insertion::InsertAll as _;
 use crate::executors::Executor;
 use crate::model::json_fields::{Fields, SpecError, expected};
 use crate::model::options::JobOption;
@@ -32,7 +33,8 @@ pub(super) fn concerns(field: &str) -> bool {
 /// # Errors
 /// If a field is there under two names, or a setting does not fit its executor.
 pub(super) fn expand(job: &mut Object) -> Result<(), SpecError> {
-    *job = Fields::in_lower_case(std::mem::take(job).into_iter().collect()).0.into_iter().collect();
+    *job =
+        Fields::in_lower_case(std::mem::take(job).into_iter().collect()).0.into_iter().insert_all();
     let of_jobs = JobOption::SYNONYMS.iter().filter(|(_, own)| *own != "may_fail");
     rename(job, of_jobs)?;
     let is_short = ["command", "image", "steps"].iter().any(|name| given(job, name).is_some())

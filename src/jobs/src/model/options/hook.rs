@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::parameters::Params;
 use super::value::{self, OptionValue};
 use super::{JobOption, OptionKind};
+use crate::collections::insertion::InsertAll as _;
 use crate::executors::{Quoted, secret_refs};
 use crate::model::json_fields::{Fields, SpecError};
 use crate::model::run_values::{self, Datum, Values};
@@ -97,7 +98,7 @@ impl Hook {
         };
         let params =
             self.params.iter().filter_map(|(name, pointer)| Some((name.clone(), at(pointer)?)));
-        self.only.iter().all(holds).then(|| params.collect())
+        self.only.iter().all(holds).then(|| params.insert_all())
     }
 
     /// Returns the headers of which one has to have the proof.
@@ -167,8 +168,8 @@ impl Hook {
             header,
             secret,
             delivery_header: self::header(&mut fields, "delivery_header", DELIVERY_HEADER)?,
-            only: only.collect::<Result<_, SpecError>>()?,
-            params: params.collect::<Result<_, SpecError>>()?,
+            only: only.try_insert_all()?,
+            params: params.try_insert_all()?,
             per_minute: Some(fields.count("per_minute")?)
                 .filter(|it| *it > 0)
                 .unwrap_or(DELIVERIES_PER_MINUTE),
@@ -190,7 +191,7 @@ impl Hook {
                 "delivery_header",
                 (self.delivery_header != DELIVERY_HEADER).then(|| json!(self.delivery_header)),
             ),
-            ("only", (!self.only.is_empty()).then(|| Value::Object(only.collect()))),
+            ("only", (!self.only.is_empty()).then(|| Value::Object(only.insert_all()))),
             ("params", (!self.params.is_empty()).then(|| json!(self.params))),
             (
                 "per_minute",

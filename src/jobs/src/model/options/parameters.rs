@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chrono_tz::Tz;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::macros::choice;
 use super::pattern::{Pattern, Steps};
 use super::value::{self, Choice, OptionValue};
 use super::{JobOption, OptionKind};
+use crate::collections::insertion::InsertAll as _;
 use crate::executors::Quoted;
 use crate::model::json_fields::{Fields, SpecError, expected};
 use crate::model::run_values::{self, Datum, Values};
@@ -213,9 +214,9 @@ impl Param {
 
     /// Returns the texts in the spelling that they have in `of`.
     fn choose(&self, texts: &[String]) -> Result<Vec<String>, String> {
-        let exact: BTreeSet<&String> = self.of.iter().collect();
+        let exact: BTreeSet<&String> = self.of.iter().insert_all();
         let similar: LazyCell<BTreeMap<String, &String>, _> = LazyCell::new(|| {
-            self.of.iter().rev().map(|it| (it.to_ascii_lowercase(), it)).collect()
+            self.of.iter().rev().map(|it| (it.to_ascii_lowercase(), it)).insert_all()
         });
         let known = |text: &String| {
             let found = exact.get(text).or_else(|| similar.get(&text.trim().to_ascii_lowercase()));
@@ -244,7 +245,7 @@ impl Param {
             | Value::Bool(_)
             | Value::Number(_)
             | Value::String(_)
-            | Value::Array(_) => Map::from_iter([("default".to_owned(), value)]),
+            | Value::Array(_) => [("default".to_owned(), value)].into_iter().insert_all(),
         };
         let mut fields = Fields::in_lower_case(object.into_iter().collect());
         let (kind, default) = (fields.text("type")?, fields.take("default"));
@@ -366,6 +367,6 @@ impl OptionValue for Params {
 
     fn show(&self, _: &JobOption) -> Option<Value> {
         let shown = self.0.iter().map(|(name, param)| (name.clone(), param.shown()));
-        (!self.is_empty()).then(|| Value::Object(shown.collect()))
+        (!self.is_empty()).then(|| Value::Object(shown.insert_all()))
     }
 }

@@ -10,6 +10,7 @@ use regex::RegexBuilder;
 use regex_automata::util::look::{Look, LookMatcher};
 use regex_syntax::hir::{Class, Hir, HirKind, Repetition};
 
+use crate::collections::insertion::InsertAll as _;
 use crate::executors::Quoted;
 
 /// The most bytes of a pattern. Parsing takes 6 KB for each `\w`.
@@ -123,7 +124,7 @@ impl Search<'_> {
             }
             reached = next;
         }
-        let mut all: BTreeSet<usize> = reached.iter().copied().collect();
+        let mut all: BTreeSet<usize> = reached.iter().copied().insert_all();
         for _ in it.min..it.max.unwrap_or(u32::MAX) {
             if reached.is_empty() {
                 break;

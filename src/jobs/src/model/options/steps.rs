@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::macros::choice;
 use super::{Keeps, Retry, RetryOn, value};
+use crate::collections::insertion::InsertAll as _;
 use crate::collections::string_map::StringMap;
 use crate::executors::Named;
 use crate::model::run_values::Datum;
@@ -179,7 +180,7 @@ impl Steps {
     pub fn before(&self, at: usize) -> BTreeSet<usize> {
         let is_last = |step: &Step| step.run_on == StepRunOn::Always;
         if self.0.get(at).is_some_and(is_last) {
-            return (0..self.0.len()).filter(|other| !is_last(&self.0[*other])).collect();
+            return (0..self.0.len()).filter(|other| !is_last(&self.0[*other])).insert_all();
         }
         let (mut found, mut open) = (BTreeSet::new(), vec![at]);
         while let Some(at) = open.pop() {

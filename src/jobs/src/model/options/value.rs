@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::{
     CatchUp, JobOption, LEASE_MAX, LEASE_MIN, MANAGER_LEN_MAX, NAMES_MAX, OptionKind, PRIORITY_MAX,
 };
+use crate::collections::insertion::InsertAll as _;
 use crate::collections::string_map::StringMap;
 use crate::id::JobName;
 use crate::model::json_fields::{Fields, SpecError, expected};
@@ -170,7 +171,7 @@ pub(super) fn pause_of(fields: &mut Fields, name: &str) -> Result<Option<Duratio
 /// Returns an object with those of the fields that have a value.
 pub(super) fn object<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
     let given = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    Value::Object(given.collect())
+    Value::Object(given.insert_all())
 }
 
 /// Reads a text that can have several lines.

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use super::decisions::{decision_inputs, reads};
 use super::{RepeatFrom, StepProgress, StepStatus, WorkflowError, WorkflowRun};
+use crate::collections::insertion::InsertAll as _;
 use crate::model::options::steps::{Source, Step, StepRunOn};
 
 /// Positions of steps in the next round.
@@ -46,7 +47,7 @@ impl<'a> Facts<'a> {
     fn new(last: &'a WorkflowRun, next: &'a WorkflowRun, at: usize) -> Self {
         let (steps, step) = (next.definition.all(), &next.definition.all()[at]);
         let earlier = last.definition.find(&step.name).ok().and_then(|at| last.step(at));
-        let mut needs = Positions::from_iter(step.same_node_as);
+        let mut needs = step.same_node_as.into_iter().insert_all::<Positions>();
         let mut uses = needs.clone();
         // A kept step has used what its earlier version names.
         let of_earlier = earlier.into_iter().flat_map(|(it, _)| reads(it).map(|it| (it.0, true)));
@@ -138,13 +139,13 @@ impl<'a> Selection<'a> {
     }
 
     fn all(&self, test: impl Fn(usize, &Facts<'_>) -> bool) -> Positions {
-        (0..self.steps.len()).filter(|at| test(*at, &self.steps[*at])).collect()
+        (0..self.steps.len()).filter(|at| test(*at, &self.steps[*at])).insert_all()
     }
 
     /// Even an attempt that has failed may have undone something, by either version of its step.
     fn find_undone(&mut self, last: &WorkflowRun, next: &WorkflowRun) {
         let old = last.iter().filter(|(_, it)| !it.parts.is_empty()).flat_map(|it| &it.0.undoes);
-        let mut undone: Positions = old.filter_map(|at| last.position_in(next, *at)).collect();
+        let mut undone: Positions = old.filter_map(|at| last.position_in(next, *at)).insert_all();
         undone.extend(self.steps.iter().filter(|it| it.has_run()).flat_map(|it| &it.step.undoes));
         for at in undone {
             self.steps[at].is_undone |= self.steps[at].has_success();

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{APPROVAL, JOB, Step, WAIT};
+use crate::collections::insertion::InsertAll as _;
 use crate::collections::string_map::StringMap;
 use crate::executors::{Executor, Quoted};
 use crate::model::json_fields::{Fields, SpecError};
@@ -112,7 +113,7 @@ impl StepDefaults {
             let most = DEFAULTS_LEN_MAX >> 10;
             return invalid(format!("its copies in all steps have more than {most} KiB"));
         }
-        let mut unused = BTreeMap::from_iter(self.settings.iter());
+        let mut unused = self.settings.iter().insert_all::<BTreeMap<_, _>>();
         for step in steps {
             let (executor, is_same) =
                 (Executor::of(&step.executor), step.executor == self.executor());

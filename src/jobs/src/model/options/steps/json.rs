@@ -10,6 +10,7 @@ use super::{
     Condition, ELEMENTS_MAX, Elements, JOB, Own, STEPS_MAX, Source, Step, StepDefaults, StepRunOn,
     Steps, find,
 };
+use crate::collections::insertion::InsertAll as _;
 use crate::collections::string_map::StringMap;
 use crate::executors::references::NAME_LEN_MAX;
 use crate::executors::{Named, Quoted};
@@ -214,7 +215,7 @@ fn results(fields: &mut Fields) -> Result<BTreeMap<String, String>, SpecError> {
         it if it.is_empty() || it.starts_with('/') => Ok((run_values::name(&name)?, it.to_owned())),
         it => Err(format!("{} is not a JSON pointer such as /order/id", Quoted::new(it))),
     };
-    all.into_iter().map(read).collect::<Result<_, _>>().map_err(SpecError::Invalid)
+    all.into_iter().map(read).try_insert_all().map_err(SpecError::Invalid)
 }
 
 impl Steps {
@@ -225,7 +226,7 @@ impl Steps {
         let time = |time: Option<Duration>| time.map(|time| json!(format_go_duration(time)));
         let texts = |texts: &StringMap| json!(texts);
         let processors = |all: &Vec<Named>| {
-            Value::Object(all.iter().map(|it| (it.name.clone(), texts(&it.config))).collect())
+            Value::Object(all.iter().map(|it| (it.name.clone(), texts(&it.config))).insert_all())
         };
         let conditions = match &step.conditions[..] {
             [] => None,
