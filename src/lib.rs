@@ -55,7 +55,8 @@
 //! The crates up to `core` are pure: none of their libraries can open a socket or start a thread.
 //! The crates from `formats` to `agent` are called the shell. The simulator is in `sim/`: `engine`
 //! has the simulated cluster and its checkers, `lab` runs it in a browser, and `src` has the tools
-//! that run seeds, stored plans and planted faults. `tests/` has the tests with real processes.
+//! that run seeds, stored plans and planted faults. `model` is the model checker, and `teams` looks
+//! for leaks between teams. `tests/` has the tests with real processes.
 //!
 //! # Modules of the pure crates
 //!

@@ -61,14 +61,19 @@ impl Workshop {
             return Program::current();
         }
         // Cargo builds the programs of a package with its tests.
-        self.tests()?;
+        self.tests("simulations")?;
         Ok(Program::new(self.dir.join("debug").join("cronclave-sim")))
     }
 
-    /// Builds the test program `simulations` with all faults.
-    pub(super) fn tests(&self) -> Result<Program, String> {
-        let build = Build::run(self.cargo_on_copy("test")?.arg("--no-run"))?;
-        build.program("simulations").map(Program::new)
+    /// Builds the comparison of teams with all faults.
+    pub(super) fn teams(&self) -> Result<Program, String> {
+        self.tests("teams")
+    }
+
+    /// Builds the test program with this name.
+    fn tests(&self, name: &str) -> Result<Program, String> {
+        let build = Build::run(self.cargo_on_copy("test")?.args(["--no-run", "--test", name]))?;
+        build.program(name).map(Program::new)
     }
 
     /// Builds the fuzz target `cluster` with all faults, and with the libraries of `make fuzz`.
@@ -87,7 +92,8 @@ impl Workshop {
     /// # Errors
     /// If the sources cannot be copied or changed, or the result does not compile.
     pub fn check(&self) -> Result<(), String> {
-        Build::run(&mut self.cargo_on_copy("check")?)?.check()
+        let tests = ["--test", "simulations", "--test", "teams"];
+        Build::run(self.cargo_on_copy("check")?.args(tests))?.check()
     }
 
     /// Updates both copies. Returns the root of the edited workspace, and the option that makes
@@ -110,7 +116,7 @@ impl Workshop {
         // All settings stand behind the subcommand: with others there, one before it is ignored.
         command
             .current_dir(&self.workspace)
-            .args([subcommand, "--features", "sim", "--test", "simulations"])
+            .args([subcommand, "--features", "sim"])
             .arg("--manifest-path")
             .arg(tree.join("Cargo.toml"))
             .arg("--target-dir")

@@ -47,7 +47,7 @@ const CONTROL_SEEDS: u64 = 50;
 const CONTROL: &str = "none";
 
 /// The test that compares what a team receives in two runs with a planted fault.
-const LEAK_TEST: &str = "teams::planted_leak_is_found";
+const LEAK_TEST: &str = "planted_leak_is_found";
 
 /// Result of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -205,7 +205,7 @@ pub fn run(
                 try_each(&|subject| Trial { options, simulator }.judge(subject))?
             }
             Suite::Teams => {
-                let tests = workshop.tests()?;
+                let tests = workshop.teams()?;
                 try_each(&|subject| compare_teams(&tests, subject))?
             }
             Suite::Lattice => try_each(&|subject| lattice(subject, options))?,

@@ -17,8 +17,6 @@ mod seeds;
 mod soak;
 #[cfg(feature = "sim")]
 mod sweep;
-#[cfg(feature = "sim")]
-mod teams;
 mod transcripts;
 
 /// With the default allocator, a run takes twice as long.

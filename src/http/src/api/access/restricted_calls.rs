@@ -3,7 +3,7 @@
 //! A restricted role is one in teams, or one for some jobs by name or label. It can have the rank
 //! admin, so the rank alone must not decide. A call that is not listed here is refused for it. List
 //! a call only if it reads through [`visibility`](super::visibility), and if the core checks what
-//! it writes. `sim/tests/simulations/teams` compares the answers.
+//! it writes. `sim/teams` compares the answers.
 
 use axum::http::Method;
 use cronclave_jobs::model::access::Role;

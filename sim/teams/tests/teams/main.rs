@@ -15,6 +15,10 @@ use self::calls::{Expect, Line};
 use self::plan::{Common, OTHER_TEAMS, Part};
 use self::world::Seen;
 
+/// With the default allocator, a run takes twice as long.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The most differences that a failed test shows.
 const SHOWN_MAX: usize = 12;
 
@@ -122,5 +126,5 @@ fn every_call_and_every_page_is_compared() {
     assert!(paths.len() > 50 && pages.len() > 20, "the calls or the pages were not found");
     let pages = pages.into_iter().filter(|page| !lines.iter().any(|line| line.has_route(page)));
     missing.extend(pages.map(str::to_owned));
-    assert!(missing.is_empty(), "add these to sim/tests/simulations/teams/calls.txt: {missing:?}");
+    assert!(missing.is_empty(), "add these to sim/teams/tests/teams/calls.txt: {missing:?}");
 }
