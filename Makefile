@@ -1,7 +1,7 @@
-# Build, test and benchmark targets. `make help` lists them: a line `##@ TEXT` begins a group, and `## TEXT` after a
-# target describes it. It fails if a target has no description, and the gate runs it.
+# Build, test and benchmark targets. `make help-all` lists them: a line `##@ TEXT` begins a group, and `## TEXT` after a
+# target describes it. `make help` fails if a target has no description, and the gate runs it.
 
-CARGO ?= cargo
+export CARGO ?= cargo
 SEED ?= 1
 N ?= 20
 T ?= cluster
@@ -16,22 +16,29 @@ KV = $(CARGO) run --locked --profile quick -p cronclave-consensus --features sim
 SIM = $(CARGO) run --locked --release -q -p cronclave-sim --features sim --
 AUTO = $(CARGO) run --locked -q -p cronclave-sim --features auto --bin mutants-auto --
 WASM := wasm32-unknown-unknown
-TEST = $(CARGO) test --locked --features sim
-# The same for simulations, and incremental after an edit.
-SIM_TEST = CARGO="$(CARGO)" sim/test.sh
-BUILD_SIMULATOR = CARGO="$(CARGO)" sim/simulator.sh
+# Tests have two builds, an optimised one and a quick one. Both put their programs into target/debug, so each target
+# builds before it runs one of these. If nothing has changed, that only puts the right program back.
+TEST = .ci/cargo test --locked --features sim
+QUICK_TEST = $(CARGO) quick-test --locked --features sim
 SIMULATOR = $(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim
 # Builds target/debug/cronclave as `test` does. `cargo build` would choose other features of libraries, and build them again.
 BUILD = $(TEST) -q --no-run --test processes
 
 .PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile)
 
-help: ## List the targets
-	@awk '/^##@ / { printf "\n%s:\n", substr($$0, 5) } \
-	  /^[a-z][a-z0-9_ -]*:/ { \
+# The targets that `make help` shows.
+COMMON = help help-all demo lab-serve quorum engine check test transcripts same ci soak sim replay hunt lattice mutants \
+  fuzz test-long lint dist bench
+
+help: ## List the common targets
+help-all: ## List all targets: more tests, linters, packages and benchmarks
+help help-all:
+	@awk -v all=$(if $(filter help-all,$@),1,0) -v common=" $(COMMON) " '/^##@ / { group = "\n" substr($$0, 5) ":\n" } \
+	  /^[a-z][a-z0-9_-]*:/ { \
 	    name = substr($$0, 1, index($$0, ":") - 1); \
-	    if (match($$0, /## /)) printf "  %-17s %s\n", name, substr($$0, RSTART + 3); \
-	    else if (!/=/) missing = missing " " name } \
+	    if (!match($$0, /## /)) { if (!/=/) missing = missing " " name } \
+	    else if (all || index(common, " " name " ")) { \
+	      printf "%s  %-17s %s\n", group, name, substr($$0, RSTART + 3); group = "" } } \
 	  BEGIN { print "Usage: make TARGET [VARIABLE=VALUE]...\n" } \
 	  END { if (missing) { print "\nAdd a description to these targets:" missing; exit 1 } }' Makefile
 
@@ -46,8 +53,7 @@ demo-kill: ## Start the demo, and kill its leader again and again
 lab-serve: lab ## Serve a simulated cluster that you can break in the browser
 	python3 -m http.server --directory "$(LAB_DIR)" --bind $(LAB_HOST) 8642
 
-quorum: ## Verify quorum size and failure tolerance of 1 to 7 servers
-	$(BUILD_SIMULATOR)
+quorum: simulator ## Verify quorum size and failure tolerance of 1 to 7 servers
 	$(SIMULATOR) quorum
 
 engine: N = 5
@@ -61,21 +67,20 @@ check: ## Format, lint and unit tests of what changed since main (BASE=REV)
 
 # The tests of `cargo test --features sim`, in less time.
 test: ## Unit tests, real processes, the fuzz corpus and fixed simulation seeds
-	CARGO="$(CARGO)" .ci/tests both
+	.ci/tests both
 
 # The examples in tests/transcripts and sim/scenarios/examples. `git diff` shows what has changed.
 transcripts: export CRONCLAVE_TRANSCRIPTS = write
 transcripts: ## Write the expected output of all examples again
-	$(SIM_TEST) --test transcripts
-	$(SIM_TEST) --test simulations transcripts::
+	$(QUICK_TEST) --test transcripts
+	$(QUICK_TEST) --test simulations transcripts::
 
 # The options of sim/same.py go into WITH.
 same: ## Check that simulated nodes behave exactly as at a commit (BASE=REV)
 	sim/same.py $(BASE) --jobs $(JOBS) $(WITH)
 
-# Offline after `cargo fetch`. Warnings are denied by flags and never by RUSTFLAGS, which would
-# replace the flags of .cargo/config.toml. Cargo.lock is the one that ships: a build that would
-# change it fails.
+# Offline after `cargo fetch`. Warnings fail the gate, but never through RUSTFLAGS, which would replace the flags of
+# .cargo/config.toml. Cargo.lock is the one that ships: a build that would change it fails.
 ci: ## Run the gate: all checks that a change has to pass
 	.ci/all
 
@@ -85,12 +90,18 @@ soak: ## Run the checks that take hours (PARTS="hunt fuzz"; .ci/soak --list)
 ##@ Simulate and fuzz
 
 sim: ## Run simulated clusters (SEED=1 N=20)
-	CRONCLAVE_SIM_SEED=$(SEED) CRONCLAVE_SIM_COUNT=$(N) $(SIM_TEST) --test simulations seeds::
+	CRONCLAVE_SIM_SEED=$(SEED) CRONCLAVE_SIM_COUNT=$(N) $(TEST) --test simulations seeds::
 
-# With the simulator that the tests have built. Its options go into WITH.
-replay: ## Show the log of one simulation (SEED=7, or PLAN=FILE)
-	$(BUILD_SIMULATOR)
-	$(SIMULATOR) $(if $(PLAN),replay $(PLAN),run $(SEED)) $(or $(WITH),--log short)
+# Without optimisation, which would take longer than one run. Options of the simulator go into WITH. The lab has only
+# the event queue, so a link to it cannot show the run of `make sim`.
+REPLAY_WORLD = --world make-sim
+REPLAY_SEED = run $(SEED) $(if $(filter --world% --lab%,$(WITH)),,$(REPLAY_WORLD))
+replay: ## Show the log of one simulation of `make sim` (SEED=7), or of a plan (PLAN=FILE)
+	program=$$(sim/simulator.sh --unoptimised) && \
+	  "$$program" $(if $(PLAN),replay $(PLAN),$(REPLAY_SEED)) $(or $(WITH),--log short)
+
+simulator: ## Build the optimised simulator, target/debug/cronclave-sim
+	sim/simulator.sh
 
 engine-replay: ## Show the trace of one simulation of `make engine` (SEED=7)
 	$(KV) replay $(SEED)
@@ -111,13 +122,11 @@ bugs: ## Write the page of found bugs from the comments in sim/corpus
 sweep: ## Inject a fault at each disk operation and packet of short runs
 	$(SIM) sweep --jobs $(JOBS)
 
-# The simulator of `test` builds an edited copy of the sources, with the same libraries.
-mutants: ## Check that the simulator finds each planted fault (FAULTS="a b")
-	$(TEST) -q --no-run --test simulations
+# The simulator builds an edited copy of the sources, with the same libraries.
+mutants: simulator ## Check that the simulator finds each planted fault (FAULTS="a b")
 	$(SIMULATOR) mutants --jobs $(JOBS) $(FAULTS)
 
-mutants-check: ## Check that the planted faults compile
-	$(TEST) -q --no-run --test simulations
+mutants-check: simulator ## Check that the planted faults compile
 	$(SIMULATOR) mutants --check
 
 # One build holds all changes, each behind a switch. The option `--all` tries every one.
@@ -130,8 +139,7 @@ mutants-auto: ## List generated code changes that no test finds (N=200)
 fuzz: ## Run one fuzz target (T=cluster S=60; WITH=--asan adds the address sanitizer)
 	fuzz/run.py $(T) --seconds $(S) $(WITH)
 
-fuzz-mutants: ## Check that the fuzzer finds each planted fault of consensus (FAULTS="a b")
-	$(TEST) -q --no-run --test simulations
+fuzz-mutants: simulator ## Check that the fuzzer finds each planted fault of consensus (FAULTS="a b")
 	$(SIMULATOR) mutants --by fuzzer --fuzzer-seed $(SEED) $(FAULTS)
 
 corpus: ## Delete the inputs in fuzz/found that add no coverage (T=cluster)
@@ -203,9 +211,8 @@ page: ## Test the web UI in Chromium
 	$(BUILD)
 	tests/page/run.sh
 
-# A module without optimisation, compared with the simulator that `test` has built.
-test-lab: ## Test the lab in Chromium
-	$(TEST) -q --no-run --test simulations
+# A module without optimisation, compared with the optimised simulator.
+test-lab: simulator ## Test the lab in Chromium
 	sim/lab/build.sh target/lab-test quick
 	tests/page/run.sh --test --test-concurrency=1 --test-reporter=spec lab/module.test.mjs lab/page.test.mjs
 
@@ -355,7 +362,7 @@ test-release: ## Build the files of a release from the test binary, and install 
 test-package: export CARGO_PROFILE_DEV_DEBUG = false
 test-package: export CARGO_INCREMENTAL = 0
 test-package: ## Build each crate from the package that would be published
-	$(CARGO) package --locked --workspace --exclude cronclave-sim --exclude cronclave-lab
+	$(CARGO) package --locked --workspace --exclude cronclave-sim --exclude cronclave-sim-teams --exclude cronclave-lab
 
 systemd: dist ## Test the Debian package on an emulated machine with systemd (needs root)
 	tests/systemd/run.sh "$$(ls -t target/dist/cronclave_*_amd64.deb | head -n 1)"

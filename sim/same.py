@@ -44,9 +44,9 @@ def git(*arguments: str) -> bytes | None:
     return None if done.returncode else done.stdout
 
 
-def build(source: Path, environment: dict[str, str]) -> Path:
-    """Builds the simulator as `cargo test --features sim` does. `--examples` selects the same features of libraries."""
-    command = [os.environ.get("CARGO") or "cargo", "build", "--locked", "--profile", "test", "--features", "sim"]
+def build(source: Path, cargo: str, environment: dict[str, str]) -> Path:
+    """Builds the simulator as the tests do. `--examples` selects the same features of libraries."""
+    command = [cargo, "build", "--locked", "--profile", "test", "--features", "sim"]
     command += ["--bin", "cronclave-sim", "--examples", "--manifest-path", str(source / "Cargo.toml")]
     if subprocess.run([*command, "--target-dir", TARGET], cwd=ROOT, env=os.environ | environment).returncode:
         fail(f"the simulator in {source} does not compile")
@@ -67,8 +67,8 @@ def program_of(revision: str) -> Path:
     with tempfile.TemporaryDirectory(dir=program.parent) as source:
         # With the times of the commit (no -m), cargo would reuse the build of another BASE.
         subprocess.run(["tar", "-xmC", source], input=git("archive", commit), check=True)
-        # Under a wrapper our crates get other file names, so only the libraries are shared with the working tree.
-        build(Path(source), {"RUSTC_WORKSPACE_WRAPPER": "env"}).replace(program)
+        # Under another wrapper our crates get other file names, so only the libraries are shared with the working tree.
+        build(Path(source), os.environ.get("CARGO") or "cargo", {"RUSTC_WORKSPACE_WRAPPER": "env"}).replace(program)
     return program
 
 
@@ -224,7 +224,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as scratch:
         old = Side(given.base_program or program_of(given.base), Path(scratch, "base"))
         chosen = plans(old, given.seeds, given.only) or fail(f"no plan or seed matches {given.only!r}")
-        new = Side(given.program or build(ROOT, {}), Path(scratch, "tree"), given.plant)
+        new = Side(given.program or build(ROOT, ".ci/cargo", {}), Path(scratch, "tree"), given.plant)
         return 0 if compare(chosen, (old, new), max(given.jobs, 1)) else 1
 
 

@@ -25,7 +25,7 @@ trap 'exit 1' INT TERM
 } || { "$root/tests/skip.sh" kubernetes "it cannot be installed here"; exit; }
 export PATH="$tools/bin:$PATH" KUBECONFIG="$work/admin.yaml" KUBECACHEDIR="$work/cache"
 cd "$root"
-cargo test --locked --lib --no-run "$@"
+.ci/cargo test --locked --lib --no-run "$@"
 ports=$(python3 - << 'PY'
 import socket
 held = [socket.socket() for _ in range(4)]
@@ -116,4 +116,4 @@ if [ -n "${HOLD:-}" ]; then
     exit
 fi
 # They share a namespace, and each agent deletes what it takes for its own.
-cargo test --locked --lib "$@" -- --include-ignored --test-threads 1 tests::pod:: || { tail -n 20 "$work"/*.log; exit 1; }
+.ci/cargo test --locked --lib "$@" -- --include-ignored --test-threads 1 tests::pod:: || { tail -n 20 "$work"/*.log; exit 1; }

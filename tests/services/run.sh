@@ -355,5 +355,5 @@ done
 cd "$root"
 export SSL_CERT_FILE="$tls/trusted.pem"
 # shellcheck disable=SC2086
-"${CARGO:-cargo}" test --locked --tests --no-fail-fast "$@" -- --ignored --skip long:: --skip soak:: $skips
+.ci/cargo test --locked --tests --no-fail-fast "$@" -- --ignored --skip long:: --skip soak:: $skips
 exit $status
