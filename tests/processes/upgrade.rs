@@ -5,20 +5,31 @@
 //! builds that of a commit and sets it. Without it the nodes are restarted with the program that
 //! they have. Data of format 1 says that peers of the old version do not speak to the new one: then
 //! all nodes stop before the first starts again.
+//!
+//! A cluster of 0.6.0 or later is first upgraded with `upgrade-hold` and taken back. A run that
+//! each version has started stays in progress until the end, from 0.7.0 on with a lease.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
+use cronclave::jobs::level::Level;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, Http, lines, ticking, wait};
+use crate::cluster::{Cluster, Http, Row, lines, ticking, wait};
 use crate::kills::assert_each_ran_once;
 
 const SERVERS: usize = 3;
+
+/// The index of the only agent.
+const AGENT: usize = SERVERS;
+
+/// The lease of long runs. It has to outlast an election or a restart on a busy machine.
+const LEASE: Duration = Duration::from_secs(40);
 
 /// No server is about to stop.
 const NOBODY: usize = usize::MAX;
@@ -87,6 +98,20 @@ fn facts(cluster: &Cluster, node: usize) -> Value {
     serde_json::from_slice(&text).expect("it is JSON")
 }
 
+/// Returns the major and minor version of the program that the first server has run last.
+pub(crate) fn version(cluster: &Cluster) -> (u32, u32) {
+    let version = facts(cluster, 0)["version"].take();
+    let mut numbers = version.as_str().expect("it has a version").split('.');
+    let mut next = || numbers.next().and_then(|it| it.parse().ok()).expect("it is a number");
+    (next(), next())
+}
+
+/// Waits until each of three servers has noted the newest level in its data directory.
+pub(crate) fn await_newest_level(cluster: &Cluster) {
+    let is_newest = |node| facts(cluster, node)["level"].as_u64() >= Some(Level::KNOWN.0.into());
+    wait("the newest level on every disk", || (0..SERVERS).all(is_newest).then_some(()));
+}
+
 fn stop(cluster: &mut Cluster, node: usize) {
     cluster.signal(node, Signal::SIGTERM);
     assert_eq!(cluster.wait_exit(node).code(), Some(0));
@@ -109,6 +134,86 @@ fn kill_leader(cluster: &mut Cluster, writer: &Writer) {
     writer.avoid(NOBODY);
 }
 
+/// Replaces the program of each server, and then that of the agent. `None` is the program under
+/// test. `after_each` is called when a node is back.
+fn replace_all(
+    cluster: &mut Cluster,
+    writer: &Writer,
+    binary: Option<&Path>,
+    mut after_each: impl FnMut(&mut Cluster, usize),
+) {
+    for node in 0..=SERVERS {
+        writer.avoid(node);
+        if node == AGENT && !long_runs(cluster).is_empty() {
+            cluster.signal(node, Signal::SIGUSR2);
+            assert_eq!(cluster.wait_exit(node).code(), Some(75));
+        } else {
+            stop(cluster, node);
+        }
+        cluster.nodes[node].binary = binary.map(Path::to_owned);
+        cluster.spawn(node);
+        cluster.settle(SERVERS, 1);
+        if node < SERVERS {
+            let witness = (node + 1) % SERVERS;
+            wait("the server to vote again", || is_voter(cluster, witness, node));
+        }
+        writer.avoid(NOBODY);
+        after_each(cluster, node);
+    }
+}
+
+/// Upgrades all nodes while one server holds the level, and takes them back to the old version.
+fn upgrade_and_go_back(cluster: &mut Cluster, writer: &Writer, old: &Path, has_leases: bool) {
+    let (ticks, level) = (cluster.path("dues"), facts(cluster, 0)["level"].take());
+    cluster.nodes[0].args.push("--upgrade-hold".into());
+    replace_all(cluster, writer, None, |_, _| runs_more(&ticks, 1));
+    start_long_run(cluster, "before-the-way-back", has_leases);
+    cluster.nodes[0].args.pop();
+    replace_all(cluster, writer, Some(old), |_, _| runs_more(&ticks, 1));
+    (0..SERVERS).for_each(|node| assert_eq!(facts(cluster, node)["level"], level));
+}
+
+/// Starts a run on the agent that lasts until [`finish_long_runs`], or for half an hour.
+fn start_long_run(cluster: &Cluster, name: &str, has_lease: bool) {
+    let dir = cluster.path("").display().to_string();
+    let command = format!(
+        "cd {dir}; echo {name} >> long-runs
+        for _ in $(seq 1800); do [ -e gate ] && echo finished && exit; sleep 1; done; exit 1"
+    );
+    let mut job = json!({
+        "name": name, "schedule": "@manually", "tags": { "kind": "agent:1" },
+        "concurrency": "forbid",
+        "executor": "shell", "executor_config": { "shell": "true", "command": command },
+    });
+    if has_lease {
+        job["lease"] = format!("{}s", LEASE.as_secs()).into();
+    }
+    cluster.put_job(0, &job);
+    let path = format!("/v1/jobs/{name}");
+    let saved = wait("the job", || cluster.get(0, &path).filter(|it| it.status == 200)).json();
+    assert_eq!(saved["lease"], job["lease"]);
+    wait("the start", || cluster.post(0, &format!("{path}/run"), "").filter(|it| it.status < 300));
+    wait("the long run", || long_runs(cluster).iter().any(|it| it == name).then_some(()));
+}
+
+/// Returns the name of the job for each process that a long run has started.
+fn long_runs(cluster: &Cluster) -> Vec<String> {
+    lines(&cluster.path("long-runs"))
+}
+
+/// Lets the long runs end. Each has to be the only execution of its job, and has to succeed.
+fn finish_long_runs(cluster: &Cluster) {
+    fs::write(cluster.path("gate"), "").expect("the directory is ours");
+    for name in long_runs(cluster) {
+        let all = wait("the long run to end", || {
+            let all = cluster.get(0, &format!("/v1/jobs/{name}/executions"))?.json();
+            Row::read(&all[0]).has_ended().then_some(all)
+        });
+        let found = json!([all.as_array().map(Vec::len), all[0]["outcome"], all[0]["output"]]);
+        assert_eq!(found, json!([1, "succeeded", "finished\n"]), "{all:#}");
+    }
+}
+
 #[test]
 fn nodes_are_replaced_one_by_one_and_no_write_or_run_is_missed() {
     let old = std::env::var_os("CRONCLAVE_UPGRADE_FROM").map(PathBuf::from);
@@ -127,43 +232,47 @@ fn nodes_are_replaced_one_by_one_and_no_write_or_run_is_missed() {
         cluster.settle(SERVERS, 1);
         runs_more(&file, 3);
     } else {
-        let writer = Writer::start(&cluster);
-        for node in 0..=SERVERS {
-            writer.avoid(node);
-            stop(&mut cluster, node);
-            cluster.spawn(node);
-            cluster.settle(SERVERS, 1);
-            if node < SERVERS {
-                let witness = (node + 1) % SERVERS;
-                wait("the server to vote again", || is_voter(&cluster, witness, node));
-            }
-            writer.avoid(NOBODY);
-            offer_lease(&cluster, &file);
-            if node < SERVERS - 1 {
-                kill_leader(&mut cluster, &writer);
+        let (writer, from) = (Writer::start(&cluster), version(&cluster));
+        let has_leases = from >= (0, 7);
+        if from >= (0, 6) {
+            start_long_run(&cluster, "before-the-upgrade", has_leases);
+            if let Some(old) = &old {
+                upgrade_and_go_back(&mut cluster, &writer, old, has_leases);
             }
         }
+        replace_all(&mut cluster, &writer, None, |cluster, node| {
+            offer_lease(cluster, &file, has_leases || node == AGENT);
+            if node < SERVERS - 1 {
+                kill_leader(cluster, &writer);
+            }
+        });
         let tally = writer.stop();
         eprintln!("upgrade: {} writes, {} refused", tally.written, tally.refused.len());
         assert!(tally.refused.is_empty(), "{:?}", tally.refused);
         assert!(tally.written > 0);
+        if old.is_some() && has_leases {
+            // The long runs outlast these seconds only if the new version renews their leases.
+            let start = Instant::now();
+            while start.elapsed() <= LEASE {
+                runs_more(&file, 1);
+            }
+        }
     }
-    wait("the newest level on every disk", || {
-        (0..SERVERS).all(|node| facts(&cluster, node)["level"].is_number()).then_some(())
-    });
+    await_newest_level(&cluster);
+    finish_long_runs(&cluster);
     let leader = cluster.leader();
     let rows = cluster.finish_job(leader, "tick");
     assert_each_ran_once(&rows, &file);
 }
 
-/// Tries to save a job with a lease for the agent, on a server that knows the option. Only a new
-/// agent may run it.
-fn offer_lease(cluster: &Cluster, ticks: &Path) {
+/// Tries to save a job with a lease for the agent, on a server that knows the option. Only an agent
+/// that knows leases may run it.
+fn offer_lease(cluster: &Cluster, ticks: &Path, agent_knows_leases: bool) {
     let file = cluster.path("leased");
     let mut job = ticking("leased", &file, ("kind", "agent"));
     job["lease"] = "1m".into();
     let save = || cluster.post(0, "/v1/jobs", &job.to_string());
-    if cluster.nodes[SERVERS].binary.is_some() {
+    if !agent_knows_leases {
         // An old leader would drop the field, and an old agent would ignore it.
         let entries = json!({ "jobs": [&job] }).to_string();
         let answers = [save(), cluster.post(0, "/v1/apply", &entries)];

@@ -112,6 +112,8 @@ fn upgrade_is_finished_and_taken_back() {
     cluster.nodes.iter_mut().for_each(|node| node.binary.clone_from(&old));
     let cluster = &mut start(cluster);
     cluster.kill(0);
+    // Before 0.7.0, a recovery always pauses the cluster, and no times are unknown.
+    let has_unknown_times = crate::upgrade::version(cluster) >= (0, 7);
     copy(cluster, "data", "copy");
     cluster.spawn(0);
     for node in 0..4 {
@@ -129,7 +131,7 @@ fn upgrade_is_finished_and_taken_back() {
         copy(cluster, "copy", "data");
     }
 
-    let paused = if old.is_some() { "" } else { " --paused" };
+    let paused = if has_unknown_times { " --paused" } else { "" };
     let recover = format!("raft recover data --unsafe --older-copy --yes s0{paused}");
     let steps = run(cluster, 0, &recover).unwrap();
     (1..3).for_each(|server| drop(follow(cluster, server, &steps, "log repair")));
@@ -140,7 +142,7 @@ fn upgrade_is_finished_and_taken_back() {
     }
     cluster.settle(3, 1);
     follow(cluster, 0, &remedy(cluster, "paused"), "resume");
-    if old.is_none() {
+    if has_unknown_times {
         accept_unknown_times(cluster);
     }
     assert_well(cluster);
