@@ -10,7 +10,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 use serde_json::Value;
 
@@ -124,17 +124,46 @@ fn log_verify_accepts_the_data_of_version_0_6_only_with_its_superblock() {
     for server in ["s0", "s1", "s2"] {
         let dir = tempfile::tempdir().unwrap();
         copy(&golden("f282292f").join(server), dir.path());
-        let verify = || {
-            let mut command = Command::new(env!("CARGO_BIN_EXE_cronclave"));
-            command.env_clear().args(["log", "verify"]).arg(dir.path()).output().unwrap()
-        };
-        let whole = verify();
+        let whole = verify(dir.path());
         assert_eq!(whole.status.code(), Some(0), "{server}: {whole:?}");
         fs::remove_file(dir.path().join("superblock")).unwrap();
-        let incomplete = verify();
+        let incomplete = verify(dir.path());
         assert_eq!(incomplete.status.code(), Some(3), "{server}: {incomplete:?}");
         assert!(format!("{incomplete:?}").contains("superblock"), "{server}: {incomplete:?}");
     }
+}
+
+/// Without its checksums, the database would check itself and give another message.
+#[test]
+fn the_history_of_version_0_7_is_checked_against_its_checksums() {
+    for server in ["s0", "s1", "s2"] {
+        let dir = tempfile::tempdir().unwrap();
+        copy(&golden("e7f16d68").join(server), dir.path());
+        let whole = verify(dir.path());
+        assert_eq!(whole.status.code(), Some(0), "{server}: {whole:?}");
+
+        let path = dir.path().join("history/history.redb");
+        let (mut bytes, output) = (fs::read(&path).unwrap(), b"counted");
+        for at in 0..bytes.len() {
+            if bytes[at..].starts_with(output) {
+                bytes[at] ^= 1;
+            }
+        }
+        fs::write(path, bytes).unwrap();
+        let is_found_by_sums = || {
+            let damaged = verify(dir.path());
+            assert_eq!(damaged.status.code(), Some(3), "{server}: {damaged:?}");
+            format!("{damaged:?}").contains("has a wrong checksum")
+        };
+        assert!(is_found_by_sums(), "{server}");
+        fs::remove_file(dir.path().join("history/history.sums")).unwrap();
+        assert!(!is_found_by_sums(), "{server}");
+    }
+}
+
+fn verify(data: &Path) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cronclave"));
+    command.env_clear().args(["log", "verify"]).arg(data).output().expect("the binary starts")
 }
 
 fn is_past(time: &str) -> bool {

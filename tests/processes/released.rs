@@ -3,15 +3,18 @@
 //!
 //! `tests/released/COMMIT.txt` holds them, one a line, as the binary of that commit gave them. The
 //! present one has to offer each, and what is gone is named. The files are never written anew; that
-//! of the latest release was written by `CRONCLAVE_RELEASED=f282292f CRONCLAVE_UPGRADE_FROM=BINARY
+//! of the latest release was written by `CRONCLAVE_RELEASED=e7f16d68 CRONCLAVE_UPGRADE_FROM=BINARY
 //! cargo test --test processes released`.
 
 mod called_job;
 mod data;
 mod interface;
 mod keys;
+mod leased_runs;
 mod nights;
 mod under_way;
+mod unknown_times;
+mod yaml_texts;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -32,10 +35,10 @@ const CORRECTED: [(&str, &str); 2] = [
 ];
 
 /// The commit of the latest release.
-const RELEASE: &str = "f282292f";
+const RELEASE: &str = "e7f16d68";
 
-/// The commits of the versions 0.3.0, 0.4.0 and 0.5.0.
-const EARLIER: [&str; 3] = ["2c699db", "b210241", "736cc118"];
+/// The commits of the versions 0.3.0 to 0.6.0.
+const EARLIER: [&str; 4] = ["2c699db", "b210241", "736cc118", "f282292f"];
 
 /// Every command of the first release that has flags of its own.
 const COMMANDS: [&[&str]; 9] = [

@@ -27,6 +27,14 @@ macro_rules! fields {
     };
 }
 
+macro_rules! engine_methods {
+    ($($name:ident)*) => {
+        fn _engine_methods<M: cronclave::consensus::Machine>() {
+            $(let _ = cronclave::consensus::Engine::<M>::$name;)*
+        }
+    };
+}
+
 #[path = "library_0_4.rs"]
 mod version_0_4;
 #[path = "library_0_5.rs"]
@@ -37,6 +45,10 @@ mod version_0_5_types;
 mod version_0_6;
 #[path = "library_0_6_hidden.rs"]
 mod version_0_6_hidden;
+#[path = "library_0_7.rs"]
+mod version_0_7;
+#[path = "library_0_7_hidden.rs"]
+mod version_0_7_hidden;
 
 items! {
     cli { BOOTSTRAP_EXPECT_MAX JOIN_COUNT_MAX run }

@@ -152,14 +152,6 @@ fields! {
     shell::notify::MailOAuth { client_id client_secret refresh_token scope token_url }
 }
 
-macro_rules! engine_methods {
-    ($($name:ident)*) => {
-        fn _engine_methods<M: cronclave::consensus::Machine>() {
-            $(let _ = cronclave::consensus::Engine::<M>::$name;)*
-        }
-    };
-}
-
 engine_methods! {
     add_learner boot boot_on_disk boot_reading boot_silent change_voters check_transfer count_others
     draws footing hears initialize is_in_doubt lease machine on_connected on_disconnected

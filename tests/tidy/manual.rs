@@ -68,6 +68,7 @@ fn option_row(option: &JobOption) -> String {
         9 => " Since 0.5.0.",
         10 => " Since 0.6.0.",
         11 => " Since 0.7.0.",
+        12 => " Since 0.8.0.",
         level => panic!("add the version of level {level} here"),
     };
     let meaning = format!("{description}{see}{since}").replace('|', "\\|");

@@ -12,9 +12,13 @@ use nix::sys::signal::Signal;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{EARLIER, RELEASE, called_job, keys, nights, old_binary, under_way};
+use super::{
+    EARLIER, RELEASE, called_job, keys, leased_runs, nights, old_binary, under_way, unknown_times,
+    yaml_texts,
+};
 use crate::cluster::{Cluster, Node, Row, wait};
 use crate::golden::{KEEP_HISTORY, copy, says_all_of};
+use crate::upgrade::await_newest_level;
 
 const SERVERS: usize = 3;
 
@@ -114,6 +118,9 @@ fn answers(release: &str) -> Vec<(&'static str, &'static str)> {
     if minor_version(release) >= 6 {
         all.extend(called_job::ANSWERS.into_iter().chain(keys::ANSWERS));
     }
+    if minor_version(release) >= 7 {
+        all.extend(leased_runs::ANSWERS);
+    }
     all
 }
 
@@ -154,47 +161,43 @@ fn run(cluster: &Cluster, job: &str) {
     ask(cluster, 0, &Method::POST, &run, &Value::Null);
 }
 
-/// Writes more than the 8,192 log entries after which a server orders its history by time.
-fn fill_first_period(cluster: &Cluster) {
-    const WRITERS: usize = 20;
-    const WRITES_EACH: usize = 415;
-    let (leader, job) = (cluster.leader(), jobs().swap_remove(5));
-    let write = || {
-        for _ in 0..WRITES_EACH {
-            ask(cluster, leader, &Method::POST, "/v1/jobs", &job);
-        }
-    };
-    std::thread::scope(|scope| (0..WRITERS).for_each(|_| drop(scope.spawn(write))));
-}
-
 /// Has the binary of the release store one thing of every kind, and keeps its data.
 fn write(binary: &Path) {
     let mut cluster = prepare();
     for node in 0..SERVERS {
         cluster.nodes[node].binary = Some(binary.to_owned());
+        // The cluster stores this path, which must not be one of this machine.
+        cluster.nodes[node].variables.push(("TZDIR", "zoneinfo".into()));
         cluster.spawn(node);
     }
     cluster.settle(SERVERS, 0);
+    fs::create_dir_all(golden(RELEASE).join("answers")).expect("the sources can be written");
+    // First, because a recovery ends the work that is in progress.
+    unknown_times::store(&mut cluster, binary, &golden(RELEASE));
     for (method, path, body) in rules() {
         ask(&cluster, 0, &method, path, &body);
     }
     for mut job in jobs() {
+        // Without tags, its runs would wait for the agent of `leased_runs`, which stays away.
+        if job["tags"].is_null() {
+            job["tags"] = json!({ "server": "true" });
+        }
         if job["name"] == "sealed" {
             job["executor_config"]["env"] = "PASSWORD=${secret:db}".into();
         }
         ask(&cluster, 1, &Method::POST, "/v1/jobs", &job);
     }
     ["extract", "fails", "sealed"].iter().for_each(|job| run(&cluster, job));
-    fill_first_period(&cluster);
     // It ends by itself during the night that follows.
     ask(&cluster, 0, &Method::POST, "/v1/pause?job=fails&for=1s", &Value::Null);
     nights::store(&cluster);
     let owned = json!({ "limits": [{ "label": "db", "max": 1, "managed_by": "ops" }] });
     ask(&cluster, 0, &Method::POST, "/v1/apply", &owned);
-    fs::create_dir_all(golden(RELEASE).join("answers")).expect("the sources can be written");
     keys::store(&mut cluster, binary, &golden(RELEASE));
     under_way::store(&cluster);
     called_job::store(&cluster);
+    yaml_texts::store(&cluster, yaml_texts::IN_SNAPSHOT);
+    leased_runs::store_long(&mut cluster, binary);
     // Enough writes for a snapshot; what follows stands in the log alone.
     let applied =
         cluster.status(0).and_then(|it| it["raft"]["applied_index"].as_str()?.parse::<u64>().ok());
@@ -211,8 +214,11 @@ fn write(binary: &Path) {
     }
     let mut job = jobs().swap_remove(1);
     job["displayname"] = "Extract".into();
+    job["tags"] = json!({ "server": "true" });
     ask(&cluster, 2, &Method::POST, "/v1/jobs", &job);
     nights::night(&cluster, false);
+    yaml_texts::store(&cluster, yaml_texts::IN_LOG);
+    leased_runs::store_short(&cluster, &golden(RELEASE));
     ask(&cluster, 0, &Method::POST, "/v1/pause?label=team%3Dops&reason=move", &Value::Null);
     let token = json!({ "name": "ada", "role": "nights" });
     ask(&cluster, 0, &Method::POST, "/v1/tokens", &token);
@@ -228,7 +234,9 @@ fn write(binary: &Path) {
         cluster.wait_exit(node);
         let (from, to) =
             (cluster.nodes[node].dir.join("data"), golden(RELEASE).join(format!("s{node}")));
-        drop(fs::remove_dir_all(from.join("supervisors")));
+        for name in ["supervisors", "running", "before-recovery-1"] {
+            drop(fs::remove_dir_all(from.join(name)));
+        }
         copy(&from, &to);
         for name in ["lock", "local-url", "reserved-space"] {
             drop(fs::remove_file(to.join(name)));
@@ -251,6 +259,8 @@ fn without_the_moment(name: &str, mut value: Value) -> Value {
     }
     if let Some(rows) = value.as_array_mut().filter(|_| name == "jobs") {
         rows.iter_mut().filter_map(Value::as_object_mut).for_each(|job| drop(job.remove("paused")));
+        // Its run is lost soon after the start.
+        rows.retain(|job| job["name"] != leased_runs::SHORT);
         // Its next time is corrected.
         rows.iter_mut()
             .filter(|job| job["name"] == "vancouver")
@@ -286,10 +296,24 @@ fn three_servers_go_on_with_all_that_version_0_5_stored_and_finish_its_runs() {
 
 #[test]
 fn three_servers_go_on_with_the_called_job_join_tokens_and_rotated_key_of_version_0_6() {
+    if old_binary().is_none() {
+        keys::check(&mut go_on_with(EARLIER[3]), &golden(EARLIER[3]));
+    }
+}
+
+#[test]
+fn three_servers_go_on_with_the_leases_yaml_texts_and_unknown_times_of_version_0_7() {
     match old_binary() {
         Some(binary) if !golden(RELEASE).exists() => write(&binary),
         Some(_) => {}
-        None => keys::check(&mut go_on_with(RELEASE), &golden(RELEASE)),
+        None => {
+            let (mut cluster, golden) = (go_on_with(RELEASE), golden(RELEASE));
+            await_newest_level(&cluster);
+            yaml_texts::check(&cluster);
+            unknown_times::check(&cluster, &golden);
+            keys::check(&mut cluster, &golden);
+            leased_runs::check(&cluster, &golden);
+        }
     }
 }
 

@@ -19,7 +19,7 @@ pub(super) const ANSWERS: [(&str, &str); 2] =
     [("join-tokens", "/v1/join-tokens"), ("keys", "/v1/keys")];
 
 /// The key after the rotation.
-const NEW_KEY: &str = "cm90YXRlZCBrZXkgb2YgYSB0ZXN0LCAzMiBieXRlcy4=";
+pub(super) const NEW_KEY: &str = "cm90YXRlZCBrZXkgb2YgYSB0ZXN0LCAzMiBieXRlcy4=";
 
 /// The file with the texts of the tokens, of which the servers store only hashes.
 const TOKENS_FILE: &str = "join-tokens.json";
@@ -65,7 +65,7 @@ fn statuses(list: &Value) -> Vec<&str> {
 }
 
 /// Adds an agent with one more flag, and with its name as a tag.
-fn add_agent(cluster: &mut Cluster, name: &str, flag: String) -> usize {
+pub(super) fn add_agent(cluster: &mut Cluster, name: &str, flag: String) -> usize {
     let (agent, server) = (cluster.add(name, Role::Agent), cluster.addr_of(0));
     let flags = [format!("--tag=name={name}"), format!("--retry-join={server}"), flag];
     cluster.nodes[agent].args.extend(flags);
