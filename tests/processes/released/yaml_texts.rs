@@ -12,9 +12,8 @@ pub(super) const IN_SNAPSHOT: &str = "commented";
 pub(super) const IN_LOG: &str = "annotated";
 
 fn text(name: &str) -> String {
-    format!(
-        "# Ask Zoë first.\nname: {name}\n\nschedule: '@manually'   # never due\ncommand: date\n"
-    )
+    let rest = "schedule: '@manually'   # never due\ncommand: date\n";
+    format!("# Ask Zo\u{eb} first.\nname: {name}\n\n{rest}")
 }
 
 /// Has the old version save a job with its text.
