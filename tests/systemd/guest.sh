@@ -188,8 +188,26 @@ systemctl start cronclave
 has_home /root
 shell other 'id -un; touch ~/file && echo $HOME' ',"su":"cronclave"'
 run other | grep -qF "cronclave\\n$home"
-systemctl stop cronclave
 echo "ok: with root.conf, each job has the home of its account"
+
+# pam_systemd moves the command of `su -` out of the unit, into the control group of a login session.
+useradd --create-home app
+touch /run/work.lock
+work="su - app -c 'flock /run/work.lock sleep 3000 | cat'" probe='flock -n /run/work.lock echo free > /run/retry'
+put '{"name":"login","schedule":"@manually","lease":"20s","concurrency":"forbid","retries":1,
+  "command":"if mkdir /run/first; then '"$work; else $probe"'; fi"}'
+curl -fsS -o /dev/null -X POST "$api/v1/jobs/login/run"
+eventually pgrep -u app -x sleep
+grep '/user.slice/.*/session-' "/proc/$(pgrep -u app -x sleep)/cgroup"
+before=$(main)
+kill -STOP "$before"
+# The watchdog would replace the node after a minute.
+flock --timeout 40 /run/work.lock true
+kill -CONT "$before"
+eventually grep -qsx free /run/retry
+shows jobs/login/executions '"reason":"[^"]*lease'
+systemctl stop cronclave
+echo "ok: a lease ends a command under su -, before its retry starts"
 
 mv /etc/cronclave/{cronclave,other}.yml
 drop_in ExecStart= 'ExecStart=/usr/bin/cronclave agent --config=/etc/cronclave/other.yml'

@@ -17,7 +17,7 @@ fi
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 mmdebstrap --quiet --variant=minbase --include=systemd-sysv,dbus,kmod,procps,initramfs-tools,linux-image-cloud-amd64,adduser,curl \
-  --include=cron,postfix,bsd-mailx,rsync,sudo,iputils-ping bookworm "$dir/root"
+  --include=cron,postfix,bsd-mailx,rsync,sudo,iputils-ping,libpam-systemd bookworm "$dir/root"
 cp "$package" "$dir/root/root/cronclave.deb"
 cp "$here/guest.sh" "$dir/root/root/"
 cp "$here/ordinary-job.sh" "$dir/root/usr/local/bin/"
