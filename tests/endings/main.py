@@ -43,7 +43,8 @@ def attempt(cases: list[Case], number: int, is_verbose: bool) -> tuple[list[Run]
         for log in cluster.folder.glob("*.log"):
             shutil.copy(log, kept)
         lines.append(f"  The logs are in {kept}")
-    print("\n".join(lines))
+    # One write, since other threads print too.
+    sys.stdout.write("\n".join(lines) + "\n")
     for name in ("server", "agent"):
         shutil.rmtree(cluster.folder / name, ignore_errors=True)
     return trial.runs, faults

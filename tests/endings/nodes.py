@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -128,19 +129,21 @@ class Cluster:
     def cut_off(self) -> None:
         run("ip", "link", "set", "dev", self.name, "down")
 
-    def processes(self, text: str = "") -> list[int]:
-        """Returns the processes of the agent's machine that have this text in their command line."""
+    def processes(self, matches: Callable[[Path], bool] = lambda _: True) -> list[int]:
+        """Returns the processes of the agent's machine whose folder in /proc matches."""
         found = []
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
-                if (process / "ns/net").samefile(self.namespace) and text.encode() in (
-                    process / "cmdline"
-                ).read_bytes():
+                if (process / "ns/net").samefile(self.namespace) and matches(process):
                     found.append(int(process.name))
         return found
 
+    def named(self, text: str) -> list[int]:
+        """Returns those that have this text in their command line."""
+        return self.processes(lambda it: text.encode() in (it / "cmdline").read_bytes())
+
     def supervisors(self) -> list[int]:
-        found = self.processes("cronclave-supervisor")
+        found = self.named("cronclave-supervisor")
         if not found:
             raise Failure("the agent has no supervisor")
         return found

@@ -40,7 +40,7 @@ class Overlap(NamedTuple):
         return f"| {' | '.join(cells)} |"
 
 
-NODE_IS_GONE = ["drain", *(name for name, it in ENDINGS.items() if not it.is_reported)]
+NODE_IS_GONE = [name for name, it in ENDINGS.items() if not it.is_reported]
 
 ALLOWED = [
     Overlap(
@@ -59,17 +59,24 @@ ALLOWED = [
     ),
     Overlap(
         True,
-        ["timeout", "background timeout", "su", "su -", "sudo", "setsid", "double fork", "env -i", "fast forking"],
+        ["timeout", "background timeout", "su", "su -", "setsid", "double fork", "env -i", "fast forking"],
         ["all killed"],
-        list(NODES),
-        "No process of Cronclave is left to look for work outside the command's process group.",
+        ["root without cgroups", "user without cgroups"],
+        "Without the guard, only the process group and the cgroup of the command are killed.",
+    ),
+    Overlap(
+        True,
+        ["su -"],
+        ["all killed"],
+        ["root with cgroups"],
+        "The same, because a login session has left both.",
     ),
     Overlap(
         False,
-        ["background timeout", "double fork", "env -i", "fast forking"],
+        ["env -i", "fast forking"],
         ["timeout", "cancel", "drain"],
         list(NODES),
-        "Without a lease, the node does not find a process that has left both its parent and its process group.",
+        "There is no guard. The node misses a daemon that has cleared its environment, or keeps changing its process ID.",
     ),
 ]
 

@@ -42,7 +42,7 @@ class Ending(NamedTuple):
 
 
 ENDINGS = {
-    "success": Ending(2, "succeeded", ""),
+    "success": Ending(7, "succeeded", ""),
     "timeout": Ending(TIMEOUT, "failed", "timeout after", without_lease=True),
     "cancel": Ending(2, "cancelled", "cancelled by a client", without_lease=True),
     "drain": Ending(3, "failed|lost", "its node (was )?stopped", without_lease=True),
@@ -51,6 +51,8 @@ ENDINGS = {
     "agent killed": Ending(LEASE, "lost", "lease", is_reported=False),
     "supervisor killed": Ending(2, "lost", "supervisor"),
     "both killed": Ending(2, "lost", "lease", is_reported=False),
+    # As by `pkill -9 -f cronclave`, and by `kill -9 $(pidof cronclave)`, which also hits the guards.
+    "killed by name": Ending(2, "lost", "lease", is_reported=False),
     "all killed": Ending(2, "lost", "lease", is_reported=False),
 }
 

@@ -210,8 +210,10 @@ class Trial:
                 kill(cluster.supervisors())
             case "both killed":
                 kill([cluster.agent.pid, *cluster.supervisors()])
+            case "killed by name":
+                kill(cluster.named(PROGRAM.name))
             case "all killed":
-                kill(cluster.processes(PROGRAM.name))
+                kill(cluster.processes(lambda it: (it / "exe").samefile(PROGRAM)))
             case _:
                 raise NotImplementedError(self.ending)
 
