@@ -187,6 +187,14 @@ test-leases: ## Run jobs with leases on real nodes under faults, for ten minutes
 	$(BUILD)
 	tests/robustness/run.sh leases $(WITH)
 
+# The options of tests/endings/run.sh go into WITH.
+endings: ## End commands of many shapes in all ways on real nodes (needs root)
+	$(BUILD)
+	tests/endings/run.sh $(WITH)
+
+test-endings: ## Try a sample of these endings
+	$(MAKE) endings WITH=--sample
+
 test-half-broken: ## Test servers that lose files, hang and change their addresses (needs root)
 	$(BUILD)
 	tests/half-broken/run.sh
