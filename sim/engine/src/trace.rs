@@ -6,10 +6,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use cronclave_core::codec::{decode, encode};
+use cronclave_core::codec::encode;
 use cronclave_core::consensus::SnapshotTask;
+use cronclave_core::decoding::decode_envelope;
 use cronclave_core::node::io::{Event, Output};
-use cronclave_core::node::message::Envelope;
 use cronclave_core::node::request::Reply;
 use cronclave_core::state::State;
 use serde::Serialize;
@@ -73,7 +73,7 @@ struct Decoded<'a>(&'a Output);
 impl fmt::Debug for Decoded<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Output::Send { session, lane, payload } = self.0
-            && let Ok(envelope) = decode::<Envelope>("envelope", payload)
+            && let Ok(envelope) = decode_envelope(payload)
         {
             return (session, lane, envelope).fmt(f);
         }

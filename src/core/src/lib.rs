@@ -6,6 +6,8 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+#[doc(hidden)]
+pub mod decoding;
 pub mod driver;
 #[doc(hidden)]
 pub mod fuzzing;

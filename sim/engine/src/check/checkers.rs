@@ -9,9 +9,9 @@ mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave_core::codec::decode;
 use cronclave_core::codec::record::{Record, Recovered};
 use cronclave_core::consensus::{Role, Status};
+use cronclave_core::decoding::decode_entry;
 use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::dispatch::leader::OutgoingMessage;
 use cronclave_core::id::{ExecutionId, LogIndex, NodeId, Term};
@@ -20,7 +20,6 @@ use cronclave_core::node::io::Event;
 use cronclave_core::node::request::Request;
 use cronclave_core::node::{end_in, order_in};
 use cronclave_core::state::State;
-use cronclave_core::state::command::Stamped;
 use cronclave_core::time::{Mono, Wall};
 
 use super::clients::access::AccessRules;
@@ -345,7 +344,7 @@ impl Checkers {
         let describe = |work: &Work| match work {
             Work::None => "a leader's first entry".to_owned(),
             Work::Config(config) => format!("voters {:?}", config.halves),
-            Work::Command(bytes) => decode::<Stamped>("log entry", bytes)
+            Work::Command(bytes) => decode_entry(bytes)
                 .map_or_else(|error| error.to_string(), |entry| words::command(&entry.command)),
             Work::Broken => "unreadable".to_owned(),
         };

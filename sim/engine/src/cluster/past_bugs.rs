@@ -5,11 +5,12 @@ use std::time::Duration;
 use cronclave_core::codec::decode;
 use cronclave_core::codec::record::{Record, Recovered};
 use cronclave_core::consensus::{Role, SnapshotMeta, Status};
+use cronclave_core::decoding::decode_envelope;
 use cronclave_core::dispatch::message::{Message as Dispatch, Progress, Report};
 use cronclave_core::dispatch::timing::Schedules;
 use cronclave_core::id::{ExecutionId, LogIndex, NodeName, Revision};
 use cronclave_core::node::io::{Event, Input};
-use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::node::message::Message;
 use cronclave_core::node::order_in;
 use cronclave_core::node::request::{Reply, Request, RequestError, Write};
 use cronclave_core::time::Mono;
@@ -209,7 +210,7 @@ impl Sim {
         };
         for input in inputs {
             if let Input::Frame { payload, .. } = input {
-                let envelope = decode::<Envelope>("envelope", payload).ok()?;
+                let envelope = decode_envelope(payload).ok()?;
                 self.note_if(DeposedLeaderGotResult, envelope.messages.iter().any(is_news));
             }
         }

@@ -12,9 +12,10 @@ use cronclave_core::codec::{decode, encode};
 use cronclave_core::consensus::{
     Appended, Ballot, LogId, Message as Raft, RpcId, SnapshotMeta, Status,
 };
+use cronclave_core::decoding::decode_envelope;
 use cronclave_core::id::{ClusterId, LogIndex, NodeId};
 use cronclave_core::membership::formation::Message as Formation;
-use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::node::message::Message;
 use cronclave_core::time::Mono;
 
 use super::Sim;
@@ -151,7 +152,7 @@ impl Sim {
         if !(self.is_watched && is_server(from) && is_server(to)) {
             return;
         }
-        for envelope in frames.iter().filter_map(|it| decode::<Envelope>("envelope", it).ok()) {
+        for envelope in frames.iter().filter_map(|it| decode_envelope(it).ok()) {
             let asked = envelope.stamp.map_or(0, |it| it.multiplier);
             self.protocol.multiplier = self.protocol.multiplier.max(asked);
             if let Some(doubt) = &mut self.protocol.server(to).doubt {

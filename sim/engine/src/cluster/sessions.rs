@@ -13,12 +13,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave_core::codec::decode;
 use cronclave_core::codec::frame::Lane;
 use cronclave_core::consensus::Message as Raft;
+use cronclave_core::decoding::decode_envelope;
 use cronclave_core::id::SessionId;
 use cronclave_core::node::io::{CONNECT_TIMEOUT, DialId, Input, KEEP_ALIVE, SILENCE_MAX};
-use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::node::message::Message;
 use cronclave_core::time::Mono;
 
 use crate::plan::Traffic;
@@ -126,7 +126,7 @@ fn label_of_frames(frames: &[Bytes]) -> &'static str {
 }
 
 fn messages(frames: &[Bytes]) -> impl Iterator<Item = Message> {
-    let envelopes = frames.iter().filter_map(|frame| decode::<Envelope>("envelope", frame).ok());
+    let envelopes = frames.iter().filter_map(|frame| decode_envelope(frame).ok());
     envelopes.flat_map(|envelope| envelope.messages)
 }
 

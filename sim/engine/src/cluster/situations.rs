@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave_core::codec::decode;
 use cronclave_core::consensus::{self, Ballot};
+use cronclave_core::decoding::decode_envelope;
 use cronclave_core::id::JobName;
-use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::node::message::Message;
 use cronclave_core::node::request::{Request, Write};
 use cronclave_core::time::Mono;
 
@@ -202,7 +202,7 @@ impl Sim {
             };
             *ballot == Ballot::Pre
         };
-        let said = decode::<Envelope>("envelope", payload);
+        let said = decode_envelope(payload);
         if said.is_ok_and(|said| said.messages.iter().any(asks)) {
             self.situations.parted.remove(&host);
             if self.leader() == Some(leader) {

@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use bytes::Bytes;
-use cronclave_core::codec::decode;
 use cronclave_core::codec::frame::Lane;
 use cronclave_core::consensus::{Appended, Message as Raft};
+use cronclave_core::decoding::decode_envelope;
 use cronclave_core::dispatch::message::{Message as Dispatch, Progress, Report};
 use cronclave_core::id::{CommandId, ExecutionId};
 use cronclave_core::node::io::Input;
-use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::node::message::Message;
 use cronclave_core::planted::stress::Rare;
 
 use super::Sim;
@@ -168,7 +168,7 @@ impl WastedTraffic {
 }
 
 fn messages(payload: &Bytes) -> Vec<Message> {
-    decode::<Envelope>("envelope", payload).map(|it| it.messages).unwrap_or_default()
+    decode_envelope(payload).map(|it| it.messages).unwrap_or_default()
 }
 
 impl Sim {

@@ -9,11 +9,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cronclave_core::codec::encode;
 use cronclave_core::codec::record::Record;
-use cronclave_core::codec::{decode, encode};
+use cronclave_core::decoding::decode_envelope;
 use cronclave_core::history::change::Change;
 use cronclave_core::id::Term;
-use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::node::message::Message;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
 
 use super::Mutant;
@@ -92,7 +93,7 @@ impl Layer {
         if !self.is(WorldFault::OldIdentity) {
             return payload;
         }
-        let Ok(mut envelope) = decode::<Envelope>("envelope", &payload) else { return payload };
+        let Ok(mut envelope) = decode_envelope(&payload) else { return payload };
         for message in &mut envelope.messages {
             if let Message::Hello(hello) = message {
                 // Nothing goes back behind this.

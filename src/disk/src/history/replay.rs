@@ -4,11 +4,10 @@ use std::io;
 
 use cronclave_consensus::codec::log::LogReader;
 use cronclave_consensus::raft::stored_log::command_in;
-use cronclave_core::codec::decode;
+use cronclave_core::decoding::decode_entry;
 use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_core::id::{LogIndex, Term};
 use cronclave_core::state::State;
-use cronclave_core::state::command::Stamped;
 
 use crate::files::damage;
 use crate::fs::DiskPath;
@@ -54,8 +53,7 @@ pub(super) fn apply(
             log.read(next).map_err(damage)?.into_iter().take_while(|it| it.0 <= upto)
         {
             // All servers skip an entry that cannot be decoded.
-            if let Some(Ok(entry)) =
-                command_in(&body).map_err(damage)?.map(|it| decode::<Stamped>("log entry", &it))
+            if let Some(Ok(entry)) = command_in(&body).map_err(damage)?.map(|it| decode_entry(&it))
             {
                 changes.extend(state.apply(index, &entry).1.into_iter().map(|it| (index, it)));
             }

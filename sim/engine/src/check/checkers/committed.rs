@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cronclave_core::codec::decode;
+use cronclave_core::decoding::decode_entry;
 use cronclave_core::id::LogIndex;
 use cronclave_core::state::State;
 use cronclave_core::state::command::{Command, Stamped};
@@ -23,7 +23,7 @@ impl Checkers {
         let work = self.entries.content(index, mark);
         if self.commits.is_whole()
             && let Some(Work::Command(bytes)) = work
-            && let Ok(entry) = decode::<Stamped>("log entry", &bytes)
+            && let Ok(entry) = decode_entry(&bytes)
             && let Some(actual) = self.equal_states.on_entry(&mut self.judge, (index, &entry))
         {
             let mut steps = std::mem::take(&mut self.steps);
