@@ -25,6 +25,11 @@ pub fn world_of(name: &str) -> World {
     WORLDS[name.bytes().map(usize::from).sum::<usize>() % WORLDS.len()]
 }
 
+/// Returns the world in which `make sim` and the tests run the plan of a seed.
+pub fn world_of_seed(plan: &Plan) -> World {
+    if is_too_fast_for_madsim(plan) { World::Heap } else { World::Madsim }
+}
+
 /// The directory of the plans that verify the table of quorum sizes.
 pub const QUORUM: &str = "scenarios/quorum";
 

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use cronclave_sim::stored;
-use cronclave_sim_engine::plan::generate;
+use cronclave_sim_engine::plan::{Plan, generate};
 use cronclave_sim_engine::run::World;
 
 /// The variable with the first seed. If it is set, the fixed seeds do not run.
@@ -25,8 +25,16 @@ fn number(variable: &str) -> Option<u64> {
     Some(number.unwrap_or_else(|_| panic!("{variable} is {text:?}, which is no number")))
 }
 
+/// Returns the plan of a seed, and the world in which it runs.
+pub(crate) fn run_of(seed: u64) -> (Plan, World) {
+    let plan = generate(seed);
+    let world = stored::world_of_seed(&plan);
+    (plan, world)
+}
+
 fn seed(seed: u64) {
-    assert_eq!(stored::judge(&generate(seed), World::Madsim, &format!("run {seed}")), Ok(()));
+    let (plan, world) = run_of(seed);
+    assert_eq!(stored::judge(&plan, world, &format!("run {seed}")), Ok(()));
 }
 
 /// Runs every other seed, so that two threads share the work.

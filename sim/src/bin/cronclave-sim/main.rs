@@ -24,6 +24,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use cronclave_sim::planted::{self, Suite};
+use cronclave_sim_engine::plan::Plan;
 use cronclave_sim_engine::run::World;
 
 /// With the default allocator, a run takes twice as long.
@@ -49,13 +50,16 @@ enum WorldName {
     Heap,
     /// madsim.
     Madsim,
+    /// The world of `make sim`: madsim, unless the plan has disks that are too fast for it.
+    MakeSim,
 }
 
-impl From<WorldName> for World {
-    fn from(name: WorldName) -> Self {
-        match name {
-            WorldName::Heap => Self::Heap,
-            WorldName::Madsim => Self::Madsim,
+impl WorldName {
+    fn for_plan(self, plan: &Plan) -> World {
+        match self {
+            Self::Heap => World::Heap,
+            Self::Madsim => World::Madsim,
+            Self::MakeSim => cronclave_sim::stored::world_of_seed(plan),
         }
     }
 }
@@ -213,7 +217,7 @@ fn main() -> ExitCode {
         Command::Hunt(hunt) => hunt.run(),
         Command::Sweep(sweep) => sweep.run(),
         Command::Shrink { what, world, seconds, mutant, out } => {
-            one::shrink(&what, world.into(), seconds, mutant, out)
+            one::shrink(&what, world, seconds, mutant, out)
         }
         Command::Twice { seed } => one::twice(seed),
         Command::Digest(digest) => digest.run(),

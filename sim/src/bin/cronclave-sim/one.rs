@@ -11,7 +11,7 @@ use cronclave_sim_engine::run::{Class, Detail, Look, Report, World};
 use cronclave_sim_engine::story::log::{self, Log};
 use cronclave_sim_engine::story::{REPLAY, page};
 
-use crate::{LogLength, Show, refuse};
+use crate::{LogLength, Show, WorldName, refuse};
 
 /// Shows the path of this program, for commands that repeat a run.
 pub(crate) const SELF: ThisProgram = ThisProgram;
@@ -66,11 +66,8 @@ fn show_run(plan: &Plan, show: &Show, replay: &str) -> u8 {
         (LogLength::Short, None) => Detail::Short,
         (LogLength::None, None) => Detail::Nothing,
     };
-    let world: World = show.world.into();
-    let replay = match world {
-        World::Heap => replay.to_owned(),
-        World::Madsim => format!("{replay} --world madsim"),
-    };
+    let world = show.world.for_plan(plan);
+    let replay = format!("{replay}{}", world_option(world));
     let print_link = |violated_at| {
         if let Some(url) = &show.lab {
             println!("lab: {}", lab_link(url, plan, violated_at));
@@ -91,6 +88,14 @@ fn show_run(plan: &Plan, show: &Show, replay: &str) -> u8 {
             println!("violated unwinds: {text}\nreplay: {replay}");
             Class::Crash.exit_code()
         }
+    }
+}
+
+/// Returns what a command needs to repeat a run in this world.
+fn world_option(world: World) -> &'static str {
+    match world {
+        World::Heap => "",
+        World::Madsim => " --world madsim",
     }
 }
 
@@ -132,7 +137,7 @@ fn print_result(mut report: Report, show: &Show, replay: &str) -> u8 {
 
 pub(crate) fn shrink(
     what: &str,
-    world: World,
+    world: WorldName,
     seconds: u64,
     mutant: Option<String>,
     out: Option<PathBuf>,
@@ -148,6 +153,7 @@ pub(crate) fn shrink(
         Ok(plan) => plan,
         Err(reason) => return refuse(&reason),
     };
+    let world = world.for_plan(&plan);
     let before = (plan.faults(), plan.steps.len());
     let limits = Limits { time: Duration::from_secs(seconds), ..Limits::default() };
     let Some(shrunk) = shrink::shrink(&plan, world, limits) else {
@@ -171,7 +177,7 @@ pub(crate) fn shrink(
         shrunk.runs
     );
     println!("violated {}: {}", shrunk.checker, shrunk.text);
-    println!("replay: {SELF} replay {}", out.display());
+    println!("replay: {SELF} replay {}{}", out.display(), world_option(world));
     Class::of(&shrunk.checker).exit_code()
 }
 

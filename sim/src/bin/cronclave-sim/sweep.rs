@@ -10,7 +10,25 @@ use cronclave_sim_engine::plan::Plan;
 use cronclave_sim_engine::run::{Class, Series, World};
 
 use crate::one::SELF;
-use crate::{WorldName, refuse};
+use crate::refuse;
+
+/// The world of all plans of a sweep. It is needed before they exist, to count the events.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum SweepWorld {
+    /// A plain event heap, which is fast.
+    Heap,
+    /// madsim.
+    Madsim,
+}
+
+impl From<SweepWorld> for World {
+    fn from(name: SweepWorld) -> Self {
+        match name {
+            SweepWorld::Heap => Self::Heap,
+            SweepWorld::Madsim => Self::Madsim,
+        }
+    }
+}
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Sweep {
@@ -31,7 +49,7 @@ pub(crate) struct Sweep {
     jobs: std::num::NonZeroUsize,
     /// The world in which the plans run.
     #[arg(long, value_enum, default_value = "heap")]
-    world: WorldName,
+    world: SweepWorld,
     /// Keeps the failed plans here.
     #[arg(long, default_value = "target/sweep")]
     directory: PathBuf,
