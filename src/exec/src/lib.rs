@@ -44,6 +44,7 @@ mod output_files;
 mod output_tail;
 mod output_writers;
 mod outputs;
+mod own_thread;
 mod plugin;
 mod pod;
 mod pod_log;

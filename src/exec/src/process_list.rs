@@ -22,12 +22,11 @@ use procfs::process::{Process, Stat, all_processes};
 use procfs::{ProcError, ProcResult, WithCurrentSystemInfo as _};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::cgroups;
 use super::environment::{AGENT, EXECUTION};
 use super::execution_notes::{Leader, system};
+use super::{cgroups, own_thread};
 
 /// The name of a [guard](super::guard) in the list of processes. It does not contain the name of
 /// this program, so `pkill` and `killall` with that name leave guards alone.
@@ -106,8 +105,8 @@ impl ProcessList {
             None => Arc::default(),
         };
         let (agent, begun) = (self.agent.clone(), Instant::now());
-        let all = spawn_blocking(move || read_all(&agent, &earlier)).await;
-        let all = Arc::new(all.map_err(|_| Unreadable)??);
+        let all = own_thread::run(move || read_all(&agent, &earlier)).await;
+        let all = Arc::new(all.ok_or(Unreadable)??);
         *last = Some((begun, Arc::clone(&all)));
         Ok(all)
     }

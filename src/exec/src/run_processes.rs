@@ -20,12 +20,12 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, Uid, User};
 use procfs::process::Process;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::cgroups::RunCgroup;
 use super::ending::{Ended, Ending, Sighting, Work};
 use super::execution_notes::{Leader, system};
+use super::own_thread;
 use super::process_list::{Clues, Found, ProcessList, Unreadable, children};
 
 /// How long a process that is just being started may take until its variables are visible.
@@ -111,8 +111,8 @@ impl RunProcesses {
         if all.iter().map(|process| process.memory).sum::<u64>() <= max {
             return None;
         }
-        let used = spawn_blocking(move || all.iter().map(memory_share).sum()).await;
-        used.ok().filter(|used| *used > max)
+        let used = own_thread::run(move || all.iter().map(memory_share).sum()).await;
+        used.filter(|used| *used > max)
     }
 
     fn guard_state(&self) -> Option<GuardState> {
@@ -164,9 +164,8 @@ impl RunProcesses {
     ) -> Result<T, Unreadable> {
         let mut copy = self.clone();
         let answer;
-        // It fails only during shutdown.
         (answer, *self) =
-            spawn_blocking(move || (call(&mut copy), copy)).await.map_err(|_| Unreadable)?;
+            own_thread::run(move || (call(&mut copy), copy)).await.ok_or(Unreadable)?;
         answer
     }
 
@@ -243,8 +242,8 @@ impl RunProcesses {
             // The lookup of a user may ask a server.
             let plain = format!("process {} ({})", oldest.id, oldest.name);
             let id = oldest.id;
-            let described = timeout(LIST_MAX, spawn_blocking(move || describe(&oldest))).await;
-            self.named = Some((id, described.ok().and_then(Result::ok).flatten().unwrap_or(plain)));
+            let described = timeout(LIST_MAX, own_thread::run(move || describe(&oldest))).await;
+            self.named = Some((id, described.ok().flatten().flatten().unwrap_or(plain)));
         }
         Ok(self.named.clone().map(|(_, name)| name))
     }
