@@ -95,6 +95,58 @@ fn run_outlasts_its_lease_through_an_election_and_a_restart_of_its_agent() {
     wait("its success", || (attempt(&cluster, 1)["outcome"] == "succeeded").then_some(()));
 }
 
+/// Runs a job once, and returns outcome, reason and output.
+fn run_once(cluster: &Cluster, name: &str, mut job: Value, lease: Option<&str>) -> [Value; 3] {
+    (job["name"], job["schedule"]) = (json!(name), json!("@manually"));
+    if let Some(lease) = lease {
+        job["lease"] = json!(lease);
+    }
+    cluster.put_job(0, &job);
+    let path = format!("/v1/jobs/{name}");
+    wait("the start", || cluster.post(0, &format!("{path}/run"), "").filter(|it| it.status == 200));
+    let execution = wait("the end", || {
+        let first = cluster.get(0, &format!("{path}/executions"))?.json().get(0)?.clone();
+        ["succeeded", "failed", "lost"].contains(&first["outcome"].as_str()?).then_some(first)
+    });
+    ["outcome", "reason", "output"].map(|field| execution[field].clone())
+}
+
+#[test]
+fn command_behaves_the_same_below_a_guard() {
+    let cluster = Cluster::start(1, 0);
+    let state = "grep -E '^(Uid|Gid|Groups|SigBlk|SigIgn|THP_enabled):' /proc/self/status; \
+                 ulimit -n; pwd; cat; ls /proc/self/fd; env | cut -d= -f1 | sort; exit 3";
+    let filter = "exec > >(sleep 1; sed s/^/seen:/); echo last";
+    let jobs = [
+        json!({ "command": state, "shell": "true", "cwd": "/tmp", "payload": "aW4K", "env": "A=b" }),
+        json!({ "command": state, "shell": "true", "su": "nobody" }),
+        json!({ "command": "no-such-program" }),
+        json!({ "command": "kill -s USR1 $$", "shell": "true" }),
+        json!({ "command": format!("bash -c '{filter}'"), "wait_for": "output" }),
+    ];
+    for (number, mut config) in jobs.into_iter().enumerate() {
+        let job = |config: &Value| json!({ "executor": "shell", "executor_config": config });
+        let plain = run_once(&cluster, &format!("plain-{number}"), job(&config), None);
+        // With a lease, the filter gets its time without this setting.
+        config.as_object_mut().unwrap().remove("wait_for");
+        let leased = run_once(&cluster, &format!("leased-{number}"), job(&config), Some("1m"));
+        assert_eq!(leased, plain);
+    }
+}
+
+#[test]
+fn processes_of_a_run_end_when_its_guard_is_killed() {
+    let cluster = Cluster::start(1, 0);
+    let lock = cluster.path("lock").display().to_string();
+    let command = format!(
+        "exec 9>{lock}; flock 9; (setsid sleep 60 &); (env -i timeout 60 sleep 60 &)
+        kill -s KILL $PPID; sleep 60"
+    );
+    let [outcome, reason, _] = run_once(&cluster, "a", json!({ "command": command }), Some("1m"));
+    assert!(fs::File::open(lock).unwrap().try_lock().is_ok());
+    assert!(outcome == "lost" && reason.as_str().unwrap().contains("guard"), "{reason}");
+}
+
 #[test]
 fn save_says_what_a_lease_cannot_do() {
     let cluster = Cluster::start(1, 0);
