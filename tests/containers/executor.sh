@@ -145,7 +145,7 @@ containers 'length == 0'
 # The agent hangs. The supervisor ends a container with a lease before the cluster gives it up.
 start "network: \"none\", kill_grace: \"2s\", $(script 'echo ready; exec sleep 600')" 'lease: "12s",'
 kill -STOP "$agent"
-ends '.outcome == "lost" and (.reason | contains("its lease has ended the run"))'
+ends '.outcome == "lost" and (.reason | contains("its lease has expired"))'
 containers 'all(.State != "running")'
 kill -CONT "$agent"
 await 'lease of 12s' api "$execution"

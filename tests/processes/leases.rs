@@ -59,7 +59,7 @@ fn supervisor_ends_the_run_of_a_stopped_agent_before_the_retry() {
     assert_no_overlap(&cluster);
     assert!(lines(&cluster.path("terms")).contains(&process.pid.to_string()), "SIGTERM came first");
     let lost = attempt(&cluster, 1);
-    assert!(lost["reason"].as_str().unwrap().contains("its lease has ended the run"), "{lost}");
+    assert!(lost["reason"].as_str().unwrap().contains("its lease has expired"), "{lost}");
     cluster.signal(node, Signal::SIGCONT);
     let ended =
         wait("its result", || Some(attempt(&cluster, 1)).filter(|it| it["outcome"] != "lost"));

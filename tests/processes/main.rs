@@ -55,6 +55,7 @@ mod steps_api;
 mod stopping;
 mod streams;
 mod sudden;
+mod survivors;
 mod team_calls;
 mod threads;
 mod trust;

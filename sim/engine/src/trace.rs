@@ -101,6 +101,7 @@ fn hash_output(output: &Output) -> (&'static str, Hash) {
         Output::Keys(task) => ("keys", Hash::of(task)),
         Output::Release(execution) => ("release", Hash::of(execution)),
         Output::Renew(execution, request) => ("renew", Hash::of(&(execution, request))),
+        Output::GiveUp(execution, reason) => ("give-up", Hash::of(&(execution, reason))),
         Output::Kill { execution, reason } => ("kill", Hash::of(&(execution, reason))),
         Output::ReadOutput { reader, question } => {
             ("read-output", Hash::of(&(reader.node, reader.number, question)))

@@ -287,6 +287,17 @@ impl From<Fault> for Detection {
                 .plan("scenarios/servers_half_a_second_apart")
                 .seen_in(CRONCLAVE),
             Fault::LeaseNotAwaited => by(&["leases"]).plan("scenarios/leases_through_partitions"),
+            Fault::DeletedLeaseForgotten | Fault::InheritedLeaseIgnored => {
+                by(&["leases", "queues"])
+                    .plan("scenarios/leased_jobs_are_deleted_and_come_back")
+                    .seen_in(CRONCLAVE)
+            }
+            Fault::SurvivorReportedOnce
+            | Fault::SurvivorNotAwaited
+            | Fault::GiveUpIgnored
+            | Fault::StopAwaitsSurvivor => {
+                by(&["leases"]).plan("scenarios/survivors_through_outages")
+            }
             Fault::LeaseWithoutQuorum => {
                 by(&["leases"]).plan("scenarios/lease_of_a_deposed_leader")
             }

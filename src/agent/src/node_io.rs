@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use cronclave_consensus::raft::WorkDone;
 use cronclave_core::consensus::Settled;
 use cronclave_core::driver::World;
-use cronclave_core::id::{ClusterId, LogIndex, RequestId};
+use cronclave_core::id::{ClusterId, ExecutionId, LogIndex, RequestId};
 use cronclave_core::node::credentials::KeyTask;
 use cronclave_core::node::io::{Event, Input, Output};
 use cronclave_core::node::request::Reply;
@@ -26,7 +26,7 @@ use cronclave_net::trust::Vault;
 use cronclave_notify::Notifier;
 use cronclave_process::boot_clock;
 use cronclave_providers::discovery::Finder;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
 
 use crate::call_batches::{Busy, CallBatches};
@@ -108,6 +108,8 @@ pub struct TokioWorld {
     /// Work of the Raft engine, each on a thread that may block.
     work: JoinSet<WorkDone>,
     exec: Executor,
+    /// What the executor has failed to end.
+    survivors: watch::Receiver<BTreeMap<ExecutionId, String>>,
     replies: BTreeMap<RequestId, oneshot::Sender<Reply>>,
     request_last: u64,
     run_events: RunEventBatches<Input>,
@@ -136,7 +138,11 @@ impl TokioWorld {
         exec: Executor,
         counters: Arc<Counters>,
     ) -> Self {
+        let mut survivors = exec.survivors();
+        // A supervisor from before the restart may have reported some already.
+        survivors.mark_changed();
         Self {
+            survivors,
             run_events: RunEventBatches::new(Instant::now().into(), exec.can_detach()),
             inputs,
             ready: VecDeque::new(),
@@ -250,6 +256,10 @@ impl TokioWorld {
                 self.take_run(event);
                 return !self.ready.is_empty();
             }
+            Ok(()) = self.survivors.changed() => {
+                self.take_survivors();
+                return !self.ready.is_empty();
+            }
             Some(input) = inputs.control.recv() => Some(input),
             () = self.calls.ready(&mut inputs.calls) => return true,
             () = tokio::time::sleep_until(opens.map_or(until, |at| at.min(until))) => None,
@@ -272,6 +282,11 @@ impl TokioWorld {
                 self.ready.push_back(Input::OutputRead { reader, answer });
             }
         }
+    }
+
+    fn take_survivors(&mut self) {
+        let all = self.survivors.borrow_and_update();
+        self.ready.extend(all.iter().map(|(id, what)| Input::RunSurvives(*id, what.clone())));
     }
 
     fn note_waiting(&self) {
@@ -361,6 +376,10 @@ impl TokioWorld {
                 return event;
             }
         }
+        // A node that is never idle has to hear of them, too.
+        if self.survivors.has_changed().unwrap_or(false) {
+            self.take_survivors();
+        }
         // Answers about outputs came through the same channel and are in `ready`.
         if let Some(input) = self.ready.pop_front() {
             return Some(input);
@@ -419,6 +438,7 @@ impl World for TokioWorld {
             Output::TakeOver(id) => self.exec.take_over(id),
             Output::Release(id) => self.exec.release(id),
             Output::Renew(id, request) => self.exec.renew(id, request),
+            Output::GiveUp(id, reason) => self.exec.give_up(id, reason),
             Output::Keys(task) => drop(self.key_tasks.as_ref().map(|it| it.try_send(task))),
             Output::Kill { execution, reason } => self.exec.kill(execution, reason),
             Output::Tell(outgoing) => match &self.notifier {

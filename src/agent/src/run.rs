@@ -263,7 +263,7 @@ fn policy(config: &AgentConfig, data: &DataDir, executor: &Executor) -> Policy {
     policy.dials_out = sockets::dials_out(config);
     policy.holds_level = config.upgrade_hold;
     policy.runs_jobs = runs_jobs(config);
-    confinement::report_restrictions(config, &mut policy);
+    confinement::report_restrictions(config, executor, &mut policy);
     // Also without `live-restore`, since the last start may have had it.
     policy.takes_over = true;
     policy.keeps_runs = executor.can_detach();

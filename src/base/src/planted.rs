@@ -266,6 +266,18 @@ faults! {
         LeaseNotAwaited = "lease-not-awaited",
         /// A leader grants the lease of an execution without asking a quorum.
         LeaseWithoutQuorum = "lease-without-quorum",
+        /// A job that comes back after its deletion does not wait for what still runs of it.
+        DeletedLeaseForgotten = "deleted-lease-forgotten",
+        /// A called job goes to a node that cannot enforce the lease of its caller.
+        InheritedLeaseIgnored = "inherited-lease-ignored",
+        /// A node reports a survivor only once, also if no leader has heard that.
+        SurvivorReportedOnce = "survivor-reported-once",
+        /// A leader takes the silence of a node for the end of a known survivor.
+        SurvivorNotAwaited = "survivor-not-awaited",
+        /// A node goes on waiting for a survivor that a client has given up.
+        GiveUpIgnored = "give-up-ignored",
+        /// A stopping node waits for a survivor without a limit.
+        StopAwaitsSurvivor = "stop-awaits-survivor",
         /// A node that leaves refuses the executions that were assigned to it a moment before.
         LeaverRefusesOrders = "leaver-refuses-orders",
         /// A restarted node reports the end of an execution whose process has outlived it.

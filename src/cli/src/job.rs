@@ -174,6 +174,9 @@ pub(crate) enum JobCommand {
         /// Reason, saved with the execution
         #[arg(long)]
         reason: Option<String>,
+        /// Stop waiting for a process that its node cannot end; other runs may then overlap
+        #[arg(long)]
+        give_up: bool,
     },
     /// Explain why a job ran or did not run, and what it does now
     Explain {
@@ -270,8 +273,8 @@ pub(crate) fn run(
         JobCommand::Diff { job, from, to } => {
             versions::diff(client, job, from.as_deref(), to.as_deref())
         }
-        JobCommand::Cancel { job, execution, reason } => {
-            cancel(client, job, execution, reason.as_deref())
+        JobCommand::Cancel { job, execution, reason, give_up } => {
+            cancel(client, job, execution, reason.as_deref(), *give_up)
         }
         JobCommand::Explain { job, execution, at } => {
             let row = execution.as_ref().map(|id| executions::one(client, job, id)).transpose()?;
@@ -375,14 +378,21 @@ fn cancel(
     job: &str,
     id: &str,
     reason: Option<&str>,
+    give_up: bool,
 ) -> Result<(), ExitError> {
-    let query = Vec::from_iter(reason.map(|reason| ("reason", reason)));
+    if give_up && id.starts_with(executions::RUN) {
+        let advice = format!("to give up a whole run: cronclave run cancel {id} --give-up");
+        return Err(ExitError::Usage(format!("--give-up needs the id of an execution; {advice}")));
+    }
+    let mut query = Vec::from_iter(reason.map(|reason| ("reason", reason)));
+    query.extend(give_up.then_some(("give_up", "true")));
     let cancel = |id: &str| {
         let path = ["v1", "jobs", job, "executions", id, "cancel"];
         client.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)
     };
     if !id.starts_with(executions::RUN) {
-        client.show(&cancel(id)?.good()?.body, || format!("cancelling {id}\n"));
+        let verb = if give_up { "giving up" } else { "cancelling" };
+        client.show(&cancel(id)?.good()?.body, || format!("{verb} {id}\n"));
         return Ok(());
     }
     let (mut tried, mut cancelled) = (BTreeSet::new(), Vec::new());

@@ -35,6 +35,9 @@ pub(crate) enum RunCommand {
         /// Reason, saved with the run
         #[arg(long)]
         reason: Option<String>,
+        /// Stop waiting for processes that their nodes cannot end; other runs may then overlap
+        #[arg(long)]
+        give_up: bool,
     },
     /// Rerun steps of a workflow: by default the failed ones and those that depend on them
     #[command(visible_alias = "rerun", disable_version_flag = true)]
@@ -115,16 +118,31 @@ pub(crate) fn run(command: &RunCommand, client: &ClusterClient) -> Result<(), Ex
             client.show(&run, || described(&run));
             Ok(())
         }
-        RunCommand::Cancel { run, reason } => {
-            let run = run.post(client, &["cancel"], &json!({ "reason": reason }))?;
-            client.show(&run, || format!("cancelling {}\n", title(&run)));
-            Ok(())
+        RunCommand::Cancel { run, reason, give_up } => {
+            cancel(client, run, reason.as_deref(), *give_up)
         }
         RunCommand::Repeat(args) => repeat(args, client).map(drop),
         RunCommand::MarkDone(args) => mark_done(args, client),
         RunCommand::Approve(decision) => decide(decision, true, client),
         RunCommand::Reject(decision) => decide(decision, false, client),
     }
+}
+
+/// Cancels a run, and with `give_up` stops the wait for what its nodes cannot end.
+fn cancel(
+    client: &ClusterClient,
+    run: &RunId,
+    reason: Option<&str>,
+    give_up: bool,
+) -> Result<(), ExitError> {
+    // Older servers reject a field that they do not know.
+    let (body, verb) = match give_up {
+        true => (json!({ "reason": reason, "give_up": true }), "giving up"),
+        false => (json!({ "reason": reason }), "cancelling"),
+    };
+    let run = run.post(client, &["cancel"], &body)?;
+    client.show(&run, || format!("{verb} {}\n", title(&run)));
+    Ok(())
 }
 
 impl RunId {
@@ -272,6 +290,14 @@ fn described(run: &Value) -> String {
     let params = pairs(&run["params"]);
     if !params.is_empty() {
         all += &format!("parameters: {}\n", plain(&params));
+    }
+    let of_steps = steps.iter().flat_map(|step| list(&step["executions"]));
+    for it in
+        list(&run["executions"]).iter().chain(of_steps).filter(|it| it["outcome"] == "running")
+    {
+        if let Some(what) = it["survivor"].as_str() {
+            all += &format!("{} cannot end {}\n", plain(&text(it, "node_name")), plain(what));
+        }
     }
     if steps.is_empty() {
         let fields = ["id", "node_name", "attempt", "outcome", "exit_code", "reason"];

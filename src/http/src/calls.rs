@@ -467,7 +467,7 @@ fn of_runs() -> Vec<Call> {
             "Cancel an execution",
         )
         .by(Rank::Operator)
-        .asks(&[REASON])
+        .asks(&[REASON, Param::flag("give_up", "Stop waiting for what its node cannot end.")])
         .gives_with::<ExecutionView<'static>>(202),
     ]
 }

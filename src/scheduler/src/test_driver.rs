@@ -32,6 +32,8 @@ pub struct Driver {
     pub agents: BTreeMap<NodeId, Agent>,
     /// The processes that run, each with its node.
     pub processes: BTreeSet<(NodeId, ExecutionId)>,
+    /// The executions whose processes survive each attempt to end them.
+    pub unkillable: BTreeSet<ExecutionId>,
     /// The clocks of all nodes.
     pub now: Now,
 }
@@ -40,8 +42,8 @@ impl Driver {
     /// Creates a cluster of the newest level, with a leader of this term and without nodes.
     pub fn with_leader(term: Term, now: Now) -> Self {
         let leader = Leader::new(term, now, Mono::ZERO, Patience::default(), 7);
-        let (state, nodes, agents, processes) = Default::default();
-        let mut driver = Self { state, leader, nodes, agents, processes, now };
+        let (state, nodes, agents, processes, unkillable) = Default::default();
+        let mut driver = Self { state, leader, nodes, agents, processes, unkillable, now };
         driver.append(Command::Raise { level: Level::KNOWN, by: String::new() });
         driver
     }
@@ -111,6 +113,9 @@ impl Driver {
                     agent.on_withdrawal(wall, term, execution, result);
                 }
                 Message::Renewal { execution, request } => agent.on_renewal(execution, request),
+                Message::GiveUp { term, execution, reason } => {
+                    agent.on_give_up(term, execution, reason);
+                }
                 Message::Report(_) | Message::Ack(_) => {}
             }
         }
@@ -132,6 +137,12 @@ impl Driver {
                     Effect::Launch(spec) => {
                         self.processes.insert((node.id, spec.execution));
                         agent.on_started(self.now.wall, spec.execution);
+                    }
+                    Effect::Kill { execution, .. } if self.unkillable.contains(&execution) => {
+                        agent.on_survivor(execution, "process 7");
+                    }
+                    Effect::GiveUp(execution, reason) => {
+                        agent.on_finished(execution, lost(&reason))
                     }
                     Effect::Kill { execution, reason } => {
                         self.processes.remove(&(node.id, execution));
@@ -156,6 +167,11 @@ impl Driver {
         let Report { execution, mut progress } = report;
         match progress {
             Progress::NeedsLease(_) => return None,
+            Progress::Survives(what) => {
+                let command = self.leader.on_survivor(&self.state, execution, &what);
+                self.leader.on_survivor_noted(execution);
+                return command;
+            }
             Progress::Leased { started, .. } => {
                 progress = Progress::Started(started?);
                 self.leader.on_running(execution);

@@ -281,6 +281,10 @@ pub struct ExecutionView<'a> {
     /// Nodes that a run for all nodes has left out because they were away, up to 16.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left_out: Option<Vec<&'a str>>,
+    /// What still runs although its node has tried to end it, such as `process 4711 (pg_dump, user
+    /// root)`. The execution stays active until that is gone, or is given up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub survivor: Option<&'a str>,
 }
 
 impl<'a> From<&'a Execution> for ExecutionView<'a> {
@@ -323,6 +327,7 @@ impl<'a> From<&'a Execution> for ExecutionView<'a> {
             run: execution.run(),
             left_out: (execution.course.left_out.as_ref())
                 .map(|names| names.iter().map(|name| name.as_str()).collect()),
+            survivor: execution.course.survivor.as_ref().map(|it| it.what.as_str()),
             params: params.filter(|params| !params.is_empty()).map(as_json),
             step: step.map(|step| step.name.as_str()),
             item: step.and_then(|step| step.item.as_ref()).map(Datum::shown),

@@ -135,6 +135,13 @@ exemptions! {
     LeaseForgotten in "guides/leases":
         "If a node comes back with an older copy of its disk, and no longer knows a run, that run \
          stays active until its lease has expired.",
+    SurvivorAwaited in "reference/runs":
+        "If it has a lease, it stays active even when its node no longer answers.",
+    SurvivorUnknown in "reference/runs":
+        "A node that is cut off cannot report such a process, so its execution becomes `lost` as \
+         usual, and another run can start beside it.",
+    SurvivorGivenUp in "reference/runs":
+        "The execution then ends as `lost`, and other runs can start while the process still runs.",
     ShortResultRepeated in "internals/guarantees":
         "Only a result of less than 1 KiB may be sent twice.",
     SnapshotRetried in "guides/recovery":

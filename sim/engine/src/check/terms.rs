@@ -8,14 +8,15 @@
 use std::collections::BTreeSet;
 
 use cronclave_core::history::audit_entry::Author;
-use cronclave_core::id::{JobName, NodeName};
+use cronclave_core::id::{ExecutionId, JobName, NodeName};
 use cronclave_core::jobs::access::{Access, Credential, Rank, Role};
-use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
 use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::teams::{Team, Teams};
 use cronclave_core::jobs::wildcard::matches;
 use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
 use cronclave_core::state::pauses::Pause;
 use cronclave_core::time::Wall;
 
@@ -58,6 +59,37 @@ pub(crate) fn refuses(teams: &Teams, node: &KnownNode, job: &JobName) -> bool {
     node.profile.restrictions.as_ref().is_some_and(|it| it.is_unprivileged)
         && owner(teams, job.as_str()).is_some()
         && owner_of_node(teams, node.profile.name.as_str()).is_none()
+}
+
+/// Returns whether a node cannot enforce leases, and a job has one or may get that of a caller.
+pub(crate) fn may_lack_lease(state: &State, node: &KnownNode, spec: &JobSpec) -> bool {
+    let is_called = || {
+        let mut links = state.jobs().flat_map(|it| it.spec.rules().steps.links());
+        let mut runs = state.open().filter(|it| it.job == spec.name);
+        links.any(|it| it.job == spec.name) || runs.any(|it| it.caller().is_some())
+    };
+    node.profile.restrictions.as_ref().is_some_and(|it| it.cannot_enforce_leases)
+        && (spec.rules().lease.is_some() || is_called())
+}
+
+/// Returns whether a deleted job has left an execution with a lease, for which the new runs of the
+/// job with its name have to wait.
+pub(crate) fn awaits_deleted(state: &State, name: &JobName) -> bool {
+    let job = state.job(name).filter(|_| state.level() >= Level::SURVIVORS);
+    job.is_some_and(|job| {
+        let mut left = state.live().filter(|it| it.job == *name && it.job_created != job.created);
+        left.any(|it| {
+            it.course.lease.is_some()
+                && (job.spec.concurrency != Concurrency::Allow || it.caller().is_some())
+        })
+    })
+}
+
+/// Returns whether an open execution is such a run.
+pub(crate) fn waits_for_deleted(state: &State, id: ExecutionId) -> bool {
+    state.open_execution(id).is_some_and(|it| {
+        !it.course.is_forced && it.course.step.is_none() && awaits_deleted(state, &it.job)
+    })
 }
 
 /// Returns whether a job has this label: a key of its metadata, or a key with its value.

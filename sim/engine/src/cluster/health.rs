@@ -104,6 +104,7 @@ impl Sim {
         }
         hosts.iter().for_each(|host| self.checkers.recovered(at, *host));
         self.check_cancels(&hosts);
+        self.check_survivors(&hosts);
         let lost_after = Duration::from_secs(self.options.lost_after.into());
         let calm = self.calm_since().map(|since| {
             let since = Mono::ZERO + since.saturating_since(MONO_BEGIN);

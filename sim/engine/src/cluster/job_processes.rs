@@ -14,6 +14,7 @@ use cronclave_core::time::Mono;
 
 use super::leases::Supervised;
 use super::machine::host_name;
+use super::survivors::Survival;
 use super::{Event, Sim};
 use crate::check::fleet::NO_PROGRAM;
 use crate::check::observations::{Observation, Start};
@@ -49,7 +50,8 @@ pub(crate) struct Process {
     pub(super) killed: Option<String>,
     pub(super) lease: Option<Supervised>,
     /// The later life of the machine in which a node waits for its end.
-    awaited: Option<u64>,
+    pub(super) awaited: Option<u64>,
+    pub(super) survival: Option<Survival>,
     /// Whether the cluster has recorded its cancel, and since when its node could have ended it.
     is_cancelled: bool,
     overdue_since: Option<Mono>,
@@ -85,6 +87,7 @@ impl Sim {
         self.check_start(spec);
         self.check_start_after_recovery(spec);
         self.check_lease_at_start(host, spec);
+        self.check_deleted_job_at_start(spec);
         self.note_usage(host, spec);
         self.see(&Observation::Started(&start));
         self.checkers.on_launch(spec, host);
@@ -103,6 +106,7 @@ impl Sim {
             killed: None,
             lease: self.supervise(host, spec, serial),
             awaited: None,
+            survival: None,
             is_cancelled: false,
             overdue_since: None,
             is_step,
@@ -183,7 +187,7 @@ impl Sim {
         machine.starts.add(execution);
         if let Some(process) = machine.processes.get_mut(&execution) {
             process.life = machine.life;
-            return;
+            return self.report_survivor(host, execution);
         }
         let result = machine.kept.get(&execution).cloned().unwrap_or_else(|| lost(LEFT_ALONE));
         self.give(host, Input::RunFinished { execution, result });
@@ -220,14 +224,19 @@ impl Sim {
     }
 
     pub(super) fn on_process_ends(&mut self, host: usize, execution: ExecutionId, serial: u64) {
-        let machine = &mut self.machines[host];
+        let machine = &self.machines[host];
         let is_it = |process: &&Process| process.serial == serial;
         if machine.processes.get(&execution).filter(is_it).is_none() {
             return;
         }
-        let Some(process) = machine.processes.remove(&execution) else { return };
+        if self.survives(host, execution) {
+            return;
+        }
+        let Some(process) = self.machines[host].processes.remove(&execution) else { return };
+        let given_up = process.survival.and_then(|it| it.given_up);
         let fails = self.draws.run.chance(self.options.fails * 10_000);
         let mut result = match process.killed {
+            _ if let Some(reason) = &given_up => lost(reason),
             Some(reason) => result(Outcome::Failed, reason, None),
             None if fails => result(Outcome::Failed, "exit status: 3".to_owned(), Some(3)),
             None if process.is_step => RunResult {
@@ -251,7 +260,7 @@ impl Sim {
         if self.options.live_restore {
             self.machines[host].kept.insert(execution, result.clone());
         }
-        if is_heard {
+        if is_heard || (is_awaited && given_up.is_some()) {
             self.give(host, Input::RunFinished { execution, result });
         } else if is_awaited {
             self.give(host, Input::RunFinished { execution, result: lost(LEFT_ALONE) });

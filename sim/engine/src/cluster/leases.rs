@@ -6,16 +6,23 @@
 //! - No process with a lease lives after the cluster has recorded the end of its execution.
 //! - Two runs of a job that has a lease and allows one at a time never have processes at the same
 //!   instant, and the later one has the greater fencing token.
+//! - A job that comes back after its deletion starts no run beside a process with a lease from
+//!   before, unless it allows overlaps.
+//! - A job for a number of nodes never fails because its node cannot enforce a lease.
 //! - A lease ends no process on a machine that has been in service all the time.
 //! - After a recovery, each token is greater than all before.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::id::{ExecutionId, JobName, LogIndex, Revision};
-use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::job::{Concurrency, Job};
+use cronclave_core::jobs::node_tags::node_count;
 use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 use cronclave_scheduler::dispatch::lease::{Lease, LeaseRequest};
 
@@ -25,7 +32,7 @@ use super::{Event, Sim};
 use crate::check::coverage::Situation;
 use crate::check::exemptions::Exemption;
 
-const CHECKER: &str = "leases";
+pub(super) const CHECKER: &str = "leases";
 
 /// A supervisor looks at its clock at least this often, since the plan may change its rate.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -137,7 +144,7 @@ impl Sim {
     }
 
     /// Returns the newest state, if there is one log and that state includes the entry `least`.
-    fn judged_state(&self, least: Option<LogIndex>) -> Option<State> {
+    pub(super) fn judged_state(&self, least: Option<LogIndex>) -> Option<State> {
         let state = (self.is_watched && self.checkers.has_log()).then(|| self.newest_state())?;
         state.filter(|it| it.applied() >= least)
     }
@@ -167,10 +174,55 @@ impl Sim {
         for other in 0..self.machines.len() {
             if let Some(held) = self.machines[other].processes.get(&older).and_then(|it| it.lease)
                 && !Exemption::Frozen.allows(self.has_unfit_clock(other, held.started, &held.lease))
+                && !self.may_overlap(other, older)
             {
                 let other = host_name(other);
                 self.violated(CHECKER, &format!("{id} starts while {older} still runs on {other}"));
             }
+        }
+    }
+
+    /// Compares a process that starts with those of a deleted job of the same name.
+    pub(super) fn check_deleted_job_at_start(&mut self, spec: &LaunchSpec) {
+        let leased = self.machines.iter().flat_map(|it| &it.processes);
+        let leased: Vec<_> = leased.filter(|it| it.1.lease.is_some()).map(|it| *it.0).collect();
+        if leased.is_empty() || Level(self.options.level) < Level::SURVIVORS {
+            return;
+        }
+        let Some((revision, _)) = self.run_that_is_alone(spec) else { return };
+        let Some(state) = self.newest_state() else { return };
+        let Some(job) = state.job(&spec.job).filter(|it| it.revision == revision) else { return };
+        self.own_checks.compared(CHECKER, 1);
+        let mut earlier = leased.iter().filter_map(|id| state.open_execution(*id));
+        if let Some(it) = earlier.find(|it| it.job == spec.job && it.job_created != job.created) {
+            let (id, older) = (spec.execution, it.id);
+            self.violated(CHECKER, &format!("{id} starts beside {older} of its deleted job"));
+        }
+    }
+
+    /// Checks that an execution has not ended on a node that the leader could have avoided.
+    pub(super) fn check_choice_of_node(&mut self, execution: &Execution) {
+        let is_on_it = |host: usize| {
+            let machine = &self.machines[host];
+            machine.lacks_leases(&self.options, host)
+                && execution.node.as_ref().is_some_and(|it| it.name == machine.config.name)
+        };
+        let is_chosen = execution.attempt == 1 && execution.required_nodes().is_empty();
+        if execution.course.lease.is_none() || !is_chosen || !(0..self.machines.len()).any(is_on_it)
+        {
+            return;
+        }
+        let Some(state) = self.judged_state(Some(execution.id.claim)) else { return };
+        // The lease may have come with a change after the leader's choice.
+        let has_stayed = |job: &Arc<Job>| job.revision.0 < execution.id.claim.0;
+        let mut callers = state.jobs().filter(|it| it.spec.rules().steps.links().next().is_some());
+        let job = state.job(&execution.job).filter(|it| has_stayed(it) && !it.spec.is_workflow());
+        let has_choice = job.is_some_and(|it| node_count(&it.spec.tags).is_some());
+        let is_judged = has_choice && callers.all(has_stayed);
+        self.own_checks.compared(CHECKER, 1);
+        if is_judged && execution.reason.contains("cannot enforce a lease") {
+            let id = execution.id;
+            self.violated(CHECKER, &format!("{id} went to a node that cannot enforce its lease"));
         }
     }
 

@@ -226,14 +226,25 @@ impl Machine {
         policy.leave_drain = Duration::from_secs(options.leave_drain.into());
         policy.max_runs = self.max_runs;
         policy.takes_over = options.live_restore;
-        policy.enforces_leases = self.level >= Level::LEASES;
+        policy.enforces_leases = self.level >= Level::LEASES && !self.lacks_leases(options, host);
         policy.starts = self.has_all_starts.then(|| self.starts.clone());
         policy.dials_out = options.dials_out(host);
         let end = options.servers + options.agents;
         if (end.saturating_sub(options.unprivileged)..end).contains(&host) {
             Arc::make_mut(policy.restrictions.get_or_insert_default()).is_unprivileged = true;
         }
+        if self.lacks_leases(options, host) {
+            Arc::make_mut(policy.restrictions.get_or_insert_default()).cannot_enforce_leases = true;
+        }
         policy
+    }
+
+    /// Returns whether it has no supervisors for leases, in a cluster that can know that.
+    pub(crate) fn lacks_leases(&self, options: &Options, host: usize) -> bool {
+        options.features.get("no-leases") > 0
+            && self.level.min(Level(options.level)) >= Level::SURVIVORS
+            && options.agents > 0
+            && host + 1 == options.servers + options.agents
     }
 
     /// Deletes everything on the disk. The next node gets a new id, which is drawn from

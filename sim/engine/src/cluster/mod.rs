@@ -17,6 +17,7 @@
 //! | `startup`, `damage`, `addresses` | the start of a node; damaged files; changes of addresses |
 //! | `tunnels` | the way of agents that only dial out |
 //! | `job_processes` | processes of jobs, which outlive their node |
+//! | `leases`, `survivors` | processes that their leases end, and those that nothing ends |
 //! | `receiver` | the webhook or mail server that gets the notifications |
 //! | `clients`, `workload`, `bulk_jobs` | the requests of clients |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
@@ -87,6 +88,7 @@ mod situations;
 mod slow_commits;
 mod snapshots;
 mod startup;
+mod survivors;
 mod tolerance;
 mod tunnels;
 mod voter_changes;

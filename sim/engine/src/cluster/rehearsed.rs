@@ -287,6 +287,7 @@ impl Sim {
             | Output::TakeOver(_)
             | Output::Release(_)
             | Output::Renew(..)
+            | Output::GiveUp(..)
             | Output::Keys(_)
             | Output::Repair(_)
             | Output::EndLeftover(_) => {}

@@ -520,6 +520,9 @@ impl Sim {
             self.checkers.note(Situation::LevelRaised);
         }
         self.note_reported(index, event);
+        if let NodeEvent::RunEnded(execution) = event {
+            self.check_choice_of_node(execution);
+        }
         if let (NodeEvent::VotersChanged { .. }, Some(node)) =
             (event, &mut self.machines[index].host)
         {
@@ -573,6 +576,7 @@ impl Sim {
             Output::Keys(task) => self.queue_key_task(index, task),
             Output::Release(id) => drop(self.machines[index].kept.remove(&id)),
             Output::Renew(id, request) => self.renew_lease(index, id, request),
+            Output::GiveUp(id, reason) => self.give_up_process(index, id, reason),
             Output::Kill { execution, reason } => self.kill_process(index, execution, reason),
             Output::ReadOutput { reader, question } => self.read_output(index, reader, question),
             Output::Tell(outgoing) => self.deliver_notification((index, life), &outgoing),

@@ -37,6 +37,7 @@ request_kinds! {
     FLEET: Drain = "drain";
     ACKNOWLEDGEMENTS: Acknowledge = "acknowledge";
     RERUNS: RerunMissing = "rerun-missing", MarkDone = "mark-done";
+    SURVIVORS: GiveUp = "give-up";
 }
 
 /// The fields that jobs have in Dkron, and forms of their schedules and commands.
@@ -48,9 +49,9 @@ const JOB_FIELDS: &str = "tags retries concurrency metadata ephemeral disabled s
 /// miss, give a pause an end, send requests that are planned on the same state, and name a wrong
 /// parent or parameter. Their processes take seconds to end when they are killed, or run for long.
 /// Their notification rules wait for several failures. Steps give lists of up to 20 items. Even a
-/// few jobs belong to three teams.
+/// few jobs belong to three teams. Processes survive their end. The last agent enforces no leases.
 const HABITS: &str = "team any-token recreate timed-pause race mistake slow-kill long-run \
-                      after-failures long-list three-teams";
+                      after-failures long-list three-teams survivor no-leases";
 
 /// With any number above 0, nodes join, renew their certificates, and rotate their keys.
 pub(crate) const CERTIFICATES: &str = "certificates";

@@ -238,7 +238,7 @@ fn feature_value(rng: &mut StdRng, name: &str) -> u32 {
         }
         "mistake" | "long-run" | "long-list" => &[10, 25],
         // These often find nothing to do.
-        "approve" | "rerun" | "backfill" | "save" | "slow-kill" => &[30, 90],
+        "approve" | "rerun" | "backfill" | "save" | "slow-kill" | "give-up" => &[30, 90],
         _ if RequestKind::ALL.iter().any(|kind| kind.1 == name) => &[5, 10, 25],
         _ => &[25, 50, 90],
     };

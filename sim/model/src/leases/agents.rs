@@ -134,10 +134,11 @@ impl Node {
                     Progress::NeedsLease(request) => Some(Output::Request(request, true)),
                     Progress::Leased { request, .. } => Some(Output::Request(request, false)),
                     Progress::Finished(_) => Some(Output::Result),
-                    Progress::Started(_) | Progress::Unstarted => None,
+                    Progress::Started(_) | Progress::Unstarted | Progress::Survives(_) => None,
                 }),
                 Effect::Kill { .. }
                 | Effect::EndLeftover(_)
+                | Effect::GiveUp(..)
                 | Effect::Refused { .. }
                 | Effect::Release(_) => {}
             }

@@ -103,6 +103,8 @@ scenarios! {
     lease_of_a_deposed_leader,
     leases_through_elections,
     leases_through_partitions,
+    leased_jobs_are_deleted_and_come_back,
+    survivors_through_outages,
     lost_server_and_a_clock_an_hour_back,
     many_pauses_end_together,
     more_due_at_once_than_an_entry_claims,

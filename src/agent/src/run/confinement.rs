@@ -6,7 +6,7 @@ use std::time::Duration;
 use cronclave_config::{AgentConfig, settings};
 use cronclave_core::node::policy::Policy;
 use cronclave_core::node::request::{Consistency, Reply, Request};
-use cronclave_exec::Confiner;
+use cronclave_exec::{Confiner, Executor};
 use cronclave_handle::client::Backend;
 use cronclave_handle::http_auth::HttpAuth;
 use cronclave_telemetry::Observed;
@@ -49,7 +49,7 @@ pub(super) fn confiner(config: &AgentConfig) -> Confiner {
 }
 
 /// Lets the node report what its executor refuses.
-pub(super) fn report_restrictions(config: &AgentConfig, policy: &mut Policy) {
+pub(super) fn report_restrictions(config: &AgentConfig, executor: &Executor, policy: &mut Policy) {
     let (mut restrictions, confiner) = (config.allowed.restrictions(), confiner(config));
     restrictions.cannot_confine = confiner.check_machine().err();
     match &restrictions.cannot_confine {
@@ -65,6 +65,8 @@ pub(super) fn report_restrictions(config: &AgentConfig, policy: &mut Policy) {
     }
     restrictions.confined = confiner.allowed.into_iter().filter(|it| !it.contains('/')).collect();
     restrictions.is_api_open = confiner.is_api_open;
+    restrictions.cannot_enforce_leases = !executor.enforces_leases();
+    restrictions.cannot_kill_others = !executor.can_signal_any_account();
     policy.restrictions = Some(Arc::new(restrictions));
 }
 

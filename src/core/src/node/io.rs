@@ -231,6 +231,10 @@ pub enum Input {
     /// A report of a storage that repairs itself.
     #[doc(hidden)]
     Repair(RepairEvent),
+    /// An execution had to end, but this is alive or not known to have ended. The description can
+    /// change. [`Input::RunFinished`] follows when it is gone, or after [`Output::GiveUp`].
+    #[doc(hidden)]
+    RunSurvives(ExecutionId, String),
 }
 
 /// An effect. The driver carries them out in order.
@@ -388,6 +392,10 @@ pub enum Output {
     /// this.
     #[doc(hidden)]
     Renew(ExecutionId, LeaseRequest),
+    /// Stop the wait of an [`Input::RunSurvives`], and answer with [`Input::RunFinished`]: lost,
+    /// with this reason and what may still be running.
+    #[doc(hidden)]
+    GiveUp(ExecutionId, String),
 }
 
 impl Output {

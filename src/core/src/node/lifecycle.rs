@@ -11,6 +11,7 @@
 //! has assigned to it before it heard of the stop.
 //!
 //! A node that detaches does not wait for its executions: its next start takes them over.
+//! No node waits for long for a process that it has failed to end. That execution stays active.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -375,7 +376,7 @@ impl Lifecycle {
         let is_hopeless = storage.full().is_some()
             && now >= since + OTHERS_MAX
             && (killed || agent.is_detached() || agent.running().next().is_none());
-        if !agent.is_settled() && !is_hopeless {
+        if !agent.can_stop() && !is_hopeless {
             return None;
         }
         if !is_closed {
@@ -415,7 +416,7 @@ impl Lifecycle {
         if (leads && now < since + OTHERS_MAX) || (has_results && now < since + RESULTS_MAX) {
             return;
         }
-        if ending == Ending::Hopeless || (agent.is_settled() && storage.is_idle()) {
+        if ending == Ending::Hopeless || (agent.can_stop() && storage.is_idle()) {
             self.stage = Stage::Over;
             self.effects.push_back(LifecycleEffect::Output(Output::Stopped));
         }

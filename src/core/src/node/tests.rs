@@ -235,6 +235,7 @@ impl Bench {
             | Output::Keys(_)
             | Output::Work(_)
             | Output::Renew(..)
+            | Output::GiveUp(..)
             | Output::Release(_) => {}
             Output::Repair(task) => panic!("this driver has not asked for repairs: {task:?}"),
             Output::Rehome { .. } | Output::Reincarnate { .. } | Output::Restart => {

@@ -140,6 +140,7 @@ impl Node {
             Input::Delivery(result) => self.lead.on_delivery(*result),
             Input::RunStarted { execution, at } => self.agent.on_started(at, execution),
             Input::RunFinished { execution, result } => self.agent.on_finished(execution, result),
+            Input::RunSurvives(execution, what) => self.agent.on_survivor(execution, &what),
             Input::OutputRead { reader, answer } => self.clients.on_output_read(reader, answer),
             Input::Retag(tags) => {
                 let all = self.config.all_tags(&tags);
@@ -538,13 +539,10 @@ impl Node {
                 agent::Effect::Renew(id, request) => {
                     self.outputs.push_back(Output::Renew(id, request))
                 }
-                agent::Effect::Report(report) => {
-                    // Without a leader the report can be dropped, because the agent repeats all
-                    // reports when one is known.
-                    if let Some(leader) = self.peers.leader_for_reports() {
-                        self.send_dispatch(leader, Dispatch::Report(report));
-                    }
+                agent::Effect::GiveUp(id, reason) => {
+                    self.outputs.push_back(Output::GiveUp(id, reason));
                 }
+                agent::Effect::Report(report) => self.send_report(report),
                 agent::Effect::Refused { execution, reason } => {
                     tracing::debug!(%execution, reason, "rejected an order");
                 }

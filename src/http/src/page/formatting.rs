@@ -185,6 +185,8 @@ pub(super) struct Run {
     pub(super) delays: String,
     /// Whether the execution is open on a node that does not answer.
     pub(super) is_silent: bool,
+    /// What its node has failed to end, while it is active.
+    pub(super) survivor: Option<String>,
     pub(super) is_open: bool,
 }
 
@@ -225,6 +227,9 @@ impl Run {
             is_overdue: execution.course.marks.is_overdue,
             delays: delays(execution, now),
             is_silent: false,
+            survivor: (execution.course.survivor.as_ref())
+                .filter(|_| execution.outcome.is_open())
+                .map(|it| it.what.clone()),
             is_open: execution.outcome.is_open(),
         }
     }

@@ -9,6 +9,7 @@
 //! them. [`output_processors`] are further destinations of the output, which a job can have with
 //! any executor. [`plugins`] of Dkron add executors and processors.
 
+pub(crate) mod account_changes;
 pub mod command_words;
 mod date_filters;
 mod docker;

@@ -14,6 +14,7 @@ pub use crate::model::outcome::Outcome;
 use crate::model::run_details::{Caller, InTurn, LinkProgress, RunRequest, StepExecution};
 use crate::model::run_status::Group;
 use crate::model::run_values::{Values, len_of};
+use crate::model::survivor::Survivor;
 use crate::model::text_ends::{error_line, last_line};
 use crate::model::workflow_run::{Start, StepStatus, WorkflowRun};
 use crate::time::{TICK, Wall};
@@ -190,6 +191,10 @@ pub struct ExecutionDetails {
     #[doc(hidden)]
     #[serde(default, rename = "has_lease_ended@2")]
     pub has_lease_ended: bool,
+    /// What its node could not end. A record keeps this only if it is lost by the node's silence.
+    #[doc(hidden)]
+    #[serde(default, rename = "survivor@2")]
+    pub survivor: Option<Box<Survivor>>,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because
@@ -381,6 +386,11 @@ impl Execution {
             Some(run) => run.failed_output().map_or("", |(_, output)| &output.text),
             None => &self.output,
         }
+    }
+
+    /// Returns the reason with which a client has stopped the wait for its survivor.
+    pub fn given_up(&self) -> Option<&String> {
+        self.course.survivor.as_ref()?.given_up.as_ref()
     }
 
     /// Returns whether an earlier attempt came before it.

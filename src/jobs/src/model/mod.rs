@@ -20,6 +20,7 @@
 //! | [`predecessors`] | the clusters that a recovery or a restore has replaced |
 //! | [`placement`], [`restrictions`] | where and as whom a job may run; what a node refuses |
 //! | [`absence`] | what the absence of a node means for an execution |
+//! | [`survivor`] | what still runs of an execution that had to end |
 //! | [`teams`] | the names, nodes and quotas of a team |
 //! | [`definitions`] | a job or a setting in one type, with its owner |
 //! | [`json`], [`valid`] | reads jobs from JSON, and checks them |
@@ -62,6 +63,8 @@ pub mod run_status;
 pub mod run_values;
 pub mod secrets;
 pub mod served_times;
+#[doc(hidden)]
+pub mod survivor;
 pub mod teams;
 pub mod text_ends;
 pub mod trusted_values;

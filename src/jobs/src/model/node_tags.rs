@@ -35,3 +35,10 @@ pub fn split_count<'a>(key: &'a str, value: &'a str) -> (&'a str, &'a str, Optio
         Some((value, count)) => (key, value, Some(count.parse().unwrap_or(0))),
     }
 }
+
+/// Returns the major and the minor number in the reserved tag `version` of a node.
+#[doc(hidden)]
+pub fn version(tags: &BTreeMap<String, String>) -> Option<(u32, u32)> {
+    let mut numbers = tags.get("version")?.split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+}

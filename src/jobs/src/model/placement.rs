@@ -9,8 +9,8 @@ use super::node_tags::{has, split_count};
 use super::nodes::KnownNode;
 use super::restrictions::{check_closed_api, check_confined};
 use super::teams::{Audience, Teams};
-use crate::executors::Executor;
 use crate::executors::plugins::{self, PluginKind};
+use crate::executors::{Executor, account_changes};
 
 /// A node, as far as it decides which jobs it gets.
 pub trait Host {
@@ -126,8 +126,19 @@ impl<'a> Demand<'a> {
         }
     }
 
-    fn starts_command(&self) -> bool {
+    /// Returns whether it runs a command on its node.
+    #[doc(hidden)]
+    pub fn starts_command(&self) -> bool {
         matches!(self.executor, Executor::Shell | Executor::Exec)
+    }
+
+    /// Returns the program or the setting with which its command leaves the account of the agent.
+    #[doc(hidden)]
+    pub fn account_change(&self) -> Option<&'a str> {
+        let config = self.starts_command().then_some(&self.spec.executor_config)?;
+        let has_su = config.get("su").is_some_and(|it| !it.trim().is_empty());
+        let program = config.get("command").and_then(account_changes::program_in);
+        program.or(has_su.then_some("the account in su"))
     }
 
     /// Returns the account of its command on a node. `None` stands for that of the agent, which is

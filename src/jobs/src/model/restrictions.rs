@@ -24,6 +24,12 @@ pub struct Restrictions {
     /// The reason why it cannot confine a process, as found at its start.
     #[serde(default, rename = "cannot_confine@2")]
     pub cannot_confine: Option<String>,
+    /// Whether it has no supervisor that could end an execution when its lease does.
+    #[serde(default, rename = "cannot_enforce_leases@2")]
+    pub cannot_enforce_leases: bool,
+    /// Whether it lacks the right to kill the processes of other accounts.
+    #[serde(default, rename = "cannot_kill_others@2")]
+    pub cannot_kill_others: bool,
 }
 
 impl Restrictions {

@@ -38,6 +38,7 @@
 //!   unanswered, and gets it again when it is back.
 
 mod leases;
+mod survivors;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -45,6 +46,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use self::leases::Leases;
+use self::survivors::Surviving;
 use super::launch::LaunchSpec;
 use super::lease::LeaseRequest;
 use super::message::{Order, Progress, Report};
@@ -139,6 +141,10 @@ pub enum Effect {
     /// A leader has granted this request for the lease of an execution that was launched.
     #[doc(hidden)]
     Renew(ExecutionId, LeaseRequest),
+    /// Stop waiting for what has survived the end of an execution, and call
+    /// [`Agent::on_finished`] with the outcome lost and this reason.
+    #[doc(hidden)]
+    GiveUp(ExecutionId, String),
 }
 
 /// The agent's journal and outbox. See the [module](self).
@@ -169,6 +175,8 @@ pub struct Agent {
     /// When everything is reported again.
     report_at: Mono,
     leases: Leases,
+    /// The running executions that the driver has failed to end.
+    survivors: BTreeMap<ExecutionId, Surviving>,
     effects: VecDeque<Effect>,
 }
 
@@ -518,6 +526,7 @@ impl Agent {
         let Some(entry) = self.journal.get_mut(&execution) else { return };
         // Only the first result counts, because it may be on its way to the leader already.
         if entry.stage == Stage::Running {
+            self.survivors.remove(&execution);
             // `fit` shortens the output if the outbox lacks room. `hold` only reserves that room.
             let result = self.outbox.fit(result);
             self.outbox.hold(execution, &result);
@@ -559,6 +568,7 @@ impl Agent {
         if now >= self.report_at {
             self.start(now);
             self.report_starts();
+            self.repeat_survivors();
             // The probe is one repeated result. Its acknowledgement shows that earlier ones were
             // lost.
             let probe = self.outbox.on_timeout();
@@ -582,6 +592,7 @@ impl Agent {
     pub fn report_all(&mut self) {
         self.report_starts();
         self.renew_all();
+        self.report_survivors();
         self.outbox.report_again();
         self.report_results();
     }
@@ -651,11 +662,15 @@ impl Agent {
     /// Returns whether everything that was started has a durable result, or is left to the next
     /// start of the node.
     pub fn is_settled(&self) -> bool {
-        self.journal.values().all(|entry| match entry.stage {
+        self.journal.values().all(|entry| self.has_settled(entry))
+    }
+
+    fn has_settled(&self, entry: &Entry) -> bool {
+        match entry.stage {
             Stage::Starting(_) | Stage::Ending(_) => false,
             Stage::Running => self.is_detached,
             Stage::Ended(_) => true,
-        })
+        }
     }
 
     /// Returns whether the journal is valid in a cluster that was recovered at `fork`, is in

@@ -12,6 +12,7 @@
 //!   recorded as missed. None is dropped. See [`due`].
 //! - A node that is overloaded gets no new runs: see [`backlog`].
 //! - An execution with a lease is not given up before that has ended: see [`leases`].
+//! - Nor is one of which something is known to be alive, unless a client asks: see [`survivors`].
 //! - Only one batch of claims is proposed at a time. The next one is calculated from its result.
 
 mod absences;
@@ -31,6 +32,7 @@ mod pass;
 mod pauses;
 mod place;
 mod room;
+mod survivors;
 mod young;
 
 use std::borrow::Cow;
@@ -199,6 +201,8 @@ pub struct Leader {
     pace: ClaimPace,
     order_scan: OrderScan,
     reporting: BTreeSet<(ExecutionId, bool)>,
+    /// The executions whose survivors are proposed but not applied.
+    surviving: BTreeSet<ExecutionId>,
     sent: BTreeMap<ExecutionId, (SessionId, Mono)>,
     silent_since: BTreeMap<NodeId, Mono>,
     /// When each execution on a node with a stalled disk was last reported to run.
@@ -259,6 +263,7 @@ impl Leader {
             pace: ClaimPace::default(),
             order_scan: OrderScan::default(),
             reporting: BTreeSet::new(),
+            surviving: BTreeSet::new(),
             sent: BTreeMap::new(),
             silent_since: BTreeMap::new(),
             heard: BTreeMap::new(),
@@ -380,7 +385,8 @@ impl Leader {
             let is_usable = |it: &&NodeView| count.is_none() || it.limits.can_hold(first.slots());
             return (first.is_workflow() || found.iter().any(is_usable)).then(Vec::new);
         }
-        let able = old_levels::able_nodes(&job.spec, false, nodes);
+        let able =
+            old_levels::able_nodes(&job.spec, false, job.spec.rules().lease.is_some(), nodes);
         Some(self.choose_new(state, job, &able)).filter(|targets| !targets.is_empty())
     }
 
@@ -409,7 +415,10 @@ impl Leader {
         let command = match progress {
             Progress::Started(at) => Command::Started { execution, at },
             Progress::Finished(result) => Command::Finished { execution, result },
-            Progress::Unstarted | Progress::NeedsLease(_) | Progress::Leased { .. } => return None,
+            Progress::Unstarted
+            | Progress::Survives(_)
+            | Progress::NeedsLease(_)
+            | Progress::Leased { .. } => return None,
         };
         self.reporting.insert((execution, ended)).then_some(command)
     }
@@ -445,13 +454,18 @@ fn available<'a>(nodes: impl Iterator<Item = &'a NodeView>) -> Vec<&'a NodeView>
 
 /// Returns why none of `nodes` can run a job.
 pub fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
+    no_node_with(spec, spec.rules().lease.is_some(), nodes)
+}
+
+/// The same for a run that `has_lease`, which may be that of its caller.
+fn no_node_with(spec: &JobSpec, has_lease: bool, nodes: &[NodeView]) -> String {
     let found = matching(spec, nodes).0;
     if !found.iter().any(|node| node.limits.can_hold(spec.slots()))
         && let Some(largest) = found.iter().filter_map(|node| node.limits.max_runs).max()
     {
         return Hold::TooLarge { needs: spec.slots(), largest, node: None }.to_string();
     }
-    old_levels::too_old_among(spec, &found).unwrap_or_else(|| no_match(spec, nodes))
+    old_levels::too_old_among(spec, has_lease, &found).unwrap_or_else(|| no_match(spec, nodes))
 }
 
 /// Returns the wall time of the earlier instant `at`, counted back from `now`. If the clock was set

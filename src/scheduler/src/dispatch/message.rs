@@ -51,6 +51,17 @@ pub enum Message {
         /// The request that is granted.
         request: LeaseRequest,
     },
+    /// Leader to agent: stop waiting for what has survived the end of this execution, and report it
+    /// as lost. Repeated until its end is in the log.
+    #[doc(hidden)]
+    GiveUp {
+        /// The leader's term.
+        term: Term,
+        /// The execution.
+        execution: ExecutionId,
+        /// The reason, for the execution history.
+        reason: String,
+    },
 }
 
 impl Message {
@@ -111,4 +122,8 @@ pub enum Progress {
         /// The request for the renewal.
         request: LeaseRequest,
     },
+    /// It had to end, but this is still alive. It comes beside the reports of its start, and only
+    /// to a leader that knows [level 12](crate::state::level::Level::SURVIVORS).
+    #[doc(hidden)]
+    Survives(String),
 }

@@ -83,7 +83,7 @@ impl<'a> AdmissionView<'a> {
             return Admission::Skip(pause);
         }
         match (job.spec.concurrency, self.open_run(job)) {
-            (Concurrency::Allow, _) | (_, None) => self.admit_by_capacity(&job.spec),
+            (Concurrency::Allow, _) | (_, None) => self.admit_by_capacity(job),
             // The leader ends their wait now.
             (_, Some(earlier)) if State::only_await_nodes(self.state.live_of(job)) => {
                 Admission::Wait(earlier)
@@ -114,12 +114,14 @@ impl<'a> AdmissionView<'a> {
     /// Decides about a new run after the earlier ones were cancelled for it.
     pub(crate) fn admit_replacement(&self, job: &Job) -> Admission {
         debug_assert_eq!(job.spec.concurrency, Concurrency::Replace);
-        self.open_run(job).map_or_else(|| self.admit_by_capacity(&job.spec), Admission::Wait)
+        self.open_run(job).map_or_else(|| self.admit_by_capacity(job), Admission::Wait)
     }
 
-    fn admit_by_capacity(&self, spec: &JobSpec) -> Admission {
+    fn admit_by_capacity(&self, job: &Job) -> Admission {
+        let spec = &*job.spec;
         let others_wait = || self.state.is_room_taken_by_queue(spec, self.now);
         let hold = self.pause(spec).filter(|_| self.lasting_pause(spec).is_none());
+        let hold = hold.or_else(|| self.deleted_run(job));
         let hold = hold.or_else(|| self.limit(spec, ExecutionId::default(), &[]));
         let hold = hold.or_else(|| self.quota(spec));
         let hold = hold.or_else(|| others_wait().then_some(Hold::QueuedBehindOthers));
@@ -244,6 +246,11 @@ impl<'a> AdmissionView<'a> {
         }
         if let Some(found) = self.found_beside(execution) {
             return Some(found);
+        }
+        if execution.course.step.is_none()
+            && let Some(deleted) = self.deleted_run(job)
+        {
+            return Some(deleted);
         }
         if !execution.is_approval()
             && let Some(Reached { label, max }) = self.state.lacking_yielded(execution)
@@ -386,6 +393,12 @@ impl AdmissionView<'_> {
             return None;
         }
         self.run_pause(&*self.state.job_of(execution)?, execution)
+    }
+
+    /// A job that comes back after its deletion waits for what still runs of it under a lease.
+    fn deleted_run(&self, job: &Job) -> Option<Hold> {
+        let Execution { id, node, .. } = &**self.state.leased_predecessor(job)?;
+        Some(Hold::LostAttempt { execution: *id, node: node.as_ref().map(|it| it.name.clone()) })
     }
 
     fn open_run(&self, job: &Job) -> Option<Hold> {

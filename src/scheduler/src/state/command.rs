@@ -222,6 +222,14 @@ pub enum Command {
     /// Changes join tokens, certificates or keys.
     #[doc(hidden)]
     Trust(Box<TrustChange>),
+    /// Records that something of an execution still runs, although its node has tried to end it.
+    #[doc(hidden)]
+    Survives {
+        /// The execution.
+        execution: ExecutionId,
+        /// The node's description of it.
+        what: String,
+    },
 }
 
 impl Command {

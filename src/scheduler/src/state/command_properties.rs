@@ -91,7 +91,8 @@ impl Command {
             Self::Nodes(_) | Self::Node(..) => Level::FLEET,
             Self::Acknowledge(_) => Level::ACKNOWLEDGEMENTS,
             Self::Pass => Level::PASSES,
-Self::Trust(_) => Level::TRUST,
+            Self::Trust(_) => Level::TRUST,
+            Self::Survives { .. } => Level::SURVIVORS,
             Self::Rule(ClusterRule::Notify { rule: Some(rule), .. }) => level_of_rule(rule),
             Self::Rule(ClusterRule::Secret { secret: Some(it), .. }) if it.users.is_some() => {
                 Level::TEAMS
@@ -230,6 +231,7 @@ Self::Trust(_) => Level::TRUST,
             | Self::Delivery(_)
             | Self::Nodes(_)
             | Self::Pass
+            | Self::Survives { .. }
             | Self::Told { .. } => none,
         }
     }
@@ -243,6 +245,7 @@ fn audited_run(command: &RunCommand) -> AuditedAs<'_> {
         RunCommand::Repeat(_) | RunCommand::MarkDone(_) => Act::MarkDone,
         RunCommand::Backfill(_) | RunCommand::ChangeBackfill(..) => Act::Backfill,
         RunCommand::CancelRerun(..) => Act::Rerun,
+        RunCommand::GiveUp(execution, reason) => return AuditedAs::Cancelled(*execution, reason),
         RunCommand::Rerun(rerun) => {
             let note = |BackfillTimes { options, times, .. }: &BackfillTimes| match times.len() {
                 1 => format!("rerun {}", options.from),
@@ -355,6 +358,7 @@ impl fmt::Display for Command {
             Self::Finished { execution, result } => {
                 write!(f, "execution {execution} {}", result.outcome.as_str())
             }
+            Self::Survives { execution, what } => write!(f, "{what} of {execution} survives"),
             Self::Refound { cluster, .. } => write!(f, "continue as cluster {cluster}"),
             Self::Raise { level, by } => write!(f, "raise the level to {level}, by version {by}"),
             Self::SetClock { to } => write!(f, "set the clock to {to}"),

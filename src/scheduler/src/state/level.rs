@@ -13,7 +13,7 @@
 //! | 9 | 0.5.0 | all from `ZoneRules` on; steps, joins by run, teams, slots and drains |
 //! | 10 | 0.6.0 | none; larger patterns, header filters of hooks, exact numbers, one deadline |
 //! | 11 | 0.7.0 | none; booleans, trusted values, `cannot confine`, incidents, leases, YAML |
-//! | 12 | 0.8.0 | none; processes that survive their end, leases of deleted jobs |
+//! | 12 | 0.8.0 | `Survives`; giving up, what nodes can enforce, leases of deleted jobs |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -257,6 +257,11 @@ impl Level {
     /// The first level at which the audit log keeps the YAML text of a job's version.
     #[doc(hidden)]
     pub const SOURCES: Self = Self(11);
+
+    /// The first level at which the cluster knows what survives the end of an execution and what a
+    /// node can enforce, and at which a job waits for the leases of a deleted one with its name.
+    #[doc(hidden)]
+    pub const SURVIVORS: Self = Self(12);
 
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);

@@ -27,7 +27,8 @@ pub enum Hold {
     Paused(Pause),
     /// The concurrency policy lets another run of the job go first.
     EarlierRun { policy: Concurrency, execution: ExecutionId },
-    /// The previous attempt was given up as lost, but still runs.
+    /// The previous attempt was given up as lost, but still runs; or an execution with a lease
+    /// does, whose job was deleted.
     LostAttempt { execution: ExecutionId, node: Option<NodeName> },
     /// `max` runs with a label are in progress.
     Limit { label: String, max: u32 },
@@ -152,7 +153,8 @@ pub(crate) enum Reason<'a> {
     PauseNotice(u32, &'a str),
     /// A leader has given up an execution whose node was silent for this long.
     Silence(Duration),
-    /// The same for an execution with a lease, which has ended in this time.
+    /// The same for an execution with a lease, which has expired in this time. Whether that has
+    /// ended its processes is known only to its node.
     LeaseEnded(Duration),
 }
 
@@ -181,7 +183,7 @@ impl fmt::Display for Reason<'_> {
             }
             Self::Silence(time) => write!(f, "{SILENCE}{} s", time.as_secs()),
             Self::LeaseEnded(time) => {
-                write!(f, "{}, so its lease has ended the run", Self::Silence(time))
+                write!(f, "{}, and its lease has expired", Self::Silence(time))
             }
             Self::NodeShrunk(max) => {
                 write!(f, "it needs more slots than its node has now: max-runs is {max}")

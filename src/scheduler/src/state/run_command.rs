@@ -43,6 +43,9 @@ pub enum RunCommand {
     CancelRerun(ExecutionId, Vec<JobName>),
     /// Marks a scheduled time as done.
     MarkDone(MarkDone),
+    /// Stops the wait for what has survived the end of this execution, with this reason.
+    #[doc(hidden)]
+    GiveUp(ExecutionId, String),
 }
 
 /// The missing work of many jobs, as a backfill for each of them.
@@ -142,12 +145,15 @@ impl RunCommand {
             Self::Backfill(plan) => slice::from_ref(&plan.job),
             Self::MarkDone(mark) => slice::from_ref(&mark.job),
             Self::Rerun(Rerun { jobs, .. }) | Self::CancelRerun(_, jobs) => jobs,
+            // Its job may be deleted.
+            Self::GiveUp(..) => &[],
         }
     }
 
     /// Returns the level that a cluster needs for the command.
     pub(super) fn level(&self) -> Level {
         match self {
+            Self::GiveUp(..) => Level::SURVIVORS,
             Self::MarkDone(mark) if !mark.results.is_empty() => Level::MISSING_WORK,
             Self::Repeat(repeat) if repeat.mark.is_some() => Level::RERUNS,
             Self::Rerun(_) | Self::CancelRerun(..) | Self::MarkDone(_) => Level::RERUNS,
@@ -178,6 +184,7 @@ impl fmt::Display for RunCommand {
             }
             Self::Rerun(it) => write!(f, "rerun {} runs of {} jobs", it.total(), it.jobs.len()),
             Self::CancelRerun(id, _) => write!(f, "cancel rerun {id}"),
+            Self::GiveUp(id, _) => write!(f, "give up execution {id}"),
             Self::MarkDone(MarkDone { request, .. }) => {
                 let note = request.mark.as_ref().map_or("", |mark| &mark.note);
                 write!(f, "mark {} as done: {note}", request.time.unwrap_or_default())

@@ -45,6 +45,14 @@ impl Checkers {
             !matches!(duty, Duty::Record(id)
                 if has_lease(*id) && Exemption::LeaseForgotten.allows(self.setup.may_set_back))
         });
+        let is_awaited = |id| {
+            self.model.actual.after.live_execution(id).is_some_and(|it| {
+                has_lease(id) && it.course.survivor.as_ref().is_some_and(|it| it.given_up.is_none())
+            })
+        };
+        duties.retain(|duty| {
+            !matches!(duty, Duty::GiveUp(id) if Exemption::SurvivorAwaited.allows(is_awaited(*id)))
+        });
         duties
     }
 

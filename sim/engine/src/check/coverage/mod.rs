@@ -267,6 +267,7 @@ situations! {
     ;
     // Rare ones, such as the preconditions of past bugs. Only their own plans have to reach them.
     EndedByLease = "process ended by its lease",
+    SurvivorGivenUp = "survivor given up",
     AgentMetDoubt =  "agent met a server whose log is in doubt",
     LeaderKnownByHearsay = "agent knows a leader that it has not met",
 CancelledRunFound = "cancelled and lost execution still runs",

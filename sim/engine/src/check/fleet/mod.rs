@@ -273,6 +273,7 @@ fn suits(state: &State, node: &KnownNode, job: &Job) -> bool {
     matches(node)
         && (!refuses(teams, node, name) || all_refuse())
         && node.drain.is_none()
+        && !super::terms::may_lack_lease(state, node, &job.spec)
         && node.profile.max_runs.is_none_or(|max| job.spec.slots() <= max)
 }
 

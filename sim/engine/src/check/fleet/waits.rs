@@ -158,6 +158,7 @@ fn may_start(state: &State, (execution, job): (&Execution, &Job), node: &KnownNo
         None => {
             (is_for_one_node(job) || needs_all(state, job))
                 && job.spec.concurrency == Concurrency::Allow
+                && !crate::check::terms::awaits_deleted(state, &job.spec.name)
         }
     };
     has_way

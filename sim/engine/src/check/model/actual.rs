@@ -10,6 +10,7 @@
 //! | whether a workflow waits to avoid a deadlock | `runs` |
 //! | the runs of a job with a backfill or a rerun: see [`declined`](super::declined) | `steps` |
 //! | whether slots or a drain hold a run back; when failures pause a job | `fleet` |
+//! | whether a new run waits for one of a deleted job | `leases` |
 //! | whether a quota holds a run back, and what a member of a team may change | `teams` |
 
 use std::collections::BTreeMap;
@@ -33,7 +34,7 @@ use super::executions::ExpectedExecution;
 use super::run_lifecycle::OPEN_MAX;
 use super::state::Model;
 use super::steps::EntryContext;
-use crate::check::terms::{has_label, is_for, is_under, owns, refuses, team_of};
+use crate::check::terms::{self, has_label, is_for, is_under, owns, refuses, team_of};
 
 /// A leader may have decided by drains and teams that were changed this long ago.
 const OUTDATED_FOR: Duration = Duration::from_secs(3);
@@ -115,6 +116,7 @@ impl Model {
         let mut nodes = targets.iter().filter_map(|it| self.actual.before.known_node(&it.name));
         execution.is_some_and(|it| it.node.is_none() && it.started_at.is_none())
             && (self.has_quota(&spec.name)
+                || terms::awaits_deleted(&self.actual.after, &spec.name)
                 || nodes.any(|it| it.drain.is_some() || it.profile.max_runs.is_some())
                 || (self.rules.is_limited(spec) && !self.knows_queue_of(spec))
                 || self.is_in_demand(spec))
@@ -207,6 +209,7 @@ impl Model {
         has_room
             && !self.old_nodes.get(node).is_some_and(is_too_old)
             && !known.is_some_and(|it| is_shunned(it) || refuses(&self.rules.teams, it, &spec.name))
+            && !known.is_some_and(|it| terms::may_lack_lease(state, it, spec))
             && [None, Some(node.clone())].into_iter().all(is_settled)
             && is_for(&self.rules.teams, node.as_str(), &spec.name)
     }

@@ -129,7 +129,7 @@ impl Model {
             // Notifications are compared by a checker of their own.
             Command::Told { .. } | Command::Delivery(_) | Command::Run(_) => true,
             // In the model, a changed setting reaches all jobs at once.
-            Command::Pass | Command::Acknowledge(_) => true,
+            Command::Pass | Command::Acknowledge(_) | Command::Survives { .. } => true,
 
             Command::Raise { level, .. } => self.raise(*level),
         }
@@ -397,6 +397,7 @@ fn write_of(entry: &Stamped, fate: WriteResult) -> Option<Step> {
         | Command::Acknowledge(_)
         | Command::Trust(_)
         | Command::Pass
+        | Command::Survives { .. }
         | Command::ZoneRules { .. }
         | Command::Access(_) => return None,
     };

@@ -213,6 +213,7 @@ impl Model {
         let copy = state.open_execution(ours.id).filter(|_| self.is_copied(ours.id));
         if self.executions.found_before(ours).is_some()
             || copy.is_some_and(|it| state.found_before(it).is_some())
+            || crate::check::terms::waits_for_deleted(state, ours.id)
         {
             return Some(Blocker::Busy);
         }

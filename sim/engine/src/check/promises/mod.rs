@@ -342,6 +342,7 @@ pub(super) fn suits(state: &State, nodes: &Availability, node: &KnownNode, spec:
     Wants::of(spec).zip(nodes.profile_of(it.id)).is_some_and(|(wants, node)| wants.fits(node))
         && !(it.has_left || node.drain.is_some() || was_expelled(state, &it.name))
         && it.runs_jobs
+        && !super::terms::may_lack_lease(state, node, spec)
         && !refuses(state.teams(), node, &spec.name)
         && is_node_for(state.teams(), it.name.as_str(), &spec.name)
         && it.max_runs.is_none_or(|max| spec.slots() <= max)

@@ -332,6 +332,9 @@ impl<'a> Promise<'a> {
 
     /// `steps`: which steps and times run afterwards.
     fn run_command(&mut self, command: &'a RunCommand) {
+        if let RunCommand::GiveUp(id, _) = command {
+            return self.give_up(*id);
+        }
         let (state, name) = (self.state, command.job());
         let (job, last) = (self.on_job(Rank::Operator, name), state.backfill_of(name));
         let open = || job.into_iter().flat_map(|job| state.open_of(job));
@@ -651,6 +654,17 @@ impl<'a> Promise<'a> {
                 .cancellable(id)
                 .or(after.find(id))
                 .is_some_and(|it| it.outcome == Outcome::Cancelled || it.course.cancelled.is_some())
+        });
+    }
+
+    /// `leases`: its node stops the wait.
+    fn give_up(&mut self, id: ExecutionId) {
+        let (execution, live) = (self.state.cancellable(id), self.state.live_execution(id));
+        self.rank = Rank::Operator;
+        self.job = execution.and_then(|it| self.state.job(&it.job)).map(Arc::as_ref);
+        self.refuse(Reject::Ended, live.is_none_or(|it| it.course.survivor.is_none()));
+        self.then("the execution is given up", move |after, _| {
+            after.state.live_execution(id).is_some_and(|it| it.given_up().is_some())
         });
     }
 

@@ -389,6 +389,13 @@ impl JobRules {
         self.cancelled.iter().find_map(|(id, since)| {
             let expected =
                 model.executions.get(*id).filter(|expected| expected.is_of(&model.jobs))?;
+            // The checker `leases` judges the wait for a survivor.
+            model
+                .actual
+                .after
+                .live_execution(*id)
+                .is_none_or(|it| it.course.survivor.is_none())
+                .then_some(())?;
             let up = availability.up_since(expected.node?)?;
             let is_late = up.max(*since) + BOOKED_MAX < now;
             let text = || format!("{id} was cancelled at {since}, but has not ended: {expected:?}");

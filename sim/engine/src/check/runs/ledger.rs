@@ -439,7 +439,10 @@ impl Ledger {
         if expected.outcome != Outcome::Lost || expected.node.is_none() {
             return;
         }
-        let excused = expected.node.is_some_and(|node| availability.may_be_given_up(node, opened));
+        // The checker `leases` judges whether a node may stop waiting for a survivor.
+        let excused =
+            self.ends.get(&id).is_some_and(|it| it.is_heard && it.outcome == Outcome::Lost)
+                || expected.node.is_some_and(|node| availability.may_be_given_up(node, opened));
         self.count.check(judge, excused, || {
             format!("{expected:?} is given up as lost, but no fault affected its node")
         });

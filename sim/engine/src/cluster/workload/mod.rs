@@ -22,7 +22,7 @@ mod settings;
 mod steps;
 pub(crate) mod usage;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -71,6 +71,8 @@ pub(super) struct Workload {
     violation: Option<(&'static str, String)>,
     /// A client's plan for all missing work from this time on, which is still to be judged.
     rerun_plan: Option<(Wall, RerunPlan)>,
+    /// The executions that a client has asked to give up.
+    pub(super) given_up: BTreeSet<ExecutionId>,
     pub(super) usage: usage::Usage,
 }
 
@@ -308,6 +310,7 @@ impl Client<'_> {
             Kind::RunAs if self.is_careful() => return self.run_for(&name),
             Kind::RunAs => self.run_as(name)?,
             Kind::Cancel => self.cancel()?,
+            Kind::GiveUp => self.give_up()?,
             Kind::Approve => self.approve()?,
             Kind::Acknowledge => self.acknowledge()?,
             Kind::Pause => self.pause_jobs(name),

@@ -86,6 +86,15 @@ impl Client<'_> {
         Some(Write::Cancel { execution, reason: "it is not needed".to_owned() })
     }
 
+    /// Gives up an execution that `status` names, or seldom one that it does not name.
+    pub(super) fn give_up(&mut self) -> Option<Write> {
+        let named = self.one_of(self.state.survivors())?;
+        let other = if self.happens(10) { self.one_of(self.state.assigned()) } else { None };
+        let id = other.unwrap_or(named).id;
+        self.memory.given_up.insert(id);
+        Some(Write::Run(Box::new(RunCommand::GiveUp(id, "given up by a client".to_owned()))))
+    }
+
     pub(super) fn approve(&mut self) -> Option<Write> {
         let execution = self.one_of(self.state.waiting().filter(|it| it.is_approval()))?;
         let (job, execution, is_approved) = (execution.job.clone(), execution.id, self.happens(80));

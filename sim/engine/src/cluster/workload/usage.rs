@@ -64,6 +64,9 @@ impl Sim {
         let op = spec.config.get("command").and_then(|it| token(it.split(' ').next()?));
         let of_job = op.and_then(|op| usage.jobs.remove(&(op, spec.job.clone())));
         usage.used.extend(of_job.into_iter().flatten());
+        let is_avoided = spec.run.lease.is_some()
+            && (0..self.machines.len()).any(|it| self.machines[it].lacks_leases(options, it));
+        usage.used.extend(is_avoided.then_some("no-leases"));
         let has = [
             options.dials_out(host),
             self.machines[host].max_runs.is_some(),

@@ -254,6 +254,7 @@ impl Bench {
             | Output::Tell(_)
             | Output::Release(_)
             | Output::Renew(..)
+            | Output::GiveUp(..)
             | Output::Work(_)
             | Output::Repair(_)
             | Output::Keys(_) => {}

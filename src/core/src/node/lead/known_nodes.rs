@@ -179,6 +179,10 @@ fn restrictions_of(hello: &Hello, level: Level) -> Option<Arc<Restrictions>> {
     if level < Level::CANNOT_CONFINE && all.cannot_confine.is_some() {
         Arc::make_mut(&mut all).cannot_confine = None;
     }
+    if level < Level::SURVIVORS && (all.cannot_enforce_leases || all.cannot_kill_others) {
+        let all = Arc::make_mut(&mut all);
+        (all.cannot_enforce_leases, all.cannot_kill_others) = (false, false);
+    }
     (level >= Level::NODE_RESTRICTIONS && all.text_len() <= TEXTS_LEN_MAX).then_some(all)
 }
 

@@ -28,7 +28,10 @@ impl Lead {
         let started = match report.progress {
             Progress::NeedsLease(_) => None,
             Progress::Leased { started, .. } => started,
-            Progress::Started(_) | Progress::Finished(_) | Progress::Unstarted => {
+            Progress::Started(_)
+            | Progress::Finished(_)
+            | Progress::Unstarted
+            | Progress::Survives(_) => {
                 return Some(report);
             }
         };

@@ -45,6 +45,7 @@ pub(super) enum Own {
         ack: Option<NodeId>,
         bytes: u64,
     },
+    Survivor(ExecutionId),
     Admit(NodeId),
     Settle,
     Raise,
@@ -68,6 +69,7 @@ impl Own {
             Self::Report { bytes, .. } => bytes,
             Self::Claim
             | Self::Overdue
+            | Self::Survivor(_)
             | Self::Admit(_)
             | Self::Settle
             | Self::Raise
@@ -220,6 +222,7 @@ impl Lead {
         match (own, &mut leading.stage) {
             (Own::Claim, Fresh::Yes(leader)) => leader.on_claimed(),
             (Own::Report { execution, .. }, Fresh::Yes(leader)) => leader.on_reported(execution),
+            (Own::Survivor(id), Fresh::Yes(leader)) => leader.on_survivor_noted(id),
             (Own::Place, Fresh::Yes(leader)) => leader.on_placed(),
             (Own::Mark, Fresh::Yes(leader)) => leader.on_marked(),
             (Own::EndPauses, Fresh::Yes(leader)) => leader.on_pauses_ended(),
@@ -234,6 +237,7 @@ impl Lead {
             | (
                 Own::Claim
                 | Own::Report { .. }
+                | Own::Survivor(_)
                 | Own::Place
                 | Own::Mark
                 | Own::EndPauses

@@ -229,6 +229,7 @@ impl Lead {
             Progress::Finished(result) => (true, weight_of(result)),
             Progress::Started(_) => (false, 0),
             Progress::Unstarted => return self.on_unstarted(context, from, execution),
+            Progress::Survives(what) => return self.on_survivor(context, wall, execution, what),
             Progress::NeedsLease(_) | Progress::Leased { .. } => return,
         };
         // If the claim is applied and no result is awaited, the end is already recorded, and only
@@ -287,6 +288,15 @@ impl Lead {
             // entry is committed.
             let ack = has_ended.then_some(from);
             self.propose_own(wall, command, Own::Report { execution, ack, bytes });
+        }
+    }
+
+    /// A node has failed to end `what` of an execution.
+    fn on_survivor(&mut self, context: &Context<'_>, wall: Wall, id: ExecutionId, what: &str) {
+        if let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading
+            && let Some(command) = leader.on_survivor(context.state, id, what)
+        {
+            self.propose_own(wall, command, Own::Survivor(id));
         }
     }
 

@@ -12,6 +12,7 @@
 
 mod credentials;
 mod incidents;
+mod leases;
 mod limits;
 mod overload;
 mod storage;
@@ -32,7 +33,7 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 41] = [
+pub const NAMES: [&str; 43] = [
     "agents_of_other_cluster",
     "catching_up",
     "certificate_ends",
@@ -46,6 +47,7 @@ pub const NAMES: [&str; 41] = [
     "history_lost",
     "jobs_unconfined",
     "key_mismatch",
+    "lease_not_enforced",
     "limit_reached",
     "log_in_doubt",
     "no_leader",
@@ -57,6 +59,7 @@ pub const NAMES: [&str; 41] = [
     "overloaded",
     "paused",
     "peer_port_blocked",
+    "process_survives",
     "quorum_lost",
     "runs_late",
     "runs_missed",
@@ -233,6 +236,8 @@ pub fn find(known: &Known<'_>) -> Vec<Problem> {
         found.in_notifications(state);
         found.in_zone_rules(state, known.right_time());
         found.in_limits(known, state);
+        found.in_survivors(state);
+        found.in_leases(state);
         found.in_teams(known, state);
         found.in_incidents(known, state);
         found.in_credentials(known, state);

@@ -1,10 +1,11 @@
 //! The part of a turn that passes each message of a peer, or of this node, to the part it is for.
 
 use crate::consensus;
-use crate::dispatch::message::Message as Dispatch;
+use crate::dispatch::message::{Message as Dispatch, Progress, Report};
 use crate::id::NodeId;
 use crate::node::Node;
 use crate::node::peers::message::Message;
+use crate::state::level::Level;
 
 impl Node {
     pub(super) fn on_message(&mut self, from: NodeId, message: Message) {
@@ -83,6 +84,17 @@ impl Node {
         }
     }
 
+    /// Sends a report to the leader. Without one it can be dropped, because the agent repeats all
+    /// reports when one is known.
+    pub(super) fn send_report(&mut self, report: Report) {
+        let Some(leader) = self.peers.leader_for_reports() else { return };
+        // An older version cannot read it, and would end the session.
+        let is_new = matches!(report.progress, Progress::Survives(_));
+        if !is_new || self.peers.hello_of(leader).is_some_and(|it| it.level >= Level::SURVIVORS) {
+            self.send_dispatch(leader, Dispatch::Report(report));
+        }
+    }
+
     pub(super) fn on_dispatch(&mut self, from: NodeId, message: Dispatch) {
         match message {
             // The execution would fail, because this node cannot decrypt its secrets yet. It is
@@ -96,6 +108,9 @@ impl Node {
             }
             Dispatch::Cancel { term, execution, reason } => {
                 self.agent.on_cancel(term, execution, reason);
+            }
+            Dispatch::GiveUp { term, execution, reason } => {
+                self.agent.on_give_up(term, execution, reason);
             }
             Dispatch::Inquire { term, execution } => self.agent.on_inquiry(term, execution),
             Dispatch::Renewal { execution, request } => self.agent.on_renewal(execution, request),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use cronclave_base::id::NodeName;
 use cronclave_jobs::model::job::JobSpec;
-use cronclave_jobs::model::node_tags::fits;
+use cronclave_jobs::model::node_tags::{fits, version};
 
 /// The first version with `kill_grace`: its major and minor number.
 const KILL_GRACE: (u32, u32) = (0, 5);
@@ -30,11 +30,6 @@ pub(crate) fn warning<'a>(
         "kill_grace has no effect on the node {first}{more}, where a timeout kills at once: \
          upgrade to version 0.5.0 or later"
     ))
-}
-
-fn version(tags: &BTreeMap<String, String>) -> Option<(u32, u32)> {
-    let mut numbers = tags.get("version")?.split('.').map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use cronclave_jobs::executors::{Executor, Named};
 use cronclave_jobs::model::access::Rank;
 use cronclave_jobs::model::job::{Job, JobSpec};
 use cronclave_jobs::model::json::SpecError;
+use cronclave_jobs::model::placement::Demand;
 use cronclave_jobs::model::{json, valid};
 use cronclave_net::url::escape;
 use cronclave_schedule::Schedule;
@@ -323,13 +324,16 @@ async fn about_teams(asked: &ApiCall, spec: &JobSpec) -> Result<Vec<String>, Api
     Ok(warnings)
 }
 
-/// Returns the warnings about the slots, nodes, pause and linked jobs of a saved job. A job
+/// Returns the warnings about the slots, nodes, lease, pause and linked jobs of a saved job. A job
 /// without these options is spared the read.
 async fn about_placement(asked: &ApiCall, spec: &JobSpec) -> Result<Vec<String>, ApiError> {
     let rules = spec.rules();
     let has_numbers = rules.slots.or(rules.pause_after_failures).is_some();
     let has_links = rules.depends_on_past || rules.steps.links().next().is_some();
-    if !has_numbers && !has_links && !rules.sticky && rules.prefer.is_empty() {
+    // It may inherit one, which matters most if it changes its account.
+    let has_lease = rules.lease.is_some()
+        || spec.tasks().any(|(_, task)| Demand::of(&task).account_change().is_some());
+    if !has_numbers && !has_links && !has_lease && !rules.sticky && rules.prefer.is_empty() {
         return Ok(Vec::new());
     }
     let state = asked.whole_state(Consistency::Stale).await?;

@@ -19,7 +19,7 @@ use cronclave_scheduler::view::{ExecutionView, JobView};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::waits;
+use super::{survivors, waits};
 use crate::api::cluster::nodes;
 use crate::api::jobs::job_in_path::named;
 use crate::computing::compute;
@@ -117,7 +117,11 @@ pub(crate) async fn cancel(
             false => ended(),
         });
     };
-    let reason = match asked.params.value("reason") {
+    let (note, gives_up) = (asked.params.value("reason"), asked.params.flag("give_up"));
+    if gives_up && view.state.survivors().all(|it| it.id != id) {
+        return Err(survivors::none_of(&format!("execution {id}")));
+    }
+    let reason = match note {
         Some(reason) => format!("cancelled by a client: {reason}"),
         None => "cancelled by a client".to_owned(),
     };
@@ -128,6 +132,9 @@ pub(crate) async fn cancel(
             true => ended(),
             false => rejected(&name, reject),
         });
+    }
+    if gives_up {
+        survivors::give_up(&asked, execution, note.unwrap_or_default()).await?;
     }
     let mut execution = Execution::clone(execution);
     execution.course.cancelled = Some(String::new());

@@ -17,4 +17,5 @@ pub(crate) mod run_records;
 pub(crate) mod run_search;
 pub(crate) mod run_tally;
 pub(crate) mod run_view;
+mod survivors;
 pub(crate) mod waits;

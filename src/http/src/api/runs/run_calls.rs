@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use super::run_options::for_rest;
 use super::run_records::{self, Run};
 use super::run_view::RunView;
-use super::{missing_work, waits};
+use super::{missing_work, survivors, waits};
 use crate::ApiCall;
 use crate::api::access::selection;
 use crate::api::jobs::job_in_path::{find, named};
@@ -58,6 +58,8 @@ type RunPath = Result<Path<(String, String)>, PathRejection>;
 pub(crate) struct CancelBody {
     /// Reason, which is stored with the run.
     reason: Option<String>,
+    /// Also stop waiting for processes that their nodes have failed to end.
+    give_up: Option<bool>,
 }
 
 /// The steps that run again. By default those that have failed or were blocked.
@@ -159,13 +161,20 @@ pub(crate) async fn cancel(
     body: Body,
 ) -> Result<Response, ApiError> {
     let (name, id) = job_and_run(path)?;
-    let CancelBody { reason } = read(&asked, body).await?;
-    let reason = match checked_reason(reason)?.as_str() {
+    let CancelBody { reason, give_up } = read(&asked, body).await?;
+    let (note, gives_up) = (checked_reason(reason)?, give_up == Some(true));
+    let reason = match note.as_str() {
         "" => "cancelled by a client".to_owned(),
         reason => format!("cancelled by a client: {reason}"),
     };
-    let zone = zone_of(&asked.view(ApiCall::deadline()).await?.state, &name)?;
+    let first = asked.view(ApiCall::deadline()).await?;
+    let zone = zone_of(&first.state, &name)?;
     let execution = run_records::record(&asked, &name, &id).await?;
+    let surviving = first.state.survivors().filter(|it| gives_up && it.run() == execution.run());
+    let surviving: Vec<_> = surviving.collect();
+    if gives_up && surviving.is_empty() {
+        return Err(survivors::none_of(&format!("run {}", execution.run())));
+    }
     let (mut tried, mut has_cancelled) = (BTreeSet::new(), false);
     // An execution that has just ended may have left a retry, so the open ones are listed again.
     for _ in 0..ATTEMPTS_MAX {
@@ -177,6 +186,9 @@ pub(crate) async fn cancel(
         let open = open
             .filter(|row| row.group == execution.group)
             .chain(lost)
+            // A second cancel would also end the steps that clean up.
+            .filter(|row| !gives_up || row.course.cancelled.is_none())
+            .chain(surviving.iter().copied())
             .map(|execution| execution.id);
         let (open, mut has_changed) = (open.collect::<Vec<_>>(), false);
         for execution in open.into_iter().filter(|id| tried.insert(*id)) {
@@ -193,6 +205,9 @@ pub(crate) async fn cancel(
     }
     if !has_cancelled {
         return Err(ApiError::Conflict(format!("run {} has already ended", execution.run())));
+    }
+    for execution in surviving {
+        survivors::give_up(&asked, execution, &note).await?;
     }
     let run = after_write(&asked, &name, Run { record: execution, others: Vec::new() }).await;
     Ok(show(asked, StatusCode::ACCEPTED, run, zone).await)

@@ -140,9 +140,9 @@ impl Options {
 }
 
 /// Programs that never start one of their arguments.
-pub(super) const HARMLESS: &str = ": [ [[ cat cd chmod chown cp curl echo egrep fail2ban-client \
-    grep jq ln logger ls mkdir mv pgrep pkill printf rm service systemctl tee test touch type ufw \
-    wc which";
+pub(in crate::executors) const HARMLESS: &str = ": [ [[ cat cd chmod chown cp curl echo egrep \
+    fail2ban-client grep jq ln logger ls mkdir mv pgrep pkill printf rm service systemctl tee test \
+    touch type ufw wc which";
 
 /// Programs that write their input or their arguments to a file that an argument names.
 pub(super) const WRITERS: &str = "cp dd install ln mv sed sponge tee";
@@ -152,12 +152,12 @@ pub(super) const CODE_VARIABLES: [&str; 5] =
     ["BASH_ENV", "GIT_SSH_COMMAND", "PROMPT_COMMAND", "PS4", "RSYNC_RSH"];
 
 /// Returns whether `word` is in a list of words that spaces separate.
-pub(super) fn is_among(word: &str, list: &str) -> bool {
+pub(in crate::executors) fn is_among(word: &str, list: &str) -> bool {
     list.split(' ').any(|it| it == word)
 }
 
 /// Returns the last part of a path.
-pub(super) fn base_name(path: &str) -> &str {
+pub(in crate::executors) fn base_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()
 }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use super::place::{holds_up_others, node_wait_expired};
 use super::room::target;
+use super::survivors::with_survivor;
 use super::{
     CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, ORDERS_MAX, Step, old_levels, pause_after_scan,
     wake_at,
@@ -82,8 +83,9 @@ impl Leader {
         let execution = state.cancellable(id)?;
         if execution.started_at.is_some() {
             // A node with an older disk may not know its own processes. It is asked again.
-            return (!self.leases.may_be_held(execution))
-                .then(|| lost("its node has no record of it"));
+            let may_run = self.leases.may_be_held(execution) || self.awaits_survivor(execution);
+            return (!may_run)
+                .then(|| lost(&with_survivor(execution, "its node has no record of it")));
         }
         if !self.absences.unstarted.contains(&id) && self.absences.asked.remove(&id).is_some() {
             self.absences.unstarted.insert(id);

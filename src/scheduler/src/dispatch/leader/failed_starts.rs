@@ -37,7 +37,10 @@ impl Leader {
         let node = execution.node.as_ref().filter(|_| execution.outcome == Outcome::Claimed)?;
         let result = match &report.progress {
             Progress::Finished(result) if result.outcome == Outcome::Failed => result,
-            Progress::Unstarted | Progress::NeedsLease(_) | Progress::Leased { .. } => return None,
+            Progress::Unstarted
+            | Progress::Survives(_)
+            | Progress::NeedsLease(_)
+            | Progress::Leased { .. } => return None,
             Progress::Finished(_) | Progress::Started(_) => {
                 self.failed_starts.remove(&node.id);
                 return None;

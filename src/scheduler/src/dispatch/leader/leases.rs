@@ -18,7 +18,7 @@ use crate::state::State;
 use crate::time::{Mono, Now, Wall};
 
 /// The reason of an execution that still runs after it was given up, as on a frozen machine.
-const OUTLIVED: &str = "its lease has ended the run: its node has come back too late";
+const OUTLIVED: &str = "it still ran when its node came back, although its lease had expired";
 
 /// A leader's grants, and its wait for the leases of a lost cluster.
 #[derive(Debug)]
@@ -94,7 +94,10 @@ impl Leader {
         let (request, needs_order, runs) = match it.progress {
             Progress::NeedsLease(request) => (request, true, false),
             Progress::Leased { started, request } => (request, false, started.is_some()),
-            Progress::Started(_) | Progress::Finished(_) | Progress::Unstarted => return None,
+            Progress::Started(_)
+            | Progress::Finished(_)
+            | Progress::Unstarted
+            | Progress::Survives(_) => return None,
         };
         let (term, execution) = (self.term, it.execution);
         if may_hold(state, execution, node) {

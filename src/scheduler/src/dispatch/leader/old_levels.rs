@@ -125,12 +125,13 @@ impl Leader {
 pub(super) fn able_nodes<'a>(
     spec: &JobSpec,
     is_step: bool,
+    has_lease: bool,
     nodes: &'a [NodeView],
 ) -> Cow<'a, [NodeView]> {
     let needs_new = || is_step || spec.uses_run_values() || spec.rules().confined;
     let is_new = |node: &NodeView| {
         (node.level >= Level::STEPS || !needs_new())
-            && check_lease(node, spec.rules().lease.is_some()).is_ok()
+            && check_lease(node, has_lease).is_ok()
             && check_settings(node, spec, spec.executor_config.iter()).is_ok()
     };
     if nodes.iter().all(is_new) || node_count(&spec.tags).is_none() {
@@ -140,13 +141,17 @@ pub(super) fn able_nodes<'a>(
 }
 
 /// Returns why a job has got none of its matching nodes, if one of them has an older version.
-pub(super) fn too_old_among(spec: &JobSpec, nodes: &[&NodeView]) -> Option<String> {
+pub(super) fn too_old_among(
+    spec: &JobSpec,
+    has_lease: bool,
+    nodes: &[&NodeView],
+) -> Option<String> {
     nodes.iter().find_map(|node| {
         let checked = match spec.rules().confined {
             true => check_confinement(node),
             false => check_steps(node, || true),
         };
-        let checked = check_lease(node, spec.rules().lease.is_some()).and(checked);
+        let checked = check_lease(node, has_lease).and(checked);
         checked.and_then(|()| check_settings(node, spec, spec.executor_config.iter())).err()
     })
 }
@@ -160,6 +165,11 @@ pub(super) fn can_cancel(node: &NodeView) -> bool {
 /// Returns whether a node can say that it has not started an execution, and never will.
 pub(super) fn can_withdraw(node: &NodeView) -> bool {
     node.level >= Level::ABSENCES
+}
+
+/// Returns whether a node can stop the wait for a survivor.
+pub(super) fn can_give_up(node: &NodeView) -> bool {
+    node.level >= Level::SURVIVORS
 }
 
 /// Checks that a node would not use the reference to a secret instead of the secret.
@@ -187,8 +197,11 @@ pub(super) fn check_settings<'a>(
     )
 }
 
-/// Checks that a node would not ignore the lease of an execution that `has_lease`.
+/// Checks that a node would neither ignore nor refuse the lease of an execution that `has_lease`.
 pub(super) fn check_lease(node: &NodeView, has_lease: bool) -> Result<(), String> {
+    if has_lease && node.audience.restrictions().is_some_and(|it| it.cannot_enforce_leases) {
+        return Err(format!("{} cannot enforce a lease: see its log", node.name));
+    }
     refuse(node, has_lease && node.level < Level::LEASES, "which cannot enforce a lease")
 }
 

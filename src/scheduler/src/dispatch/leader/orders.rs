@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::backlog::Backlog;
+use super::survivors::with_survivor;
 use super::{
     Leader, NodeView, ORDER_REPEAT, ORDERS_MAX, Step, confinement, old_levels, pause_after_scan,
     wake_at,
@@ -165,6 +166,13 @@ impl Leader {
             return;
         }
         match pass.sessions.get(&target.id) {
+            Some((_, node))
+                if old_levels::can_give_up(node)
+                    && let Some(reason) = execution.given_up().cloned() =>
+            {
+                let (term, execution) = (self.term, execution.id);
+                self.ask(now, (node, execution), Message::GiveUp { term, execution, reason }, step);
+            }
             Some((_, node))
                 if old_levels::can_cancel(node) && execution.course.cancelled.is_some() =>
             {
@@ -376,6 +384,9 @@ impl Leader {
             nodes.iter().all(|node| node.id != target.id || node.session.is_none()),
             "an execution is not lost while its node is reachable"
         );
+        if self.awaits_survivor(execution) {
+            return;
+        }
         let reborn = |node: &NodeView| node.name == target.name && node.id != target.id;
         // A node with the same name and a new id has lost its journal, so it will never report. But
         // it may be on another machine, with the old process still running, so a lease has to
@@ -383,7 +394,7 @@ impl Leader {
         let lease = execution.course.lease;
         if lease.is_none() && nodes.iter().any(|node| node.session.is_some() && reborn(node)) {
             let reason = "its node returned with an empty disk";
-            return self.give_up(execution.id, reason, step);
+            return self.give_up(execution.id, &with_survivor(execution, reason), step);
         }
         let since = *self.silent_since.entry(target.id).or_insert(now.mono);
         let heard = self.heard.get(&execution.id).map_or(since, |at| since.max(*at));
@@ -398,7 +409,7 @@ impl Leader {
             wake_at(step, end);
             return;
         }
-        self.give_up(execution.id, &reason.to_string(), step);
+        self.give_up(execution.id, &with_survivor(execution, &reason.to_string()), step);
     }
 }
 

@@ -13,8 +13,8 @@ use super::entry_size::EntrySize;
 use super::lookups::HeldByPast;
 use super::room::{Room, keep_usable, lacks_willing_node, target};
 use super::{
-    CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, available, matching, no_node_for, old_levels,
-    wake_at,
+    CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, available, matching, no_node_with,
+    old_levels, wake_at,
 };
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
 use crate::model::execution::{Execution, Phase, Target};
@@ -323,7 +323,7 @@ impl Leader {
         };
         if deadline.has_passed(now, step) && (since.is_some() || !state.waits_for_own_run(record)) {
             return give_up(match since {
-                Some(_) => deadline.reason(&no_node(job, record, nodes)),
+                Some(_) => deadline.reason(&no_node(state, job, record, nodes)),
                 None => deadline.reason(&Hold::Slots { node: None }),
             });
         }
@@ -375,7 +375,7 @@ impl Leader {
         if execution.required_nodes().is_empty() && lacks_willing_node(state, &job.spec, nodes) {
             return Some(Vec::new());
         }
-        let (fit, slots) = (fit_for(job, execution, nodes), job.spec.slots());
+        let (fit, slots) = (fit_for(state, job, execution, nodes), job.spec.slots());
         if execution.is_retry() {
             let node = self.choose_again(now, (state, &pass.room), job, execution, &fit, step);
             return pass.take(state, node.as_slice(), slots);
@@ -433,13 +433,13 @@ impl Leader {
     ) -> Option<String> {
         if let Some(wait) = job.spec.rules().node_wait {
             if now.mono >= since + wait {
-                return Some(node_wait_expired(wait, &no_node(job, execution, nodes)));
+                return Some(node_wait_expired(wait, &no_node(state, job, execution, nodes)));
             }
             wake_at(step, since + wait);
         }
         if let Some(at) = self.gives_way(now, state, job, execution, since) {
             if at <= now.mono {
-                let why = no_node(job, execution, nodes);
+                let why = no_node(state, job, execution, nodes);
                 return Some(format!("it gave way to another run: {why}"));
             }
             wake_at(step, at);
@@ -657,9 +657,15 @@ fn past_drains<'a>(
 }
 
 /// Returns the nodes among which those of a waiting execution are chosen by its tags.
-fn fit_for<'a>(job: &Job, execution: &Execution, nodes: &'a [NodeView]) -> Cow<'a, [NodeView]> {
+fn fit_for<'a>(
+    state: &State,
+    job: &Job,
+    execution: &Execution,
+    nodes: &'a [NodeView],
+) -> Cow<'a, [NodeView]> {
+    let has_lease = state.lease_for(execution, &job.spec).is_some();
     match execution.required_nodes() {
-        [] => old_levels::able_nodes(&job.spec, execution.course.step.is_some(), nodes),
+        [] => old_levels::able_nodes(&job.spec, execution.course.step.is_some(), has_lease, nodes),
         _ if !execution.is_retry() && absent(execution, nodes).is_some() => Cow::Borrowed(&[]),
         required => nodes.iter().filter(|node| required.contains(&node.name)).cloned().collect(),
     }
@@ -675,7 +681,7 @@ fn has_node_again(state: &State, id: ExecutionId, nodes: &[NodeView]) -> bool {
     let job = placed_as(state, &job, execution);
     let Some(job) = job.filter(|it| it.spec.rules().node_wait.is_some()) else { return false };
     let nodes = &*past_drains(state, execution, nodes);
-    let fit = fit_for(&job, execution, nodes);
+    let fit = fit_for(state, &job, execution, nodes);
     let (mut found, count) = matching(&job.spec, &fit);
     if let (Some(own), None) = (execution.node_of_lost(), count) {
         found.retain(|it| it.name == own.name);
@@ -686,13 +692,13 @@ fn has_node_again(state: &State, id: ExecutionId, nodes: &[NodeView]) -> bool {
 }
 
 /// Returns why there is no node for a waiting execution.
-fn no_node(job: &Job, execution: &Execution, nodes: &[NodeView]) -> String {
+fn no_node(state: &State, job: &Job, execution: &Execution, nodes: &[NodeView]) -> String {
     if let Some(name) = absent(execution, nodes) {
         return Hold::NoNode { required: Some(name.clone()) }.to_string();
     }
     match execution.node_of_lost().filter(|_| !matching(&job.spec, nodes).0.is_empty()) {
         Some(node) => format!("only {} can run it, which is not available", node.name),
-        None => no_node_for(&job.spec, nodes),
+        None => no_node_with(&job.spec, state.lease_for(execution, &job.spec).is_some(), nodes),
     }
 }
 

@@ -69,7 +69,9 @@ impl State {
         self.edit_lost(id, |execution| {
             execution.outcome = Outcome::Lost;
             execution.course.has_lease_ended = execution.course.lease.is_some();
-            execution.course.absence.take_if(|_| !Reason::is_silence(&result.reason));
+            if !Reason::is_silence(&result.reason) {
+                (execution.course.absence, execution.course.survivor) = (None, None);
+            }
         });
         let is_useless =
             |it: &Arc<Execution>| it.finished_at.is_none() && it.course.absence.is_none();
@@ -78,7 +80,7 @@ impl State {
         }
     }
 
-    fn edit_lost(&mut self, id: ExecutionId, edit: impl FnOnce(&mut Execution)) {
+    pub(super) fn edit_lost(&mut self, id: ExecutionId, edit: impl FnOnce(&mut Execution)) {
         let known = self.runs.lost().get(&id).filter(|it| it.node.is_some());
         let (Some(known), true) = (known, self.level >= Level::LOST) else { return };
         let (mut execution, was_found) = (Arc::clone(known), self.runs.found().contains_key(&id));

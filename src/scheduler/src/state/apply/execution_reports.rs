@@ -15,6 +15,7 @@ use crate::model::job::Job;
 use crate::model::run_status::JobStatus;
 use crate::model::text_ends::{head, tail};
 use crate::state::State;
+use crate::state::admission::Reason;
 use crate::state::command_result::{Applied, REASON_LEN_MAX, Reject};
 use crate::state::level::Level;
 use crate::time::Wall;
@@ -183,6 +184,9 @@ pub(super) fn book(execution: Arc<Execution>, result: &RunResult, stamp: Wall) -
     execution.finished_at = Some(stamp);
     execution.outcome = result.outcome;
     execution.reason = head(&result.reason, REASON_LEN_MAX).to_owned();
+    if !(result.outcome == Outcome::Lost && Reason::is_silence(&result.reason)) {
+        execution.course.survivor = None;
+    }
     // The steps of a workflow show whether the cancel has caused its failure.
     if let (Outcome::Failed, Some(reason)) = (execution.outcome, &execution.course.cancelled)
         && execution.course.workflow.is_none()

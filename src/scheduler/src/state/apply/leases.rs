@@ -37,7 +37,7 @@ impl State {
 
     /// Returns the lease for an execution of `spec`. A called job is part of its caller's run, so
     /// without a lease of its own it has that of the nearest caller.
-    pub(super) fn lease_for(&self, execution: &Execution, spec: &JobSpec) -> Option<Duration> {
+    pub(crate) fn lease_for(&self, execution: &Execution, spec: &JobSpec) -> Option<Duration> {
         spec.rules().lease.or_else(|| {
             let run = execution.course.step.as_ref().and_then(|it| self.open_execution(it.run));
             let caller_of = |execution: &Execution| self.open_execution(execution.caller()?.run);

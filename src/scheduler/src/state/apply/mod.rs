@@ -18,6 +18,7 @@
 //! | `links` | steps that run other jobs or wait for them |
 //! | `backfills`, `backfill_children`, `reruns`, `done_marks` | runs for past times |
 //! | `absences` | executions whose nodes are or were away |
+//! | `survivors` | executions that their nodes have failed to end |
 //! | `gaps` | work that may have run before a recovery or a restore |
 //! | `notifications`, `problem_updates` | what is reported about runs |
 //! | `old_levels` | the rules of earlier releases, and upgrades |
@@ -50,6 +51,7 @@ mod run_ends;
 mod step_reports;
 pub mod step_runs;
 mod store;
+mod survivors;
 mod transactions;
 pub(super) mod turn;
 mod waiting_runs;
@@ -193,6 +195,7 @@ impl State {
             Command::Nodes(news) => Ok(self.learn_of_nodes(turn, news)),
             Command::Node(name, change) => self.change_node(turn, name, change),
             Command::Acknowledge(it) => self.acknowledge(turn, it),
+            Command::Survives { execution, what } => Ok(self.note_survivor(*execution, what)),
             Command::Pass => {
                 self.catalog.continue_pass(self.capacity.pauses());
                 Ok(Applied::SettingsChanged)
@@ -214,6 +217,7 @@ impl State {
             RunCommand::Backfill(plan) => self.begin_backfills(turn, vec![(plan, None)]),
             RunCommand::Rerun(rerun) => self.begin_rerun(turn, rerun),
             RunCommand::CancelRerun(id, jobs) => self.cancel_rerun(turn, *id, jobs),
+            RunCommand::GiveUp(id, reason) => self.give_up_survivor(*id, reason),
             RunCommand::MarkDone(mark) => self.mark_done(turn, mark),
             RunCommand::ChangeBackfill(job, id, change) => {
                 self.change_backfill(turn, (job, *id), change)

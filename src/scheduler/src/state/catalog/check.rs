@@ -22,6 +22,7 @@ impl Catalog {
         same("catalog.timetable", &self.timetable, &rebuilt.timetable)?;
         same("catalog.late", &self.late, &rebuilt.late)?;
         same("catalog.failing", &self.failing, &rebuilt.failing)?;
+        same("catalog.leased", &self.leased, &rebuilt.leased)?;
         same("catalog.calendar_users", &self.calendar_users, &rebuilt.calendar_users)?;
         same("catalog.zone_users", &self.zone_users, &rebuilt.zone_users)?;
         each("the calendars of a job exist", &self.jobs, |_, job| {
@@ -41,6 +42,7 @@ mod tests {
         finds("catalog.timetable", |it| it.catalog.timetable = Default::default());
         finds("catalog.late", |it| it.catalog.late = Default::default());
         finds("catalog.failing", |it| it.catalog.failing = Default::default());
+        finds("catalog.leased", |it| it.catalog.leased = it.catalog.late.clone());
         finds("catalog.calendar_users", |it| it.catalog.calendar_users = Default::default());
         finds("catalog.zone_users", |it| it.catalog.zone_users = Default::default());
         finds("catalog.timetable", |it| it.capacity.change_pauses(|it| *it = Default::default()));

@@ -43,6 +43,8 @@ pub(crate) struct Catalog {
     late: OrdSet<JobName>,
     /// The jobs whose last run has failed or was missed.
     failing: OrdSet<JobName>,
+    /// The jobs that have a lease of their own.
+    leased: OrdSet<JobName>,
     /// How often jobs name each calendar.
     calendar_users: Counters<String>,
     /// How often jobs name each time zone.
@@ -61,6 +63,7 @@ impl Catalog {
         timetable: Timetable,
         late: OrdSet<JobName>,
         failing: OrdSet<JobName>,
+        leased: OrdSet<JobName>,
         zone_users: Counters<String>,
     }
 
@@ -114,6 +117,8 @@ impl Catalog {
         let old = replaced.as_deref();
         index(&mut self.late, name, old.is_some_and(is_late), is_late(job));
         index(&mut self.failing, name, old.is_some_and(is_failing), is_failing(job));
+        let is_leased = |job: &Job| job.spec.rules().lease.is_some();
+        index(&mut self.leased, name, old.is_some_and(is_leased), is_leased(job));
         let (before, after) = (old.and_then(time_of), time_of(job));
         if before != after {
             if let Some(next) = before {
@@ -146,6 +151,7 @@ impl Catalog {
         let job = self.jobs.remove(name)?;
         self.late.remove(name);
         self.failing.remove(name);
+        self.leased.remove(name);
         if let Some(next) = time_of(&job) {
             self.timetable.remove(&(next, name.clone()));
         }

@@ -9,6 +9,7 @@
 //! | `links` | which jobs a step may run or wait for, and what it gets from them |
 //! | `known_nodes`, `node_slots` | the nodes that the cluster remembers, their drains and slots |
 //! | `absences` | lost executions that may still run; the nodes that a run waits for |
+//! | `leases` | what survives its end, and which nodes could not stop a job with a lease |
 //! | [`permissions`], `restricted_roles`, `teams` | who may change what |
 //! | `role_views`, `role_jobs` | the copy of the state that a role may read |
 //! | the others | one kind of setting or of stored data each |
@@ -21,6 +22,7 @@ mod due_jobs;
 mod edits;
 mod incidents;
 mod known_nodes;
+mod leases;
 mod links;
 mod node_slots;
 pub mod notifications;

@@ -54,6 +54,10 @@ impl State {
 
     /// Returns what the author of a job should know about its slots and its choice of nodes.
     pub fn placement_warnings(&self, spec: &JobSpec) -> Vec<String> {
+        [self.slot_warnings(spec), self.lease_warnings(spec)].concat()
+    }
+
+    fn slot_warnings(&self, spec: &JobSpec) -> Vec<String> {
         let rules = spec.rules();
         let has_drains = || self.known_nodes().any(|node| node.drain.is_some());
         if rules.slots.is_none() && !rules.sticky && rules.prefer.is_empty() && !has_drains() {

@@ -102,6 +102,7 @@ impl Command {
             | Self::Delivery(_)
             | Self::Nodes(_)
             | Self::Pass
+            | Self::Survives { .. }
             | Self::ZoneRules { .. } => Action::OnAll(Rank::Admin),
         }
     }
@@ -157,6 +158,9 @@ impl<'a> Action<'a> {
     pub fn of_run(command: &'a RunCommand) -> Self {
         if let RunCommand::Approve { job, execution, .. } = command {
             return Self::Approve(job, *execution);
+        }
+        if let RunCommand::GiveUp(execution, _) = command {
+            return Self::Cancel(*execution);
         }
         match command.jobs() {
             [job] => Self::OnJob(Rank::Operator, job),

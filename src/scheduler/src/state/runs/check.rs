@@ -39,6 +39,7 @@ impl Runs {
         same("runs.unsettled", &self.unsettled, &rebuilt.unsettled)?;
         same("runs.delayed", &self.delayed, &rebuilt.delayed)?;
         same("runs.links", &self.links, &rebuilt.links)?;
+        same("runs.surviving", &self.surviving, &rebuilt.surviving)?;
         same("runs.waiting", &self.waiting, &rebuilt.waiting)?;
         same("runs.assigned", &self.assigned, &rebuilt.assigned)?;
         same("runs.expecting", &self.expecting, &rebuilt.expecting)?;
@@ -62,6 +63,7 @@ mod tests {
         finds("runs.found_by_job", |it| it.runs.found_by_job = it.runs.open_by_job.clone());
         finds("runs.unsettled", |it| drop(it.runs.unsettled.insert(NodeId(9), Default::default())));
         finds("runs.delayed", |it| it.runs.delayed = it.runs.assigned.clone());
+        finds("runs.surviving", |it| it.runs.surviving = it.runs.assigned.clone());
         finds("runs.waiting", |it| it.runs.waiting = Default::default());
         finds("runs.assigned", |it| it.runs.assigned = Default::default());
         finds("runs.expecting", |it| it.runs.expecting = Default::default());

@@ -49,6 +49,8 @@ pub(crate) struct Runs {
     expecting: OrdSet<ExecutionId>,
     /// The open steps that run other jobs or wait for them.
     links: OrdSet<ExecutionId>,
+    /// The open executions of which something has survived their end.
+    surviving: OrdSet<ExecutionId>,
     /// The bytes of results in all open runs of workflows. No log entry can make it overflow.
     results_len: u128,
 }
@@ -67,6 +69,7 @@ impl Runs {
         assigned: OrdSet<ExecutionId>,
         expecting: OrdSet<ExecutionId>,
         links: OrdSet<ExecutionId>,
+        surviving: OrdSet<ExecutionId>,
     }
 
     pub(crate) fn results_len(&self) -> usize {
@@ -91,6 +94,7 @@ impl Runs {
             self.expecting.insert(execution.id);
         }
         self.links.extend(execution.link().map(|_| execution.id));
+        self.surviving.extend(execution.course.survivor.as_ref().map(|_| execution.id));
         self.delayed.extend(execution.course.absence.map(|_| execution.id));
         self.results_len += results_len(&execution);
         self.open
@@ -114,6 +118,9 @@ impl Runs {
         }
         if execution.course.absence.is_some() {
             self.delayed.remove(&id);
+        }
+        if execution.course.survivor.is_some() {
+            self.surviving.remove(&id);
         }
         Some(execution)
     }

@@ -10,6 +10,9 @@ use crate::dispatch::start_record::StartRecord;
 use crate::history::change::Change;
 use crate::id::ClusterId;
 use crate::model::json::parse_job;
+use crate::model::nodes::{NodeNews, NodeProfile};
+use crate::model::restrictions::Restrictions;
+use crate::state::run_command::RunCommand;
 
 /// The nodes `a` and `b`. What they launch runs for ever.
 struct World {
@@ -108,6 +111,28 @@ impl World {
         self.launched.iter().map(|it| it.2.run.variables[TOKEN_VARIABLE].parse().unwrap()).collect()
     }
 
+    /// Cancels the first execution, whose process survives that.
+    fn fail_to_cancel(&mut self) -> ExecutionId {
+        let execution = self.launched[0].2.execution;
+        self.bench.unkillable.insert(execution);
+        self.apply(Command::Cancel { execution, reason: "enough".to_owned() });
+        self.after(1);
+        execution
+    }
+
+    fn give_up(&mut self, execution: ExecutionId) {
+        self.apply(Command::Run(Box::new(RunCommand::GiveUp(execution, "by hand".to_owned()))));
+    }
+
+    fn survivors(&self) -> Vec<&str> {
+        self.bench
+            .state
+            .survivors()
+            .flat_map(|it| &it.course.survivor)
+            .map(|it| &*it.what)
+            .collect()
+    }
+
     fn recover(&mut self) {
         self.apply(Command::Refound { cluster: ClusterId(8), fork: None });
         self.apply(Command::Found { cluster: ClusterId(8) });
@@ -136,7 +161,7 @@ fn a_retry_starts_after_the_lease_and_with_a_greater_token() {
     world.after(25);
     assert_eq!(world.lost, [""; 0]);
     world.after(3);
-    assert_eq!(world.lost, ["its node did not answer for 26 s, so its lease has ended the run"]);
+    assert_eq!(world.lost, ["its node did not answer for 26 s, and its lease has expired"]);
     assert_eq!(world.starts(), [(1, 1_000), (2, 1_037)]);
     assert!(world.tokens().is_sorted_by(|a, b| a < b), "{:?}", world.tokens());
 }
@@ -238,5 +263,122 @@ fn an_order_that_no_supervisor_has_seen_starts_late_after_a_crash() {
         world.run();
         let ends = (world.launched.len(), world.lost.len());
         assert_eq!(ends, if has_started { (0, 1) } else { (1, 0) });
+    }
+}
+
+#[test]
+fn a_survivor_keeps_its_place_until_it_is_given_up() {
+    for is_silent in [false, true] {
+        let mut world = World::new(&[leased()]);
+        world.run();
+        let execution = world.fail_to_cancel();
+        world.bench.elect_leader();
+        world.bench.nodes[0].session.take_if(|_| is_silent);
+        world.after(100);
+        world.run();
+        assert_eq!((world.survivors(), world.launched.len()), (vec!["process 7"], 1));
+        assert!(world.bench.agents[&NodeId(1)].can_stop());
+
+        world.give_up(execution);
+        world.after(30);
+        let silent = "its node did not answer for 26 s, and its lease has expired; process 7 may \
+                      still be running; by hand";
+        assert_eq!(world.lost, [if is_silent { silent } else { "by hand" }]);
+        world.run();
+        assert_eq!((world.survivors(), world.launched.len()), (vec![], 2));
+    }
+}
+
+#[test]
+fn a_node_that_is_back_with_a_survivor_holds_up_new_runs() {
+    let mut job = leased();
+    job["retries"] = json!(0);
+    let mut world = World::new(&[job]);
+    world.run();
+    let execution = world.launched[0].2.execution;
+    world.bench.unkillable.insert(execution);
+    world.bench.nodes[0].session = None;
+    world.after(30);
+    assert_eq!(world.lost.len(), 1);
+
+    world.bench.nodes[0].session = Some(SessionId(9));
+    world.bench.agents.get_mut(&NodeId(1)).unwrap().on_survivor(execution, "process 7\n");
+    world.after(6);
+    world.run();
+    assert_eq!((world.survivors(), world.launched.len()), (vec!["process 7?"], 1));
+    world.give_up(execution);
+    world.after(1);
+    world.run();
+    assert_eq!((world.survivors(), world.launched.len()), (vec![], 2));
+}
+
+#[test]
+fn a_job_that_comes_back_waits_for_its_execution_with_a_lease() {
+    for (lease, starts) in [("20s", 1), ("0s", 2)] {
+        let mut job = leased();
+        job["lease"] = json!(lease);
+        let mut world = World::new(&[job]);
+        world.run();
+        let spec = Arc::clone(&world.bench.state.jobs().next().unwrap().spec);
+        world.apply(Command::DeleteJob { name: spec.name.clone() });
+        world.bench.put_with("", |_| JobSpec::clone(&spec));
+        world.run();
+        world.after(60);
+        assert_eq!(world.launched.len(), starts);
+        world.bench.nodes[0].session = None;
+        world.after(25);
+        assert_eq!(world.launched.len(), starts);
+        world.after(4);
+        assert_eq!(world.launched.len(), 2);
+    }
+}
+
+/// Returns a job that runs `command` on one node, and a job with a lease that calls it.
+fn caller_of(command: &str) -> [Value; 2] {
+    let steps =
+        json!([{ "name": "call", "executor": "job", "executor_config": { "job": "part" } }]);
+    [
+        json!({
+            "name": "part", "tags": { "role": "work:1" }, "prefer": { "host": "a" },
+            "executor": "shell", "executor_config": { "command": command },
+        }),
+        json!({ "name": "job", "lease": "20s", "steps": steps }),
+    ]
+}
+
+#[test]
+fn a_called_job_goes_to_a_node_that_enforces_the_lease_of_its_caller() {
+    let mut world = World::new(&caller_of("true"));
+    world.bench.nodes[0].level = Level(10);
+    world.run();
+    world.after(1);
+    assert_eq!(Vec::from_iter(world.starts().iter().map(|it| it.0)), [2]);
+}
+
+#[test]
+fn warnings_name_the_nodes_that_could_not_stop_a_job() {
+    for (command, version, cannot_kill, expected) in [
+        ("dump", "0.8.0", true, None),
+        ("sudo dump", "0.8.0", false, None),
+        ("sudo dump", "0.8.0", true, Some("a may not kill what runs under sudo")),
+        ("dump", "0.7.0", false, Some("upgrade that node")),
+        ("dump", "0.6.0", false, Some("it cannot run on a")),
+    ] {
+        let mut world = World::new(&caller_of(command));
+        let NodeView { name, id, tags, .. } = world.bench.nodes[0].clone();
+        let (mut node, mut rules) = (NodeProfile::new(name, id), Restrictions::default());
+        rules.cannot_kill_others = cannot_kill;
+        (node.tags, node.restrictions) = (tags, Some(Arc::new(rules)));
+        node.tags.insert("version".to_owned(), version.to_owned());
+        let mut news = NodeNews::default();
+        news.described = vec![Arc::new(node)];
+        world.apply(Command::Nodes(Box::new(news)));
+        let state = &world.bench.state;
+        let mut all =
+            Vec::from_iter(state.jobs().flat_map(|it| state.placement_warnings(&it.spec)));
+        all.extend(state.unenforced_leases().into_iter().map(|(job, why)| format!("{job}: {why}")));
+        // The caller, the called job, and the status.
+        assert_eq!(all.len(), if expected.is_some() { 3 } else { 0 }, "{command} {all:?}");
+        assert!(all.iter().all(|it| expected.is_some_and(|text| it.contains(text))), "{all:?}");
     }
 }
