@@ -79,7 +79,7 @@ fn make_replay_repeats_the_run_of_make_sim() {
     let makefile = include_str!("../../../Makefile");
     let world = makefile.lines().find_map(|line| line.strip_prefix("REPLAY_WORLD = "));
     let output = Command::new(env!("CARGO_BIN_EXE_cronclave-sim"))
-        .args(["run", &SEED.to_string(), "--log", "short", "--traced"])
+        .args(["run", &SEED.to_string(), "--log", "short"])
         .args(world.expect("the Makefile names the world").split(' '))
         .output()
         .expect("the simulator is built");
@@ -87,6 +87,8 @@ fn make_replay_repeats_the_run_of_make_sim() {
     let (plan, world) = crate::seeds::run_of(SEED);
     assert!(text.starts_with(&plan.to_string()), "it runs another plan: {text}");
     let result = text.lines().find(|line| line.contains(", hash ")).expect("it prints a result");
-    let expected = format!("hash {:016x}", hash(&plan, world));
-    assert!(result.ends_with(&expected), "make sim has the {expected}, and make replay: {result}");
+    let report = run(&plan, world, Look::default());
+    for part in [format!(" {} turns,", report.counts.turns), format!("hash {:016x}", report.hash)] {
+        assert!(result.contains(&part), "make sim has {part:?}, and make replay: {result}");
+    }
 }
