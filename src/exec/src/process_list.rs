@@ -17,7 +17,7 @@ use std::time::Duration;
 use cronclave_schedule::id::ExecutionId;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, getsid};
+use nix::unistd::{Pid, getpgid, getsid};
 use procfs::process::{Process, Stat, all_processes};
 use procfs::{ProcError, ProcResult, WithCurrentSystemInfo as _};
 use rustix::time::{ClockId, clock_gettime};
@@ -179,6 +179,13 @@ impl Found {
     pub(super) fn of(id: i32) -> Result<Option<Self>, Unreadable> {
         let stat = if_there(Process::new(id).and_then(|process| process.stat()))?;
         Ok(stat.as_ref().map(Self::from_stat))
+    }
+
+    /// Returns what the system tells of a process that `/proc` does not show. With the option
+    /// `hidepid`, it hides those of other accounts, and those that guard their memory.
+    pub(super) fn hidden(id: i32) -> Option<Self> {
+        let group = getpgid(Some(Pid::from_raw(id))).ok()?.as_raw();
+        Some(Self { id, group, name: "hidden by /proc".to_owned(), ..Self::default() })
     }
 
     fn from_stat(stat: &Stat) -> Self {

@@ -149,7 +149,8 @@ impl RunProcesses {
         let mut found = Vec::new();
         while let Some(id) = next.pop() {
             if seen.insert(id) {
-                found.extend(Found::of(id)?.filter(|process| !process.is_zombie));
+                let process = Found::of(id)?.or_else(|| Found::hidden(id));
+                found.extend(process.filter(|process| !process.is_zombie));
                 next.extend(children(id));
             }
         }
