@@ -87,8 +87,16 @@ pub(super) struct Guard {
 #[derive(Clone, Copy, Debug, Default)]
 struct Exit {
     status: Option<ExitStatus>,
-    /// Whether the end of the lease came first.
-    is_expired: bool,
+    expiry: Option<Expiry>,
+}
+
+/// What was left to kill when a guard found that the lease had ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expiry {
+    /// The first process still ran. It may exit normally once another one is killed.
+    Command,
+    /// Only processes in the background still ran.
+    Rest,
 }
 
 impl NewGuard {
@@ -143,7 +151,7 @@ impl NewGuard {
                     // The runtime reaps the guard.
                     return Err(failure);
                 }
-                Report::Expired => exit.is_expired = true,
+                Report::Expired => exit.expiry = Some(Expiry::Command),
                 Report::Exited(_) | Report::Empty => {}
             }
         }
@@ -177,9 +185,9 @@ impl Guard {
         status.ok_or_else(|| io::Error::other("the guard of its lease was killed"))
     }
 
-    /// Returns whether the guard has begun to kill before the first process had ended.
-    pub(super) fn has_expired(&self) -> bool {
-        self.exit.borrow().is_expired
+    /// Returns what the guard has killed by itself, if the lease has ended.
+    pub(super) fn expiry(&self) -> Option<Expiry> {
+        self.exit.borrow().expiry
     }
 
     /// Waits until no process is left, or the guard is killed.
@@ -214,7 +222,9 @@ async fn follow(
 ) -> GuardState {
     while let Some(report) = next(reports).await {
         match report {
-            Report::Expired => exit.send_modify(|exit| exit.is_expired |= exit.status.is_none()),
+            Report::Expired => exit.send_modify(|exit| {
+                exit.expiry = Some(exit.status.map_or(Expiry::Command, |_| Expiry::Rest));
+            }),
             Report::Exited(status) => {
                 exit.send_modify(|exit| exit.status = Some(ExitStatus::from_raw(status)));
             }

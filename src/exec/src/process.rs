@@ -40,7 +40,7 @@ use super::command::{Belongings, Prepared, ShellCommand, StartError};
 use super::ending::{Ended, Ending};
 use super::execution_notes::{Leader, Notes, Workload};
 use super::grace::Grace;
-use super::guard::NewGuard;
+use super::guard::{Expiry, NewGuard};
 use super::launch::id_of;
 use super::leases::HeldLease;
 use super::outputs::{Live, Outputs};
@@ -455,6 +455,9 @@ async fn supervise(
         writer.abort();
     }
     drain(machine, reader).await;
+    if stopped.is_none() && process.expiry() == Some(Expiry::Rest) {
+        left.get_or_insert_with(|| "its lease had ended".to_owned());
+    }
     if let Some(name) = left {
         let line = match ended.is_gone() {
             true => format!("\n[ended what this job with a lease had left running: {name}]\n"),
@@ -463,10 +466,7 @@ async fn supervise(
         live.push(execution, &machine.outputs, line.as_bytes()).await;
     }
     let text = machine.outputs.end(execution, &live);
-    if result.outcome != Outcome::Succeeded {
-        stopped = stopped.or_else(|| cause_of_failure(&process, &settings, &ending.grace));
-    }
-    if let Some(reason) = stopped {
+    if let Some(reason) = stopped.or_else(|| why_killed(&process, &settings, ending, &result)) {
         result.outcome = Outcome::Failed;
         result.reason = reason;
     } else if let Some(program) = &*program.lock().expect("no holder of this lock panics") {
@@ -493,18 +493,22 @@ fn result_for(status: io::Result<ExitStatus>, settings: &ShellSettings) -> RunRe
 }
 
 /// Returns the reason if the kernel or the guard has killed a command.
-fn cause_of_failure(
+fn why_killed(
     process: &StartedProcess,
     settings: &ShellSettings,
-    grace: &Grace,
+    ending: &Ending,
+    result: &RunResult,
 ) -> Option<String> {
     if let Some(max) = settings.memory_max
+        && result.outcome != Outcome::Succeeded
         && process.all.cgroup().ran_out_of_memory()
     {
         return Some(format!("mem_limit exceeded: {max} bytes allowed"));
     }
-    let lease = grace.lease.as_ref()?;
-    process.has_expired().then(|| lease.get().reason())
+    // The exit code does not show whether work was cut short.
+    let is_cut_short = process.expiry()? == Expiry::Command || settings.waits_for_output;
+    let lease = ending.grace.lease.as_ref()?;
+    is_cut_short.then(|| lease.get().reason())
 }
 
 /// Reason why a process is ended.

@@ -10,7 +10,7 @@ use tokio::process::Child;
 use tokio::time::timeout;
 
 use super::ending::{Ended, Ending, Sighting, Work as _};
-use super::guard::Guard;
+use super::guard::{Expiry, Guard};
 use super::run_processes::{GuardState, RunProcesses};
 
 /// How long the processes that a command with a lease leaves behind may take to end by themselves,
@@ -48,9 +48,9 @@ impl StartedProcess {
         status
     }
 
-    /// Returns whether its guard has begun to kill it, because its lease had ended.
-    pub(super) fn has_expired(&self) -> bool {
-        matches!(&self.first, FirstProcess::Guarded(guard) if guard.has_expired())
+    /// Returns what its guard has killed by itself, if the lease has ended.
+    pub(super) fn expiry(&self) -> Option<Expiry> {
+        if let FirstProcess::Guarded(guard) = &self.first { guard.expiry() } else { None }
     }
 
     /// Ends all processes, with a grace period that is over at `deadline` at the latest.
