@@ -85,7 +85,7 @@ metadata:
   name: {{ .Release.Name }}
   labels: { app.kubernetes.io/name: cronclave, app.kubernetes.io/instance: {{ .Release.Name }} }
 rules:
-  - { apiGroups: [""], resources: [pods], verbs: [create, get, list, delete] }
+  - { apiGroups: [""], resources: [pods], verbs: [create, get, list, watch, delete] }
   - { apiGroups: [""], resources: [pods/log], verbs: [get] }
   # Keeps the secrets of a job out of its pod. Kubernetes deletes the Secret with the pod.
   - { apiGroups: [""], resources: [secrets], verbs: [create] }

@@ -32,16 +32,18 @@ use tokio::time::{Instant, sleep, timeout};
 
 pub use self::engine::Engine;
 use self::engine::{Frames, PAUSE, Refusal};
+use self::stopping::Stopping;
 use super::environment::variables;
 use super::execution_notes::{Notes, Workload};
 use super::outputs::Outputs;
-use super::server_calls::{SILENCE_MAX, Written, exited, filled, may_go_on, stop};
+use super::remote_work::end_reading;
+use super::server_calls::{SILENCE_MAX, Written, exited, filled, stop};
 use super::{Task, failed};
 
 mod engine;
+mod stopping;
 
-/// How long the engine may take to end or remove a container, in addition to the container's own
-/// time.
+/// How long the engine may take to create a container that has to end, or to send its last output.
 const END_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long to wait for the end of a container before its output is requested again.
@@ -60,6 +62,8 @@ struct Run<'a> {
     name: String,
     /// Set as soon as the container may run.
     is_begun: AtomicBool,
+    /// Set when the container has to end, so that its start is not tried again.
+    is_stopped: AtomicBool,
     /// Held while the engine creates or starts the container. A stop or a removal in that time
     /// would have no effect.
     starting: Mutex<()>,
@@ -90,34 +94,15 @@ pub(super) async fn carry_out(
         // Agents of two clusters may share an engine, and use the same execution IDs.
         name: format!("cronclave-{}-{:08x}", task.spec.execution, rand::random::<u32>()),
         is_begun: AtomicBool::new(false),
+        is_stopped: AtomicBool::new(false),
         starting: Mutex::new(()),
     };
-    notes.note_soon(task.spec.execution, Workload::Container(run.name.clone())).await;
-    let mut is_over = true;
-    let mut result = {
-        let mut ended = pin!(run.to_its_end(on_start));
-        tokio::select! {
-            biased;
-            result = &mut ended => result.unwrap_or_else(failed),
-            reason = stop(limit, killed) => {
-                // The lock is fair, so a container that is being created is not started.
-                let goes_on = tokio::select! {
-                    biased;
-                    _ = timeout(END_TIMEOUT, run.starting.lock()) => true,
-                    _ = &mut ended => false,
-                };
-                // There is no need to wait for an image that is being pulled.
-                if goes_on && run.is_begun.load(Ordering::Relaxed) {
-                    // What the container writes while it ends is read as well.
-                    is_over = run.stop(ended).await;
-                }
-                failed(reason)
-            }
-        }
+    let result = match notes.note_remote(&task.ending, Workload::Container(run.name.clone())).await
+    {
+        Ok(()) => run.supervise(on_start, stop(limit, killed)).await,
+        Err(reason) => return written.end(Err(reason)),
     };
-    if !run.remove(is_over).await && !is_over {
-        result.reason = may_go_on(result.reason);
-    }
+    engine.discard(&run.name).await;
     written.close(result)
 }
 
@@ -132,7 +117,53 @@ struct Reading {
 }
 
 impl Run<'_> {
-    async fn to_its_end(&self, on_start: impl Future<Output = ()>) -> Result<RunResult, String> {
+    /// Runs the container to its end, or ends it when `stop` returns a reason.
+    async fn supervise(
+        &self,
+        on_start: impl Future<Output = ()>,
+        stop: impl Future<Output = String>,
+    ) -> RunResult {
+        let mut followed = pin!(self.to_its_end(on_start));
+        let (result, mut is_followed) = tokio::select! {
+            biased;
+            result = &mut followed => match result {
+                Ok(result) => return result,
+                Err(result) => (result, false),
+            },
+            reason = stop => (failed(reason), true),
+        };
+        self.is_stopped.store(true, Ordering::Relaxed);
+        if is_followed && !self.is_begun.load(Ordering::Relaxed) {
+            // A container that is being created is awaited, so that it can be removed.
+            is_followed = tokio::select! {
+                biased;
+                _ = timeout(END_TIMEOUT, self.starting.lock()) => true,
+                _ = &mut followed => false,
+            };
+        }
+        if !self.is_begun.load(Ordering::Relaxed) {
+            return result;
+        }
+        let mut container = Stopping::new(self.engine, &self.name, &self.starting);
+        let reading = async {
+            if is_followed {
+                // The reason of the end replaces its result.
+                let _ = followed.await;
+            }
+        };
+        let ending = &self.task.ending;
+        let ended = end_reading(ending.end(&mut container), reading, END_TIMEOUT).await;
+        ending.explain(&ended, result)
+    }
+
+    /// Returns the result of the container, or as an error one that does not prove its end.
+    async fn to_its_end(&self, on_start: impl Future<Output = ()>) -> Result<RunResult, RunResult> {
+        self.prepare().await.map_err(failed)?;
+        self.start().await?;
+        tokio::join!(on_start, self.follow()).1
+    }
+
+    async fn prepare(&self) -> Result<(), String> {
         if self.settings.pull == Pull::Always {
             self.pull().await?;
         }
@@ -143,52 +174,35 @@ impl Run<'_> {
             self.pull().await?;
             created = self.create().await;
         }
-        created.map_err(|refusal| format!("cannot create the container: {refusal}"))?;
-        let starting = self.starting.lock().await;
-        self.is_begun.store(true, Ordering::Relaxed);
-        let Self { engine, name, .. } = self;
-        let (begin, path) = (Instant::now(), format!("/containers/{name}/start"));
-        while let Err(refusal) = engine.post(&path, None).await {
-            // The container may have started all the same. Repeated calls start it only once.
+        created.map_err(|refusal| format!("cannot create the container: {refusal}"))
+    }
+
+    async fn start(&self) -> Result<(), RunResult> {
+        let _starting = self.starting.lock().await;
+        let (begin, path) = (Instant::now(), format!("/containers/{}/start", self.name));
+        while !self.is_stopped.load(Ordering::Relaxed) {
+            self.task.ending.check_lease().map_err(failed)?;
+            self.is_begun.store(true, Ordering::Relaxed);
+            // The container may start although the call fails. Repeated calls start it only once.
+            let Err(refusal) = self.engine.post(&path, None).await else { return Ok(()) };
             let reason = format!("cannot start the container: {refusal}");
             if refusal.status.is_some() {
-                return Err(reason);
+                return Err(failed(reason));
             }
             if begin.elapsed() > SILENCE_MAX {
-                return Ok(lost(&may_go_on(reason)));
+                return Err(lost(&reason));
             }
             sleep(PAUSE).await;
         }
-        drop(starting);
-        Ok(tokio::join!(on_start, self.follow()).1)
-    }
-
-    /// Asks the container to end, and has the engine kill it after its grace period. Returns
-    /// whether `ended` has completed in time.
-    async fn stop(&self, ended: impl Future) -> bool {
-        let (Self { engine, name, .. }, grace) = (self, &self.task.ending.grace);
-        let secs = grace.duration().as_secs() + u64::from(grace.duration().subsec_nanos() > 0);
-        let path = format!("/containers/{name}/stop?t={secs}");
-        let late = async {
-            if grace.pass().await {
-                // If this fails, removing the container kills it.
-                let kill = format!("/containers/{name}/kill");
-                let _ = timeout(END_TIMEOUT, engine.post(&kill, None)).await;
-            }
-            sleep(END_TIMEOUT).await;
-        };
-        tokio::select! {
-            _ = async { tokio::join!(engine.post(&path, None), ended) } => true,
-            () = late => false,
-        }
+        Err(failed("it had to end before its start".to_owned()))
     }
 
     /// Waits for the end of the container, and copies its output.
-    async fn follow(&self) -> RunResult {
+    async fn follow(&self) -> Result<RunResult, RunResult> {
         let Self { engine, name, .. } = self;
         let wait = format!("/containers/{name}/wait");
         let mut reading = Reading { taken: 0, heard: Instant::now(), is_behind: false };
-        let mut has_logged = false;
+        let (mut has_logged, needs_proof) = (false, self.task.ending.needs_proof);
         loop {
             let copied = self.read(&mut reading, true).await;
             if let Err(refusal) = &copied
@@ -213,14 +227,17 @@ impl Run<'_> {
                         if timeout(limit, self.read(&mut reading, false)).await.is_err() {
                             self.written.push(b"\n[output may be missing: slow engine]\n").await;
                         }
-                        return result;
+                        return Ok(result);
                     }
                 }
                 Err(refusal) if refusal.status == Some(StatusCode::NOT_FOUND) => {
-                    return failed("the container was removed before it had ended".to_owned());
+                    return Ok(failed("the container was removed before it had ended".to_owned()));
                 }
-                Err(refusal) if reading.heard.elapsed() > SILENCE_MAX => {
-                    return lost(&format!("the result of the container is unknown: {refusal}"));
+                // A run with a lease could not be closed anyway, so it waits for its result.
+                Err(refusal) if !needs_proof && reading.heard.elapsed() > SILENCE_MAX => {
+                    return Err(lost(&format!(
+                        "the result of the container is unknown: {refusal}"
+                    )));
                 }
                 Err(refusal) => tracing::debug!(
                     container = name,
@@ -336,41 +353,19 @@ impl Run<'_> {
             }
         }
     }
-
-    /// Removes the container, and returns whether it is gone. If the container may still run, this
-    /// is retried for longer.
-    async fn remove(&self, is_over: bool) -> bool {
-        let begin = Instant::now();
-        loop {
-            let removed = timeout(END_TIMEOUT, self.engine.remove(&self.name)).await;
-            let (refusal, is_final) = match removed {
-                Ok(Ok(())) => return true,
-                Ok(Err(refusal)) if refusal.status == Some(StatusCode::NOT_FOUND) => return true,
-                Ok(Err(refusal)) if !self.is_begun.load(Ordering::Relaxed) => {
-                    tracing::debug!(
-                        container = self.name,
-                        %refusal,
-                        "there is no container to remove"
-                    );
-                    return true;
-                }
-                Ok(Err(refusal)) => (refusal.to_string(), refusal.status.is_some()),
-                Err(_) => ("no answer from Docker".to_owned(), false),
-            };
-            if is_over || is_final || begin.elapsed() > SILENCE_MAX {
-                tracing::warn!(container = self.name, refusal, "cannot remove a container");
-                return false;
-            }
-            sleep(PAUSE).await;
-        }
-    }
 }
 
-/// Returns the result of a container, or `None` while it runs.
+/// Whether a container has not been started. Podman has three names for that.
+fn is_unstarted(state: &Value) -> bool {
+    matches!(state["Status"].as_str(), Some("created" | "configured" | "initialized"))
+}
+
+/// Returns the result of a container, or `None` until it has ended.
 fn result(state: &Value) -> Option<RunResult> {
-    let going = ["created", "running", "paused", "restarting"];
+    // Podman does not call a container running during its grace period.
+    let going = ["running", "paused", "restarting", "stopping", "unknown"];
     let is_going = state["Status"].as_str().is_some_and(|status| going.contains(&status));
-    if state["Running"] == true || is_going {
+    if state["Running"] == true || is_going || is_unstarted(state) {
         return None;
     }
     let code = state["ExitCode"].as_i64().and_then(|code| i32::try_from(code).ok());

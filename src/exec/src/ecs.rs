@@ -6,10 +6,13 @@
 //! AWS may not find a task for a while after its start, and may give no answer at all. Neither says
 //! anything about the task, so the query is repeated for some minutes.
 
+mod stopping;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cronclave_jobs::executors::{Definition, TaskSettings};
@@ -18,14 +21,16 @@ use cronclave_providers::aws::{Aws, AwsConfig, AwsError};
 use cronclave_scheduler::dispatch::agent::lost;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, oneshot};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
+use self::stopping::Stopping;
 use super::environment::variables;
 use super::execution_notes::{Notes, Workload};
 use super::outputs::Outputs;
-use super::server_calls::{SILENCE_MAX, Written, exited, filled, mark, may_go_on, stop};
+use super::remote_work::end_reading;
+use super::server_calls::{ANSWER_TIMEOUT, SILENCE_MAX, Written, exited, filled, mark, stop};
 use super::sweeps::Sweeps;
-use super::{Task, failed};
+use super::{Task, cancelled, failed};
 
 /// Time between the first two queries of a task's state. It grows to [`LOOK_EVERY_MAX`].
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -33,12 +38,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Longest time between two queries.
 const LOOK_EVERY_MAX: Duration = Duration::from_secs(6);
 
-/// How long AWS may not find a task that it has just started.
-const SEEN_AFTER: Duration = Duration::from_secs(60);
-
-/// How long a task may take to stop. AWS kills it after 30 seconds by default, and after two
-/// minutes at the latest.
-const STOP_TIMEOUT: Duration = Duration::from_secs(150);
+/// Longest reason of a stop that ECS accepts.
+const REASON_LEN_MAX: usize = 255;
 
 /// How long the last lines may take to arrive after the end of a task.
 const LAST_LINES: Duration = Duration::from_secs(5);
@@ -52,6 +53,9 @@ const DEFINITIONS_MAX: usize = 1_000;
 /// Prefix of log streams, which is added to container definitions so that their logs can be read.
 const STREAMS: &str = "cronclave";
 
+/// The region of a cluster, which is `None` for that of the agent, and its name.
+type Place = (Option<String>, String);
+
 /// The ECS clusters in which this agent starts tasks.
 #[derive(Debug, Default)]
 pub struct Ecs {
@@ -64,11 +68,11 @@ pub struct Ecs {
 #[derive(Debug, Default)]
 struct Known {
     /// Clients by region and cluster.
-    clusters: BTreeMap<(Option<String>, String), Aws>,
+    clusters: BTreeMap<Place, Aws>,
     /// ARNs of registered task definitions, by region and text.
     definitions: BTreeMap<(Option<String>, String), String>,
     /// Tasks from before the agent's restart, by region and cluster.
-    left: BTreeMap<(Option<String>, String), Vec<String>>,
+    left: BTreeMap<Place, Vec<String>>,
 }
 
 impl Ecs {
@@ -80,84 +84,70 @@ impl Ecs {
 
     /// Returns the client for a cluster. Before its first use, tasks of lost executions are stopped
     /// there.
-    async fn cluster(&self, place: (Option<String>, String)) -> Result<Aws, String> {
+    async fn cluster(&self, place: Place) -> Result<Aws, String> {
         let mut known = self.known.lock().await;
         if let Some(aws) = known.clusters.get(&place) {
             return Ok(aws.clone());
         }
         let region = place.0.clone().or_else(|| self.config.region.clone());
         let aws = Aws::find(&AwsConfig { region, ..self.config.clone() }).await?;
-        let left = json!({ "cluster": place.1, "startedBy": self.agent });
-        let left = match call_ecs(&aws, "ListTasks", left).await {
+        let left = match self.list(&aws, &place.1).await {
             Ok(left) => left,
             Err(error) if error.is_silent => return Err(error.text),
             // An agent that may start tasks need not have the permission to list them.
             Err(error) => {
                 tracing::warn!(error = error.text, "cannot look for ECS tasks of lost runs");
-                Value::Null
+                Vec::new()
             }
         };
-        let arns = left["taskArns"].as_array().filter(|_| self.sweeps.are_allowed());
-        let arns = arns.into_iter().flatten().filter_map(Value::as_str);
-        let arns: Vec<String> = arns.map(str::to_owned).collect();
-        for arn in &arns {
+        for arn in if self.sweeps.are_allowed() { left } else { Vec::new() } {
             tracing::warn!(task = arn, "stopping the ECS task of a lost run");
-            stop_task(&aws, (&place.1, arn), "its run is lost").await;
+            let left = known.left.entry(place.clone()).or_default();
+            if !left.contains(&arn) {
+                left.push(arn.clone());
+            }
+            match stop_task(&aws, (&place.1, &arn), "its run is lost").await {
+                Ok(()) => {}
+                Err(error) if error.is_silent => return Err(error.text),
+                Err(error) => {
+                    tracing::warn!(task = arn, error = error.text, "cannot stop an ECS task")
+                }
+            }
         }
-        known.left.insert(place.clone(), arns);
         known.clusters.insert(place, aws.clone());
         Ok(aws)
     }
 
-    /// Stops the task `arn`, which the agent started in a cluster before its restart. If the agent
-    /// was killed before it knew the ARN, all tasks that it has left there are stopped. Returns how
-    /// many still ran.
-    pub(super) async fn end(&self, place: (Option<String>, String), arn: Option<String>) -> usize {
-        if arn.is_none() {
-            // AWS lists a new task only after a while.
-            sleep(LOOK_EVERY_MAX).await;
-        }
-        let aws = loop {
-            match self.cluster(place.clone()).await {
-                Ok(aws) => break aws,
-                Err(error) => tracing::warn!(error, "cannot stop the ECS tasks of lost runs yet"),
+    /// Returns the ARNs of the tasks of this agent that nobody has asked to stop.
+    async fn list(&self, aws: &Aws, cluster: &str) -> Result<Vec<String>, AwsError> {
+        let (mut call, mut arns) =
+            (json!({ "cluster": cluster, "startedBy": self.agent }), Vec::new());
+        loop {
+            let page = call_ecs(aws, "ListTasks", call.clone()).await?;
+            let all = page["taskArns"].as_array().into_iter().flatten();
+            arns.extend(all.filter_map(Value::as_str).map(str::to_owned));
+            if !page["nextToken"].is_string() || page["nextToken"] == call["nextToken"] {
+                return Ok(arns);
             }
-            sleep(LOOK_EVERY_MAX).await;
-        };
-        let left = self.known.lock().await.left.get(&place).cloned().unwrap_or_default();
-        let arns = arn.map_or(left, |arn| vec![arn]);
-        let mut count = 0;
-        for arn in arns {
-            let (begin, mut running) = (Instant::now(), false);
-            loop {
-                let call = json!({ "cluster": place.1, "tasks": [arn] });
-                match ask(&aws, "DescribeTasks", call).await {
-                    Ok(answer) => match task_in(&answer) {
-                        Some(task) if task["lastStatus"] == "STOPPED" => break,
-                        Some(_) if !running => {
-                            running = stop_task(&aws, (&place.1, &arn), "its run is lost").await;
-                        }
-                        Some(_) => {}
-                        // AWS lists stopped tasks for an hour, so this task has ended long ago.
-                        None if begin.elapsed() > SEEN_AFTER => break,
-                        None => {}
-                    },
-                    Err(error) => tracing::debug!(task = arn, error, "no answer from ECS"),
-                }
-                sleep(LOOK_EVERY_MAX).await;
-            }
-            count += usize::from(running);
+            call["nextToken"] = page["nextToken"].clone();
         }
-        count
     }
 
     /// Returns the ARN or the name of the task definition, which is registered if the job contains
-    /// it.
-    async fn definition(&self, aws: &Aws, settings: &TaskSettings) -> Result<String, String> {
+    /// it. That one gets at most `stop_secs_max` to stop.
+    async fn definition(
+        &self,
+        aws: &Aws,
+        settings: &TaskSettings,
+        stop_secs_max: Option<u64>,
+    ) -> Result<String, String> {
         let mut body = match &settings.definition {
             Definition::Known(name) => return Ok(name.clone()),
             Definition::Told(body) => body.clone(),
         };
+        if let Some(secs) = stop_secs_max {
+            stopping::fit_stop_time(&mut body, secs);
+        }
         let containers = body.get_mut("containerDefinitions").and_then(Value::as_array_mut);
         let containers = containers.into_iter().flatten().filter_map(Value::as_object_mut);
         for container in
@@ -200,23 +190,15 @@ fn task_in(answer: &Value) -> Option<&Value> {
     answer["tasks"].get(0).filter(|task| task.is_object())
 }
 
-/// Stops a task. Returns false if AWS rejects that.
-async fn stop_task(aws: &Aws, (cluster, arn): (&str, &str), reason: &str) -> bool {
-    let (begin, call) =
-        (Instant::now(), json!({ "cluster": cluster, "task": arn, "reason": reason }));
-    loop {
-        match call_ecs(aws, "StopTask", call.clone()).await {
-            Ok(_) => return true,
-            Err(error) if error.is_silent && begin.elapsed() < SILENCE_MAX => {
-                tracing::debug!(task = arn, error = error.text, "no answer from ECS");
-                sleep(LOOK_EVERY_MAX).await;
-            }
-            Err(error) => {
-                tracing::warn!(task = arn, error = error.text, "cannot stop an ECS task");
-                return false;
-            }
-        }
-    }
+fn has_stopped(task: &Value) -> bool {
+    matches!(task["lastStatus"].as_str(), Some("STOPPED" | "DELETED"))
+}
+
+/// Asks ECS to stop a task.
+async fn stop_task(aws: &Aws, (cluster, arn): (&str, &str), reason: &str) -> Result<(), AwsError> {
+    let reason = &reason[..reason.floor_char_boundary(REASON_LEN_MAX)];
+    let call = json!({ "cluster": cluster, "task": arn, "reason": reason });
+    call_ecs(aws, "StopTask", call).await.map(drop)
 }
 
 /// Runs a task to its end, or until `killed`. `on_start` runs as soon as AWS has accepted the task.
@@ -226,7 +208,7 @@ pub(super) async fn carry_out(
     notes: &Notes,
     task: Task,
     on_start: impl Future<Output = ()>,
-    killed: oneshot::Receiver<String>,
+    mut killed: oneshot::Receiver<String>,
 ) -> RunResult {
     let (mut settings, marked) = match filled(&task, TaskSettings::parse) {
         Ok(parsed) => parsed,
@@ -234,26 +216,52 @@ pub(super) async fn carry_out(
     };
     marked.insert_command(&mut settings.command, &mut settings.environment);
     let written = Written::begin(outputs, &task);
-    let ended = async {
-        // This is never interrupted, so it is always known whether there is a task.
-        let run = Run::start(ecs, notes, &settings, &task).await?;
-        on_start.await;
-        let mut ended = pin!(run.to_its_end(&written));
-        tokio::select! {
+    let (ending, place) = (&task.ending, (settings.region.clone(), settings.cluster.clone()));
+    let may_exist = AtomicBool::new(false);
+    let started = tokio::select! {
+        biased;
+        reason = cancelled(&mut killed) => Err(reason),
+        started = Run::start(ecs, notes, &settings, &task, &may_exist) => started,
+    };
+    let run = match started {
+        Ok(run) => run,
+        Err(reason) if may_exist.load(Ordering::Relaxed) => {
+            let ended = ecs.end(ending, place, None).await.1;
+            return written.close(ending.explain(&ended, failed(reason)));
+        }
+        Err(reason) => return written.end(Err(reason)),
+    };
+    let result = {
+        let mut followed = pin!(async {
+            let (region, cluster, arn) = (place.0.clone(), place.1.clone(), Some(run.arn.clone()));
+            // Without this note, the task is searched.
+            let _ = notes.note_remote(ending, Workload::Task { region, cluster, arn }).await;
+            on_start.await;
+            run.to_its_end(&written, ending.needs_proof).await
+        });
+        let (result, is_stopped) = tokio::select! {
             biased;
-            result = &mut ended => result,
-            reason = stop(settings.timeout.clone(), killed) => {
-                stop_task(&run.aws, (&run.cluster, &run.arn), &reason).await;
-                // What the task writes while it stops is read as well.
-                match timeout(STOP_TIMEOUT, ended).await {
-                    Ok(_) => Err(reason),
-                    Err(_) => Err(may_go_on(reason)),
-                }
+            result = &mut followed => (result, false),
+            reason = stop(settings.timeout.clone(), killed) => (Err(failed(reason)), true),
+            reason = ending.lease_runs_out(run.stop_time) => (Err(failed(reason)), true),
+        };
+        match result {
+            Ok(result) => result,
+            Err(result) => {
+                let (arn, reason) = (Some(run.arn.clone()), result.reason.clone());
+                let mut work = Stopping::new(ecs, ending, place.clone(), arn, &reason);
+                let reading = async {
+                    if is_stopped {
+                        // The reason of the end replaces its result.
+                        let _ = followed.await;
+                    }
+                };
+                let limit = LOOK_EVERY_MAX + LAST_LINES + ANSWER_TIMEOUT;
+                ending.explain(&end_reading(work.end(run.stop_time), reading, limit).await, result)
             }
         }
     };
-    let ended = ended.await;
-    written.close(ended.unwrap_or_else(failed))
+    written.close(result)
 }
 
 /// A task that AWS has accepted.
@@ -267,17 +275,22 @@ struct Run {
     log: Option<(String, String)>,
     /// Client for the region of the log group.
     logs: Aws,
+    /// How long the task can run after it was asked to stop.
+    stop_time: Duration,
 }
 
 impl Run {
+    /// Starts the task. `may_exist` says whether a call that has failed or was dropped may have.
     async fn start(
         ecs: &Ecs,
         notes: &Notes,
         settings: &TaskSettings,
         task: &Task,
+        may_exist: &AtomicBool,
     ) -> Result<Self, String> {
         let aws = ecs.cluster((settings.region.clone(), settings.cluster.clone())).await?;
-        let name = ecs.definition(&aws, settings).await?;
+        let stop_secs_max = task.ending.stop_secs_max();
+        let name = ecs.definition(&aws, settings, stop_secs_max).await?;
         let known = ask(&aws, "DescribeTaskDefinition", json!({ "taskDefinition": name })).await?;
         let known = &known["taskDefinition"];
         let mut containers = known["containerDefinitions"].as_array().into_iter().flatten();
@@ -289,36 +302,52 @@ impl Run {
         };
         let container = definition["name"].as_str().unwrap_or_default().to_owned();
         let call = call(ecs, settings, task, &known["taskDefinitionArn"], &container);
-        let thing = |arn| {
-            let (region, cluster) = (settings.region.clone(), settings.cluster.clone());
-            Workload::Task { region, cluster, arn }
-        };
-        notes.note_soon(task.spec.execution, thing(None)).await;
+        let stop_time = stopping::stop_time(known);
+        if stop_secs_max.is_some_and(|max| stop_time.as_secs() > max) {
+            tracing::warn!(
+                job = task.spec.job.as_str(),
+                definition = name,
+                "a task can outlive its lease: make the lease at least twice its stopTimeout"
+            );
+        }
+        let (region, cluster) = (settings.region.clone(), settings.cluster.clone());
+        notes.note_remote(&task.ending, Workload::Task { region, cluster, arn: None }).await?;
         let begin = Instant::now();
         let answer = loop {
+            task.ending.check_lease()?;
+            let was_unanswered = may_exist.swap(true, Ordering::Relaxed);
             // The call contains a token, so repeating it starts nothing twice.
             match call_ecs(&aws, "RunTask", call.clone()).await {
+                Ok(answer) => break answer,
                 Err(error) if error.is_silent && begin.elapsed() < SILENCE_MAX => {
                     tracing::debug!(error = error.text, "no answer from ECS");
                     sleep(LOOK_EVERY).await;
                 }
-                Err(error) if error.is_silent => return Err(may_go_on(error.text)),
-                answer => break answer.map_err(|error| error.text)?,
+                Err(error) => {
+                    may_exist.store(was_unanswered || error.is_silent, Ordering::Relaxed);
+                    return Err(error.text);
+                }
             }
         };
         let Some(arn) = answer["tasks"][0]["taskArn"].as_str() else {
+            may_exist.store(false, Ordering::Relaxed);
             let reason = answer["failures"][0]["reason"].as_str().unwrap_or("no reason given");
             return Err(format!("ECS did not start the task: {reason}"));
         };
         let log = log(definition, settings.log_group.as_deref(), &container, arn);
         let (cluster, arn) = (settings.cluster.clone(), arn.to_owned());
-        notes.note_soon(task.spec.execution, thing(Some(arn.clone()))).await;
         let region = definition["logConfiguration"]["options"]["awslogs-region"].as_str();
         let logs = aws.in_region(region.unwrap_or(aws.region()));
-        Ok(Self { aws, cluster, arn, container, log, logs })
+        Ok(Self { aws, cluster, arn, container, log, logs, stop_time })
     }
 
-    async fn to_its_end(&self, written: &Written<'_>) -> Result<RunResult, String> {
+    /// Returns the result of the task, or as an error one that does not prove its end. A run that
+    /// `needs_proof` could not be closed anyway, so it waits for its result.
+    async fn to_its_end(
+        &self,
+        written: &Written<'_>,
+        needs_proof: bool,
+    ) -> Result<RunResult, RunResult> {
         let (mut pause, mut heard, mut next) = (LOOK_EVERY, Instant::now(), None);
         let ended = loop {
             sleep(pause).await;
@@ -329,12 +358,10 @@ impl Run {
             let unknown = "ECS does not know the task".to_owned();
             let found = answer.and_then(|answer| task_in(&answer).cloned().ok_or(unknown));
             match found {
-                Ok(task) if task["lastStatus"] == "STOPPED" => break task,
+                Ok(task) if has_stopped(&task) => break task,
                 Ok(_) => heard = Instant::now(),
-                Err(error) if heard.elapsed() > SILENCE_MAX => {
-                    stop_task(&self.aws, (&self.cluster, &self.arn), "its agent cannot follow it")
-                        .await;
-                    return Ok(lost(&format!("the result of the task is unknown: {error}")));
+                Err(error) if !needs_proof && heard.elapsed() > SILENCE_MAX => {
+                    return Err(lost(&format!("the result of the task is unknown: {error}")));
                 }
                 Err(error) => tracing::debug!(task = self.arn, error, "no answer from ECS"),
             }

@@ -168,7 +168,7 @@ impl Ending {
             biased;
             () = deadline => {}
             () = asked => return Ended::Verified,
-            _ = self.grace.pass() => {}
+            () = self.grace.pass() => {}
         }
         let ended = self.kill_until_gone(work).await;
         self.survivors.set(self.execution, None);

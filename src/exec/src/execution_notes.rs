@@ -1,11 +1,12 @@
 //! Notes on disk about running executions: [`Notes`].
 //!
 //! An agent that was killed reads them after its restart, because what it had started may still
-//! run. The files are not synced: a machine that fails takes its processes with it, and what a
-//! killed agent has written stays in the page cache.
+//! run.
 //!
-//! Commands share a [table](process_table). Any other execution has a file of its own, as a command
-//! of version 0.6.0 has.
+//! Commands share a [table](process_table), which is not synced: a machine that fails takes its
+//! processes with it, and they are also found without it. Any other execution has a file of its
+//! own, as a command of version 0.6.0 has. That is synced before the start, since nothing else
+//! leads to a container, pod or task, and these can outlive the page cache.
 
 mod process_table;
 
@@ -25,6 +26,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use self::process_table::{Contents, ProcessTable};
+use super::ending::Ending;
+
+/// Extension of a note that is being written.
+const PARTIAL: &str = "partial";
 
 /// How long the note of a command whose processes are gone may stay in the table.
 const STALE_MAX: Duration = Duration::from_secs(1);
@@ -73,7 +78,7 @@ pub(super) struct Leader {
     pub(super) waits_for_output: bool,
 }
 
-/// The note of an execution may be in a table that is damaged.
+/// The note of an execution is damaged, or may be in a table that is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Damaged;
 
@@ -107,19 +112,28 @@ impl Notes {
 
     /// Writes what an execution starts, and replaces an earlier note. Blocks.
     pub(super) fn note(&self, execution: ExecutionId, thing: &Workload) {
-        let Some(dir) = &self.dir else { return };
-        let written = if let Workload::Process(leader) = thing {
-            self.table(dir).and_then(|table| table.insert(execution, leader))
-        } else {
-            self.has_files.store(true, Ordering::Relaxed);
-            let text = serde_json::to_vec(thing).map_err(io::Error::other);
-            text.and_then(|text| create(&dir.join(execution.to_string()))?.write_all(&text))
-        };
-        if let Err(error) = written {
+        if let Err(error) = self.write(execution, thing) {
             // The note is needed only if this agent is killed, and even then most processes are
             // found without it.
             tracing::warn!(%execution, %error, "cannot save the processes of an execution");
         }
+    }
+
+    fn write(&self, execution: ExecutionId, thing: &Workload) -> io::Result<()> {
+        let Some(dir) = &self.dir else { return Ok(()) };
+        if let Workload::Process(leader) = thing {
+            return self.table(dir)?.insert(execution, leader);
+        }
+        let is_first = !self.has_files.swap(true, Ordering::Relaxed);
+        let path = dir.join(execution.to_string());
+        let partial = path.with_extension(PARTIAL);
+        let mut file = create(&partial)?;
+        file.write_all(&serde_json::to_vec(thing)?)?;
+        file.sync_all()?;
+        fs::rename(partial, path)?;
+        // The directory itself may be new.
+        let mut dirs = dir.ancestors().take(if is_first { 2 } else { 1 });
+        dirs.try_for_each(|dir| File::open(dir)?.sync_all())
     }
 
     fn table(&self, dir: &Path) -> io::Result<&ProcessTable> {
@@ -129,25 +143,34 @@ impl Notes {
         }
     }
 
-    /// Like [`note`](Self::note), on a blocking thread.
-    pub(super) async fn note_soon(&self, execution: ExecutionId, thing: Workload) {
-        let notes = self.clone();
-        // It fails only during shutdown.
-        let _ = spawn_blocking(move || notes.note(execution, &thing)).await;
+    /// Writes and syncs the note of a container, pod or task.
+    ///
+    /// # Errors
+    /// Returns the reason if that fails for an execution that must not run without its note.
+    pub(super) async fn note_remote(&self, ending: &Ending, thing: Workload) -> Result<(), String> {
+        let (notes, execution) = (self.clone(), ending.execution);
+        let written = spawn_blocking(move || notes.write(execution, &thing)).await;
+        let Err(error) = written.map_err(io::Error::other).flatten() else { return Ok(()) };
+        if ending.needs_proof {
+            return Err(format!("cannot record its start in the data directory: {error}"));
+        }
+        tracing::warn!(%execution, %error, "cannot save the processes of an execution");
+        Ok(())
     }
 
     /// Returns what an execution has started, if there is a note and that may still run.
     ///
     /// # Errors
-    /// If there is no note, but a table is damaged.
+    /// If its file cannot be read, or it has none and a table is damaged.
     pub(super) async fn find(&self, execution: ExecutionId) -> Result<Option<Workload>, Damaged> {
         let (Some(dir), Some(path)) = (self.dir.clone(), self.path(execution)) else {
             return Ok(None);
         };
         let earlier = self.reads.begun.load(Ordering::SeqCst);
-        if let Ok(Ok(text)) = spawn_blocking(|| fs::read(path)).await {
-            // An agent that was killed while it wrote leaves an incomplete file.
-            return Ok(serde_json::from_slice(&text).ok());
+        match spawn_blocking(|| fs::read(path)).await.map_err(|_| Damaged)? {
+            Ok(text) => return serde_json::from_slice(&text).map(Some).map_err(|_| Damaged),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(_) => return Err(Damaged),
         }
         let mut last = self.reads.last.lock().await;
         // Only a read that has begun after this call is sure to have the note.
@@ -209,6 +232,8 @@ impl Notes {
         match self.path(execution) {
             // A plugin that processes the output of a container has a slot beside that file.
             Some(path) if !had_slot || self.has_files.load(Ordering::Relaxed) => {
+                // Only a write that was cut short leaves this.
+                let _ = fs::remove_file(path.with_extension(PARTIAL));
                 fs::remove_file(path)
             }
             Some(_) | None => Ok(()),
@@ -269,7 +294,7 @@ mod tests {
         next_life.forget(execution);
         assert_eq!(notes.find(execution).await, Ok(None));
         fs::write(dir.path().join("running/7-1"), "{\"pro").unwrap();
-        assert_eq!(notes.find(execution).await, Ok(None));
+        assert_eq!(notes.find(execution).await, Err(Damaged));
     }
 
     #[tokio::test]

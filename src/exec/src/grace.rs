@@ -56,9 +56,9 @@ impl Grace {
         self.duration().min(self.lease.as_ref().map_or(Duration::MAX, of_lease))
     }
 
-    /// Waits for the end of a grace period that begins now. Returns whether the stop of the node
-    /// or the end of the lease has cut it short.
-    pub(super) async fn pass(&self) -> bool {
+    /// Waits for the end of a grace period that begins now. The stop of the node and the end of
+    /// the lease cut it short.
+    pub(super) async fn pass(&self) {
         let mut must_stop = self.must_stop.clone();
         let cut_short = async {
             if must_stop.wait_for(|must_stop| *must_stop).await.is_err() {
@@ -74,10 +74,9 @@ impl Grace {
         };
         tokio::select! {
             biased;
-            () = lease_ended => true,
-            // The lease ends at the same moment if it was the cause.
-            () = sleep(self.duration()) => self.lease.is_some(),
-            () = cut_short => true,
+            () = lease_ended => {}
+            () = sleep(self.duration()) => {}
+            () = cut_short => {}
         }
     }
 }

@@ -76,7 +76,7 @@ pub(super) async fn carry_out(
         };
         hosts.in_turn(key, send).await
     };
-    let ended = within(settings.timeout, killed, on_start, talk).await;
+    let ended = within(&task, settings.timeout, killed, on_start, talk).await;
     let ended = ended.map_err(|error| match error {
         CallError::TimedOut(_) if !is_sent.load(Ordering::Relaxed) => {
             format!("{error}: it was not sent, since {PER_HOST_MAX} requests to its host are open")

@@ -51,6 +51,7 @@ mod pod_log;
 mod process;
 mod process_list;
 mod program_protocol;
+mod remote_work;
 mod request_pace;
 mod result_file;
 mod result_lines;
@@ -682,13 +683,13 @@ impl Shared {
             Some(Workload::Process(leader)) => {
                 RunProcesses::end_leftovers(list, ending, Some(leader)).await
             }
-            Some(Workload::Container(name)) => (self.engine.end(&name).await, Ended::Verified),
+            Some(Workload::Container(name)) => self.engine.end(ending, &name).await,
             Some(Workload::Pod { namespace, name }) => {
-                (self.pods.end(&namespace, &name).await, Ended::Verified)
+                self.pods.end(ending, &namespace, &name).await
             }
             #[cfg(feature = "aws")]
             Some(Workload::Task { region, cluster, arn }) => {
-                (self.ecs.end((region, cluster), arn).await, Ended::Verified)
+                self.ecs.end(ending, (region, cluster), arn).await
             }
             #[cfg(not(feature = "aws"))]
             Some(Workload::Task { .. }) => (0, Ended::Verified),

@@ -41,7 +41,7 @@ pub(super) async fn carry_out(
         written.read_response(place.lines().next().unwrap_or_default().as_bytes());
         Ok(())
     };
-    let ended = within(settings.timeout, killed, on_start, talk).await;
+    let ended = within(&task, settings.timeout, killed, on_start, talk).await;
     written.end(ended.map_err(|error| error.to_string()))
 }
 

@@ -5,6 +5,7 @@
 //! ended. Pods that a killed agent has left behind are deleted when it starts again, or before it
 //! next starts a pod in their namespace. [`lifetime`] covers an agent that never returns.
 
+mod deletion;
 mod lifetime;
 mod secret;
 mod status;
@@ -28,15 +29,17 @@ use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::secret::Split;
-use self::status::{Observed, STOP_TIMEOUT, Stand, all};
+use self::status::{Observed, Stand, all};
+use super::ending::Ending;
 use super::environment::variables;
 use super::execution_notes::{Notes, Workload};
 use super::outputs::Outputs;
 use super::pod_log::PodLog;
+use super::remote_work::end_reading;
 use super::run_values::Marked;
-use super::server_calls::{SILENCE_MAX, Written, mark, may_go_on, stop};
+use super::server_calls::{SILENCE_MAX, Written, mark, stop};
 use super::sweeps::Sweeps;
-use super::{Task, failed};
+use super::{Task, cancelled, failed};
 
 /// Time between the first two queries of a pod's state. It grows to [`LOOK_EVERY_MAX`].
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -47,8 +50,8 @@ const LOOK_EVERY_MAX: Duration = Duration::from_secs(5);
 /// How long a pod may wait for a node or an image. The work of init containers does not count.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Default time that a pod gets to end after it was asked to, in seconds.
-const GRACE_SECS: u64 = 30;
+/// How long Kubernetes works on a request whose answer is missing, by its default settings.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Shortest time between two searches for the pods of lost executions in a namespace.
 const SWEEP_EVERY: Duration = Duration::from_secs(300);
@@ -114,7 +117,7 @@ impl Pods {
                     };
                     if let (true, Some(name)) = (is_lost, metadata["name"].as_str()) {
                         tracing::warn!(pod = name, "deleting the pod of a lost run");
-                        self.delete(namespace, name).await;
+                        self.discard(namespace, name).await;
                     }
                 }
             }
@@ -136,60 +139,35 @@ impl Pods {
         }
     }
 
-    /// Creates an object and returns it, or `None` if the answer was lost. Its name keeps it from
-    /// being created twice.
-    async fn create(&self, path: &str, object: &Value) -> Result<Option<Value>, KubeError> {
-        let mut attempt = 1;
-        loop {
-            match self.kube.create(path, object).await {
-                Err(error) if error.is_passing() && attempt < STARTS_MAX => sleep(LOOK_EVERY).await,
-                created => return created,
-            }
-            attempt += 1;
-        }
-    }
-
-    /// Deletes a pod, and returns whether Kubernetes has accepted that. Retries while there is no
-    /// answer, since the pod would keep running.
-    async fn delete(&self, namespace: &str, pod: &str) -> bool {
+    /// Deletes a pod whose end nobody waits for. Retries while there is no answer.
+    async fn discard(&self, namespace: &str, pod: &str) {
         let begin = Instant::now();
         loop {
             match self.kube.ask(Method::DELETE, &place(namespace, pod), None).await {
-                Ok(_) | Err(KubeError::Refused { status: StatusCode::NOT_FOUND, .. }) => {
-                    return true;
-                }
+                Ok(_) | Err(KubeError::Refused { status: StatusCode::NOT_FOUND, .. }) => return,
                 Err(error) if error.is_passing() && begin.elapsed() < SILENCE_MAX => {
                     tracing::debug!(pod, %error, "no answer from Kubernetes");
                     sleep(PAUSE).await;
                 }
-                Err(error) => {
-                    tracing::warn!(pod, %error, "cannot delete a pod");
-                    return false;
-                }
+                Err(error) => return tracing::warn!(pod, %error, "cannot delete a pod"),
             }
         }
     }
+}
 
-    /// Deletes a pod from before the agent's restart, and waits until it is gone. Returns the
-    /// number of pods that were found: one or none.
-    pub(super) async fn end(&self, namespace: &str, pod: &str) -> usize {
-        let (mut count, mut has_logged) = (0, false);
-        loop {
-            match self.kube.ask(Method::GET, &place(namespace, pod), None).await {
-                Err(KubeError::Refused { status: StatusCode::NOT_FOUND, .. }) => return count,
-                Ok(found) => {
-                    count = 1;
-                    if found["metadata"]["deletionTimestamp"].is_null() {
-                        self.delete(namespace, pod).await;
-                    }
-                }
-                Err(error) if !std::mem::replace(&mut has_logged, true) => {
-                    tracing::warn!(pod, %error, "cannot delete the pods of lost runs yet");
-                }
-                Err(error) => tracing::debug!(pod, %error, "no answer from Kubernetes"),
-            }
-            sleep(PAUSE).await;
+/// Repeats the creation of an object while it may succeed later. Returns the object, or `None` if
+/// the answer was lost. Its name keeps it from being created twice.
+async fn create<F>(once: impl Fn() -> F) -> Result<Option<Value>, KubeError>
+where
+    F: Future<Output = Result<Option<Value>, KubeError>>,
+{
+    let mut attempt = 1;
+    loop {
+        match once().await {
+            Err(error) if error.is_passing() && attempt < STARTS_MAX => sleep(LOOK_EVERY).await,
+            created => return created,
         }
+        attempt += 1;
     }
 }
 
@@ -206,7 +184,7 @@ pub(super) async fn carry_out(
     notes: &Notes,
     task: Task,
     on_start: impl Future<Output = ()>,
-    killed: oneshot::Receiver<String>,
+    mut killed: oneshot::Receiver<String>,
 ) -> RunResult {
     let marked = Marked::new(&task);
     let mut settings = match PodSettings::parse(&marked.config) {
@@ -218,65 +196,115 @@ pub(super) async fn carry_out(
         Err(error) => return failed(error.to_string()),
     };
     let written = Written::begin(outputs, &task);
-    let ended = async {
-        // This is never interrupted, so it is always known whether there is a pod.
-        let run = Run::start(pods, notes, &mut settings, &marked, &task).await?;
-        let result = {
-            let mut ended = pin!(run.to_its_end(&containers, on_start, &written));
-            tokio::select! {
-                biased;
-                result = &mut ended => result,
-                reason = stop(settings.timeout.clone(), killed) => {
-                    run.show_blocker(&written).await;
-                    run.delete().await;
-                    // What the pod writes while it ends is read as well.
-                    let grace = settings.pod["spec"]["terminationGracePeriodSeconds"].as_u64();
-                    let grace = Duration::from_secs(grace.unwrap_or(GRACE_SECS));
-                    match timeout(grace + STOP_TIMEOUT, ended).await {
-                        Ok(_) if !run.observed().is_stuck(Instant::now()) => Err(reason),
-                        Ok(_) | Err(_) => Err(may_go_on(reason)),
-                    }
-                }
-            }
-        };
-        run.show_blocker(&written).await;
-        run.delete().await;
-        result
+    let namespace = match settings.namespace.clone().map_or_else(|| pods.kube.namespace(), Ok) {
+        Ok(namespace) => namespace,
+        Err(error) => return written.end(Err(error.to_string())),
     };
-    let ended = ended.await;
-    written.close(ended.unwrap_or_else(failed))
+    // Two clusters may use the same execution IDs, and share a namespace.
+    let name = format!("cronclave-{}-{:08x}", task.spec.execution, rand::random::<u32>());
+    let ending = &task.ending;
+    let grace = ending.stop_secs_max().map(|max| lifetime::fit_grace(&mut settings.pod, max));
+    let run = Run { grace, ..Run::new(pods, namespace, name, ending) };
+    let started = tokio::select! {
+        biased;
+        reason = cancelled(&mut killed) => Err(reason),
+        started = run.start(notes, &mut settings, &marked, &task) => started,
+    };
+    let may_exist = run.appears_until().is_some();
+    let result = match started {
+        Ok(()) => {
+            let followed = run.to_its_end(&containers, on_start, &written);
+            let stop = stop(settings.timeout.clone(), killed);
+            run.supervise(ending, &containers, followed, stop, &written).await
+        }
+        Err(reason) if may_exist => ending.explain(&run.delete(ending).await, failed(reason)),
+        Err(reason) => failed(reason),
+    };
+    written.close(result)
 }
 
-/// A pod that Kubernetes has accepted.
+/// The pod of an execution.
 struct Run<'a> {
     pods: &'a Pods,
     namespace: String,
     name: String,
+    /// Whether only the proof of its end can close the execution.
+    needs_proof: bool,
+    /// Its grace period in seconds, if a lease has set it.
+    grace: Option<u64>,
+    /// The time until which a request may create the pod; `None` if none can have done so.
+    appears_until: std::sync::Mutex<Option<Instant>>,
     observed: std::sync::Mutex<Observed>,
     /// Whether the output has the log of an init container.
     shows_blocker: AtomicBool,
 }
 
+/// A request to create a pod. If it is dropped with its content, the pod may still appear.
+struct Unanswered<'a>(Option<&'a std::sync::Mutex<Option<Instant>>>);
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(Ok(mut until)) = self.0.map(std::sync::Mutex::lock) {
+            *until = Some(Instant::now() + REQUEST_TIME_MAX);
+        }
+    }
+}
+
 impl<'a> Run<'a> {
+    fn new(pods: &'a Pods, namespace: String, name: String, ending: &Ending) -> Self {
+        let (grace, appears_until, observed, shows_blocker) = Default::default();
+        let needs_proof = ending.needs_proof;
+        Self { pods, namespace, name, needs_proof, grace, appears_until, observed, shows_blocker }
+    }
+
+    /// Waits until the pod is `followed` to its end, or `stop` returns a reason. Then deletes it.
+    async fn supervise(
+        &self,
+        ending: &Ending,
+        containers: &[String],
+        followed: impl Future<Output = Result<RunResult, String>>,
+        stop: impl Future<Output = String>,
+        written: &Written<'_>,
+    ) -> RunResult {
+        let (mut followed, stop_time) = (pin!(followed), self.stop_time());
+        let (result, is_stopped) = tokio::select! {
+            biased;
+            result = &mut followed => (result.unwrap_or_else(failed), false),
+            reason = stop => (failed(reason), true),
+            reason = ending.lease_runs_out(stop_time) => (failed(reason), true),
+        };
+        // The log goes with the pod, but a lease leaves no time to read it first.
+        if !(is_stopped && self.needs_proof) {
+            self.show_blocker(written).await;
+        }
+        let has_ended = containers.iter().all(|it| self.observed().has_ended(it));
+        if has_ended && !is_stopped && !self.needs_proof {
+            // Like a command without a lease, it does not wait for what runs in the background.
+            self.pods.discard(&self.namespace, &self.name).await;
+            return result;
+        }
+        let reading = async {
+            if is_stopped {
+                self.show_blocker(written).await;
+                // The reason of the end replaces its result.
+                let _ = followed.await;
+            }
+        };
+        let ended = end_reading(self.delete(ending), reading, LOOK_EVERY_MAX + LAST_LINES).await;
+        ending.explain(&ended, result)
+    }
+
     async fn start(
-        pods: &'a Pods,
+        &self,
         notes: &Notes,
         settings: &mut PodSettings,
         marked: &Marked<'_>,
         task: &Task,
-    ) -> Result<Self, String> {
-        let namespace = match &settings.namespace {
-            Some(namespace) => namespace.clone(),
-            None => pods.kube.namespace().map_err(|error| error.to_string())?,
-        };
-        pods.sweep(&namespace).await.map_err(|error| format!("cannot create the pod: {error}"))?;
+    ) -> Result<(), String> {
+        let Self { pods, namespace, name, .. } = self;
+        pods.sweep(namespace).await.map_err(|error| format!("cannot create the pod: {error}"))?;
         let (spec, execution) = (&task.spec, task.spec.execution.to_string());
-        // Two clusters may use the same execution IDs, and share a namespace.
-        let name = format!("cronclave-{execution}-{:08x}", rand::random::<u32>());
-        let (observed, shows_blocker) = Default::default();
-        let run = Self { pods, namespace, name, observed, shows_blocker };
-        let (namespace, name) = (&run.namespace, &run.name);
-        let secret = run.fill(settings, marked, task).await?;
+        let secret = self.fill(settings, marked, task).await?;
         let about = [("cronclave/job", spec.job.as_str()), ("cronclave/execution", &execution)];
         settings.identify(name, &[(LABEL, &pods.agent)], &about);
         settings.add_variables(variables(spec).into_iter());
@@ -287,27 +315,37 @@ impl<'a> Run<'a> {
             lifetime::set_agent(&mut settings.pod, namespace, &agent);
         }
         let thing = Workload::Pod { namespace: namespace.clone(), name: name.clone() };
-        notes.note_soon(spec.execution, thing).await;
-        let created = match pods.create(&place(namespace, ""), &settings.pod).await {
-            Ok(created) => created,
-            Err(error) => {
-                let reason = format!("cannot create the pod: {error}");
-                // One of the calls may have succeeded.
-                let is_known = !error.is_passing() || pods.delete(namespace, name).await;
-                return Err(if is_known { reason } else { may_go_on(reason) });
+        notes.note_remote(&task.ending, thing).await?;
+        task.ending.check_lease()?;
+        let pod = &settings.pod;
+        let created = create(|| self.create_pod(pod)).await;
+        let created = created.map_err(|error| format!("cannot create the pod: {error}"))?;
+        // Admission may have changed the pod, for example by a sidecar.
+        self.observed().update(created.as_ref().unwrap_or(pod).clone(), Instant::now());
+        let Some(secret) = secret else { return Ok(()) };
+        let created = self.create_secret(secret, created).await;
+        created.map_err(|error| format!("cannot create the Secret of the pod: {error}"))
+    }
+
+    async fn create_pod(&self, pod: &Value) -> Result<Option<Value>, KubeError> {
+        // The client repeats a throttled request, so the time counts from the end of the call.
+        let mut unanswered = Unanswered(Some(&self.appears_until));
+        let created = self.pods.kube.create(&place(&self.namespace, ""), pod).await;
+        let may_exist = match &created {
+            Err(
+                KubeError::Silent(_)
+                | KubeError::Refused { status: StatusCode::GATEWAY_TIMEOUT, .. },
+            ) => {
+                return created;
             }
+            Err(error) => error.is_passing(),
+            Ok(_) => true,
         };
-        if let Some(secret) = secret
-            && let Err(error) = run.create_secret(secret, created).await
-        {
-            let reason = format!("cannot create the Secret of the pod: {error}");
-            return Err(if pods.delete(namespace, name).await {
-                reason
-            } else {
-                may_go_on(reason)
-            });
+        unanswered.0 = None;
+        if may_exist {
+            self.appears_until().get_or_insert_with(Instant::now);
         }
-        Ok(run)
+        created
     }
 
     /// Inserts values and secrets into the pod. Returns the Secret that it needs, if any.
@@ -324,7 +362,8 @@ impl<'a> Run<'a> {
             tracing::warn!(job, "a pod shows a secret that is outside of command, args and env");
         }
         if let Some(secret) = &secret {
-            match self.pods.create(&format!("{}?dryRun=All", self.secrets_path()), secret).await {
+            let path = format!("{}?dryRun=All", self.secrets_path());
+            match create(|| self.pods.kube.create(&path, secret)).await {
                 Ok(_) => {}
                 // A role or a quota forbids it with 403, an admission policy also with 400 or 422.
                 Err(error) if !error.is_passing() => {
@@ -348,7 +387,8 @@ impl<'a> Run<'a> {
         };
         let uid = pod["metadata"]["uid"].as_str().unwrap_or_default();
         secret["metadata"]["ownerReferences"] = [lifetime::owner(&self.name, uid)].into();
-        self.pods.create(&self.secrets_path(), &secret).await.map(drop)
+        let path = self.secrets_path();
+        create(|| self.pods.kube.create(&path, &secret)).await.map(drop)
     }
 
     fn secrets_path(&self) -> String {
@@ -357,6 +397,10 @@ impl<'a> Run<'a> {
 
     async fn get(&self) -> Result<Value, KubeError> {
         self.pods.kube.ask(Method::GET, &place(&self.namespace, &self.name), None).await
+    }
+
+    fn appears_until(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.appears_until.lock().expect("no holder of this lock panics")
     }
 
     fn observed(&self) -> MutexGuard<'_, Observed> {
@@ -465,25 +509,19 @@ impl<'a> Run<'a> {
     /// Returns the state of the container, or `None` if Kubernetes does not answer.
     async fn look(&self, container: &str) -> Result<Option<Stand>, String> {
         let begin = Instant::now();
-        let pod = loop {
-            match self.get().await {
-                Ok(pod) => break Some(pod),
-                Err(KubeError::Refused { status: StatusCode::NOT_FOUND, .. }) => break None,
+        while let Err(error) = self.refresh().await {
+            if error.is_passing() {
                 // The pod keeps running, and its state can be queried again later.
-                Err(error) if error.is_passing() => {
-                    tracing::debug!(pod = self.name, %error, "cannot get the state of a pod");
-                    return Ok(None);
-                }
-                // A permission may be missing only while a role is replaced.
-                Err(_) if begin.elapsed() < SILENCE_MAX => sleep(LOOK_EVERY_MAX).await,
-                Err(error) => {
-                    return Err(may_go_on(format!("cannot get the state of the pod: {error}")));
-                }
+                tracing::debug!(pod = self.name, %error, "cannot get the state of a pod");
+                return Ok(None);
             }
-        };
-        let (mut observed, now) = (self.observed(), Instant::now());
-        observed.update(pod, now);
-        Ok(Some(observed.stand(container, now)))
+            // A permission may be missing only while a role is replaced.
+            if begin.elapsed() >= SILENCE_MAX {
+                return Err(format!("cannot get the state of the pod: {error}"));
+            }
+            sleep(LOOK_EVERY_MAX).await;
+        }
+        Ok(Some(self.observed().stand(container, Instant::now())))
     }
 
     /// Copies the output of the container until it has ended.
@@ -565,9 +603,5 @@ impl<'a> Run<'a> {
             let Some(bytes) = chunk.map_err(KubeError::Silent)? else { return Ok(()) };
             written.push(&log.pass(&bytes)).await;
         }
-    }
-
-    async fn delete(&self) {
-        self.pods.delete(&self.namespace, &self.name).await;
     }
 }

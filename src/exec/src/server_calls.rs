@@ -34,11 +34,13 @@ pub(super) enum CallError {
     Failed(String),
 }
 
-/// Runs `talk` with the timeout `limit`, and `on_start` at the same time. `killed` can end it.
+/// Runs `talk` with the timeout `limit`, and `on_start` at the same time. `killed` can end it,
+/// which does not end the work of the server.
 ///
 /// # Errors
 /// If it does not succeed, with the reason.
 pub(super) async fn within(
+    task: &Task,
     limit: Duration,
     mut killed: oneshot::Receiver<String>,
     on_start: impl Future<Output = ()>,
@@ -51,10 +53,19 @@ pub(super) async fn within(
                 Ok(ended) => ended.map_err(CallError::Failed),
                 Err(_) => Err(CallError::TimedOut(limit)),
             },
-            reason = cancelled(&mut killed) => Err(CallError::Failed(reason)),
+            reason = cancelled(&mut killed) => Err(CallError::Failed(abandoned(task, reason))),
         }
     };
     tokio::join!(on_start, talk).1
+}
+
+/// Returns the reason of a call that was killed. That of a lease would claim to have ended it.
+fn abandoned(task: &Task, reason: String) -> String {
+    let lease = task.ending.grace.lease.as_ref().map(|lease| lease.get());
+    lease.filter(|lease| lease.reason() == reason).map_or(reason, |lease| {
+        let length = format_go_duration(lease.length());
+        format!("its lease of {length} expired before the answer: the server may still be at work")
+    })
 }
 
 /// Waits until there is a reason to end an execution early.
@@ -75,11 +86,6 @@ pub(super) async fn stop(
         reason = cancelled(&mut killed) => reason,
         reason = timed_out => reason,
     }
-}
-
-/// Adds to a reason that the end of the execution was not confirmed.
-pub(super) fn may_go_on(reason: String) -> String {
-    format!("{reason}; it is not confirmed that it has ended, so it may still be running")
 }
 
 /// Returns the mark for everything that an agent starts on other systems, so that it can find it

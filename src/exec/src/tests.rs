@@ -438,6 +438,26 @@ fn launch(config: &[(&str, &str)]) -> LaunchSpec {
     }
 }
 
+/// Gives an execution a lease that nobody renews.
+fn leased(mut spec: LaunchSpec, secs: u64) -> LaunchSpec {
+    use cronclave_scheduler::dispatch::lease::Lease;
+    let now = cronclave_process::boot_clock::now();
+    let request = LeaseRequest::new(cronclave_base::id::Boot(1), now);
+    spec.run.lease = Some(Lease::new(Duration::from_secs(secs), None, Some(request)));
+    spec
+}
+
+/// Gives up an execution once it has a survivor, and returns its result.
+async fn given_up(executor: &Executor, events: mpsc::Receiver<ExecEvent>) -> RunResult {
+    let (mut survivors, mut end) = (executor.survivors(), std::pin::pin!(finished(events)));
+    tokio::select! {
+        (result, _) = &mut end => panic!("it has ended without a proof: {result:?}"),
+        _ = survivors.wait_for(|all| !all.is_empty()) => {}
+    }
+    executor.give_up(launch(&[]).execution, "given up".to_owned());
+    end.await.0
+}
+
 async fn run_shell(command: &str, more: &[(&str, &str)]) -> RunResult {
     run_one(&[&[("command", command), ("shell", "true")], more].concat()).await
 }

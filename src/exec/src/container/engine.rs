@@ -9,7 +9,7 @@ use cronclave_net::tls;
 use cronclave_net::tls::ClientFiles;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::grace::KILL_GRACE;
 use crate::server_calls::ANSWER_TIMEOUT;
@@ -120,37 +120,25 @@ impl Engine {
         timeout(ANSWER_TIMEOUT, self.get(&path, &[])).await.map_err(late)?
     }
 
-    /// Asks a container to end, and kills it if it does not. Returns whether it was running.
-    async fn stop(&self, name: &str) -> bool {
-        let path = format!("/containers/{name}/stop?t={}", KILL_GRACE.as_secs());
-        let Ok(request) = self.request(Method::POST, &path) else { return false };
-        let asked = timeout(KILL_GRACE + ANSWER_TIMEOUT, Refusal::or(request)).await;
-        matches!(asked, Ok(Ok(answer)) if answer.status() != StatusCode::NOT_MODIFIED)
+    /// Asks a container to end, and has the engine kill it after `grace`, which is rounded up to
+    /// seconds. Returns after its end, with whether it was running.
+    pub(super) async fn stop(&self, name: &str, grace: Duration) -> Result<bool, Refusal> {
+        let secs = grace.as_secs() + u64::from(grace.subsec_nanos() > 0);
+        let request = self.request(Method::POST, &format!("/containers/{name}/stop?t={secs}"))?;
+        Ok(Refusal::or(request).await?.status() != StatusCode::NOT_MODIFIED)
     }
 
-    /// Ends and removes a container from before the agent's restart. Waits until the engine can do
-    /// it. Returns the number of containers that still ran: one or none.
-    pub(crate) async fn end(&self, name: &str) -> usize {
-        let (mut count, mut has_logged) = (0, false);
-        loop {
-            count = count.max(usize::from(self.stop(name).await));
-            let refusal = match timeout(ANSWER_TIMEOUT, self.remove(name)).await {
-                Ok(Ok(())) => return count,
-                Ok(Err(refusal)) if refusal.status == Some(StatusCode::NOT_FOUND) => return count,
-                Ok(Err(refusal)) => refusal.to_string(),
-                Err(_) => "no answer".to_owned(),
-            };
-            if !std::mem::replace(&mut has_logged, true) {
-                tracing::warn!(container = name, refusal, "cannot stop a container yet");
-            }
-            sleep(PAUSE).await;
-        }
-    }
-
-    /// Ends and removes a container with its anonymous volumes.
-    pub(super) async fn remove(&self, name: &str) -> Result<(), Refusal> {
+    /// Kills and removes a container with its anonymous volumes. Returns whether it is gone.
+    pub(super) async fn discard(&self, name: &str) -> bool {
         let path = format!("/containers/{name}?force=true&v=true");
-        Refusal::or(self.request(Method::DELETE, &path)?).await.map(drop)
+        let removed = async { Refusal::or(self.request(Method::DELETE, &path)?).await };
+        let refusal = match timeout(ANSWER_TIMEOUT, removed).await {
+            Ok(Ok(_) | Err(Refusal { status: Some(StatusCode::NOT_FOUND), .. })) => return true,
+            Ok(Err(refusal)) => refusal.to_string(),
+            Err(_) => "no answer from Docker".to_owned(),
+        };
+        tracing::warn!(container = name, refusal, "cannot remove a container");
+        false
     }
 
     /// Removes the containers that this agent has left behind before its restart.
@@ -165,14 +153,10 @@ impl Engine {
         let all = list.as_array().filter(|_| self.sweeps.are_allowed()).into_iter().flatten();
         let is_left = |container: &&Value| container["Labels"][LIFE] != self.life.as_str();
         for id in all.filter(is_left).filter_map(|container| container["Id"].as_str()) {
-            self.stop(id).await;
-            match self.remove(id).await {
-                Ok(()) => tracing::warn!(container = id, "removed the container of a lost run"),
-                Err(refusal) => tracing::warn!(
-                    container = id,
-                    %refusal,
-                    "cannot remove the container of a lost run"
-                ),
+            // If this fails, the removal kills it.
+            let _ = timeout(KILL_GRACE + ANSWER_TIMEOUT, self.stop(id, KILL_GRACE)).await;
+            if self.discard(id).await {
+                tracing::warn!(container = id, "removed the container of a lost run");
             }
         }
     }

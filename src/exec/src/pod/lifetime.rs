@@ -1,8 +1,9 @@
-//! Ends the pods of an agent that never returns.
+//! The fields of a pod that limit its life: its grace period, its deadline and its owner.
 //!
-//! A pod has the timeout of its job as a deadline, and belongs to the pod of its agent, so that
-//! Kubernetes ends it. An owner has to be in the same namespace, and stays while its node is
-//! unreachable. So a pod also names the agent's pod in an annotation, for the other agents.
+//! The last two end the pods of an agent that never returns. A pod has the timeout of its job as a
+//! deadline, and belongs to the pod of its agent, so that Kubernetes ends it. An owner has to be in
+//! the same namespace, and stays while its node is unreachable. So a pod also names the agent's pod
+//! in an annotation, for the other agents.
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use cronclave_providers::kube::OwnPod;
 use serde_json::{Value, json};
 
 use super::status::{all, has_last_phase, time};
+use crate::grace::KILL_GRACE;
 
 /// Annotation of a pod with the pod of its agent, as `NAMESPACE/NAME/UID`.
 const AGENT_POD: &str = "cronclave/agent-pod";
@@ -21,6 +23,44 @@ const DEADLINE_MARGIN: Duration = Duration::from_secs(10);
 /// Time after the grace period of its pod from which an agent counts as gone. It allows for clocks
 /// that differ.
 const GONE_AFTER: TimeDelta = TimeDelta::minutes(2);
+
+/// The field of a pod's `spec` with its grace period.
+const GRACE: &str = "terminationGracePeriodSeconds";
+
+/// The grace period of a pod that sets none, in seconds.
+const GRACE_SECS: u64 = 30;
+
+/// Seconds between SIGTERM and SIGKILL that a kubelet gives each container in any case.
+const SIGNAL_SECS_MIN: u64 = 2;
+
+/// Returns the seconds by which a pod can outlast its grace period. A `preStop` hook, or the wait
+/// of a sidecar for the other containers, can use up the period before the SIGTERM.
+fn overtime(pod: &Value) -> u64 {
+    let mut containers = all(&pod["spec"]["containers"]).chain(all(&pod["spec"]["initContainers"]));
+    let is_late =
+        |it: &Value| it["lifecycle"]["preStop"].is_object() || it["restartPolicy"] == "Always";
+    if containers.any(is_late) { SIGNAL_SECS_MIN } else { 0 }
+}
+
+/// Returns how long a pod can run after its deletion, with the period `grace` or else its own.
+pub(super) fn stop_time(pod: &Value, grace: Option<u64>) -> Duration {
+    let grace = grace.or_else(|| pod["spec"][GRACE].as_u64()).unwrap_or(GRACE_SECS);
+    Duration::from_secs(grace.max(1).saturating_add(overtime(pod)).max(SIGNAL_SECS_MIN))
+}
+
+/// Gives a pod with a lease a grace period with which it ends within `secs_max`, whoever deletes
+/// it. Returns that period.
+pub(super) fn fit_grace(pod: &mut Value, secs_max: u64) -> u64 {
+    let wanted = pod["spec"][GRACE].as_u64().unwrap_or(KILL_GRACE.as_secs());
+    let secs = wanted.min(secs_max.saturating_sub(overtime(pod))).max(1);
+    pod["spec"][GRACE] = json!(secs);
+    secs
+}
+
+/// Returns the grace period for the deletion of a pod whose own one would force that.
+pub(super) fn unforced_grace(pod: &Value) -> Option<u64> {
+    (pod["spec"][GRACE] == 0).then_some(1)
+}
 
 /// Gives a pod the deadline for a timeout, unless it has an earlier one.
 pub(super) fn set_deadline(pod: &mut Value, timeout: Duration) {
@@ -62,6 +102,24 @@ pub(super) fn is_gone(uid: &str, found: &Value, now: DateTime<Utc>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pod_with_a_lease_stops_within_half_of_it() {
+        let (plain, hook) = (json!({}), json!({ "lifecycle": { "preStop": {} } }));
+        let sidecar = json!({ "restartPolicy": "Always" });
+        for (own, container, right) in [
+            (None, &plain, (2, 2)),
+            (Some(0), &plain, (1, 2)),
+            (Some(7), &plain, (7, 7)),
+            (Some(600), &plain, (10, 10)),
+            (None, &hook, (2, 4)),
+            (Some(600), &sidecar, (8, 10)),
+        ] {
+            let mut pod = json!({ "spec": { GRACE: own, "initContainers": [container] } });
+            let secs = fit_grace(&mut pod, 10);
+            assert_eq!((secs, stop_time(&pod, None).as_secs()), right, "{pod}");
+        }
+    }
 
     #[test]
     fn the_earlier_deadline_counts() {

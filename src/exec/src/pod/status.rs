@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::failed;
-use crate::server_calls::{exited, may_go_on};
+use crate::server_calls::exited;
 
 /// How long Kubernetes may take to stop a pod in addition to its grace period.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -33,12 +33,30 @@ pub(super) enum Stand {
     Aborted(RunResult),
 }
 
+/// The evidence on whether anything of a pod runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// The pod may run or start.
+    Exists,
+    /// The pod should have ended, but its kubelet has not reported that.
+    Overdue,
+    /// Its kubelet has reported the end of all containers, or it never had one.
+    Stopped,
+    /// The pod was removed without such a report.
+    Forced,
+    /// The pod was removed in an unknown state. It has been deleted since this time at the latest.
+    Missing(Instant),
+}
+
 /// What is known about a pod.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
     /// The pod as it was shown last.
     pod: Value,
-    is_gone: bool,
+    /// The evidence at the removal of the pod.
+    removed: Option<Presence>,
+    /// A recent version of the cluster in which the pod exists, and when it was learned.
+    version: Option<(String, Instant)>,
     /// When the pod was first seen to be deleted before its end, and its grace period.
     deleted: Option<(Instant, Duration)>,
     /// Time of the first status in which all containers had ended.
@@ -46,20 +64,65 @@ pub(super) struct Observed {
 }
 
 impl Observed {
-    /// Takes the pod as Kubernetes shows it, or `None` if it no longer exists.
-    pub(super) fn update(&mut self, pod: Option<Value>, now: Instant) {
-        if has_last_phase(&self.pod) {
+    /// Takes the pod as Kubernetes shows it.
+    pub(super) fn update(&mut self, pod: Value, now: Instant) {
+        if self.removed.is_some() || (has_last_phase(&self.pod) && has_stopped(&self.pod)) {
             return;
         }
-        let Some(pod) = pod else {
-            self.is_gone = true;
-            return;
-        };
+        if pod["metadata"]["resourceVersion"] != self.pod["metadata"]["resourceVersion"] {
+            self.set_version(&pod, now);
+        }
         self.deleted = self.deleted.or_else(|| Some((now, deleted_early(&pod)?)));
         if containers(&pod).next().is_some() && containers(&pod).all(|it| code(it).is_some()) {
             self.ended_at.get_or_insert(now);
         }
         self.pod = pod;
+    }
+
+    /// Notes that the pod no longer exists. `last` is its state at the removal, if that is known.
+    pub(super) fn remove(&mut self, last: Option<Value>, now: Instant) {
+        let (has_last, had_node) = (last.is_some(), last.as_ref().is_none_or(has_node));
+        last.into_iter().for_each(|pod| self.update(pod, now));
+        let presence = match self.presence(now) {
+            Presence::Exists | Presence::Overdue if !had_node => Presence::Stopped,
+            Presence::Exists if !has_last => Presence::Missing(self.deleted.map_or(now, |it| it.0)),
+            Presence::Exists | Presence::Overdue => Presence::Forced,
+            known @ (Presence::Stopped | Presence::Forced | Presence::Missing(_)) => known,
+        };
+        (self.removed, self.version) = (Some(presence), None);
+    }
+
+    pub(super) fn presence(&self, now: Instant) -> Presence {
+        match self.removed {
+            Some(presence) => presence,
+            None if has_stopped(&self.pod) => Presence::Stopped,
+            None if self.is_stuck(now) || has_last_phase(&self.pod) => Presence::Overdue,
+            None => Presence::Exists,
+        }
+    }
+
+    /// Returns the pod as it was shown last, which is null until it is seen.
+    pub(super) fn pod(&self) -> &Value {
+        &self.pod
+    }
+
+    pub(super) fn is_seen(&self) -> bool {
+        !self.pod.is_null()
+    }
+
+    /// Returns the version from which a watch shows the removal, and when it was learned.
+    pub(super) fn version(&self) -> Option<(&str, Instant)> {
+        self.version.as_ref().map(|(version, at)| (version.as_str(), *at))
+    }
+
+    /// Takes the version of the pod, or of a list that has it.
+    pub(super) fn set_version(&mut self, of: &Value, now: Instant) {
+        self.version = of["metadata"]["resourceVersion"].as_str().map(|it| (it.to_owned(), now));
+    }
+
+    /// Whether a container has an exit code.
+    pub(super) fn has_ended(&self, container: &str) -> bool {
+        containers(&self.pod).any(|it| name(it) == container && code(it).is_some())
     }
 
     /// Whether the pod was deleted before its end.
@@ -68,9 +131,9 @@ impl Observed {
     }
 
     /// Whether a deleted pod should have ended by now, as when its node is unreachable.
-    pub(super) fn is_stuck(&self, now: Instant) -> bool {
+    fn is_stuck(&self, now: Instant) -> bool {
         let is_late = self.deleted.is_some_and(|(at, grace)| now - at >= grace + STOP_TIMEOUT);
-        is_late && !self.is_gone && !has_last_phase(&self.pod)
+        is_late && self.removed.is_none() && !has_last_phase(&self.pod)
     }
 
     /// Returns the name of the init container that keeps the others from starting, if it has a log.
@@ -93,17 +156,17 @@ impl Observed {
             let awaits_phase =
                 matches!(pod["status"]["phase"].as_str(), Some("Pending" | "Running"))
                     && self.ended_at.is_some_and(|at| now - at < PHASE_TIMEOUT);
-            return match awaits_phase && cause.is_none() && !self.is_gone {
+            return match awaits_phase && cause.is_none() && self.removed.is_none() {
                 true => Stand::Runs,
                 false => Stand::Ended(with_cause(result_of(own), cause)),
             };
         }
         let is_running = own["state"]["running"].is_object();
-        if self.is_gone {
+        if self.removed.is_some() {
             Stand::Aborted(failed(cause.unwrap_or_else(|| "the pod was deleted".to_owned())))
         } else if self.is_stuck(now) || has_last_phase(pod) {
             let cause = cause.unwrap_or_else(|| format!("the pod has ended: {}", obstacle(pod)));
-            Stand::Aborted(failed(if is_running { may_go_on(cause) } else { cause }))
+            Stand::Aborted(failed(cause))
         } else if is_running {
             Stand::Runs
         } else if working_init(pod).is_some() {
@@ -136,6 +199,21 @@ impl Observed {
 /// Whether a pod has succeeded or failed.
 pub(super) fn has_last_phase(pod: &Value) -> bool {
     matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"))
+}
+
+/// Whether the kubelet has reported that nothing of a pod runs, or can start.
+fn has_stopped(pod: &Value) -> bool {
+    let has_codes = pod["status"]["containerStatuses"].get(0).is_some()
+        && containers(pod).all(|it| code(it).is_some());
+    // The garbage collector sets the last phase of a pod whose node it has given up.
+    let is_collected =
+        all(&pod["status"]["conditions"]).any(|it| it["reason"] == "DeletionByPodGC");
+    let runs = containers(pod).any(|it| it["state"]["running"].is_object());
+    has_codes || (has_last_phase(pod) && !is_collected && !runs)
+}
+
+fn has_node(pod: &Value) -> bool {
+    pod["spec"]["nodeName"].as_str().is_some_and(|it| !it.is_empty())
 }
 
 /// Returns the grace period of a pod that was deleted before its end. One that had ended gets none.
@@ -261,7 +339,11 @@ mod tests {
         let (mut observed, mut now, mut text) =
             (Observed::default(), Instant::now(), String::new());
         for pod in states {
-            observed.update(Some(pod).filter(Value::is_object), now);
+            if pod.is_object() {
+                observed.update(pod, now)
+            } else {
+                observed.remove(None, now)
+            }
             match observed.stand("job", now) {
                 Stand::Ended(it) | Stand::Aborted(it) => {
                     return format!("{:?} {}", it.outcome, it.reason);
@@ -288,8 +370,8 @@ mod tests {
             (vec![deleted(done(), 4, 0)], "the pod was deleted (exit code 0)"),
             // The clock of the node is behind.
             (vec![deleted(runs(), 39, 30), deleted(done(), 9, 0)], "deleted (exit code 0)"),
-            (vec![deleted(runs(), 34, 30); 2], "it may still be running"),
-            (vec![disrupted(pod("Failed", None), "DeletionByPodGC")], "it may still be running"),
+            (vec![deleted(runs(), 34, 30); 2], "the pod was deleted"),
+            (vec![disrupted(pod("Failed", None), "DeletionByPodGC")], "DeletionByPodGC"),
             (vec![pod("Running", Some(0)), stopped("Evicted")], "Evicted (exit code 0)"),
             (vec![stopped("DeadlineExceeded")], "DeadlineExceeded (exit code 0)"),
             (vec![disrupted(done(), "TerminationByKubelet")], "TerminationByKubelet (exit code 0)"),
@@ -297,6 +379,36 @@ mod tests {
         ] {
             let found = judged(states);
             assert!(found.starts_with("Failed") && found.ends_with(right), "{found} | {right}");
+        }
+    }
+
+    #[test]
+    fn only_the_report_of_a_kubelet_proves_the_end_of_a_pod() {
+        let placed = |mut pod: Value| {
+            pod["spec"]["nodeName"] = json!("a");
+            pod
+        };
+        let (begin, later) = (Instant::now(), Instant::now() + Duration::from_secs(60));
+        let (runs, killed) = (placed(pod("Running", None)), placed(pod("Failed", Some(137))));
+        let (ending, waits) =
+            (deleted(runs.clone(), 34, 30), with(Value::Null, "phase", "Pending"));
+        let collected = disrupted(placed(with(Value::Null, "phase", "Failed")), "DeletionByPodGC");
+        // The state, the evidence a minute later, the last state, and the evidence with that.
+        for (first, before, last, after) in [
+            (&runs, Presence::Exists, Some(&killed), Presence::Stopped),
+            (&runs, Presence::Exists, Some(&runs), Presence::Forced),
+            (&runs, Presence::Exists, None, Presence::Missing(later)),
+            (&waits, Presence::Exists, Some(&waits), Presence::Stopped),
+            (&ending, Presence::Overdue, Some(&killed), Presence::Stopped),
+            (&ending, Presence::Overdue, None, Presence::Forced),
+            (&collected, Presence::Overdue, Some(&collected), Presence::Forced),
+            (&killed, Presence::Stopped, None, Presence::Stopped),
+        ] {
+            let mut observed = Observed::default();
+            observed.update(first.clone(), begin);
+            assert_eq!(observed.presence(later), before, "{first}");
+            observed.remove(last.cloned(), later);
+            assert_eq!(observed.presence(later), after, "{first} {last:?}");
         }
     }
 

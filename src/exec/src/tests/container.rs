@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, Query, State};
@@ -25,6 +25,10 @@ struct Known {
     container: Mutex<Value>,
     removed: Mutex<Vec<String>>,
     stopped: Notify,
+    /// Whether a container with the command `say` runs.
+    is_running: AtomicBool,
+    /// Whether that container survives its kill.
+    survives: AtomicBool,
     /// The grace periods of the requests to stop. With 90, the container ignores SIGTERM.
     graces: Mutex<Vec<String>>,
     /// Number of answers that break off, until an engine that was restarted while its container ran
@@ -38,6 +42,13 @@ struct Known {
 }
 
 impl Known {
+    fn end(&self) {
+        if !self.survives.load(Ordering::Relaxed) {
+            self.is_running.store(false, Ordering::Relaxed);
+            self.stopped.notify_one();
+        }
+    }
+
     /// Records the answer to a call, after a delay if it is the slow one.
     async fn answer(&self, call: &'static str) {
         let is_slow = *self.slow_call.lock().unwrap() == call;
@@ -137,6 +148,11 @@ async fn inspect(State(known): Shared) -> Response {
         known.breaks.store(left - 1, Ordering::Relaxed);
         return broken(Vec::new());
     }
+    if known.is_running.load(Ordering::Relaxed) {
+        // This is how Podman shows a container in its grace period.
+        let state = json!({ "Status": "stopping", "Running": false, "ExitCode": 0 });
+        return Json(json!({ "State": state })).into_response();
+    }
     let code: i32 = command[1].as_str().and_then(|code| code.parse().ok()).unwrap_or(143);
     Json(json!({ "State": { "ExitCode": code, "OOMKilled": code == 137 } })).into_response()
 }
@@ -145,7 +161,7 @@ async fn stop(State(known): Shared, Query(asked): Query<BTreeMap<String, String>
     known.graces.lock().unwrap().push(asked["t"].clone());
     known.answer("stop").await;
     if asked["t"] != "90" {
-        known.stopped.notify_one();
+        known.end();
     }
     StatusCode::NO_CONTENT
 }
@@ -161,6 +177,8 @@ fn serve() -> (Arc<Known>, String, tempfile::TempDir) {
             "/containers/{name}/start",
             post(|State(known): Shared| async move {
                 known.answer("start").await;
+                let says = known.container.lock().unwrap()["Cmd"][0] == "say";
+                known.is_running.store(says, Ordering::Relaxed);
                 StatusCode::NO_CONTENT
             }),
         )
@@ -171,7 +189,7 @@ fn serve() -> (Arc<Known>, String, tempfile::TempDir) {
         .route(
             "/containers/{name}/kill",
             post(|State(known): Shared| async move {
-                known.stopped.notify_one();
+                known.end();
                 StatusCode::NO_CONTENT
             }),
         )
@@ -288,6 +306,34 @@ async fn a_container_gets_its_kill_grace_until_its_node_has_to_stop() {
         assert_eq!((result.reason.as_str(), result.output.as_str()), (reason, "hellobye\n"));
     }
     assert_eq!(*known.graces.lock().unwrap(), ["2", "3", "90"]);
+}
+
+#[tokio::test]
+async fn a_container_that_survives_its_kill_keeps_its_run_open_until_it_is_given_up() {
+    let (known, address, _dir) = serve();
+    known.survives.store(true, Ordering::Relaxed);
+    let config = [("image", "a"), ("command", "say hello"), ("kill_grace", "0")];
+    let (executor, mut events) = start(&address, &config);
+    let execution = launch(&[]).execution;
+    assert_eq!(events.recv().await, Some(ExecEvent::Started { execution }));
+    executor.kill(execution, "enough".to_owned());
+    let result = given_up(&executor, events).await;
+    assert_eq!(result.outcome, Outcome::Lost);
+    assert!(result.reason.starts_with("given up; container cronclave-7-1-"), "{result:?}");
+}
+
+#[tokio::test]
+async fn a_container_with_a_lease_does_not_start_without_its_note() {
+    let (known, address, dir) = serve();
+    let (sender, events) = mpsc::channel(16);
+    let engine = Engine::new(Some(address), "here".to_owned());
+    let terms = Terms { engine, notes: Some(dir.path().join("docker.sock")), ..Terms::default() };
+    let executor = Executor::with(sender, Handle::current(), terms, Outputs::default());
+    let spec = launch(&[("image", "a"), ("command", "exit 0")]);
+    executor.launch(leased(LaunchSpec { executor: "docker".to_owned(), ..spec }, 600));
+    let reason = finished(events).await.0.reason;
+    assert!(reason.starts_with("cannot record its start in the data directory"), "{reason}");
+    assert!(known.answered.lock().unwrap().is_empty());
 }
 
 #[tokio::test]

@@ -205,3 +205,60 @@ async fn throttled_calls_are_repeated_and_a_log_is_read_past_empty_pages_in_its_
     let error = server.aws.in_region("eu west").ask("ecs", "a.b", &json!({})).await.unwrap_err();
     assert!(error.contains("is not valid"), "{error}");
 }
+
+/// Runs a task with a lease of 8 seconds that nobody renews. Returns its result, and the tasks that
+/// were stopped. Another execution of the agent has the task 6.
+async fn run_leased(answers_start: bool) -> (RunResult, Vec<Value>) {
+    let stopped = Arc::new(Mutex::new(Vec::new()));
+    let (stops, is_started) = (Arc::clone(&stopped), Arc::new(Mutex::new(false)));
+    let answer = move |headers: HeaderMap, call: Bytes| async move {
+        let action = headers["x-amz-target"].to_str().unwrap().rsplit_once('.').unwrap().1;
+        let call: Value = serde_json::from_slice(&call).unwrap();
+        let shown = |arn: &Value| {
+            let id = if arn == "arn:task/7" { "7-1" } else { "6-1" };
+            let change = json!({ "environment": [{ "name": "CRONCLAVE_EXECUTION", "value": id }] });
+            let status = if stops.lock().unwrap().contains(arn) { "STOPPED" } else { "RUNNING" };
+            let overrides = json!({ "containerOverrides": [change] });
+            json!({ "taskArn": arn, "lastStatus": status, "overrides": overrides })
+        };
+        Json(match action {
+            "DescribeTaskDefinition" => {
+                json!({ "taskDefinition": { "containerDefinitions": [{ "name": "one" }] } })
+            }
+            "RunTask" => {
+                *is_started.lock().unwrap() = true;
+                if !answers_start {
+                    pending::<()>().await;
+                }
+                json!({ "tasks": [{ "taskArn": "arn:task/7" }] })
+            }
+            "ListTasks" if *is_started.lock().unwrap() => {
+                json!({ "taskArns": ["arn:task/6", "arn:task/7"] })
+            }
+            "DescribeTasks" => {
+                let asked = call["tasks"].as_array().unwrap().iter();
+                json!({ "tasks": Vec::from_iter(asked.map(shown)) })
+            }
+            "StopTask" => {
+                stops.lock().unwrap().push(call["task"].clone());
+                json!({})
+            }
+            _ => json!({}),
+        })
+    };
+    let config = config(secret_stores::serve(Router::new().fallback(answer)).await);
+    let server = Server { aws: Aws::find(&config).await.unwrap(), config };
+    let (executor, events) = server.agent();
+    let spec = LaunchSpec { executor: "ecs".to_owned(), ..launch(&[("taskdefName", "a")]) };
+    executor.launch(leased(spec, 8));
+    let result = finished(events).await.0;
+    (result, stopped.lock().unwrap().clone())
+}
+
+#[tokio::test]
+async fn a_lease_stops_its_task_early_and_even_if_the_answer_to_the_start_is_missing() {
+    let (known, searched) = tokio::join!(run_leased(true), run_leased(false));
+    assert_eq!(known.0.reason, "no leader has renewed its lease of 8s for 4s");
+    assert!(searched.0.reason.starts_with("its lease of 8s"), "{searched:?}");
+    assert_eq!([known.1, searched.1], [["arn:task/7"]; 2]);
+}

@@ -231,3 +231,13 @@ async fn pattern_beyond_the_searched_part_fails_with_the_limit_in_the_reason() {
     let result = ask(&[("url", &url), ("expectBody", "ok")]).await;
     assert!(result.reason.ends_with("expectBody ok in its first 1 MiB"), "{}", result.reason);
 }
+
+#[tokio::test]
+async fn a_lease_does_not_claim_to_have_ended_a_request() {
+    let url = secret_stores::serve(Router::new().fallback(pending::<()>)).await;
+    let (executor, events) = executor();
+    executor
+        .launch(leased(LaunchSpec { executor: "http".to_owned(), ..launch(&[("url", &url)]) }, 4));
+    let reason = "its lease of 4s expired before the answer: the server may still be at work";
+    assert_eq!(finished(events).await.0.reason, reason);
+}

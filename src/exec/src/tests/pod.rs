@@ -25,6 +25,7 @@ use tokio::sync::Notify;
 
 use super::*;
 
+mod leases;
 mod soak;
 
 /// The value of the secret `db`.
@@ -356,9 +357,12 @@ async fn a_pod_outlasts_throttling_a_conflict_and_a_log_rotation() {
 /// Runs a job with an API that shows the pod as `shown` returns it for the number of the query. The
 /// output of each container is its name.
 async fn run_shown(config: &[(&str, &str)], shown: fn(usize) -> Value) -> RunResult {
-    let queries = Arc::new(AtomicUsize::new(0));
+    let (queries, is_deleted) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
     let api = move |method: Method, uri: Uri| async move {
         let query = uri.query().unwrap_or_default();
+        if is_deleted.fetch_or(method == Method::DELETE, Ordering::Relaxed) {
+            return answer(None);
+        }
         match query.split('&').find_map(|pair| pair.strip_prefix("container=")) {
             Some(name) => format!("2026-01-01T00:00:07Z {name}\n").into_response(),
             None if method != Method::GET || !query.is_empty() => answer(Some(json!({}))),

@@ -141,6 +141,28 @@ async fn a_run_ends_as_a_job_of_kubernetes_with_the_same_pod() {
 
 #[tokio::test]
 #[ignore = "longer: make soak"]
+async fn a_run_with_a_lease_outlives_its_pod_unless_it_is_given_up() {
+    let real = Real::new().await;
+    for (case, query) in [("leased", ""), ("leased-force", "?gracePeriodSeconds=0")] {
+        let pod = labelled(case, json!({ "containers": [container("job", POLITE)] })).to_string();
+        let (executor, mut events) = agent(&real.server);
+        let spec = LaunchSpec { executor: "kubernetes".to_owned(), ..launch(&[("pod", &pod)]) };
+        executor.launch(leased(spec, 600));
+        assert!(matches!(events.recv().await, Some(ExecEvent::Started { .. })));
+        let (path, pod) = real.running("jobs", case).await;
+        assert_eq!(pod["spec"]["terminationGracePeriodSeconds"], 2);
+        real.admin.ask(Method::DELETE, &(path + query), None).await.unwrap();
+        if query.is_empty() {
+            assert_eq!(finished(events).await.0.reason, "the pod was deleted (exit code 0)");
+        } else {
+            let reason = given_up(&executor, events).await.reason;
+            assert!(reason.ends_with("(deleted by force) may still be running"), "{reason}");
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "longer: make soak"]
 async fn a_secret_arrives_unchanged_with_and_without_the_permission_for_secrets() {
     let real = Real::new().await;
     let mut job = container("job", r#"echo "$0 $A" | tr a-z A-Z"#);
