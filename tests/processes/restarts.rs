@@ -309,8 +309,7 @@ fn restart_waits_for_runs_without_live_restore_or_if_no_supervisor_can_start() {
     for is_off in [true, false] {
         let mut cluster = Cluster::start_with(1, 0, &[&format!("--live-restore={}", !is_off)]);
         if !is_off {
-            wait("the record", || folder(&cluster).join(STARTS).exists().then_some(()));
-            fs::remove_dir_all(folder(&cluster)).unwrap();
+            let _ = fs::remove_dir_all(folder(&cluster));
             // The folder cannot be created.
             std::os::unix::fs::symlink("nowhere/else", folder(&cluster)).unwrap();
         }

@@ -419,7 +419,7 @@ fn executor() -> (Executor, mpsc::Receiver<ExecEvent>) {
     (Executor::new(sender, Handle::current()), receiver)
 }
 
-fn launch(config: &[(&str, &str)]) -> LaunchSpec {
+pub(crate) fn launch(config: &[(&str, &str)]) -> LaunchSpec {
     let config = config.iter().map(|&(key, value)| (key.to_owned(), value.to_owned()));
     LaunchSpec {
         execution: ExecutionId { claim: LogIndex(7), slot: 1 },

@@ -16,7 +16,7 @@ use cronclave_scheduler::dispatch::start_record::StartRecord;
 use futures_util::future::join_all;
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
-use tokio::sync::{OnceCell, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -89,13 +89,20 @@ pub(crate) struct Supervisors {
     can_start: bool,
     /// What earlier agents may have started, if that is known.
     earlier_starts: Option<StartRecord>,
-    /// Set when the file of starts has been written for this agent, or that has failed.
-    is_recording: OnceCell<()>,
-    /// Held while a supervisor is started. Has the time of the last failure.
-    starting: tokio::sync::Mutex<Option<Instant>>,
+    /// Held while a supervisor is started.
+    starting: tokio::sync::Mutex<Starting>,
     /// Cloned for each execution that has not been sent to a supervisor yet.
     pub(super) handing_over: Arc<()>,
     state: Mutex<State>,
+}
+
+/// The last start of a supervisor.
+#[derive(Default)]
+struct Starting {
+    /// The supervisor, until it is known that it writes no file any more.
+    link: Option<Arc<Link>>,
+    /// The time and the cause, if the start has failed.
+    failure: Option<(Instant, String)>,
 }
 
 #[derive(Default)]
@@ -108,10 +115,8 @@ struct State {
     /// Their executions for which the node has not asked yet.
     unclaimed: BTreeMap<ExecutionId, Kept>,
     homes: BTreeMap<ExecutionId, Home>,
-    /// The executions of earlier agents for which the node has asked.
-    inherited: Vec<ExecutionId>,
-    /// Whether an earlier supervisor may be left that has not read all its orders.
-    has_stranger: bool,
+    /// All that this agent or an earlier one may have started.
+    starts: StartRecord,
 }
 
 impl std::fmt::Debug for Supervisors {
@@ -166,25 +171,20 @@ impl Executor {
             let shared = Arc::downgrade(&executor.shared);
             executor.shared.runtime.spawn(listen(shared, link, inbox, peer));
         }
-        // Their greetings show that the earlier supervisors have recorded all that they will start.
-        let earlier_starts = read_earlier_starts(&supervision).filter(|_| !state.has_stranger);
-        let (is_recording, starting, handing_over) = Default::default();
-        let supervisors = Supervisors {
-            supervision,
-            can_start,
-            earlier_starts,
-            is_recording,
-            starting,
-            handing_over,
-            state: Mutex::new(state),
-        };
+        // An earlier supervisor writes this before its greeting, or before it closes its socket.
+        let earlier_starts = read_earlier_starts(&supervision);
+        let state =
+            Mutex::new(State { starts: earlier_starts.clone().unwrap_or_default(), ..state });
+        let (starting, handing_over) = Default::default();
+        let supervisors =
+            Supervisors { supervision, can_start, earlier_starts, starting, handing_over, state };
         executor.shared.supervisors.get_or_init(|| supervisors);
         executor
     }
 }
 
 fn read_earlier_starts(with: &Supervision) -> Option<StartRecord> {
-    let mark = Mark::of(&with.node_id, Boot(with.boot?.0.checked_sub(1)?))?;
+    let mark = Mark::of(&with.node_id, Boot(with.boot?.0.checked_sub(1)?));
     starts::read(&Folder::open(&with.folder).ok()?, &mark)
 }
 
@@ -208,7 +208,7 @@ fn setup(terms: &Terms, with: &Supervision, outputs: PathBuf, limits: KeepLimits
         output_bytes: limits.bytes,
         output_age: limits.age,
         cgroups: Cgroups::place().map(|(dir, unlimited)| (dir.into(), unlimited)),
-        starts: with.boot.filter(|_| with.is_on).and_then(|boot| Mark::of(&with.node_id, boot)),
+        starts: with.boot.filter(|_| with.is_on).map(|boot| Mark::of(&with.node_id, boot)),
         ..Setup::default()
     }
 }
@@ -218,7 +218,6 @@ async fn adopt_all(folder: PathBuf) -> (State, Vec<(Arc<Link>, Inbox, Peer)>) {
     let (mut state, mut connections) = (State::default(), Vec::new());
     let Ok(folder) = Folder::open(&folder) else { return (state, connections) };
     let greeted = join_all(folder.names(SOCKET).into_iter().map(|name| adopt(&folder, name))).await;
-    state.has_stranger = greeted.iter().any(|it| matches!(it, Err(Unusable::Alive)));
     for (greeting, inbox, outbox, peer) in greeted.into_iter().flatten() {
         let ended = greeting.ended.into_iter().map(|execution| (execution, Active::default()));
         let all: BTreeMap<_, _> = greeting.running.into_iter().chain(ended).collect();
@@ -242,27 +241,19 @@ async fn adopt_all(folder: PathBuf) -> (State, Vec<(Arc<Link>, Inbox, Peer)>) {
     (state, connections)
 }
 
-/// A supervisor that was not adopted.
-enum Unusable {
-    Gone,
-    /// The supervisor accepted the connection, but sent no greeting that this agent can use.
-    Alive,
-}
-
 /// Connects to a supervisor. One that cannot be used is removed, and so its executions are lost.
-async fn adopt(folder: &Folder, name: String) -> Result<(Greeting, Inbox, Outbox, Peer), Unusable> {
+async fn adopt(folder: &Folder, name: String) -> Option<(Greeting, Inbox, Outbox, Peer)> {
     let (key, process) = folder.access(&name).map(|it| (it.key, it.process)).unzip();
     let stream = UnixStream::connect(folder.path(&name, SOCKET)).await;
     // Without a listener, this may be a copy of a data directory whose supervisor is in use.
     let process = process.flatten().filter(|_| stream.is_ok());
-    let unusable = if stream.is_ok() { Unusable::Alive } else { Unusable::Gone };
     let peer = Peer { name, folder: folder.clone(), process, child: None };
     if let (Ok(stream), Some(key)) = (stream, key) {
         let (mut inbox, outbox, _writer) = split(stream);
         outbox.send(&Hello { version: VERSION, key });
         match timeout(GREETING_MAX, inbox.next::<Greeting>()).await {
             Ok(Some(greeting)) if greeting.version <= VERSION => {
-                return Ok((greeting, inbox, outbox, peer));
+                return Some((greeting, inbox, outbox, peer));
             }
             Ok(Some(_)) => tracing::warn!("ending a supervisor of a newer version, and its runs"),
             Err(_) => tracing::warn!("ending a supervisor that does not answer, and its runs"),
@@ -271,7 +262,7 @@ async fn adopt(folder: &Folder, name: String) -> Result<(Greeting, Inbox, Outbox
         }
     }
     peer.remove().await;
-    Err(unusable)
+    None
 }
 
 /// Follows a supervisor to its end. The others then take over the outputs that it has stored.
@@ -302,39 +293,16 @@ impl Supervisors {
         self.earlier_starts.clone()
     }
 
-    /// Writes the file of starts for this agent, once the node has asked for all its executions. If
-    /// that fails, the file keeps the mark of an earlier start, and proves nothing to the next one.
-    async fn begin_recording(&self) {
-        let begin = async || {
-            let (mark, inherited) = {
-                let state = self.state();
-                (state.setup.starts.clone(), state.inherited.clone())
-            };
-            let (Some(mark), folder) = (mark, self.supervision.folder.clone()) else { return };
-            let mut record = self.earlier_starts().unwrap_or_default();
-            inherited.into_iter().for_each(|execution| record.add(execution));
-            let write = move || starts::write(&Folder::create(&folder)?, &mark, &record);
-            if let Err(error) = spawn_blocking(write).await.map_err(io::Error::other).flatten() {
-                tracing::debug!(%error, "cannot record the starts of executions");
-            }
-        };
-        self.is_recording.get_or_init(begin).await;
-    }
-
-    /// Prepares an execution that the agent has to run itself.
-    ///
-    /// # Errors
-    /// Returns the reason if the agent must not run this execution.
-    pub(super) async fn allow_own(&self, spec: &LaunchSpec) -> Result<(), String> {
-        if spec.run.lease.is_some() {
-            return Err("its lease needs a supervisor, which its node cannot start".to_owned());
+    /// Makes sure that no file of starts is left that would lack the executions from now on.
+    async fn withdraw_starts(&self, starting: &mut Starting) -> Result<(), String> {
+        let mark = self.state().setup.starts.clone();
+        let (Some(mark), folder) = (mark, self.supervision.folder.clone()) else { return Ok(()) };
+        if let Some(link) = starting.link.take() {
+            link.ended().await;
         }
-        let (mark, folder) = (self.state().setup.starts.clone(), self.supervision.folder.clone());
-        let give_up = move || match mark.zip(Folder::open(&folder).ok()) {
-            Some((mark, folder)) => starts::give_up(&folder, &mark),
-            None => Ok(()),
-        };
-        spawn_blocking(give_up).await.map_err(|error| error.to_string())?
+        let withdrawn = spawn_blocking(move || starts::withdraw(&folder, &mark)).await;
+        let withdrawn = withdrawn.map_err(io::Error::other).flatten();
+        withdrawn.map_err(|error| format!("cannot record its start in the data directory: {error}"))
     }
 
     /// Passes the renewal of a lease on to the supervisor of its execution.
@@ -351,29 +319,45 @@ impl Supervisors {
 
     /// Returns the supervisor for a new execution, which is started if there is none. `None` if
     /// that fails, and the agent has to run the execution itself.
+    ///
+    /// # Errors
+    /// Returns the reason if the execution must not run.
     pub(super) async fn assign(
         &self,
         shared: &Arc<Shared>,
-        execution: ExecutionId,
-    ) -> Option<Arc<Link>> {
-        self.begin_recording().await;
-        let mut failed_at = self.starting.lock().await;
+        spec: &LaunchSpec,
+    ) -> Result<Option<Arc<Link>>, String> {
+        let mut starting = self.starting.lock().await;
         let mut link = self.state().current.clone().filter(|link| link.is_open());
-        if link.is_none() && failed_at.is_none_or(|at| at.elapsed() >= START_PAUSE) {
+        if link.is_none() {
+            self.withdraw_starts(&mut starting).await?;
+        }
+        if link.is_none()
+            && starting.failure.as_ref().is_none_or(|it| it.0.elapsed() >= START_PAUSE)
+        {
             shared.forbid_sweeps();
+            let folder = self.supervision.folder.display();
             let started = self.start(shared).await.inspect_err(|error| {
-                let folder = self.supervision.folder.display();
                 tracing::warn!(
                     %folder,
                     %error,
                     "cannot start a supervisor: new runs will not survive a crash of this agent"
                 );
             });
-            *failed_at = started.is_err().then(Instant::now);
+            starting.failure =
+                started.as_ref().err().map(|it| (Instant::now(), format!("{folder}: {it}")));
             link = started.ok();
+            starting.link.clone_from(&link);
         }
-        self.state().homes.insert(execution, link.clone().map_or(Home::Agent, Home::Supervisor));
-        link
+        if let (None, Some(_), Some((_, cause))) = (&link, spec.run.lease, &starting.failure) {
+            return Err(format!(
+                "its lease needs a supervisor, which its node cannot start in {cause}"
+            ));
+        }
+        let mut state = self.state();
+        state.starts.add(spec.execution);
+        state.homes.insert(spec.execution, link.clone().map_or(Home::Agent, Home::Supervisor));
+        Ok(link)
     }
 
     async fn start(&self, shared: &Arc<Shared>) -> io::Result<Arc<Link>> {
@@ -384,7 +368,8 @@ impl Supervisors {
         let (mut inbox, outbox, _writer) = split(UnixStream::from_std(stream)?);
         let (setup, others) = {
             let state = self.state();
-            (state.setup.clone(), state.others())
+            let earlier_starts = state.starts.ids().collect();
+            (Setup { earlier_starts, ..state.setup.clone() }, state.others())
         };
         outbox.send(&Setup { name, key, others: others.clone(), ..setup });
         // The program may not be able to start itself, as under an emulator.
@@ -429,22 +414,16 @@ impl Supervisors {
     /// Returns an execution of an earlier agent, if something has kept it.
     pub(super) fn claim(&self, execution: ExecutionId) -> Option<Kept> {
         let mut state = self.state();
-        state.inherited.push(execution);
+        state.starts.add(execution);
         let kept = state.unclaimed.remove(&execution)?;
         state.homes.insert(execution, kept.home());
         Some(kept)
     }
 
     /// Ends and drops the executions of earlier agents that were not claimed.
-    pub(crate) fn drop_unclaimed(&self, shared: &Arc<Shared>) {
+    pub(crate) fn drop_unclaimed(&self, shared: &Shared) {
         let (unclaimed, runtime) = (std::mem::take(&mut self.state().unclaimed), &shared.runtime);
         unclaimed.into_iter().for_each(|(execution, kept)| kept.home().release(execution, runtime));
-        let shared = Arc::clone(shared);
-        runtime.spawn(async move {
-            if let Some(supervisors) = shared.supervisors.get() {
-                supervisors.begin_recording().await;
-            }
-        });
     }
 
     /// Ends all supervisors of earlier agents with their executions.

@@ -100,6 +100,11 @@ impl Folder {
         }
     }
 
+    /// Makes the names of the files durable.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.0.sync_all()
+    }
+
     /// Removes socket and key of a supervisor.
     pub(super) fn forget(&self, name: &str) {
         self.remove(name, SOCKET);
@@ -120,7 +125,7 @@ impl Folder {
         let written = self.write(&name, PARTIAL, &encode(result)).and_then(|file| file.sync_all());
         written
             .and_then(|()| fs::rename(self.path(&name, PARTIAL), self.path(&name, RESULT)))
-            .and_then(|()| self.0.sync_all())
+            .and_then(|()| self.sync())
             .inspect_err(|_| self.remove(&name, PARTIAL))
     }
 

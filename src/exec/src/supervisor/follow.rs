@@ -43,13 +43,16 @@ pub(crate) fn launch(
     shared.runtime.spawn(async move {
         let (shared, execution) = (owner, spec.execution);
         let Some(supervisors) = shared.supervisors.get() else { return };
-        let Some(link) = supervisors.assign(&shared, execution).await else {
-            drop(handing_over);
-            match supervisors.allow_own(&spec).await {
-                Ok(()) => Box::pin(run(Arc::clone(&shared), spec, None, starting, killed)).await,
-                Err(reason) => shared.finish(execution, failed(reason)).await,
+        let link = match supervisors.assign(&shared, &spec).await {
+            Ok(Some(link)) => link,
+            other => {
+                drop(handing_over);
+                match other {
+                    Ok(_) => Box::pin(run(Arc::clone(&shared), spec, None, starting, killed)).await,
+                    Err(reason) => shared.finish(execution, failed(reason)).await,
+                }
+                return supervisors.end_own(execution);
             }
-            return supervisors.end_own(execution);
         };
         let active = Active { job: Some(spec.job.clone()), ..Active::default() };
         let starting = needs_cpu_to_start(Kind::of(&spec.executor)).then_some(starting);

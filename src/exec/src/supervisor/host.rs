@@ -5,7 +5,7 @@ use std::future::pending;
 use std::io;
 use std::path::Path;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use cronclave_jobs::model::execution::RunResult;
 use cronclave_process::stderr;
 use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::dispatch::agent::NODE_STOPPED;
+use cronclave_scheduler::dispatch::start_record::StartRecord;
 use futures_util::FutureExt as _;
 use nix::unistd::Uid;
 use tokio::net::{UnixListener, UnixStream};
@@ -26,9 +27,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use super::folder::{Folder, LOG};
 use super::protocol::{Active, Greeting, Inbox, Order, Outbox, Report, Setup, VERSION, split};
-use super::starts::Recorder;
+use super::starts::{self, Mark};
 use crate::output_writers::OutputWriter;
-use crate::{ExecEvent, Executor, KeepLimits, OutputFiles, Terms, failed, grace};
+use crate::{ExecEvent, Executor, KeepLimits, OutputFiles, Terms, grace};
 
 /// Time between two checks of the folder and the counters.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -54,7 +55,7 @@ const STRANGERS_MAX: usize = 64;
 /// Log lines wait while the agent has not read this many bytes.
 const QUEUED_LEN_MAX: usize = 1 << 20;
 
-/// Number of orders whose starts are recorded with one write.
+/// Number of orders that are carried out before anything else is looked at.
 const ORDERS_MAX: usize = 256;
 
 /// Number of executions that wait for their start, from which on reports are sent in groups.
@@ -81,7 +82,8 @@ struct Host {
     name: String,
     folder: Folder,
     executor: Executor,
-    recorder: Option<Arc<Mutex<Recorder>>>,
+    /// The record of starts, if it keeps one and has not written it yet.
+    starts: Option<(Mark, StartRecord)>,
     agent: Option<Connection>,
     /// Number of agents that it has had.
     agents: u32,
@@ -114,11 +116,12 @@ pub(super) async fn serve(
 ) -> io::Result<()> {
     let (sender, mut events) = mpsc::channel(EVENTS_MAX);
     let folder = Folder::open(Path::new(&setup.folder))?;
-    let recorder = setup.starts.clone().map(|mark| Recorder::open(folder.clone(), mark));
+    let mut record = StartRecord::default();
+    setup.earlier_starts.iter().for_each(|execution| record.add(*execution));
     let mut host = Host {
         name: setup.name.clone(),
         folder,
-        recorder: recorder.map(|it| Arc::new(Mutex::new(it))),
+        starts: setup.starts.clone().map(|mark| (mark, record)),
         executor: executor(setup, terms, sender),
         agent: None,
         agents: 0,
@@ -221,17 +224,30 @@ impl Host {
         }
     }
 
-    /// Carries out an order and those that have arrived with it, after recording their starts.
+    /// Carries out an order and those that have arrived with it.
     async fn obey_all(&mut self, first: Order) {
         let more = std::iter::from_fn(|| self.agent.as_mut()?.0.next().now_or_never()?);
         let orders: Vec<Order> = [first].into_iter().chain(more).take(ORDERS_MAX).collect();
-        let starts = orders.iter().filter_map(Order::accepts).collect();
-        let recorded = record(self.recorder.clone(), starts).await;
         for order in orders {
-            match (order.accepts(), &recorded) {
-                (Some(execution), Err(reason)) => self.keep(execution, failed(reason.clone())),
-                (None, _) | (_, Ok(())) => self.obey(order).await,
+            if let (Some(execution), Some((_, record))) = (order.accepts(), &mut self.starts) {
+                record.add(execution);
             }
+            self.obey(order).await;
+        }
+    }
+
+    /// Writes the record of starts. No further execution may be accepted.
+    async fn write_starts(&mut self) {
+        let (Some((mark, record)), folder) = (self.starts.take(), self.folder.clone()) else {
+            return;
+        };
+        // Without its socket, the folder may be that of a new node.
+        if folder.lacks_socket(&self.name) {
+            return;
+        }
+        let written = spawn_blocking(move || starts::write(&folder, &mark, &record)).await;
+        if let Err(error) = written.map_err(io::Error::other).flatten() {
+            tracing::warn!(%error, "cannot record starts: a run that never started may be lost");
         }
     }
 
@@ -322,6 +338,8 @@ impl Host {
     }
 
     async fn lose_agent(&mut self) {
+        // Before the connection is closed, for which an agent waits that may start more.
+        self.write_starts().await;
         if let Some((.., writer)) = self.agent.take() {
             writer.abort();
         }
@@ -404,6 +422,7 @@ impl Host {
 
     /// Passes on the last log lines, and removes the socket.
     async fn exit(mut self, mut log: mpsc::Receiver<Bytes>) {
+        self.write_starts().await;
         let mut lines = Vec::new();
         let mut flushed = pin!(spawn_blocking(|| stderr::flush(STOP_MAX)));
         loop {
@@ -431,13 +450,6 @@ impl Host {
             }
         }
     }
-}
-
-/// Adds executions to the record of starts, if this supervisor keeps one.
-async fn record(to: Option<Arc<Mutex<Recorder>>>, starts: Vec<ExecutionId>) -> Result<(), String> {
-    let Some(recorder) = to.filter(|_| !starts.is_empty()) else { return Ok(()) };
-    let add = move || recorder.lock().expect("no holder of this lock panics").add(&starts);
-    spawn_blocking(add).await.map_err(|error| error.to_string())?
 }
 
 #[cfg(test)]

@@ -221,7 +221,8 @@ impl Link {
         self.ended().await;
     }
 
-    async fn ended(&self) {
+    /// Waits until the supervisor has ended, or has read all orders of an agent that detaches.
+    pub(super) async fn ended(&self) {
         if timeout(CLOSE_MAX, self.has_ended.subscribe().wait_for(|it| *it)).await.is_err() {
             tracing::warn!("a supervisor does not answer, and is left running");
         }

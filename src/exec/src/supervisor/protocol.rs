@@ -77,6 +77,8 @@ pub(super) struct Setup {
     pub(super) cgroups: Option<(OsString, Option<String>)>,
     /// The mark of the file in which it records its starts, if it has to.
     pub(super) starts: Option<Mark>,
+    /// The executions that other processes of the node may have started.
+    pub(super) earlier_starts: Vec<ExecutionId>,
 }
 
 /// The first message of an agent that adopts a supervisor.

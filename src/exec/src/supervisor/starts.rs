@@ -1,152 +1,105 @@
-//! The file of the [`StartRecord`]: a [`Mark`] in its first line, and an execution in each other.
+//! The file of the [`StartRecord`]: a [`Mark`], an execution in each further line, and a checksum.
 //!
-//! An agent writes it anew at its start, and its supervisor appends each execution before it starts
-//! that. The file is not synced, which would add a second sync to each start. So it counts only in
-//! the same boot of the machine, where the page cache has all of it.
+//! A supervisor keeps the record in memory, and writes the file once, when it can get no further
+//! execution. So the file has no earlier state in which it lacks a start. Whatever a file system
+//! loses, and whenever it is copied, the file is complete or proves nothing, and it needs no sync.
 //!
 //! **Invariants**
 //! - Only the next start of the same node reads the file. One in between may not have kept it.
-//! - Whoever starts an execution that the file lacks has removed the file before.
+//! - An agent that goes on without that supervisor removes the file durably before its next start.
 
 use std::fmt::Write as _;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::path::Path;
+use std::{fs, io};
 
 use cronclave_base::id::Boot;
-use cronclave_schedule::id::ExecutionId;
 use cronclave_scheduler::dispatch::start_record::StartRecord;
 use serde::{Deserialize, Serialize};
 
-use super::folder::{Folder, PARTIAL, STARTS};
-use crate::execution_notes::system;
+use super::folder::{Folder, STARTS};
+use crate::server_calls::mark as checksum;
 
 const NAME: &str = "node";
 
-/// Says for which boot of a machine, and which start of a node, the file is complete.
+/// The first line of the file, which says for which start of a node it is complete.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Mark(String);
 
 impl Mark {
-    /// Returns the mark of a start of the node; `None` if the system does not name its boot.
-    pub(super) fn of(node: &str, boot: Boot) -> Option<Self> {
-        let system = Some(system()).filter(|it| !it.is_empty())?;
-        Some(Self(format!("{system} {node} {boot}")))
+    pub(super) fn of(node: &str, boot: Boot) -> Self {
+        Self(format!("complete {node} {boot}\n"))
     }
 }
 
 /// Returns the record, if the file has this mark and is whole. Blocks.
 pub(super) fn read(folder: &Folder, mark: &Mark) -> Option<StartRecord> {
     let text = fs::read_to_string(folder.path(NAME, STARTS)).ok()?;
-    let mut lines = text.strip_suffix('\n')?.lines();
-    lines.next().filter(|first| *first == mark.0)?;
-    lines.try_fold(StartRecord::default(), |mut record, line| {
+    let (content, sum) = text.split_at(text.rfind('\n')? + 1);
+    if sum != checksum(content) {
+        return None;
+    }
+    content.strip_prefix(&mark.0)?.lines().try_fold(StartRecord::default(), |mut record, line| {
         record.add(line.parse().ok()?);
         Some(record)
     })
 }
 
-/// Replaces the file, completely or not at all. Blocks.
-pub(super) fn write(folder: &Folder, mark: &Mark, record: &StartRecord) -> io::Result<File> {
-    let text = format!("{}\n{}", mark.0, lines(record.ids()));
-    let file = folder.write(NAME, PARTIAL, text.as_bytes())?;
-    fs::rename(folder.path(NAME, PARTIAL), folder.path(NAME, STARTS)).map(|()| file)
-}
-
-/// Removes the file, so that executions can start without it. Blocks.
-pub(super) fn give_up(folder: &Folder, mark: &Mark) -> Result<(), String> {
-    match fs::remove_file(folder.path(NAME, STARTS)) {
-        Err(error) if read(folder, mark).is_some() => {
-            Err(format!("cannot record its start in the data directory: {error}"))
-        }
-        Ok(()) | Err(_) => Ok(()),
-    }
-}
-
-fn lines(ids: impl Iterator<Item = ExecutionId>) -> String {
-    ids.fold(String::new(), |mut text, id| {
+/// Writes a record to which nothing will be added. Blocks.
+pub(super) fn write(folder: &Folder, mark: &Mark, record: &StartRecord) -> io::Result<()> {
+    let content = record.ids().fold(mark.0.clone(), |mut text, id| {
         // Writing to a text does not fail.
         let _ = writeln!(text, "{id}");
         text
-    })
+    });
+    // The earlier file may belong to another account.
+    folder.remove(NAME, STARTS);
+    folder.write(NAME, STARTS, format!("{content}{}", checksum(&content)).as_bytes()).map(drop)
 }
 
-/// The file as a supervisor has it. All its functions block.
-#[derive(Debug)]
-pub(super) struct Recorder {
-    folder: Folder,
-    mark: Mark,
-    /// The open file with its content, and the number of lines since it was written anew.
-    open: Option<(File, StartRecord, usize)>,
-}
-
-impl Recorder {
-    pub(super) fn open(folder: Folder, mark: Mark) -> Self {
-        let open = read(&folder, &mark).and_then(|record| {
-            let file = OpenOptions::new().append(true).open(folder.path(NAME, STARTS)).ok()?;
-            Some((file, record, 0))
-        });
-        Self { folder, mark, open }
-    }
-
-    /// Adds executions, or gives the file up.
-    ///
-    /// # Errors
-    /// Returns the reason if these executions must not start.
-    pub(super) fn add(&mut self, ids: &[ExecutionId]) -> Result<(), String> {
-        if let Some((file, record, appended)) = &mut self.open {
-            ids.iter().for_each(|id| record.add(*id));
-            *appended += ids.len();
-            let written = match *appended > StartRecord::LEN_MAX {
-                true => {
-                    write(&self.folder, &self.mark, record).map(|it| (*file, *appended) = (it, 0))
-                }
-                false => file.write_all(lines(ids.iter().copied()).as_bytes()),
-            };
-            let Err(error) = written else { return Ok(()) };
-            tracing::warn!(%error, "cannot record starts: a crash of the agent may lose more runs");
-            self.open = None;
+/// Removes the file durably if it may have this mark, so that executions can start that it lacks.
+/// Blocks.
+pub(super) fn withdraw(folder: &Path, mark: &Mark) -> io::Result<()> {
+    use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+    let read = Folder::open(folder).and_then(|it| Ok((fs::read(it.path(NAME, STARTS))?, it)));
+    match read {
+        Ok((text, folder)) if text.starts_with(mark.0.as_bytes()) => {
+            fs::remove_file(folder.path(NAME, STARTS)).and_then(|()| folder.sync())
         }
-        give_up(&self.folder, &self.mark)
+        // A supervisor has the account of its agent.
+        Err(error) if ![NotFound, NotADirectory, PermissionDenied].contains(&error.kind()) => {
+            Err(error)
+        }
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use cronclave_base::id::LogIndex;
+    use cronclave_schedule::id::ExecutionId;
 
     use super::*;
 
-    fn id(claim: usize) -> ExecutionId {
-        ExecutionId { claim: LogIndex(claim as u64), slot: 0 }
-    }
-
     #[test]
-    fn the_file_proves_only_what_is_complete_and_stays_small() {
+    fn only_the_whole_file_of_the_right_start_proves_something() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder::open(dir.path()).unwrap();
-        let mark = Mark::of("a", Boot(3)).unwrap();
-        write(&folder, &mark, &StartRecord::default()).unwrap();
-        let mut recorder = Recorder::open(folder.clone(), mark.clone());
-        for thousand in 0..40 {
-            recorder.add(&Vec::from_iter((0..1_000).map(|it| id(thousand * 1_000 + it)))).unwrap();
-        }
-        let record = read(&folder, &mark).unwrap();
-        assert_eq!([0, 39_999, 40_000].map(|it| record.lacks(id(it))), [false, false, true]);
-        let text = fs::read_to_string(folder.path(NAME, STARTS)).unwrap();
-        assert!(text.lines().count() <= 2 * StartRecord::LEN_MAX + 1);
-        assert_eq!(read(&folder, &Mark::of("a", Boot(4)).unwrap()), None);
-        fs::write(folder.path(NAME, STARTS), text.trim_end()).unwrap();
-        assert_eq!(read(&folder, &mark), None, "its last write was cut short");
-    }
-
-    #[test]
-    fn a_write_that_fails_removes_the_file() {
-        let dir = tempfile::tempdir().unwrap();
-        let (folder, mark) = (Folder::open(dir.path()).unwrap(), Mark::of("a", Boot(3)).unwrap());
-        write(&folder, &mark, &StartRecord::default()).unwrap();
-        let mut recorder = Recorder::open(folder.clone(), mark.clone());
-        recorder.open.as_mut().unwrap().0 = File::options().write(true).open("/dev/full").unwrap();
-        assert_eq!(recorder.add(&[id(1)]), Ok(()));
+        let (folder, mark) = (Folder::open(dir.path()).unwrap(), Mark::of("a", Boot(3)));
+        let mut record = StartRecord::default();
+        (10..13).for_each(|claim| record.add(ExecutionId { claim: LogIndex(claim), slot: 0 }));
+        write(&folder, &mark, &record).unwrap();
+        assert_eq!(read(&folder, &Mark::of("a", Boot(4))), None);
+        withdraw(dir.path(), &Mark::of("a", Boot(4))).unwrap();
+        assert_eq!(read(&folder, &mark), Some(record));
+        let whole = fs::read(folder.path(NAME, STARTS)).unwrap();
+        withdraw(dir.path(), &mark).unwrap();
         assert_eq!(read(&folder, &mark), None);
+        for at in 0..whole.len() {
+            let mut changed = whole.clone();
+            changed[at] ^= 1;
+            for damaged in [&whole[..at], &changed] {
+                fs::write(folder.path(NAME, STARTS), damaged).unwrap();
+                assert_eq!(read(&folder, &mark), None, "{damaged:?}");
+            }
+        }
     }
 }

@@ -8,6 +8,7 @@ use cronclave_base::id::{Boot, LogIndex};
 use cronclave_base::time::Mono;
 use cronclave_jobs::model::execution::{Outcome, RunResult};
 use cronclave_schedule::id::{ExecutionId, JobName};
+use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use cronclave_scheduler::dispatch::lease::LeaseRequest;
 use serde::Serialize;
 use tokio::net::UnixListener;
@@ -107,6 +108,48 @@ async fn runs_of_a_supervisor_are_lost_a_minute_after_its_last_answer() {
     let result = result(&mut events).await;
     assert_eq!(result.outcome, Outcome::Lost);
     assert_eq!(result.reason, "its supervisor ended while it ran");
+}
+
+/// Starts an agent whose supervisors run as tasks.
+async fn agent(dir: &Path, boot: Boot) -> (Executor, mpsc::Receiver<ExecEvent>) {
+    let allowed = crate::Allowed { executors: ["shell".to_owned()].into(), ..Default::default() };
+    let terms = Terms { allowed, agent: dir.display().to_string(), ..Terms::default() };
+    let supervision = Supervision {
+        is_on: true,
+        folder: dir.join("supervisors"),
+        boot: Some(boot),
+        in_process: Some(std::sync::Arc::new(vec![terms.clone(); 2].into())),
+        ..Supervision::default()
+    };
+    let (sender, events) = mpsc::channel(16);
+    let outputs = (dir.join("outputs"), KeepLimits { bytes: 0, age: Duration::ZERO });
+    (Executor::supervised(sender, Handle::current(), terms, outputs, supervision).await, events)
+}
+
+#[tokio::test]
+async fn only_a_supervisor_that_can_start_no_more_proves_that_a_run_never_started() {
+    let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let file = |dir: &Path| dir.join("supervisors/node.starts");
+    let id = |slot| ExecutionId { slot, ..RUN };
+    let (first, mut events) = agent(dir.path(), Boot(3)).await;
+    let mut run = async |slot| {
+        let spec = crate::tests::launch(&[("command", "true")]);
+        first.launch(LaunchSpec { execution: id(slot), ..spec });
+        while !matches!(events.recv().await.unwrap(), ExecEvent::Finished { .. }) {}
+        first.release(id(slot));
+    };
+    run(1).await;
+    // The agent goes on after the end of its first supervisor.
+    first.close().await;
+    assert!(file(dir.path()).exists());
+    run(2).await;
+    // This is all that a volume can have while a supervisor takes executions.
+    std::fs::create_dir(copy.path().join("supervisors")).unwrap();
+    let _ = std::fs::copy(file(dir.path()), file(copy.path()));
+    assert_eq!(agent(copy.path(), Boot(4)).await.0.earlier_starts(), None);
+    first.close().await;
+    let record = agent(dir.path(), Boot(4)).await.0.earlier_starts().unwrap();
+    assert_eq!([1, 2, 3].map(|slot| record.lacks(id(slot))), [false, false, true]);
 }
 
 /// Supervisors of released versions use these bytes. A message may only grow at its end: then add
