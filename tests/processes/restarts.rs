@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::Command;
@@ -323,6 +324,43 @@ fn restart_waits_for_runs_without_live_restore_or_if_no_supervisor_can_start() {
         start_again(&mut cluster);
         assert_eq!(ended(&cluster, &run.path)["outcome"], "succeeded");
     }
+}
+
+#[test]
+fn node_with_a_new_user_id_runs_jobs_with_a_lease_and_keeps_their_outputs() {
+    if !nix::unistd::geteuid().is_root() {
+        return crate::skip::skip("it needs root");
+    }
+    let (old, new) = (61_001, 61_002);
+    let mut cluster = Cluster::prepare(1, 0, &[]);
+    let (data, program) = (cluster.nodes[0].dir.join("data"), cluster.path("cronclave"));
+    let folders = [("", 0o770), ("supervisors", 0o770), ("running", 0o700), ("outputs", 0o700)];
+    for (name, mode) in folders {
+        let dir = data.join(name);
+        fs::create_dir_all(&dir).unwrap();
+        chown(&dir, Some(old), Some(new)).unwrap();
+        fs::set_permissions(&dir, fs::Permissions::from_mode(mode)).unwrap();
+    }
+    fs::write(data.join("running/1-0"), "").unwrap();
+    for dir in [&cluster.path(""), &cluster.nodes[0].dir] {
+        fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    // The directory of the build may be closed to other accounts.
+    let built = env!("CARGO_BIN_EXE_cronclave");
+    let copy = |_| Command::new("cp").arg(built).arg(&program).status().map(drop);
+    fs::hard_link(built, &program).or_else(copy).unwrap();
+    (cluster.nodes[0].binary, cluster.nodes[0].account) = (Some(program), Some(new));
+    start_again(&mut cluster);
+    let job = json!({
+        "name": "a", "schedule": "@manually", "command": "seq 60000", "lease": "60s",
+        "output": "keep",
+    });
+    let path = start(&cluster, &job);
+    let execution = ended(&cluster, &path);
+    assert_eq!(execution["outcome"], "succeeded", "{}", execution["reason"]);
+    let output = format!("{path}/output");
+    wait("the whole output", || cluster.get(0, &output).filter(|it| it.text.starts_with("1\n2\n")));
+    assert_eq!(fs::metadata(data.join("running")).unwrap().uid(), new);
 }
 
 #[test]

@@ -245,6 +245,13 @@ impl Notes {
     }
 }
 
+/// Lets a directory say for a while that notes of earlier processes are missing. Blocks.
+pub(super) fn mark_incomplete(dir: &Path) {
+    if let Err(error) = process_table::create_damaged(dir) {
+        tracing::warn!(%error, "cannot note that the list of processes is incomplete");
+    }
+}
+
 /// Returns the boot ID of the system.
 pub(super) fn system() -> &'static str {
     static ID: LazyLock<String> =

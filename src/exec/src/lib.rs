@@ -32,6 +32,7 @@ mod ending;
 mod environment;
 mod execution_notes;
 mod execution_task;
+mod foreign_folders;
 mod grace;
 mod guard;
 mod http;

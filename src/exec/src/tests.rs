@@ -439,7 +439,7 @@ pub(crate) fn launch(config: &[(&str, &str)]) -> LaunchSpec {
 }
 
 /// Gives an execution a lease that nobody renews.
-fn leased(mut spec: LaunchSpec, secs: u64) -> LaunchSpec {
+pub(crate) fn leased(mut spec: LaunchSpec, secs: u64) -> LaunchSpec {
     use cronclave_scheduler::dispatch::lease::Lease;
     let now = cronclave_process::boot_clock::now();
     let request = LeaseRequest::new(cronclave_base::id::Boot(1), now);

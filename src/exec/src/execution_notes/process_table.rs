@@ -165,6 +165,11 @@ impl Drop for ProcessTable {
     }
 }
 
+/// Creates a damaged table, in place of notes that cannot be read. Blocks.
+pub(super) fn create_damaged(dir: &Path) -> io::Result<()> {
+    create(&dir.join(format!("{}.missing.{EXTENSION}", system()))).map(drop)
+}
+
 /// Returns whether a process group still has members.
 pub(super) fn exists(group: i32) -> bool {
     killpg(Pid::from_raw(group), None) != Err(Errno::ESRCH)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::{UnixListener as StdListener, UnixStream as StdStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use std::{fs, io};
@@ -26,7 +26,8 @@ use super::program;
 use super::protocol::{Active, Greeting, Hello, Inbox, Order, Outbox, Setup, VERSION, split};
 use super::starts::{self, Mark};
 use crate::cgroups::Cgroups;
-use crate::execution_notes::Leader;
+use crate::execution_notes::{self, Leader};
+use crate::foreign_folders::set_aside;
 use crate::{Allowed, ExecEvent, Executor, KeepLimits, OutputFiles, Shared, Terms};
 
 /// How long an agent waits for the greeting of a supervisor. It then kills it.
@@ -85,7 +86,7 @@ enum Home {
 /// The supervisors of an agent.
 pub(crate) struct Supervisors {
     supervision: Supervision,
-    /// Whether this program can start a supervisor.
+    /// Whether this program can start a supervisor, and its folder was usable at the start.
     can_start: bool,
     /// What earlier agents may have started, if that is known.
     earlier_starts: Option<StartRecord>,
@@ -154,6 +155,14 @@ impl Executor {
         let can_start = program::is_supported() || supervision.in_process.is_some();
         // The end of process 1 is that of all others in its container.
         supervision.is_on &= can_start && std::process::id() != 1 && !terms.refuses_jobs;
+        set_aside(&supervision.folder);
+        set_aside(&outputs);
+        if let Some(dir) = &terms.notes
+            && set_aside(dir)
+        {
+            execution_notes::mark_incomplete(dir);
+        }
+        let can_start = can_start && (terms.refuses_jobs || is_usable(&supervision.folder));
         let setup = setup(&terms, &supervision, outputs.clone(), limits);
         // The connections belong to the runtime on which they are made.
         let found = runtime.spawn(adopt_all(supervision.folder.clone())).await;
@@ -181,6 +190,21 @@ impl Executor {
         executor.shared.supervisors.get_or_init(|| supervisors);
         executor
     }
+}
+
+/// Returns whether supervisors can use their folder, at the latest when its disk has room again.
+fn is_usable(folder: &Path) -> bool {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    let error = Folder::check(folder).err();
+    let error = error.filter(|it| ![StorageFull, QuotaExceeded].contains(&it.kind()));
+    if let Some(error) = &error {
+        tracing::warn!(
+            ?folder,
+            %error,
+            "this node takes no job with a lease: make the folder usable, and restart it"
+        );
+    }
+    error.is_none()
 }
 
 fn read_earlier_starts(with: &Supervision) -> Option<StartRecord> {

@@ -16,6 +16,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -52,14 +53,24 @@ impl Folder {
     }
 
     /// Opens the folder, which is created if it is missing, and closes it to other accounts.
+    /// One that belongs to [another account](crate::foreign_folders) keeps its permissions.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
         match DirBuilder::new().mode(0o700).create(path) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             Ok(()) | Err(_) => {}
         }
         let folder = Self::open(path)?;
-        folder.0.set_permissions(Permissions::from_mode(0o700))?;
-        Ok(folder)
+        match folder.0.set_permissions(Permissions::from_mode(0o700)) {
+            Err(error) if error.kind() != io::ErrorKind::PermissionDenied => Err(error),
+            Ok(()) | Err(_) => Ok(folder),
+        }
+    }
+
+    /// Checks that a supervisor can have its socket in the folder, which is created for that.
+    pub(super) fn check(path: &Path) -> io::Result<()> {
+        let folder = Self::create(path)?;
+        let name = format!("{:016x}", rand::random::<u64>());
+        UnixListener::bind(folder.path(&name, PARTIAL)).map(|_| folder.remove(&name, PARTIAL))
     }
 
     /// Returns a path that is short enough for a socket, and valid after the folder was moved.

@@ -152,6 +152,21 @@ async fn only_a_supervisor_that_can_start_no_more_proves_that_a_run_never_starte
     assert_eq!([1, 2, 3].map(|slot| record.lacks(id(slot))), [false, false, true]);
 }
 
+#[tokio::test]
+async fn a_node_without_a_usable_folder_claims_no_leases_and_names_the_cause() {
+    let dir = tempfile::tempdir().unwrap();
+    assert!(agent(dir.path(), Boot(1)).await.0.enforces_leases());
+    let folder = dir.path().join("supervisors");
+    std::fs::remove_dir(&folder)
+        .and_then(|()| std::os::unix::fs::symlink("none", &folder))
+        .unwrap();
+    let (executor, mut events) = agent(dir.path(), Boot(2)).await;
+    assert!(!executor.enforces_leases());
+    executor.launch(crate::tests::leased(crate::tests::launch(&[("command", "true")]), 600));
+    let reason = result(&mut events).await.reason;
+    assert!(reason.contains("/supervisors: No such file or directory"), "{reason}");
+}
+
 /// Supervisors of released versions use these bytes. A message may only grow at its end: then add
 /// the new bytes here, and give the new field a default.
 #[test]
