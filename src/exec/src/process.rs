@@ -27,6 +27,7 @@ use cronclave_jobs::model::exit_status;
 use cronclave_process::orphans::Awaited;
 use cronclave_process::process_limits::Inherited;
 use cronclave_schedule::id::ExecutionId;
+use futures_util::FutureExt as _;
 use nix::sys::signal::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe::{Receiver, Sender};
@@ -371,7 +372,7 @@ impl PluginProcess {
 
     /// Ends what a plugin with a lease has left running after its own end.
     pub(super) async fn end_rest(mut self) -> Ended {
-        let rest = self.process.end_rest(&self.ending, pending::<()>()).await;
+        let rest = self.process.end_rest(&self.ending, pending::<()>(), pending()).await;
         rest.map_or(Ended::Verified, |(_, ended)| ended)
     }
 }
@@ -429,7 +430,7 @@ async fn supervise(
     let ended = tokio::select! {
         biased;
         () = finished => {
-            let rest = process.end_rest(ending, stop).await;
+            let rest = process.end_rest(ending, stop, over_memory(memory_limit).map(drop)).await;
             rest.map_or(Ended::Verified, |(name, ended)| {
                 left = Some(name);
                 ended

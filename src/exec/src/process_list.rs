@@ -196,7 +196,7 @@ impl Found {
             session: stat.session,
             start: stat.starttime,
             name: stat.comm.clone(),
-            memory: stat.rss_bytes().get(),
+            memory: resident_memory(stat),
             // A process whose first thread has ended looks like a zombie too.
             is_zombie: matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1,
             marks: Marks::default(),
@@ -306,6 +306,17 @@ fn read_all(agent: &str, earlier: &[Found]) -> Result<Vec<Found>, Unreadable> {
         all.push(Found { marks, ..found });
     }
     Ok(all)
+}
+
+/// Returns the resident memory of a process in bytes. Once its first thread has ended, only the
+/// other threads show it.
+fn resident_memory(stat: &Stat) -> u64 {
+    if stat.state != 'Z' || stat.num_threads <= 1 {
+        return stat.rss_bytes().get();
+    }
+    let threads = Process::new(stat.pid).and_then(|process| process.tasks());
+    let stats = threads.into_iter().flatten().filter_map(|thread| thread.ok()?.stat().ok());
+    stats.map(|stat| stat.rss_bytes().get()).find(|bytes| *bytes > 0).unwrap_or(0)
 }
 
 /// Returns the children of a process; none on a kernel that does not list them. Blocks.

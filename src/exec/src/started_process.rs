@@ -76,11 +76,14 @@ impl StartedProcess {
 
     /// Ends what a command with a lease has left running after its own end, since nothing would
     /// renew the lease for that. It first gets a moment to finish, unless `stop` comes earlier.
+    /// The grace period after that is over at `deadline` at the latest.
+    ///
     /// Returns the name of a process that had to be ended, and the result.
     pub(super) async fn end_rest(
         &mut self,
         ending: &Ending,
         stop: impl Future,
+        deadline: impl Future<Output = ()>,
     ) -> Option<(String, Ended)> {
         let FirstProcess::Guarded(guard) = &mut self.first else { return None };
         let state = tokio::select! {
@@ -95,7 +98,7 @@ impl StartedProcess {
             // Each moment gives a process time to get away from a parent that shows where it is.
             Some(GuardState::Killed) => ending.kill(&mut self.all).await,
             Some(GuardState::Watching | GuardState::Empty) | None => {
-                ending.end(&mut self.all).await
+                ending.end_by(&mut self.all, deadline).await
             }
         };
         Some((name, ended))
