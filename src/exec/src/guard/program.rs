@@ -17,11 +17,14 @@ use std::{mem, thread};
 use cronclave_base::time::Mono;
 use cronclave_process::boot_clock::{self, Alarm};
 use nix::sys::prctl::set_child_subreaper;
-use nix::sys::signal::SigSet;
+use nix::sys::signal::Signal::{
+    self, SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2,
+};
 use nix::unistd::{dup2_stderr, dup2_stdin, dup2_stdout, setsid};
 use rustix::io::Errno;
 use rustix::process::{WaitOptions, wait};
 use tokio::runtime::Builder;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use super::{Assignment, Report, line};
@@ -32,6 +35,10 @@ use crate::execution_notes::Leader;
 use crate::launch::id_of;
 use crate::process_list::{GUARD_NAME, ProcessList};
 use crate::run_processes::{GuardState, RunProcesses};
+
+/// Signals that have no effect on a guard. A stop of the machine sends SIGTERM to all processes,
+/// and some programs signal their parent when they are ready.
+const CAUGHT: [Signal; 8] = [SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2];
 
 /// What the threads of a guard share.
 struct Watch {
@@ -80,17 +87,16 @@ fn start(socket: &UnixStream) -> Result<i32, Failure> {
         Some(Errno::AGAIN | Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Failure::from(error),
         Some(_) | None => Failure::Refused(format!("cannot guard its lease: {error}")),
     };
-    let (input, output) = become_guard().map_err(cannot)?;
-    let (Assignment { launch, cgroup, .. }, watch) = keep_watch(socket).map_err(cannot)?;
     let runtime = Builder::new_current_thread().enable_io().build().map_err(cannot)?;
     let _entered = runtime.enter();
+    let (input, output) = become_guard().map_err(cannot)?;
+    let (Assignment { launch, cgroup, .. }, watch) = keep_watch(socket).map_err(cannot)?;
     // A child begins in the control group of its parent. If this fails, the command has none.
     let inside = cgroup.filter(|entry| entry.enter().is_ok());
     // If the lease ends during the start, the third thread goes on killing until it finds the child.
     let started = match watch.is_over.load(Ordering::SeqCst) {
         true => Err(Failure::Refused("its lease ended before it could start".to_owned())),
-        // The command would inherit the blocked signals.
-        false => with_signals(|| launch.start(input.into(), output)),
+        false => launch.start(input.into(), output),
     };
     // In there, the guard would be killed together with the command.
     let _ = inside.as_ref().map(Entry::leave);
@@ -103,8 +109,11 @@ fn start(socket: &UnixStream) -> Result<i32, Failure> {
 
 /// Prepares this process, and returns the input and the output for the command.
 fn become_guard() -> io::Result<(OwnedFd, OwnedFd)> {
-    // A stop of the machine or the container sends SIGTERM to all processes.
-    SigSet::all().thread_block()?;
+    for caught in CAUGHT {
+        // The handler stays, and does nothing. A signal that is blocked or ignored would be so in
+        // the command too.
+        drop(signal(SignalKind::from_raw(caught as i32))?);
+    }
     setsid()?;
     set_child_subreaper(true)?;
     rustix::thread::set_name(&CString::new(GUARD_NAME)?)?;
@@ -114,15 +123,6 @@ fn become_guard() -> io::Result<(OwnedFd, OwnedFd)> {
     let null = File::options().read(true).write(true).open("/dev/null")?;
     dup2_stdin(&null).and_then(|()| dup2_stdout(&null)).and_then(|()| dup2_stderr(&null))?;
     Ok((input, output))
-}
-
-/// Calls `start` with no signal blocked.
-fn with_signals<T>(start: impl FnOnce() -> T) -> T {
-    // Neither call can fail with a valid set.
-    let _ = SigSet::empty().thread_set_mask();
-    let started = start();
-    let _ = SigSet::all().thread_block();
-    started
 }
 
 /// Reads the assignment, and starts the threads that enforce its lease.
