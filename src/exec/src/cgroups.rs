@@ -310,9 +310,7 @@ impl RunCgroup {
 
     /// Returns whether a process runs in the group, or in one that the job has created within it.
     pub(super) fn is_populated(&self) -> bool {
-        let Stage::In(cgroup) = &*self.stage() else { return false };
-        let events = fs::read_to_string(cgroup.dir.join("cgroup.events"));
-        events.is_ok_and(|events| events.lines().any(|line| line == "populated 1"))
+        matches!(&*self.stage(), Stage::In(cgroup) if is_populated(&cgroup.dir))
     }
 
     /// Kills all processes in the group at once.
@@ -422,11 +420,28 @@ impl Drop for Cgroup {
         left.push_front(std::mem::take(&mut self.dir));
         for _ in 0..left.len().min(LOOKS_MAX) {
             let Some(dir) = left.pop_front() else { return };
-            if fs::remove_dir(&dir).is_err_and(|error| error.kind() != ErrorKind::NotFound) {
+            if remove(&dir).is_err_and(|error| error.kind() != ErrorKind::NotFound) {
                 left.push_back(dir);
             }
         }
     }
+}
+
+fn is_populated(dir: &Path) -> bool {
+    let events = fs::read_to_string(dir.join("cgroup.events"));
+    events.is_ok_and(|events| events.lines().any(|line| line == "populated 1"))
+}
+
+/// Removes a group with those that its job has created in it, unless one of them has a process.
+fn remove(dir: &Path) -> io::Result<()> {
+    let Err(error) = fs::remove_dir(dir) else { return Ok(()) };
+    if error.kind() != ErrorKind::ResourceBusy || is_populated(dir) {
+        return Err(error);
+    }
+    let entries = fs::read_dir(dir)?.flatten();
+    let mut inner = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
+    inner.try_for_each(|entry| remove(&entry.path()))?;
+    fs::remove_dir(dir)
 }
 
 /// Returns all descendants of a process.
@@ -527,7 +542,7 @@ fn tidy(dir: &Path) {
         let agent = (parts.next() == Some(PREFIX)).then(|| parts.next()).flatten();
         if agent.is_some_and(|agent| !Path::new("/proc").join(agent).exists()) {
             // It fails if there are processes in the group.
-            let _ = fs::remove_dir(dir.join(&name));
+            let _ = remove(&dir.join(&name));
         }
     }
 }
