@@ -4,7 +4,8 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::Pid;
 use procfs::process::Process;
 use serde_json::{Value, json};
 
@@ -121,6 +122,7 @@ fn command_behaves_the_same_below_a_guard() {
         json!({ "command": state, "shell": "true", "cwd": "/tmp", "payload": "aW4K", "env": "A=b" }),
         json!({ "command": state, "shell": "true", "su": "nobody" }),
         json!({ "command": "no-such-program" }),
+        json!({ "command": "kill -s USR1 $PPID; sleep 0.2", "shell": "true" }),
         json!({ "command": "kill -s USR1 $$", "shell": "true" }),
         json!({ "command": format!("bash -c '{filter}'"), "wait_for": "output" }),
     ];
@@ -145,6 +147,26 @@ fn processes_of_a_run_end_when_its_guard_is_killed() {
     let [outcome, reason, _] = run_once(&cluster, "a", json!({ "command": command }), Some("1m"));
     assert!(fs::File::open(lock).unwrap().try_lock().is_ok());
     assert!(outcome == "lost" && reason.as_str().unwrap().contains("guard"), "{reason}");
+}
+
+#[test]
+fn work_that_its_guard_has_killed_is_no_success() {
+    let cluster = Cluster::start(1, 0);
+    // The supervisor is stopped until the guard has killed the process in the background.
+    let command = "supervisor=$(cut -d ' ' -f 4 /proc/$PPID/stat)
+        (sleep 0.5; kill -s STOP $supervisor; echo $$ > \"$STOPPED\"; sleep 60) &";
+    let (file, config) = (cluster.path("stopped"), json!({ "wait_for": "output" }));
+    let job = json!({ "command": command, "executor_config": config, "env": { "STOPPED": file } });
+    let [outcome, reason, _] = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let group = wait("the stop", || lines(&file).first()?.parse().ok());
+            wait("the kill", || killpg(Pid::from_raw(group), None).err());
+            let supervisor = Pid::from_raw(cluster.supervisors(0)[0].pid);
+            kill(supervisor, Signal::SIGCONT).unwrap();
+        });
+        run_once(&cluster, "a", job, Some("8s"))
+    });
+    assert!(outcome == "failed" && reason.as_str().unwrap().contains("lease"), "{reason}");
 }
 
 #[test]
