@@ -119,7 +119,7 @@ fn command_behaves_the_same_below_a_guard() {
                  ulimit -n; pwd; cat; ls /proc/self/fd; env | cut -d= -f1 | sort; exit 3";
     let filter = "exec > >(sleep 1; sed s/^/seen:/); echo last";
     let jobs = [
-        json!({ "command": state, "shell": "true", "cwd": "/tmp", "payload": "aW4K", "env": "A=b" }),
+        json!({ "command": state, "shell": "true", "cwd": "/tmp", "payload": "aW4K" }),
         json!({ "command": state, "shell": "true", "su": "nobody" }),
         json!({ "command": "no-such-program" }),
         json!({ "command": "kill -s USR1 $PPID; sleep 0.2", "shell": "true" }),

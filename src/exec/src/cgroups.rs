@@ -32,7 +32,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::sleep;
 
-use super::process_list::children;
+use super::process_tree::descendants;
 
 /// Prefix of group names. The ID of the agent's process and a number follow.
 const PREFIX: &str = "cronclave";
@@ -442,16 +442,6 @@ fn remove(dir: &Path) -> io::Result<()> {
     let mut inner = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
     inner.try_for_each(|entry| remove(&entry.path()))?;
     fs::remove_dir(dir)
-}
-
-/// Returns all descendants of a process.
-fn descendants(process: i32) -> Vec<i32> {
-    let (mut all, mut followed) = (children(process), 0);
-    while let Some(&parent) = all.get(followed) {
-        all.extend(children(parent));
-        followed += 1;
-    }
-    all
 }
 
 /// Returns the path of the control group of a process.

@@ -1,10 +1,10 @@
 //! The guard of a command with a lease, as its supervisor sees it: [`Guard`].
 //!
 //! The guard is a small [process](program) between the supervisor and the command. It is a child
-//! subreaper: the kernel makes it the parent of each descendant whose own parent ends. So no process
-//! of the execution can get away, whatever group, session, control group or account it moves to,
-//! and when the guard has no child, none is left. It kills them all when the lease ends, or at once
-//! when its supervisor dies.
+//! subreaper: the kernel makes it the parent of each descendant whose own parent ends. So no
+//! process of the execution can get away, whatever group, session, control group or account it
+//! moves to, and when the guard has no child, none is left. It kills them all when the lease ends,
+//! or at once when its supervisor dies.
 //!
 //! Supervisor and guard are the same program. They exchange lines of JSON over a socket, which is
 //! the standard error of the guard. Its other two streams are those of the command.

@@ -1,5 +1,5 @@
-//! The last step of the start of a command: [`Launch`]. A supervisor takes it itself, or sends it to
-//! the [guard](super::guard) of a command with a lease.
+//! The last step of the start of a command: [`Launch`]. A supervisor takes it itself, or sends it
+//! to the [guard](super::guard) of a command with a lease.
 
 use std::ffi::OsString;
 use std::io;

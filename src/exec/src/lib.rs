@@ -7,16 +7,16 @@
 //! `results` reads what they give to later steps. `confinement` keeps the rights of the node from
 //! executions of teams and of restricted roles. `supervisor` runs all of this in a process that
 //! outlives the agent. `ending` has the one way to end an execution, and `run_processes` says which
-//! processes belong to it. `leases` ends what no leader allows to run any more, and a command with a
-//! lease runs below a `guard`.
+//! processes belong to it. `leases` ends what no leader allows to run any more, and a command with
+//! a lease runs below a `guard`.
 //!
 //! **Invariants**
 //! - Every launch is answered by one [`ExecEvent::Finished`], after an [`ExecEvent::Started`] if it
 //!   could be started. No report is dropped: if the receiver is slow, the report waits, and the
 //!   execution is still supervised.
 //! - An execution is reported as ended only when none of its processes runs any more, even if the
-//!   agent was killed meanwhile or the task has panicked. If it was given up, or this cannot be found
-//!   out, the reason says so.
+//!   agent was killed meanwhile or the task has panicked. If it was given up, or this cannot be
+//!   found out, the reason says so.
 //!
 //! **Left out on purpose**
 //! - A limit on simultaneous executions: the cluster decides what runs.
@@ -45,12 +45,14 @@ mod output_files;
 mod output_tail;
 mod output_writers;
 mod outputs;
+mod own_program;
 mod own_thread;
 mod plugin;
 mod pod;
 mod pod_log;
 mod process;
 mod process_list;
+mod process_tree;
 mod program_protocol;
 mod remote_work;
 mod request_pace;

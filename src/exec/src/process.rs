@@ -6,8 +6,8 @@
 //!
 //! **Invariants**
 //! - Without a lease, an execution that is not ended from outside ends when its process does.
-//!   Processes that it leaves in the background can delay that by [`DRAIN_TIMEOUT`] if they keep its
-//!   output open, and longer only if the job asks for it.
+//!   Processes that it leaves in the background can delay that by [`DRAIN_TIMEOUT`] if they keep
+//!   its output open, and longer only if the job asks for it.
 //! - Any other execution ends only when all its processes have, or when it is given up.
 
 use std::borrow::Cow;
@@ -52,7 +52,7 @@ use super::results::Results;
 use super::run_processes::RunProcesses;
 use super::start_queue::StartQueue;
 use super::started_process::{FirstProcess, StartedProcess};
-use super::{Allowed, Task, cancelled, confinement, failed, succeeded, supervisor, work_dir};
+use super::{Allowed, Task, cancelled, confinement, failed, own_program, succeeded, work_dir};
 
 /// How long the output of an ended process may stay open before it is abandoned.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -97,7 +97,8 @@ enum Spawned {
 
 impl Machine {
     /// Returns the shared state: resource limits and permissions of processes, `outputs` for what
-    /// they write, `notes` about those that run, the `list` to find them, and the `agent` name for their environment.
+    /// they write, `notes` about those that run, the `list` to find them, and the `agent` name for
+    /// their environment.
     pub(super) fn new(
         limits: Inherited,
         allowed: Allowed,
@@ -150,7 +151,7 @@ impl Machine {
         let (spawned, leader) = match lease {
             Some(lease) => {
                 lease.check().map_err(StartError::NotAllowed)?;
-                if !supervisor::is_supported() {
+                if !own_program::can_restart() {
                     let reason = "the program on this node cannot guard a lease: use cronclave";
                     return Err(StartError::NotAllowed(reason.to_owned()));
                 }

@@ -1,4 +1,5 @@
-//! Reads the processes of this machine, and picks those of an execution: [`ProcessList`], [`Clues`].
+//! Reads the processes of this machine, and picks those of an execution: [`ProcessList`],
+//! [`Clues`].
 //!
 //! Processes are found by the variables that they inherit, by the group and the session of the
 //! first process ([`Leader`]), and from these on by parents and control groups.
@@ -317,14 +318,6 @@ fn resident_memory(stat: &Stat) -> u64 {
     let threads = Process::new(stat.pid).and_then(|process| process.tasks());
     let stats = threads.into_iter().flatten().filter_map(|thread| thread.ok()?.stat().ok());
     stats.map(|stat| stat.rss_bytes().get()).find(|bytes| *bytes > 0).unwrap_or(0)
-}
-
-/// Returns the children of a process; none on a kernel that does not list them. Blocks.
-pub(super) fn children(parent: i32) -> Vec<i32> {
-    let threads = Process::new(parent).and_then(|process| process.tasks());
-    let threads = threads.into_iter().flatten().flatten();
-    let children = threads.filter_map(|thread| thread.children().ok()).flatten();
-    children.map(u32::cast_signed).collect()
 }
 
 /// Returns `None` for a process that has ended, or that this account may not read.

@@ -1,5 +1,5 @@
-//! The processes of an execution: [`RunProcesses`]. Agent, supervisor and guard all use this type to
-//! find them, to signal them, and to see that they are gone.
+//! The processes of an execution: [`RunProcesses`]. Agent, supervisor and guard all use this type
+//! to find them, to signal them, and to see that they are gone.
 //!
 //! With a lease, they are all descendants of the [guard](super::guard), which no process can leave.
 //! Without one, or after the guard was killed, they are the members of the execution's control
@@ -26,7 +26,8 @@ use super::cgroups::RunCgroup;
 use super::ending::{Ended, Ending, Sighting, Work};
 use super::execution_notes::{Leader, system};
 use super::own_thread;
-use super::process_list::{Clues, Found, ProcessList, Unreadable, children};
+use super::process_list::{Clues, Found, ProcessList, Unreadable};
+use super::process_tree::children;
 
 /// How long a process that is just being started may take until its variables are visible.
 const START_MAX: Duration = Duration::from_millis(100);

@@ -34,5 +34,4 @@ mod tests;
 pub use self::client::Supervision;
 pub(crate) use self::client::Supervisors;
 pub(crate) use self::follow::{launch, take_over};
-pub(crate) use self::program::is_supported;
 pub use self::program::supervise_if_asked;

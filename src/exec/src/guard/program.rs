@@ -93,7 +93,8 @@ fn start(socket: &UnixStream) -> Result<i32, Failure> {
     let (Assignment { launch, cgroup, .. }, watch) = keep_watch(socket).map_err(cannot)?;
     // A child begins in the control group of its parent. If this fails, the command has none.
     let inside = cgroup.filter(|entry| entry.enter().is_ok());
-    // If the lease ends during the start, the third thread goes on killing until it finds the child.
+    // If the lease ends during the start, the third thread goes on killing until it finds the
+    // child.
     let started = match watch.is_over.load(Ordering::SeqCst) {
         true => Err(Failure::Refused("its lease ended before it could start".to_owned())),
         false => launch.start(input.into(), output),

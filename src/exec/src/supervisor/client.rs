@@ -150,9 +150,9 @@ impl Executor {
         mut supervision: Supervision,
     ) -> Self {
         #[cfg(not(test))]
-        let can_start = program::is_supported();
+        let can_start = crate::own_program::can_restart();
         #[cfg(test)]
-        let can_start = program::is_supported() || supervision.in_process.is_some();
+        let can_start = crate::own_program::can_restart() || supervision.in_process.is_some();
         // The end of process 1 is that of all others in its container.
         supervision.is_on &= can_start && std::process::id() != 1 && !terms.refuses_jobs;
         set_aside(&supervision.folder);

@@ -12,7 +12,6 @@ use std::os::unix::net::{UnixListener as StdListener, UnixStream as StdStream};
 use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use cronclave_process::child_environment::hide_settings;
@@ -32,18 +31,10 @@ use super::host::{self, Surroundings};
 use super::protocol::{Setup, split};
 use crate::cgroups::Cgroups;
 use crate::process_list::GUARD_NAME;
-use crate::{Allowed, Confiner, Engine, PluginDirs, Pods, Terms, guard};
+use crate::{Allowed, Confiner, Engine, PluginDirs, Pods, Terms, guard, own_program};
 
 /// The name under which the program is started as a supervisor.
 const NAME: &str = "cronclave-supervisor";
-
-/// Whether this program calls [`supervise_if_asked`].
-static IS_SUPPORTED: AtomicBool = AtomicBool::new(false);
-
-/// Returns whether this program can be started as a supervisor, and as a guard.
-pub(crate) fn is_supported() -> bool {
-    IS_SUPPORTED.load(Ordering::Relaxed)
-}
 
 /// Starts a supervisor. `folder` is only shown in the list of processes. Blocks.
 pub(super) fn start(
@@ -59,8 +50,8 @@ pub(super) fn start(
     orphans::start(&mut command)
 }
 
-/// Supervises executions until none is left, or guards one with a lease, if this process was started
-/// for that. Returns `None` in any other process.
+/// Supervises executions until none is left, or guards one with a lease, if this process was
+/// started for that. Returns `None` in any other process.
 ///
 /// `start_log` gets the settings `log-level` and `log-format`, and
 /// returns a function that changes the level.
@@ -70,7 +61,7 @@ pub(super) fn start(
 pub fn supervise_if_asked<F: Fn(&str) + Send + 'static>(
     start_log: impl FnOnce(&str, &str) -> F,
 ) -> Option<ExitCode> {
-    IS_SUPPORTED.store(true, Ordering::Relaxed);
+    own_program::allow_restarts();
     match env::args_os().next()? {
         name if name == GUARD_NAME => return Some(guard::program::run()),
         name if name == NAME => {}
