@@ -67,6 +67,7 @@ impl Cause {
             ("is drained", Self::NoNode),
             ("max-runs", Self::NoNode),
             ("has an older version", Self::NoNode),
+            ("cannot enforce a lease", Self::NoNode),
             ("too many late runs", Self::TooManyWait),
             ("was changed before", Self::Changed),
             ("concurrency forbid", Self::Forbidden),
