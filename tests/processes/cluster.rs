@@ -464,12 +464,17 @@ impl Answer {
     }
 }
 
+/// Returns the settings of a client for plain HTTP, which reads no root certificates.
+pub(crate) fn plain_client() -> reqwest::ClientBuilder {
+    cronclave::shell::tls::install();
+    reqwest::Client::builder().no_proxy().tls_certs_only([])
+}
+
 impl Http {
     pub(crate) fn new() -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         // Every call is a connection of its own: a killed server leaves no stale one behind.
-        cronclave::shell::tls::install();
-        let client = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0);
+        let client = plain_client().pool_max_idle_per_host(0);
         let client = client.timeout(CALL_TIMEOUT).build().expect("the settings are plain");
         Self { runtime: runtime.expect("the system gives a runtime"), client }
     }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -62,7 +63,11 @@ fn problems(cluster: &Cluster, node: usize) -> Option<String> {
 fn await_clean(cluster: &Cluster, node: usize) {
     let passes = || metric(cluster, node, "cronclave_scrub_passes_total");
     let enough = passes() + 2;
-    wait("two checks of all files", || (passes() >= enough).then_some(()));
+    wait("two checks of all files", || {
+        // A check begins once a second, and each look renders all metrics.
+        std::thread::sleep(Duration::from_millis(200));
+        (passes() >= enough).then_some(())
+    });
     await_tolerance(cluster);
 }
 

@@ -3,7 +3,7 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, wait};
+use crate::cluster::{Cluster, plain_client, wait};
 
 #[test]
 fn delivery_starts_one_run_with_the_listed_fields_and_nothing_else() {
@@ -22,11 +22,8 @@ fn delivery_starts_one_run_with_the_listed_fields_and_nothing_else() {
     );
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let send = |job: &str, token: &str, id: &str, body: Value| {
-        let request = reqwest::Client::builder()
-            .no_proxy()
-            .build()
-            .unwrap()
-            .post(cluster.url(0, &format!("/v1/hooks/{job}")));
+        let request =
+            plain_client().build().unwrap().post(cluster.url(0, &format!("/v1/hooks/{job}")));
         let request = request.header("X-Gitlab-Token", token).header("Idempotency-Key", id);
         runtime.block_on(async {
             let answer = request.body(body.to_string()).send().await.unwrap();
@@ -63,7 +60,7 @@ fn github_and_gitlab_work_with_their_defaults() {
         cluster.put_job(0, &job);
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let client = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).build().unwrap();
+    let client = plain_client().pool_max_idle_per_host(0).build().unwrap();
     let send = |headers: &[(&str, &str)], body: &'static str| {
         let request = client.post(cluster.url(0, "/v1/hooks/deploy")).body(body);
         let request = headers.iter().fold(request, |it, (name, text)| it.header(*name, *text));

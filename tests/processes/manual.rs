@@ -8,7 +8,7 @@ use std::process::Command;
 use cronclave::node::problems::{NAMES, runbook};
 use reqwest::{Method, Url};
 
-use crate::cluster::{Cluster, Http, wait};
+use crate::cluster::{Cluster, Http, plain_client, wait};
 
 /// Returns the values of an attribute in a page.
 fn values<'a>(html: &'a str, attribute: &str) -> Vec<&'a str> {
@@ -120,7 +120,7 @@ fn problems_and_errors_link_to_the_manual_at_the_address_that_was_asked() {
         assert_eq!(cluster.ask(&link).unwrap().status, 200);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let client = plain_client().build().unwrap();
     let call = client.get(cluster.url(0, "/health?verbose")).header("x-forwarded-for", "10.0.0.1");
     let proxied = runtime.block_on(async { call.send().await.unwrap().text().await.unwrap() });
     assert!(proxied.contains("https://cron.example/ui/docs/runbooks#not_founded"), "{proxied}");

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, PATIENCE, wait};
+use crate::cluster::{Cluster, PATIENCE, plain_client, wait};
 use crate::runs::{run, shell};
 
 /// An answer that is read while it comes.
@@ -27,7 +27,7 @@ impl Stream {
     fn open(cluster: &Cluster, node: usize, path: &str) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("the system gives a runtime");
-        let client = reqwest::Client::builder().no_proxy().build().expect("the settings are plain");
+        let client = plain_client().build().expect("the settings are plain");
         let url = cluster.url(node, path);
         let response = runtime.block_on(client.get(url).send()).expect("it answers");
         assert_eq!(response.status().as_u16(), 200, "{response:?}");

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, lines, wait};
+use crate::cluster::{Cluster, lines, plain_client, wait};
 
 /// Runs a command line, and returns whether it has succeeded and all that it has printed.
 fn run(cluster: &Cluster, line: &str) -> (bool, String) {
@@ -135,7 +135,7 @@ fn run_of_a_workflow_is_approved_repeated_and_cancelled() {
 fn run_once(cluster: &Cluster, key: &str) -> Option<Value> {
     let url = cluster.url(0, "/v1/jobs/daily/run?wait=60s");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    let client = reqwest::Client::builder().no_proxy().build().ok()?;
+    let client = plain_client().build().ok()?;
     let body = json!({ "for": "2024-01-02", "params": { "size": 7 } }).to_string();
     let request = client.post(url).header("idempotency-key", key).body(body);
     let text = runtime.block_on(async { request.send().await.ok()?.text().await.ok() })?;

@@ -199,7 +199,9 @@ impl Bench {
         tokio::spawn(serve(listener, router, pending()));
         cronclave_net::tls::install();
         let redirect = reqwest::redirect::Policy::none();
-        let client = Client::builder().no_proxy().redirect(redirect).build().unwrap();
+        // Without this, each test would read the root certificates of the machine.
+        let client = Client::builder().tls_certs_only([]);
+        let client = client.no_proxy().redirect(redirect).build().unwrap();
         Self { url, fake, client, feed }
     }
 
