@@ -11,8 +11,8 @@ use crate::error::{ApiError, rejected};
 /// Returns the error for a run or an execution that has nothing to give up.
 pub(super) fn none_of(name: &str) -> ApiError {
     ApiError::Conflict(format!(
-        "nothing of {name} is known to survive its end: cancel it first, and give it up only if \
-         the problem process_survives names it"
+        "nothing of {name} itself is known to survive its end: cancel it, and then give up the \
+         execution that the problem process_survives names, if there is one"
     ))
 }
 

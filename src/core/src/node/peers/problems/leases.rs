@@ -20,7 +20,7 @@ impl Found {
                 Some(_) => (Severity::Warning, "stays active"),
             };
             let more = match count.saturating_sub(NAMES_MAX) {
-                others @ 1.. if at + 1 == NAMES_MAX => format!("; so it is with {others} more"),
+                others @ 1.. if at + 1 == NAMES_MAX => format!("; {others} more cannot be ended"),
                 _ => String::new(),
             };
             self.add(
