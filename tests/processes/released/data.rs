@@ -229,6 +229,11 @@ fn write(binary: &Path) {
         fs::write(golden(RELEASE).join(format!("answers/{name}.json")), text)
             .expect("it can be written");
     }
+    keep_data(cluster);
+}
+
+/// Stops the servers, and copies their data directories to those of the release.
+fn keep_data(mut cluster: Cluster) {
     for node in (0..SERVERS).rev() {
         cluster.signal(node, Signal::SIGTERM);
         cluster.wait_exit(node);

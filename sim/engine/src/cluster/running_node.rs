@@ -598,10 +598,9 @@ impl Sim {
             Output::Repair(task) => self.push_archive(index, Task::Repair(task)),
             Output::Restart => {
                 self.end(index);
-                self.machines[index]
-                    .host
-                    .iter_mut()
-                    .for_each(|it| _ = it.stops.get_or_insert(AfterStop::Restart));
+                if let Some(host) = &mut self.machines[index].host {
+                    host.stops.get_or_insert(AfterStop::Restart);
+                }
             }
             Output::Rehome { cluster, .. } => self.rehome(index, cluster),
             Output::Halt { reason } => self.halt(index, &reason),
