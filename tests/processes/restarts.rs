@@ -2,14 +2,16 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::TcpListener;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::Command;
 
+use nix::fcntl::OFlag;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::stat::Mode;
+use nix::unistd::{Pid, mkfifo};
 use procfs::process::Process;
 use serde_json::{Value, json};
 
@@ -197,6 +199,34 @@ fn result_that_the_agent_has_not_synced_is_reported_by_the_next_one() {
 
 #[test]
 fn run_that_has_not_reached_its_supervisor_starts_after_a_crash() {
+    let mut cluster = Cluster::start_with(1, 0, &["--secrets-dir", "secrets"]);
+    let _first = Run::start(&cluster, "first", "true", &json!({}));
+    // The agent reads the secret after its journal has the execution, and waits at this pipe.
+    let (secret, file) = (cluster.nodes[0].dir.join("secrets/db"), cluster.path("ran"));
+    fs::create_dir(cluster.nodes[0].dir.join("secrets")).unwrap();
+    mkfifo(&secret, Mode::S_IRWXU).unwrap();
+    let command = format!("echo ${{secret:db}} >> {}", file.display());
+    let job = json!({ "name": "a", "schedule": "@manually", "command": command });
+    cluster.put_job(0, &job);
+    // The answer may wait for the secret too.
+    let mut request = TcpStream::connect((cluster.nodes[0].addr, 8080)).unwrap();
+    let head = format!("Host: {}:8080\r\nContent-Length: 0", cluster.nodes[0].addr);
+    write!(request, "POST /v1/jobs/a/run HTTP/1.1\r\n{head}\r\n\r\n").unwrap();
+    let mut options = fs::File::options();
+    options.write(true).custom_flags(OFlag::O_NONBLOCK.bits());
+    let _pipe = wait("the lookup", || options.open(&secret).ok());
+    cluster.kill_agent(0);
+    fs::remove_file(&secret).and_then(|()| fs::write(&secret, "once")).unwrap();
+    start_again(&mut cluster);
+    let id = wait("the execution", || {
+        Some(cluster.get(0, "/v1/jobs/a/executions")?.json()[0]["id"].as_str()?.to_owned())
+    });
+    assert_eq!(ended(&cluster, &format!("/v1/jobs/a/executions/{id}"))["outcome"], "succeeded");
+    assert_eq!(lines(&file), ["once"]);
+}
+
+#[test]
+fn run_is_lost_if_no_supervisor_can_say_that_it_never_started() {
     let mut cluster = Cluster::start(1, 0);
     let first = Run::start(&cluster, "first", "true", &json!({}));
     let supervisor = Pid::from_raw(cluster.supervisors(0)[0].pid);
@@ -209,9 +239,9 @@ fn run_that_has_not_reached_its_supervisor_starts_after_a_crash() {
     cluster.put_job(0, &json!({ "name": "b", "schedule": "@manually", "command": "true" }));
     cluster.kill(0);
     start_again(&mut cluster);
-    assert_eq!(ended(&cluster, &path)["outcome"], "succeeded");
+    assert_eq!(ended(&cluster, &path)["outcome"], "lost");
     assert_eq!(ended(&cluster, &first.path)["outcome"], "lost");
-    assert_eq!((lines(&file).len(), lines(&cluster.path("first.pid")).len()), (1, 1));
+    assert_eq!((lines(&file).len(), lines(&cluster.path("first.pid")).len()), (0, 1));
 }
 
 #[test]
