@@ -7,7 +7,7 @@ binary=$(realpath "${1:-target/debug/cronclave}")
 work=$(mktemp -d)
 server=
 finish() {
-    [ -z "$server" ] || kill "$server"
+    [ -z "$server" ] || { kill "$server"; wait "$server" || true; }
     rm -rf "$work"
 }
 trap finish EXIT

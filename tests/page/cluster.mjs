@@ -76,7 +76,13 @@ export class Cluster {
 
   stop() {
     for (const name of [...this.#nodes.keys()]) this.kill(name);
-    rmSync(this.#dir, { recursive: true, force: true, maxRetries: 20, retryDelay: 100 });
+    const remove = () => rmSync(this.#dir, { recursive: true, force: true, maxRetries: 3, retryDelay: 100 });
+    try {
+      remove();
+    } catch {
+      // A supervisor writes a file when its agent is gone. Node's own retries do not list the folder again.
+      remove();
+    }
   }
 
   url(name, path = "") {

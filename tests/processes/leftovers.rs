@@ -77,7 +77,8 @@ fn what_a_killed_agent_has_left_ends_before_its_job_runs_again() {
 fn what_a_killed_agent_has_left_is_found_without_its_data_directory() {
     let reasons = restart(Cluster::kill_agent, |cluster| {
         let data = cluster.nodes[AGENT].dir.join("data");
-        fs::remove_dir_all(data).expect("the directory is ours");
+        // The supervisor writes a file when its agent is gone.
+        wait("the removal", || fs::remove_dir_all(&data).ok());
     });
     assert_eq!(reasons, ["its node returned with an empty disk"]);
 }

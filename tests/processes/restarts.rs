@@ -313,7 +313,8 @@ fn supervisor_without_an_agent_ends_its_runs_on_sigterm_or_without_its_data_dire
 
     let run = Run::start(&cluster, "b", "true", &json!({}));
     cluster.kill_agent(0);
-    fs::remove_dir_all(cluster.nodes[0].dir.join("data")).unwrap();
+    // The supervisor writes a file when its agent is gone.
+    wait("the removal", || fs::remove_dir_all(cluster.nodes[0].dir.join("data")).ok());
     await_supervisors(&cluster, 0);
     assert!(!run.process.is_alive());
 }
