@@ -84,13 +84,16 @@ class Cluster:
             run(*prefix, "ip", "link", "set", "dev", device, "up")
         run(*inside, "ip", "link", "set", "lo", "up")
         self.start_server()
-        flags = f"--retry-join={self.server_address} --retry-interval=200ms --drain-timeout=4s --tag=tested=yes"
-        self.agent = self._start("agent", self.kind, inside, self.agent_address, flags)
+        self.start_agent()
         # The agent is a member some time before it gets runs.
         job = {"name": "ready", "schedule": "@manually", "tags": {"tested": "yes:1"}, "lease": "1m"}
         wait("a leader", lambda: self.call("/v1/jobs", job | {"command": "true"}), every=0.3)
         wait("the agent to join", lambda: self.call("/v1/jobs/ready/run", {}), every=0.3)
         wait("a run on the agent", lambda: (self.call("/v1/jobs/ready") or {}).get("success_count"), every=0.3)
+
+    def start_agent(self) -> None:
+        flags = f"--retry-join={self.server_address} --retry-interval=200ms --drain-timeout=4s --tag=tested=yes"
+        self.agent = self._start("agent", self.kind, ["nsenter", f"--net={self.namespace}"], self.agent_address, flags)
 
     def start_server(self) -> None:
         self.server = self._start(
@@ -105,7 +108,7 @@ class Cluster:
         if kind.has_cgroups:
             # As systemd does for a unit with Delegate=yes.
             group = Path(CGROUP, self.name)
-            group.mkdir()
+            group.mkdir(exist_ok=True)
             for file in ["", "cgroup.procs", "cgroup.subtree_control", "cgroup.threads"]:
                 os.chown(group / file, owner, owner)
             setup = f"echo $$ > {group}/cgroup.procs"

@@ -234,6 +234,10 @@ class Trial:
         for run in self.runs:
             run.has_survived |= run.is_held()
         self.release.close()
+        if self.ending == "drain" and not all(it.record for it in self.runs):
+            # A node stops without the work that it cannot kill. Only its next start can report the end of that.
+            self.cluster.agent.wait(PATIENCE)
+            self.cluster.start_agent()
         until = time.monotonic() + PATIENCE
         while time.monotonic() < until and not all(it.is_over() for it in self.runs):
             self._look()
