@@ -219,6 +219,7 @@ impl Shrinker {
             |options, _| options.max_runs.clear(),
             |options, _| options.dial_out = 0,
             |options, _| options.live_restore = false,
+            |options, _| options.volumes = false,
             |options, quiet| options.history = quiet.history,
             |options, quiet| options.leave_drain = quiet.leave_drain,
             |options, quiet| options.snapshot_kb = quiet.snapshot_kb,

@@ -15,7 +15,7 @@ use super::Sim;
 use super::log_events::last_entry;
 use super::machine::{DATA_DIR, Machine, host_name};
 use crate::check::observations::Loss;
-use crate::plan::{Action, Files, Flaw, Keep, Part, Place, Plan};
+use crate::plan::{Action, Disk, Files, Flaw, Keep, Part, Place, Plan};
 use crate::story::What;
 
 /// The faults that the files of a machine have had.
@@ -34,10 +34,12 @@ pub(super) struct HarmDone {
     pub(super) may_lack_last_second: bool,
 }
 
-/// Returns how often the nodes of `plan` check their files: often if it has damage, and otherwise a
-/// few times, to show that they find none.
+/// Returns how often the nodes of `plan` check their files: often if it has damage or a hanging
+/// volume, and otherwise a few times, to show that they find none.
 pub(super) fn scrub_interval(plan: &Plan) -> Duration {
-    match plan.steps.iter().any(|step| matches!(step.action, Action::Damage(..))) {
+    let has_fault =
+        |it: &Action| matches!(it, Action::Damage(..) | Action::Disk(_, Disk::HangIn(_)));
+    match plan.steps.iter().any(|step| has_fault(&step.action)) {
         true => Duration::from_secs(2),
         false => plan.end / 2,
     }
@@ -63,7 +65,9 @@ impl Machine {
             Part::NodeFile => ("", "node.json"),
         };
         let mut files = self.dir().join(dir).list().unwrap_or_default();
-        files.retain(|file| file.name().ends_with(end));
+        // A volume also has what was set aside on it.
+        let is_aside = |name: &str| name.starts_with("damaged-") || name.starts_with("replaced-");
+        files.retain(|file| file.name().ends_with(end) && !is_aside(file.name()));
         files
     }
 

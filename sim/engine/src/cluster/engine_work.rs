@@ -6,7 +6,7 @@ use cronclave_consensus::raft::{Work, WorkKind};
 use cronclave_core::node::io::Input;
 
 use super::{Event, Sim};
-use crate::plan::Range;
+use crate::plan::{Part, Range};
 
 /// Bytes that a disk reads in a microsecond, unless it is slow.
 const READ_RATE: u64 = 200;
@@ -32,7 +32,8 @@ impl Sim {
     }
 
     pub(super) fn end_work(&mut self, index: usize, work: Box<Work>) {
-        let (life, hangs) = (self.machines[index].life, self.machines[index].disk_faults.hangs);
+        let machine = &self.machines[index];
+        let (life, hangs) = (machine.life, machine.disk_faults.hangs_in(Part::Log));
         match hangs && matches!(work.kind, WorkKind::ReadLog { .. }) {
             true => self.after(HANG_POLL, Event::Work { host: index, life, work }),
             false => self.give(index, Input::WorkDone(work.perform())),

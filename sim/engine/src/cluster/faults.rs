@@ -340,6 +340,10 @@ impl Sim {
             Disk::FailRead => disk_faults.fails_read = true,
             Disk::FailExec => disk_faults.fails_exec = true,
             Disk::Free(kb) => disk_faults.capacity = Some(fs.used() + u64::from(kb) * 1_024),
+            Disk::FreeIn(part, kb) => {
+                let used = fs.used_in(&super::machine::path_of(part));
+                disk_faults.sized = Some((part, used + u64::from(kb) * 1_024));
+            }
             Disk::HangIn(part) => disk_faults.hanging = Some(part),
             Disk::PowerCut(after) => {
                 disk_faults.loses_power = true;

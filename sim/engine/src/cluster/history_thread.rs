@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::error::Error;
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use cronclave_core::codec::snapshot::SnapshotFile;
@@ -17,14 +17,16 @@ use cronclave_core::id::{LogIndex, RequestId};
 use cronclave_core::node::io::Input;
 use cronclave_core::node::repair_io::{RepairEvent, RepairTask};
 use cronclave_core::time::Mono;
+use cronclave_disk::fs::MemoryFs;
 use cronclave_disk::history::{ArchiveEvent, PendingView, Progress, Worker};
 use cronclave_disk::{DataDir, Reporter, Scrubber, Started, is_full};
 
+use super::blocked_threads::{Blocked, Reports, Thread};
 use super::machine::Machine;
 use super::{Event, Sim};
 use crate::check::coverage::Situation;
 use crate::check::observations::Observation;
-use crate::plan::{Part, Range};
+use crate::plan::Range;
 
 /// Time until waiting changes are applied. It is long, so that many are applied together. Otherwise
 /// simulations spend much of their time here.
@@ -75,7 +77,9 @@ enum Awaited {
 #[derive(Default)]
 pub(crate) struct Archive {
     pub(super) worker: Option<Worker>,
-    events: Option<Receiver<Input>>,
+    reports: Option<Reports>,
+    /// The threads of the storage that wait for a hanging volume.
+    pub(super) blocked: Blocked,
     /// The scrubber, and the time of its next step.
     scrubber: Option<(Scrubber, Mono)>,
     queue: VecDeque<Task>,
@@ -90,20 +94,22 @@ pub(crate) struct Archive {
 impl Archive {
     pub(super) fn open(
         started: &Started,
+        fs: &MemoryFs,
         limits: Option<Limits>,
         scrub_interval: Duration,
     ) -> Result<Self, String> {
-        let (sender, events) = channel();
-        let other = sender.clone();
-        let report = Box::new(move |event: ArchiveEvent| drop(sender.send(event.into())));
-        let repairs: Reporter = Arc::new(move |event| drop(other.send(Input::Repair(event))));
+        fs.take_blocked();
+        let (reports, send) = Reports::new(fs);
+        let other = send.clone();
+        let report = Box::new(move |event: ArchiveEvent| send(event.into()));
+        let repairs: Reporter = Arc::new(move |event| other(Input::Repair(event)));
         let worker = limits.map(|it| started.open_history(it, report, Arc::clone(&repairs)));
         let worker = worker.transpose().map_err(|error| error.to_string())?;
         let scrubber =
             started.scrubber(worker.as_ref().map(Worker::handle), scrub_interval, repairs);
         Ok(Self {
             worker,
-            events: Some(events),
+            reports: Some(reports),
             scrubber: Some((scrubber, Mono::ZERO)),
             ..Self::default()
         })
@@ -115,8 +121,10 @@ impl Archive {
     }
 
     /// Passes up to `most` tasks to the worker, and lets it work as far as it can.
-    fn work(&mut self, data: &DataDir, most: usize) -> Result<(), Box<dyn Error>> {
-        let Some(worker) = &mut self.worker else { return Ok(()) };
+    fn work(&mut self, data: &DataDir, fs: &MemoryFs, most: usize) -> Result<(), Box<dyn Error>> {
+        let (Some(worker), false) = (&mut self.worker, self.blocked.has(Thread::History)) else {
+            return Ok(());
+        };
         let handle = worker.handle();
         for task in self.queue.drain(..most.min(self.queue.len())) {
             match task {
@@ -135,12 +143,14 @@ impl Archive {
                 }
             }
         }
-        loop {
-            if let end @ (Progress::Idle | Progress::Full) = worker.step()? {
-                self.is_full = end == Progress::Full;
-                return Ok(());
+        while !self.blocked.has(Thread::History) {
+            let progress = self.blocked.run(Thread::History, fs, || worker.step())?;
+            if let Progress::Idle | Progress::Full = progress {
+                self.is_full = progress == Progress::Full;
+                break;
             }
         }
+        Ok(())
     }
 }
 
@@ -190,13 +200,14 @@ impl Sim {
         let life = machine.life;
         let Some(host) = &mut machine.host else { return };
         if host.archive.due.take_if(|due| *due <= now).is_none()
-            || machine.disk_faults.hangs_in(Part::History)
+            || machine.disk_faults.hangs
+            || host.archive.blocked.has(Thread::History)
             || host.writer.has_failed
         {
             return;
         }
         let most = if self.options.history_work == 0 { TASKS_MAX } else { 1 };
-        let done = host.archive.work(&host.data, most);
+        let done = host.archive.work(&host.data, &machine.fs, most);
         let has_more = !host.archive.queue.is_empty();
         if !std::mem::replace(&mut host.archive.has_commit, true) {
             self.after(COMMIT_AFTER, Event::Commit { host: index, life });
@@ -214,13 +225,19 @@ impl Sim {
         let Some((scrubber, at)) = host.archive.scrubber.as_mut().filter(|it| it.1 < until) else {
             return;
         };
-        while *at < until {
-            *at = self.now.max(*at) + scrubber.step();
+        let blocked = &mut host.archive.blocked;
+        while *at < until && !blocked.has(Thread::Scrubber) {
+            *at =
+                self.now.max(*at) + blocked.run(Thread::Scrubber, &machine.fs, || scrubber.step());
         }
-        let done = match machine.disk_faults.hangs_in(Part::History) {
-            true => Ok(()),
-            false => host.archive.work(&host.data, 0),
-        };
+        self.continue_history(index);
+    }
+
+    /// Lets the worker do the commands that it has got already.
+    pub(super) fn continue_history(&mut self, index: usize) {
+        let machine = &mut self.machines[index];
+        let Some(host) = machine.host.as_mut().filter(|it| !it.writer.has_failed) else { return };
+        let done = host.archive.work(&host.data, &machine.fs, 0);
         self.pass_on_history(index, done);
     }
 
@@ -240,8 +257,23 @@ impl Sim {
         if let Some(worker) = host.archive.worker.as_ref().filter(|_| host.archive.is_full) {
             self.checkers.execution_lists.full_at.insert(worker.store().upto().unwrap_or_default());
         }
-        let awaited = std::mem::take(&mut host.archive.awaited);
-        let inputs: Vec<_> = host.archive.events.iter().flat_map(Receiver::try_iter).collect();
+        let Archive { reports: Some(reports), blocked, awaited, .. } = &mut host.archive else {
+            return;
+        };
+        let inputs = blocked.receive(reports);
+        if blocked.has(Thread::History) {
+            return self.give_reports(index, inputs);
+        }
+        let awaited = std::mem::take(awaited);
+        self.give_reports(index, inputs);
+        let awaited = awaited.into_iter().filter_map(|it| self.continue_with(index, it)).collect();
+        if let Some(host) = &mut self.machines[index].host {
+            host.archive.awaited = awaited;
+        }
+    }
+
+    /// Gives the node reports of its storage.
+    pub(super) fn give_reports(&mut self, index: usize, inputs: Vec<Input>) {
         if inputs.iter().any(|it| matches!(it, Input::Repair(RepairEvent::HistoryGap(false)))) {
             self.checkers.note(Situation::HistoryFetched);
         }
@@ -249,10 +281,6 @@ impl Sim {
             self.checkers.note(Situation::SnapshotFetched);
         }
         self.give_all(index, inputs);
-        let awaited = awaited.into_iter().filter_map(|it| self.continue_with(index, it)).collect();
-        if let Some(host) = &mut self.machines[index].host {
-            host.archive.awaited = awaited;
-        }
     }
 
     /// Continues a task with snapshots, or returns it if the worker has not answered yet.
@@ -292,11 +320,13 @@ impl Sim {
         let Some(host) = &mut machine.host else { return };
         host.archive.has_commit = false;
         if let Some(worker) = &mut host.archive.worker
-            && !machine.disk_faults.hangs_in(Part::History)
+            && !machine.disk_faults.hangs
+            && !host.archive.blocked.has(Thread::History)
             && !host.writer.has_failed
         {
-            let done = worker.on_idle(now * CLOCK_SPEED).map_err(Into::into);
-            self.pass_on_history(index, done);
+            let commit = || worker.on_idle(now * CLOCK_SPEED);
+            let done = host.archive.blocked.run(Thread::History, &machine.fs, commit);
+            self.pass_on_history(index, done.map_err(Into::into));
         }
     }
 }

@@ -258,6 +258,7 @@ impl Sim {
         if host.writer.is_syncing {
             self.after(Duration::from_micros(1), Event::Synced { host: index, life });
         }
+        self.unblock(index);
         self.resume_disk_work(index);
     }
 

@@ -44,6 +44,8 @@ pub(crate) const SSD: (&str, &str) = ("disk", "ssd");
 pub(crate) struct Machine {
     pub(crate) config: NodeConfig,
     pub(crate) fs: MemoryFs,
+    /// Whether an empty disk has volumes.
+    has_volumes: bool,
     pub(super) harm: HarmDone,
     pub(crate) address: Address,
     pub(super) past: Past,
@@ -103,7 +105,9 @@ pub(crate) struct DiskFaults {
     pub(crate) is_full: bool,
     /// The size of the disk, if it is nearly full.
     pub(crate) capacity: Option<u64>,
-    /// The part whose syncs never end, although the others work.
+    /// The part whose volume has a size of its own, and that size.
+    pub(crate) sized: Option<(Part, u64)>,
+    /// The part whose file operations block, although the others work.
     pub(crate) hanging: Option<Part>,
     pub(crate) hangs: bool,
     /// Factor by which syncs are slower; 0 for none.
@@ -122,6 +126,8 @@ impl DiskFaults {
     pub(super) fn of_files(self) -> Faults {
         let mut faults = Faults::default();
         (faults.is_full, faults.capacity) = (self.is_full, self.capacity);
+        faults.sizes.extend(self.sized.map(|(part, size)| (path_of(part), size)));
+        faults.hanging = self.hanging.map(path_of);
         faults.failing_syncs = self.fails_sync.then(|| DATA_DIR.into());
         // The log has to be safe even if the advice to drop its pages is ignored.
         faults.stays_cached = Some(PathBuf::from(DATA_DIR).join("log"));
@@ -130,7 +136,7 @@ impl DiskFaults {
 
     /// Returns those for a start. On a full disk, it has the reserved space.
     pub(super) fn at_start(self) -> Faults {
-        let mut faults = Self { is_full: false, ..self }.of_files();
+        let mut faults = Self { is_full: false, hanging: None, ..self }.of_files();
         faults.failing_reads = self.fails_read.then(|| DATA_DIR.into());
         faults
     }
@@ -142,8 +148,34 @@ impl DiskFaults {
 
     /// Returns whether some file cannot be written for now.
     pub(super) fn blocks_a_file(self) -> bool {
-        self.is_full || self.hangs || self.capacity.is_some() || self.hanging.is_some()
+        self.is_full || self.hangs || self.is_nearly_full() || self.hanging.is_some()
     }
+
+    /// Returns whether the disk or one of its volumes has a size that its files can reach.
+    pub(super) fn is_nearly_full(self) -> bool {
+        self.capacity.is_some() || self.sized.is_some()
+    }
+}
+
+/// Returns the directory or the file of a part.
+pub(super) fn path_of(part: Part) -> PathBuf {
+    PathBuf::from(DATA_DIR).join(match part {
+        Part::Log => "log",
+        Part::Snapshot => "snapshots",
+        Part::History => "history",
+        Part::Superblock => "superblock",
+        Part::NodeFile => "node.json",
+    })
+}
+
+fn empty_disk(has_volumes: bool) -> MemoryFs {
+    let fs = MemoryFs::default();
+    if has_volumes {
+        for part in [Part::Log, Part::Snapshot, Part::History] {
+            fs.mount(&path_of(part)).expect("a new disk has no faults");
+        }
+    }
+    fs
 }
 
 /// A copy of a disk.
@@ -162,7 +194,8 @@ impl Machine {
         let off = draws.number(0..=u64::from(options.skew) * 2_000);
         let off = i64::try_from(off).expect("the skew is small") - skew;
         Self {
-            fs: MemoryFs::default(),
+            fs: empty_disk(options.volumes),
+            has_volumes: options.volumes,
             harm: HarmDone::default(),
             config,
             address: Address::default(),
@@ -257,7 +290,7 @@ impl Machine {
 
     fn take_empty_disk(&mut self, incarnation: u64) {
         (self.config.incarnation, self.config.joins) = (Incarnation(incarnation), None);
-        (self.fs, self.boots) = (MemoryFs::default(), 0);
+        (self.fs, self.boots) = (empty_disk(self.has_volumes), 0);
     }
 
     /// The damaged files are gone, or moved aside.

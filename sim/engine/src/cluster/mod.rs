@@ -14,6 +14,7 @@
 //! | `engine_work` | how long reads of old entries and large changes take |
 //! | `sessions`, `network` | sessions between nodes, and the fate of packets |
 //! | `bandwidth`, `send_queue` | the time that frames take on narrow links |
+//! | `blocked_threads` | the threads that wait for a hanging volume |
 //! | `startup`, `damage`, `addresses` | the start of a node; damaged files; changes of addresses |
 //! | `tunnels` | the way of agents that only dial out |
 //! | `job_processes` | processes of jobs, which outlive their node |
@@ -45,6 +46,7 @@ mod abstract_states;
 mod addresses;
 mod aims;
 mod bandwidth;
+mod blocked_threads;
 mod bulk_jobs;
 mod clients;
 pub(crate) mod clock;

@@ -7,6 +7,7 @@ use cronclave_core::node::io::Input;
 use cronclave_disk::fs::Harm;
 use cronclave_disk::{Performed, is_full};
 
+use super::blocked_threads::Thread;
 use super::damage::last_entry_in;
 use super::history_thread::Task;
 use super::running_node::RunningNode;
@@ -31,7 +32,7 @@ impl Sim {
             let machine = &mut self.machines[index];
             let life = machine.life;
             let Some(host) = &mut machine.host else { return };
-            if host.is_installing {
+            if host.is_installing || host.archive.blocked.has(Thread::Snapshots) {
                 return;
             }
             let Some((id, task)) = host.tasks.pop_front() else { return };
@@ -49,8 +50,10 @@ impl Sim {
     fn perform_task(&mut self, index: usize, id: TaskId, task: SnapshotTask) {
         self.note_task(index, &task);
         self.spoil_read(index, &task);
-        let Some(host) = &mut self.machines[index].host else { return };
-        match host.snapshots.perform(task) {
+        let machine = &mut self.machines[index];
+        let Some(host) = &mut machine.host else { return };
+        let perform = || host.snapshots.perform(task);
+        match host.archive.blocked.run(Thread::Snapshots, &machine.fs, perform) {
             Ok(Performed::Done(None)) => {}
             Ok(Performed::Done(Some(done))) => {
                 if matches!(done, SnapshotDone::Verified(Err(_))) {
@@ -59,7 +62,7 @@ impl Sim {
                 if matches!(done, SnapshotDone::Received(Err(_))) {
                     self.machines[index].refused_snapshot_at = Some(self.now);
                 }
-                self.give(index, Input::SnapshotDone { id, done });
+                self.give_result(index, Thread::Snapshots, Input::SnapshotDone { id, done });
             }
             Ok(Performed::ToBuild(source)) => {
                 self.check_snapshot_voters(index, source.index, &source.meta);
@@ -139,6 +142,7 @@ impl Sim {
         let machine = &mut self.machines[index];
         let Some(host) = &mut machine.host else { return };
         if machine.disk_faults.hangs_in(Part::Snapshot) {
+            host.archive.blocked.add(Thread::Build);
             return host.waiting.push(Event::Built { host: index, life: machine.life, id, built });
         }
         let (source, view) = *built;
@@ -148,7 +152,8 @@ impl Sim {
         let Some(history) = host.archive.worker.as_ref().map(|it| it.handle().source(view)) else {
             return;
         };
-        let done = match host.snapshots.build(id, &source, &history) {
+        let build = || host.snapshots.build(id, &source, &history);
+        let done = match host.archive.blocked.run(Thread::Build, &machine.fs, build) {
             Ok(done) => done,
             Err(error) if is_full(&error) || error.kind() == std::io::ErrorKind::ResourceBusy => {
                 return self.retry(index, Task::Export { id, source });
@@ -162,17 +167,18 @@ impl Sim {
         self.snapshots_built += 1;
         self.check_state(index);
         self.see_snapshot(index, Origin::Built);
-        self.give(index, Input::SnapshotDone { id, done });
+        self.give_result(index, Thread::Build, Input::SnapshotDone { id, done });
     }
 
     /// A received snapshot is synced, and gets its final name.
     pub(super) fn on_install(&mut self, index: usize, id: TaskId, task: Box<SnapshotTask>) {
         let machine = &mut self.machines[index];
         let Some(host) = &mut machine.host else { return };
-        match machine.disk_faults.hangs_in(Part::Snapshot) {
-            true => host.waiting.push(Event::Install { host: index, life: machine.life, id, task }),
-            false => self.perform_task(index, id, *task),
+        if !machine.disk_faults.hangs_in(Part::Snapshot) {
+            return self.perform_task(index, id, *task);
         }
+        host.archive.blocked.add(Thread::Snapshots);
+        host.waiting.push(Event::Install { host: index, life: machine.life, id, task });
     }
 
     pub(super) fn installed(&mut self, index: usize, id: TaskId, last: LogIndex) {

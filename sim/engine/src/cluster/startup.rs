@@ -193,8 +193,8 @@ impl Sim {
         self.take_identity(host, &started);
         let machine = &self.machines[host];
         let limits = machine.config.is_server().then_some(self.options.history);
-        let archive =
-            machine.while_starting(|| Archive::open(&started, limits, self.scrub_interval))?;
+        let archive = machine
+            .while_starting(|| Archive::open(&started, &machine.fs, limits, self.scrub_interval))?;
         // Without space, the next start fills it.
         drop(Reserve::at(&dir).refill());
         let recovered = machine.read_disk().ok_or("the log that it has accepted cannot be read")?;
@@ -257,7 +257,7 @@ impl Sim {
             Ok(()) | Err(_) => self.maintain_log(index),
         }
         self.scrub(index, self.now + LINKS_EVERY);
-        if self.machines[index].disk_faults.capacity.is_some() {
+        if self.machines[index].disk_faults.is_nearly_full() {
             self.resume_disk_work(index);
         }
     }

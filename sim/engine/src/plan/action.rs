@@ -57,7 +57,9 @@ pub enum Disk {
     FailExec,
     /// The disk has only this many free kilobytes left.
     Free(u32),
-    /// The syncs of one part never end.
+    /// The volume of one part has only this many free kilobytes left. Other volumes do not count.
+    FreeIn(Part, u32),
+    /// Reads, writes and syncs of one part block.
     HangIn(Part),
     /// The power fails after this many more file operations, also in the middle of a start.
     PowerCut(u32),

@@ -30,6 +30,8 @@ pub(super) fn add_damage(plan: &mut Plan) {
         }
         plan.steps.push(Step { at, action: Action::HealAll });
         plan.end = plan.end.max(at + Duration::from_secs(1));
+        let is_sized = |it: &Step| matches!(it.action, Action::Disk(_, Disk::FreeIn(..)));
+        plan.options.volumes = plan.steps.iter().any(is_sized) || draws.chance(500_000);
     }
     plan.steps.sort_by_key(|step| step.at);
 }
@@ -84,8 +86,9 @@ fn period(options: &Options, draws: &mut RandomStream) -> Vec<(Vec<Action>, Dura
         }
         0 | 1 => vec![(while_down(it, Part::History, draws), moment)],
         2 => {
-            let fault =
-                [Disk::HangIn(derived), Disk::Free(draws.index(200) as u32)][draws.index(2)];
+            let kb = draws.index(200) as u32;
+            let faults = [Disk::HangIn(derived), Disk::Free(kb), Disk::FreeIn(derived, kb)];
+            let fault = faults[draws.index(faults.len())];
             vec![(vec![Action::Lead(it), Action::Disk(it, fault)], moment * 20)]
         }
         _ => {

@@ -118,6 +118,8 @@ pub struct Options {
     pub unprivileged: usize,
     /// Whether a node takes over the processes and results that its last start has left.
     pub live_restore: bool,
+    /// Whether the log, the snapshots and the history of each machine are mount points.
+    pub volumes: bool,
     /// Number of recipients in a hundred that a mail server defers. With 0, notifications go to a
     /// webhook; else they are mail for three recipients, who sometimes also reject it.
     pub deferrals: u32,
@@ -184,6 +186,7 @@ impl Default for Options {
             unprivileged: 0,
             dial_out: 0,
             live_restore: false,
+            volumes: false,
             deferrals: 0,
             alerts: 0,
             slow_receivers: 0,

@@ -67,6 +67,7 @@ impl Options {
         ];
         let pairs = pairs.chain(history).chain(counts.into_iter().filter(|(_, it)| it != "0"));
         let pairs = pairs.chain(self.has_operator.then(|| ("operator", "true".to_owned())));
+        let pairs = pairs.chain(self.volumes.then(|| ("volumes", "true".to_owned())));
         let pairs = pairs.chain(self.live_restore.then(|| ("live-restore", "true".to_owned())));
         let max_runs: Vec<String> = self.max_runs.iter().map(u32::to_string).collect();
         let pairs = pairs.chain((!max_runs.is_empty()).then(|| ("max-runs", max_runs.join(","))));
@@ -128,6 +129,7 @@ impl Options {
             }
             "dial-out" => self.dial_out = number(value).map_err(invalid)?,
             "unprivileged" => self.unprivileged = number(value).map_err(invalid)?,
+            "volumes" => self.volumes = number(value).map_err(invalid)?,
             "live-restore" => self.live_restore = number(value).map_err(invalid)?,
             "deferrals" => self.deferrals = number(value).map_err(invalid)?,
             "alerts" => self.alerts = number(value).map_err(invalid)?,

@@ -363,6 +363,7 @@ impl fmt::Display for Disk {
             Self::Hang => f.write_str("hang"),
             Self::FailSync => f.write_str("fail-sync"),
             Self::Free(kb) => write!(f, "free-kb={kb}"),
+            Self::FreeIn(part, kb) => write!(f, "free-kb={part}:{kb}"),
             Self::HangIn(part) => write!(f, "hang={part}"),
             Self::PowerCut(after) => write!(f, "power-cut={after}"),
             Self::FailRead => f.write_str("fail-read"),
@@ -375,7 +376,10 @@ impl fmt::Display for Disk {
 fn disk(text: &str) -> Result<Disk, String> {
     Ok(match text.split_once('=') {
         Some(("slow", factor)) => Disk::Slow(number(factor)?),
-        Some(("free-kb", kb)) => Disk::Free(number(kb)?),
+        Some(("free-kb", kb)) => match kb.split_once(':') {
+            Some((part, kb)) => Disk::FreeIn(part.parse()?, number(kb)?),
+            None => Disk::Free(number(kb)?),
+        },
         Some(("hang", part)) => Disk::HangIn(part.parse()?),
         Some(("power-cut", after)) => Disk::PowerCut(number(after)?),
         None if text == "full" => Disk::Full,
@@ -385,8 +389,8 @@ fn disk(text: &str) -> Result<Disk, String> {
         None if text == "fail-exec" => Disk::FailExec,
         None if text == "well" => Disk::Well,
         _ => {
-            let known = "full, free-kb=N, slow=N, hang, hang=PART, power-cut=N, fail-sync, \
-                         fail-read, fail-exec or well";
+            let known = "full, free-kb=N, free-kb=PART:N, slow=N, hang, hang=PART, power-cut=N, \
+                         fail-sync, fail-read, fail-exec or well";
             return Err(format!("{text:?}: {known}"));
         }
     })

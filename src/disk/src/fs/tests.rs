@@ -91,3 +91,23 @@ fn a_second_sync_does_not_write_what_a_failed_one_has_dropped() {
     file.forget_cached(0, 0).unwrap();
     assert_ne!(file.read_written().unwrap(), bytes);
 }
+
+#[test]
+fn each_volume_fills_up_and_hangs_by_itself() {
+    let fs = MemoryFs::default();
+    let [small, other] = ["/small", "/other"].map(|dir| {
+        fs.mount(dir.as_ref()).unwrap();
+        fs.path(dir).join("file").open(Mode::Create).unwrap()
+    });
+    let (sizes, hanging) = ([("/small".into(), 8_192)].into(), Some("/small".into()));
+    fs.set_faults(Faults { sizes, hanging, ..Faults::default() });
+    other.write_all_at(&[1; 20_000], 0).and_then(|()| other.sync_all()).unwrap();
+    assert!(!fs.take_blocked());
+    small.write_all_at(&[1; 8_192], 0).unwrap();
+    assert!(fs.take_blocked() && !fs.has_blocked());
+    assert_eq!(small.write_all_at(&[1], 8_192).unwrap_err().kind(), ErrorKind::StorageFull);
+    fs.path("/small/file").remove_file().unwrap();
+    assert_eq!(fs.path("/small").free_space().unwrap(), 0, "the file is still open");
+    drop(small);
+    assert_eq!(fs.path("/small").free_space().unwrap(), 8_192);
+}

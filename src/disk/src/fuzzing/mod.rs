@@ -61,7 +61,7 @@ impl Machine {
         for part in [LOG_DIR, SNAPSHOT_DIR, HISTORY_DIR].map(|it| machine.dir().join(it)) {
             if has_volumes {
                 crate::files::create_dir(&part.join("lost+found")).expect("the disk is new");
-                machine.fs.mount(part.as_path());
+                machine.fs.mount(part.as_path()).expect("the disk is new");
             }
         }
         machine

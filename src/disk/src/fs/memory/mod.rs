@@ -2,7 +2,8 @@
 //!
 //! It promises no more than POSIX does. A power failure can come at any operation, and keeps any
 //! part of what was not synced: bytes of a sector, the length of a file, a change of a name.
-//! Operations take no time: the owner decides when the storage does its next piece of work.
+//! Operations take no time: the owner decides when the storage does its next piece of work. An
+//! operation on a hanging volume is only noted, and the owner stops the thread that has called it.
 
 mod content;
 mod names;
@@ -69,14 +70,33 @@ impl MemoryFs {
         self.state().faults = faults;
     }
 
-    /// Makes the existing directory `dir` a mount point.
-    pub fn mount(&self, dir: &Path) {
+    /// Makes the directory `dir` a mount point, and creates it if necessary.
+    pub fn mount(&self, dir: &Path) -> io::Result<()> {
+        crate::files::create_dir(&self.path(dir))?;
         self.state().volumes.insert(dir.to_owned());
+        Ok(())
+    }
+
+    /// Returns whether an operation has met the hanging volume since [`MemoryFs::take_blocked`].
+    /// It has taken effect, but its caller would still wait. So the owner has to hold back all that
+    /// this thread reports from there on, and give it no more work, until the volume responds.
+    pub fn has_blocked(&self) -> bool {
+        self.state().has_blocked
+    }
+
+    /// Returns [`MemoryFs::has_blocked`], and resets it for the work of the next thread.
+    pub fn take_blocked(&self) -> bool {
+        std::mem::take(&mut self.state().has_blocked)
     }
 
     /// Returns the bytes that the files take.
     pub fn used(&self) -> u64 {
-        self.state().used()
+        self.state().used(None)
+    }
+
+    /// Returns the bytes that the files of the volume `dir` take.
+    pub fn used_in(&self, dir: &Path) -> u64 {
+        self.state().used(Some(dir))
     }
 
     /// Returns whether a failed sync has dropped data that can still be read.
@@ -107,6 +127,7 @@ impl MemoryFs {
     pub fn end_process(&self) {
         let mut state = self.state();
         state.process += 1;
+        state.has_blocked = false;
         state.open.clear();
         state.lock = Weak::new();
     }
@@ -172,8 +193,8 @@ impl FileSystem for MemoryFs {
         state.names.find(dir).and_then(|inode| state.sync(inode, dir))
     }
 
-    fn free_space(&self, _path: &Path) -> io::Result<u64> {
-        Ok(self.state().free())
+    fn free_space(&self, path: &Path) -> io::Result<u64> {
+        Ok(self.state().free(path))
     }
 
     fn is_volume(&self, dir: &Path) -> bool {
@@ -243,6 +264,7 @@ impl Drop for MemoryFile {
 impl OpenFile for MemoryFile {
     fn read_at(&self, out: &mut [u8], at: u64) -> io::Result<usize> {
         let mut state = self.state()?;
+        state.wait_for(&self.path);
         if covers(state.faults.failing_reads.as_ref(), &self.path) {
             return Err(io::Error::other("the disk cannot be read"));
         }
@@ -264,6 +286,7 @@ impl OpenFile for MemoryFile {
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut state = self.writable()?;
         state.operate()?;
+        state.wait_for(&self.path);
         state.file(self.inode).map(|file| file.set_len(len as usize))
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::content::Content;
@@ -30,6 +30,13 @@ pub struct Faults {
     pub failing_syncs: Option<PathBuf>,
     /// The file or directory that stays in the page cache against advice, as a mapped file does.
     pub stays_cached: Option<PathBuf>,
+    /// The volumes that have a size of their own, in bytes.
+    pub sizes: BTreeMap<PathBuf, u64>,
+    /// The volume or file in which reads, writes and syncs block. Names and lengths are cached.
+    /// See [`MemoryFs::has_blocked`](super::MemoryFs::has_blocked).
+    pub hanging: Option<PathBuf>,
+    /// Whether no file or directory can be created, although there may be free space.
+    pub has_no_inodes: bool,
 }
 
 /// Returns whether a fault with this scope concerns `path`.
@@ -42,6 +49,8 @@ pub(super) struct State {
     pub(super) names: Names,
     /// The files. All other inodes are directories.
     pub(super) files: BTreeMap<Inode, Content>,
+    /// The path at which each file was created. No rename takes it off that volume.
+    origins: BTreeMap<Inode, Arc<Path>>,
     last_inode: Inode,
     /// The number of handles of each open file.
     pub(super) open: BTreeMap<Inode, usize>,
@@ -53,6 +62,8 @@ pub(super) struct State {
     /// The number of changes and syncs that succeed before the power fails.
     pub(super) power_left: Option<u64>,
     pub(super) is_off: bool,
+    /// Whether an operation has met the hanging volume.
+    pub(super) has_blocked: bool,
     pub(super) random: u64,
     pub(super) now: Duration,
 }
@@ -63,6 +74,11 @@ impl State {
         self.is_off |= self.power_left == Some(0);
         self.power_left = self.power_left.map(|left| left.saturating_sub(1));
         if self.is_off { Err(io::Error::other("the power has failed")) } else { Ok(()) }
+    }
+
+    /// Begins an operation that needs the device of `path`.
+    pub(super) fn wait_for(&mut self, path: &Path) {
+        self.has_blocked |= covers(self.faults.hanging.as_ref(), path);
     }
 
     pub(super) fn draw(&mut self) -> u64 {
@@ -82,17 +98,23 @@ impl State {
         Stat { len, allocated, is_dir: file.is_none(), id: (0, inode), modified }
     }
 
-    pub(super) fn used(&self) -> u64 {
+    /// Returns the bytes that the files of a volume take, or without one those of all files.
+    pub(super) fn used(&self, volume: Option<&Path>) -> u64 {
         let named = self.names.named();
-        let used =
-            self.files.iter().filter(|it| named.contains(it.0) || self.open.contains_key(it.0));
+        let counts = |inode| {
+            let is_in = |dir| self.origins.get(inode).is_some_and(|it| it.starts_with(dir));
+            (named.contains(inode) || self.open.contains_key(inode)) && volume.is_none_or(is_in)
+        };
+        let used = self.files.iter().filter(|it| counts(it.0));
         used.map(|(_, file)| file.allocated() as u64).sum()
     }
 
-    pub(super) fn free(&self) -> u64 {
-        match self.faults.capacity {
+    /// Returns the free space of the volume that has `path`.
+    pub(super) fn free(&self, path: &Path) -> u64 {
+        let own = self.faults.sizes.iter().rfind(|(dir, _)| path.starts_with(dir));
+        match own.map(|(_, size)| *size).or(self.faults.capacity) {
             _ if self.faults.is_full => 0,
-            Some(capacity) => capacity.saturating_sub(self.used()),
+            Some(size) => size.saturating_sub(self.used(own.map(|(dir, _)| dir.as_path()))),
             None => UNLIMITED,
         }
     }
@@ -105,11 +127,12 @@ impl State {
         range: Range<usize>,
     ) -> io::Result<&mut Content> {
         self.operate()?;
+        self.wait_for(path);
         if covers(self.faults.failing_writes.as_ref(), path) {
             return Err(io::Error::other("a simulated write failed"));
         }
         let needed = self.file(inode)?.space_for(range) as u64;
-        if self.faults.is_full || (needed > 0 && needed > self.free()) {
+        if self.faults.is_full || (needed > 0 && needed > self.free(path)) {
             let text = "no space is left on a simulated disk";
             return Err(io::Error::new(ErrorKind::StorageFull, text));
         }
@@ -118,6 +141,7 @@ impl State {
 
     pub(super) fn sync(&mut self, inode: Inode, path: &Path) -> io::Result<()> {
         self.operate()?;
+        self.wait_for(path);
         if covers(self.faults.failing_syncs.as_ref(), path) {
             let mut bits = self.draw();
             if let Some(file) = self.files.get_mut(&inode) {
@@ -141,6 +165,7 @@ impl State {
     pub(super) fn forget_unreachable(&mut self) {
         let recoverable = self.names.recoverable();
         self.files.retain(|it, _| recoverable.contains(it) || self.open.contains_key(it));
+        self.origins.retain(|it, _| self.files.contains_key(it));
     }
 
     /// Creates a file with this content, or without one a directory.
@@ -150,7 +175,12 @@ impl State {
         }
         let to = Some(self.names.entry(path)?);
         self.operate()?;
+        if self.faults.has_no_inodes {
+            let text = "no inode is left on a simulated disk";
+            return Err(io::Error::new(ErrorKind::StorageFull, text));
+        }
         self.last_inode += 1;
+        self.origins.insert(self.last_inode, path.into());
         self.files.extend(content.map(|content| (self.last_inode, content)));
         self.names.change(NameChange { inode: self.last_inode, from: None, to });
         Ok(self.last_inode)
