@@ -11,6 +11,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::cluster_client::{ClusterClient, Format, list, plain, table, text};
+use crate::consent::Consent;
 use crate::run_params::RunParams;
 use crate::terminal::{Goal, Progress};
 use crate::{complain, confirm, say};
@@ -26,6 +27,9 @@ pub(super) const POLL: Duration = Duration::from_millis(500);
 
 /// How long requests for the progress are repeated, as during an election.
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
+
+/// The path and the query of a call.
+type Target<'a> = (&'a [&'a str], &'a [(&'a str, &'a str)]);
 
 /// The arguments of `cronclave job backfill`.
 #[derive(Clone, Debug, Args)]
@@ -50,9 +54,8 @@ pub(crate) struct BackfillArgs {
     /// Also run the child jobs after each run, and wait for them
     #[arg(long)]
     children: bool,
-    /// Also run work that was lost, and may have had its effect
-    #[arg(long)]
-    lost: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// Run failed times as a whole, with the steps and nodes that have succeeded
     #[arg(long)]
     whole: bool,
@@ -100,6 +103,8 @@ pub(crate) enum BackfillCommand {
         /// The id of the backfill
         id: String,
         #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
         starting: Starting,
     },
     /// End a backfill, and cancel its active runs
@@ -112,22 +117,22 @@ pub(crate) enum BackfillCommand {
 /// Runs `cronclave job backfill`.
 pub(super) fn create(args: &BackfillArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let path = ["v1", "jobs", &args.job, "backfills"];
-    let mut body = json!({
+    let mut body = args.consent.added_to(json!({
         "from": args.from, "to": args.to, "redo": args.redo, "at_once": args.at_once,
         "newest_first": args.newest_first, "children": args.children,
         "params": args.params.field()?,
-    });
-    // Older servers reject these fields.
-    for (field, _) in [("lost", args.lost), ("whole", args.whole)].iter().filter(|it| it.1) {
-        body[field] = true.into();
+    }));
+    // Older servers reject this field.
+    if args.whole {
+        body["whole"] = true.into();
     }
-    let plan = fetch_plan(client, &path, Some(&body))?;
+    let plan = fetch_plan(client, (&path, &[]), Some(&body))?;
     if total(&plan) == 0 {
         client.show(&plan, || plan_text(&plan) + "there is nothing to run\n");
         return Ok(());
     }
     body["revision"] = plan["revision"].clone();
-    args.starting.carry_out(client, &plan, &path, Some(&body))
+    args.starting.carry_out(client, &plan, (&path, &[]), Some(&body))
 }
 
 /// Runs a subcommand of `cronclave backfill`.
@@ -135,9 +140,10 @@ pub(crate) fn run(command: &BackfillCommand, client: &ClusterClient) -> Result<(
     let change = |id: &str, how| client.change(&Method::POST, &["v1", "backfills", id, how], None);
     let backfill = match command {
         BackfillCommand::List { job } => return list_all(client, job.as_deref()),
-        BackfillCommand::Resume { id, starting } => {
-            let path = ["v1", "backfills", id, "resume"];
-            return starting.carry_out(client, &fetch_plan(client, &path, None)?, &path, None);
+        BackfillCommand::Resume { id, consent, starting } => {
+            let query = Vec::from_iter(consent.given().map(|name| (name, "true")));
+            let call = (&["v1", "backfills", id, "resume"][..], &query[..]);
+            return starting.carry_out(client, &fetch_plan(client, call, None)?, call, None);
         }
         BackfillCommand::Show { id } => client.get(&["v1", "backfills", id], &[])?,
         BackfillCommand::Pause { id } => change(id, "pause")?,
@@ -161,11 +167,12 @@ fn list_all(client: &ClusterClient, job: Option<&str>) -> Result<(), ExitError> 
 
 pub(super) fn fetch_plan(
     client: &ClusterClient,
-    path: &[&str],
+    (path, query): Target<'_>,
     body: Option<&Value>,
 ) -> Result<Value, ExitError> {
     let _progress = Progress::start("planning", Goal::Unknown);
-    Ok(client.call(&Method::POST, path, &[("dry_run", "true")], body, TIMEOUT)?.good()?.body)
+    let query = [query, &[("dry_run", "true")]].concat();
+    Ok(client.call(&Method::POST, path, &query, body, TIMEOUT)?.good()?.body)
 }
 
 impl Starting {
@@ -174,7 +181,7 @@ impl Starting {
         &self,
         client: &ClusterClient,
         plan: &Value,
-        path: &[&str],
+        (path, query): Target<'_>,
         body: Option<&Value>,
     ) -> Result<(), ExitError> {
         if client.format() == Format::Table {
@@ -184,7 +191,7 @@ impl Starting {
             client.show(plan, || "nothing was changed\n".to_owned());
             return Ok(());
         }
-        let mut backfill = client.call(&Method::POST, path, &[], body, TIMEOUT)?.good()?.body;
+        let mut backfill = client.call(&Method::POST, path, query, body, TIMEOUT)?.good()?.body;
         let id = text(&backfill, "id");
         let mut children = json!({ "id": backfill["children_rerun"], "status": "running" });
         if !self.detach {

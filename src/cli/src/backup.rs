@@ -62,8 +62,8 @@ pub(crate) struct RestoreArgs {
     /// Restore only this job, with its pause and the calendars that it lacks; repeatable
     #[arg(long, value_name = "NAME")]
     job: Vec<String>,
-    /// Run each restored job once if it is new here and a scheduled time has passed since the
-    /// backup
+    /// Run each new job once that was due since the backup, although the old cluster may have run
+    /// it
     #[arg(long)]
     catch_up: bool,
     /// Pause the cluster, so that no job starts before `cronclave resume`
@@ -249,8 +249,8 @@ pub(crate) fn restore(args: &RestoreArgs, client: &ClusterClient) -> Result<(), 
         let rows = jobs.iter().filter(is_listed).map(|job| {
             let note = match (job["caught_up"] == true, args.dry_run) {
                 (false, _) => "",
-                (true, false) => "started now",
-                (true, true) => "would start now",
+                (true, false) => "started now; the old cluster may have run it too",
+                (true, true) => "would start now; the old cluster may have run it too",
             };
             vec![text(job, "job"), text(job, "result"), format!("{note}{}", text(job, "error"))]
         });

@@ -204,6 +204,9 @@ pub(crate) struct RunArgs {
     /// Also run work of that time that was lost, and may have had its effect
     #[arg(long, requires = "time")]
     lost: bool,
+    /// Also run finished work again whose input changes, or of which the record cannot tell
+    #[arg(long, requires = "time")]
+    allow_repeats: bool,
     /// Also run the steps, nodes and child jobs that have succeeded for that time
     #[arg(long, requires = "time")]
     whole: bool,
@@ -306,6 +309,7 @@ fn start(client: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
         ("force", args.force),
         ("replace", args.replace),
         ("lost", args.lost),
+        ("allow_repeats", args.allow_repeats),
         ("whole", args.whole),
     ];
     let mut body = Map::new();

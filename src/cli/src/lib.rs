@@ -102,6 +102,7 @@ mod cluster;
 mod cluster_client;
 mod config_file;
 mod confirm;
+mod consent;
 #[cfg(target_os = "linux")]
 mod data_owner;
 #[cfg(target_os = "linux")]

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::backfill::{TIMEOUT, fetch_plan, follow, in_seconds, is_wanted};
 use crate::cluster_client::{ClusterClient, Format, list, plain, rows, table, text};
+use crate::consent::Consent;
 use crate::{complain, runs, say};
 
 const PATH: [&str; 2] = ["v1", "reruns"];
@@ -57,9 +58,8 @@ pub(crate) struct RerunArgs {
     /// Only work that has failed on one of these nodes
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     node: Vec<String>,
-    /// Also run lost work, which may have had its effect
-    #[arg(long)]
-    lost: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// Also run what was cancelled, or skipped by a pause or a policy
     #[arg(long)]
     skipped: bool,
@@ -103,7 +103,7 @@ pub(crate) fn run(args: &RerunArgs, client: &ClusterClient) -> Result<(), ExitEr
             let Some(id) = &args.run else { return start(args, client) };
             return runs::rerun(
                 (id, args.job.first()),
-                (args.lost, args.dry_run),
+                (args.consent, args.dry_run),
                 args.wait,
                 client,
             );
@@ -135,11 +135,10 @@ pub(crate) fn run(args: &RerunArgs, client: &ClusterClient) -> Result<(), ExitEr
 }
 
 fn start(args: &RerunArgs, client: &ClusterClient) -> Result<(), ExitError> {
-    let mut body = json!({
+    let mut body = args.consent.added_to(json!({
         "since": args.since, "until": args.until, "jobs": args.job, "labels": args.label,
-        "team": args.team, "nodes": args.node, "lost": args.lost, "skipped": args.skipped,
-        "at_once": args.at_once,
-    });
+        "team": args.team, "nodes": args.node, "skipped": args.skipped, "at_once": args.at_once,
+    }));
     let send = |body: &Value| {
         Ok::<_, ExitError>(
             client.call(&Method::POST, &PATH, &[], Some(body), TIMEOUT)?.good()?.body,
@@ -147,7 +146,7 @@ fn start(args: &RerunArgs, client: &ClusterClient) -> Result<(), ExitError> {
     };
     let is_confirmed = args.yes && !args.dry_run;
     let mut plan =
-        if is_confirmed { send(&body)? } else { fetch_plan(client, &PATH, Some(&body))? };
+        if is_confirmed { send(&body)? } else { fetch_plan(client, (&PATH, &[]), Some(&body))? };
     if client.format() == Format::Table {
         say(&plan_text(&plan));
     }

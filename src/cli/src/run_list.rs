@@ -18,6 +18,9 @@ const OUTCOMES: [&str; 6] = ["failed", "lost", "missed", "cancelled", "skipped",
 /// The arguments of `cronclave runs`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RunsArgs {
+    /// List each execution of these jobs, as --job with --each does
+    #[arg(value_name = "JOB", value_parser = NonEmptyStringValueParser::new())]
+    names: Vec<String>,
     /// Start: a duration before now, such as 12h, or a time in the time zone of the cluster, such
     /// as 'yesterday 18:00' (default: 12h before the end)
     #[arg(long, value_name = "TIME", value_parser = NonEmptyStringValueParser::new())]
@@ -54,9 +57,10 @@ pub(crate) struct RunsArgs {
 /// Prints the runs, and warns of all that the list may lack.
 pub(crate) fn run(args: &RunsArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let outcomes = if args.failed { OUTCOMES[..3].join(",") } else { args.outcome.join(",") };
-    let (jobs, count) = (args.job.join(","), args.count.to_string());
+    let (jobs, count) =
+        ([&args.names[..], &args.job[..]].concat().join(","), args.count.to_string());
     let mut query = vec![("outcome", &*outcomes), ("job", &*jobs), ("limit", &*count)];
-    query.extend((!args.each).then_some(("by_job", "true")));
+    query.extend((!args.each && args.names.is_empty()).then_some(("by_job", "true")));
     query.extend(args.label.iter().map(|label| ("label", label.as_str())));
     let optional = [("since", &args.since), ("until", &args.until), ("node", &args.node)];
     query.extend(optional.into_iter().filter_map(|(key, value)| Some((key, value.as_deref()?))));

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use cronclave_formats::failure_cause::Cause;
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::values;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list, plain, rows, table, text};
+use crate::consent::Consent;
 use crate::local_time::elapsed;
 use crate::run_params::results;
 use crate::terminal::{Tone, paint};
@@ -33,7 +35,7 @@ pub(crate) enum RunCommand {
         #[command(flatten)]
         run: RunId,
         /// Reason, saved with the run
-        #[arg(long)]
+        #[arg(long, visible_alias = "note")]
         reason: Option<String>,
         /// Stop waiting for processes that their nodes cannot end; other runs may then overlap
         #[arg(long)]
@@ -58,11 +60,13 @@ pub(crate) struct MarkArgs {
     /// The name of the step
     step: String,
     /// Why it counts as done, for the report and the audit log
-    #[arg(long)]
+    #[arg(long, visible_alias = "reason")]
     note: String,
     /// A result that the step declares
     #[arg(long, value_name = "NAME=VALUE")]
     result: Vec<String>,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 /// A run on the command line.
@@ -89,12 +93,14 @@ pub(crate) struct RepeatArgs {
     /// The definition to use if the job has changed since the run
     #[arg(long = "version", value_name = "VERSION", value_parser = ["current", "original"])]
     definition: Option<String>,
-    /// Also run work that was lost, and may have had its effect
-    #[arg(long)]
-    lost: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// Only show which steps would run
     #[arg(long)]
     dry_run: bool,
+    /// Wait up to this long for the end, and exit with 1 unless the run has succeeded
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    wait: Option<Duration>,
 }
 
 /// The arguments of `cronclave run approve` and `reject`.
@@ -105,7 +111,7 @@ pub(crate) struct Decision {
     /// The name of the step
     step: String,
     /// Reason, saved with the step and in the audit log
-    #[arg(long)]
+    #[arg(long, visible_alias = "note")]
     reason: Option<String>,
 }
 
@@ -121,7 +127,7 @@ pub(crate) fn run(command: &RunCommand, client: &ClusterClient) -> Result<(), Ex
         RunCommand::Cancel { run, reason, give_up } => {
             cancel(client, run, reason.as_deref(), *give_up)
         }
-        RunCommand::Repeat(args) => repeat(args, client).map(drop),
+        RunCommand::Repeat(args) => repeat_and_wait(args, client),
         RunCommand::MarkDone(args) => mark_done(args, client),
         RunCommand::Approve(decision) => decide(decision, true, client),
         RunCommand::Reject(decision) => decide(decision, false, client),
@@ -174,27 +180,33 @@ fn decide(decision: &Decision, approved: bool, client: &ClusterClient) -> Result
 }
 
 fn mark_done(args: &MarkArgs, client: &ClusterClient) -> Result<(), ExitError> {
-    let MarkArgs { run, step, note, result } = args;
-    let body = json!({ "note": note, "results": results(result)? });
+    let MarkArgs { run, step, note, result, consent } = args;
+    let body = consent.added_to(json!({ "note": note, "results": results(result)? }));
     let next = run.post(client, &["steps", step, "done"], &body)?;
     let steps = Vec::from_iter(list(&next["steps"]).iter().filter_map(Value::as_str)).join(", ");
     let steps = if steps.is_empty() { steps } else { format!("runs now: {steps}\n") };
-    client.show(&next, || format!("step {step} of {} is marked as done\n{steps}", title(&next)));
+    client.show(&next, || {
+        format!("step {step} of {} is marked as done\n{steps}{}", title(&next), again(&next))
+    });
     Ok(())
 }
 
 /// Runs `cronclave rerun ID`, and with `wait` follows the run to its end.
 pub(super) fn rerun(
     run: (&str, Option<&String>),
-    (lost, dry_run): (bool, bool),
+    (consent, dry_run): (Consent, bool),
     wait: Option<Duration>,
     client: &ClusterClient,
 ) -> Result<(), ExitError> {
     let (run, definition) =
         (RunId { id: run.0.to_owned(), job: run.1.cloned() }, Some("current".to_owned()));
-    let next =
-        repeat(&RepeatArgs { run, from: None, all: false, definition, lost, dry_run }, client)?;
-    let Some(wait) = wait.filter(|_| !dry_run) else { return Ok(()) };
+    let args = RepeatArgs { run, from: None, all: false, definition, consent, dry_run, wait };
+    repeat_and_wait(&args, client)
+}
+
+fn repeat_and_wait(args: &RepeatArgs, client: &ClusterClient) -> Result<(), ExitError> {
+    let next = repeat(args, client)?;
+    let Some(wait) = args.wait.filter(|_| !args.dry_run) else { return Ok(()) };
     let (id, begun) =
         (RunId { id: text(&next, "id"), job: Some(text(&next, "job")) }, Instant::now());
     loop {
@@ -218,11 +230,9 @@ fn repeat(args: &RepeatArgs, client: &ClusterClient) -> Result<Value, ExitError>
     let (job, id) = (text(&run, "job"), text(&run, "id"));
     let query = Vec::from_iter(args.dry_run.then_some(("dry_run", "true")));
     let send = |version: Option<&str>| {
-        let mut body = json!({ "from": args.from, "all": args.all, "version": version });
-        // Older servers reject this field.
-        if args.lost {
-            body["lost"] = true.into();
-        }
+        let body = args
+            .consent
+            .added_to(json!({ "from": args.from, "all": args.all, "version": version }));
         let path = ["v1", "jobs", &job, "runs", &id, "repeat"];
         client.call(&Method::POST, &path, &query, Some(&body), ANSWER_TIMEOUT)
     };
@@ -249,13 +259,19 @@ fn repeat(args: &RepeatArgs, client: &ClusterClient) -> Result<Value, ExitError>
         };
         let (steps, kept, round) = (names("steps"), names("kept"), &next["round"]);
         let kept = if kept.is_empty() { kept } else { format!("keeps: {kept}\n") };
-        let end = if args.dry_run { "nothing was changed\n" } else { "" };
+        let end = again(&next) + if args.dry_run { "nothing was changed\n" } else { "" };
         match list(&run["steps"]).is_empty() {
             true => format!("{} runs: {}\n{end}", title(&next), plain(&text(&next, "work"))),
             false => format!("round {round} of {} runs: {steps}\n{kept}{end}", title(&run)),
         }
     });
     Ok(next)
+}
+
+/// Returns the line with the finished work that a round runs again, if there is any.
+fn again(next: &Value) -> String {
+    let work = plain(&text(next, "repeated_work"));
+    if work.is_empty() { work } else { format!("done before, and runs again: {work}\n") }
 }
 
 fn title(run: &Value) -> String {

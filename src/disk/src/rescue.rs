@@ -172,6 +172,8 @@ pub struct RecoverPlan {
     history: HistoryPlan,
     peers_file: Option<PeersFile>,
     is_paused: bool,
+    /// Below level 11: the pause, and the commands that end the open work.
+    stops: Vec<Command>,
 }
 
 impl RecoverPlan {
@@ -216,13 +218,17 @@ impl RecoverPlan {
         // The records are created here to find out whether that is possible, and again when the
         // plan is performed.
         let id = dir.path.fs().random().map_err(DataDirError::Io)?;
+        // At these levels only a pause keeps the times since the end of the data from running.
+        let is_paused = (Level::RULES..Level::INCIDENTS).contains(&node.level);
+        let stops = is_paused.then(|| rescue::stop_open_work(&recovered, pause()));
+        let stops = stops.transpose().map_err(DataDirError::Io)?.unwrap_or_default();
         let plan = Self {
             name: node.name.clone(),
             id: node.id,
             old_cluster: node.cluster.or(survey.cluster),
             cluster: ClusterId(id),
-            // At these levels only a pause keeps the times since the end of the data from running.
-            is_paused: (Level::RULES..Level::INCIDENTS).contains(&node.level),
+            is_paused,
+            stops,
             survey,
             node,
             recovered,
@@ -248,10 +254,8 @@ impl RecoverPlan {
 
     fn records(&self) -> Result<Vec<Record>, RescueError> {
         let addr = self.peers_file.as_ref().map(|file| file.address.as_str());
-        let reason = "it was recovered".to_owned();
-        let pause = ClusterRule::Pause { scope: Scope::Cluster, reason, allows_edits: true };
-        let more =
-            self.is_paused.then_some(Command::Rule(pause)).into_iter().chain(self.lost_servers());
+        let pause = (self.is_paused && self.stops.is_empty()).then(pause);
+        let more = pause.into_iter().chain(self.stops.clone()).chain(self.lost_servers());
         rescue::refound_with(&self.recovered, (self.id, addr), self.cluster, more.collect())
     }
 
@@ -307,6 +311,11 @@ impl RecoverPlan {
         };
         Ok(dir.replace(stage)?)
     }
+}
+
+fn pause() -> Command {
+    let reason = "it was recovered".to_owned();
+    Command::Rule(ClusterRule::Pause { scope: Scope::Cluster, reason, allows_edits: true })
 }
 
 /// What happens to the history in a recovery.

@@ -285,7 +285,7 @@ fn of_everything() -> Vec<Call> {
     const DRY: Param =
         Param::flag("dry_run", "Change nothing, and report the result for each job.");
     const CATCH_UP: Param =
-        Param::flag("catch_up", "Run each new job once that was due since the backup.");
+        Param::flag("catch_up", "Run each new job once that was due since, even if it has run.");
     const PAUSED: Param = Param::flag("paused", "Pause the cluster in the same change.");
     const BACKUP_KEY: Param = Param::header(
         "X-Cronclave-Backup-Key",
@@ -407,13 +407,18 @@ fn of_plans() -> Vec<Call> {
     ]
 }
 
+const ALLOW_REPEATS: Param =
+    Param::flag("allow_repeats", "Also finished work that the plan would have to run again.");
+const LOST: Param = Param::flag("lost", "Also work that may have had its effect.");
+
 /// The parameters of the calls that run a job.
 const RUN: &[Param] = &[
     WAIT,
     FORCE,
     Param::text("again", "Id of an execution whose settings, parameters and time the run gets."),
     Param::flag("failed_nodes", "With `again`: only on the nodes where that run has failed."),
-    Param::flag("lost", "With `for` or `failed_nodes`: also work that may have had its effect."),
+    Param::flag("lost", "With `for` or `again`: also work that may have had its effect."),
+    ALLOW_REPEATS,
     Param::flag("whole", "With `for`: also the steps, nodes and child jobs that are done."),
     Param::header(run_options::IDEMPOTENCY_KEY, "The same key returns the first run for a day."),
     Param::flag("replace", "Use env, headers and volumes of the body without those of the job."),
@@ -532,7 +537,7 @@ fn of_backfills() -> Vec<Call> {
             .gives::<Backfill>(),
         post("/v1/backfills/{backfill}/resume", backfills::resume, "Resume a backfill")
             .by(Rank::Operator)
-            .asks(&[DRY])
+            .asks(&[DRY, LOST, ALLOW_REPEATS])
             .gives::<backfills::Resumed>(),
         post(
             "/v1/backfills/{backfill}/cancel",

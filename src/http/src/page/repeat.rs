@@ -7,7 +7,7 @@ use axum::response::Response;
 use cronclave_jobs::model::execution::Outcome;
 use cronclave_jobs::model::options::steps::Step;
 use cronclave_jobs::model::workflow_run::{RepeatFrom, StepProgress, StepStatus};
-use cronclave_scheduler::dispatch::missing_work::Terms;
+use cronclave_scheduler::dispatch::missing_work::{Repetition, Terms, Work};
 use cronclave_scheduler::dispatch::repeats::{self, RepeatError, Version};
 use cronclave_scheduler::verdict::MissingPiece;
 use serde_json::{Map, Value};
@@ -42,6 +42,8 @@ struct Repeat {
     count: String,
     /// The lost work among those steps. The button is the user's consent.
     lost: String,
+    /// The finished work among them, with the reasons. The button is the consent to that too.
+    repeats: String,
     /// The body of the call, or why there can be none.
     body: Result<String, String>,
 }
@@ -60,8 +62,11 @@ fn items(progress: &StepProgress) -> Option<String> {
 }
 
 /// Returns the body of the call that starts a repeat.
-fn body(from: &RepeatFrom, version: &str, has_lost: bool) -> String {
-    let mut body = Map::from_iter(has_lost.then(|| ("lost".to_owned(), true.into())));
+fn body(from: &RepeatFrom, version: &str, work: &Work) -> String {
+    let consents =
+        [("lost", !work.lost.is_empty()), ("allow_repeats", work.refused_repeats().is_some())];
+    let consents = consents.into_iter().filter(|it| it.1);
+    let mut body = Map::from_iter(consents.map(|(name, _)| (name.to_owned(), true.into())));
     if let RepeatFrom::Step(name) = from {
         body.insert("from".to_owned(), name.as_str().into());
     }
@@ -122,10 +127,9 @@ pub(super) async fn show(
     let mut terms = Terms::new(false);
     (terms.from, terms.version) = (from.clone(), version);
     let work = past.of_run(&execution, &terms);
-    let lost = work.as_ref().map(|it| MissingPiece::describe(&it.lost)).unwrap_or_default();
-    let plan = work.and_then(|it| it.rest.round.ok_or(RepeatError::Active));
-    let shown = plan.as_ref().map_or(last, |plan| &plan.round);
-    let labels = shown.iter().map(|it| label(it, plan.is_ok(), link(&it.0.name, "", word)));
+    let plan = work.as_ref().ok().and_then(|it| it.rest.round.as_ref());
+    let shown = plan.map_or(last, |plan| &plan.round);
+    let labels = shown.iter().map(|it| label(it, plan.is_some(), link(&it.0.name, "", word)));
     let steps = step_graph::order(shown.definition.all()).into_iter();
     let steps =
         steps.filter_map(|at| shown.step(at)).filter(|it| it.1.status == StepStatus::Pending);
@@ -138,11 +142,9 @@ pub(super) async fn show(
         graph: step_graph::draw(shown.definition.all(), labels, WHOLE),
         count: counted(again.len() as u64, "step"),
         again,
-        body: plan
-            .as_ref()
-            .map(|_| body(&from, word, !lost.is_empty()))
-            .map_err(ToString::to_string),
-        lost,
+        lost: work.as_ref().map(|it| MissingPiece::describe(&it.lost)).unwrap_or_default(),
+        repeats: work.as_ref().map(|it| Repetition::describe(&it.repeats)).unwrap_or_default(),
+        body: work.as_ref().map(|it| body(&from, word, it)).map_err(ToString::to_string),
         run,
     })
 }

@@ -31,7 +31,7 @@ struct PlanPage {
     /// The text of the field for jobs.
     jobs: String,
     /// The name, the label and the value of each field that includes more work.
-    choices: [(&'static str, &'static str, bool); 2],
+    choices: [(&'static str, &'static str, bool); 3],
     /// The kind of a problem and a job with it, if the plan is for the jobs of their group.
     group: Option<(String, String)>,
     /// The runs, and then what is left out; or why there is no plan.
@@ -101,6 +101,7 @@ pub(super) async fn plan(asked: ApiCall) -> Result<Response, ApiError> {
         nodes: list("node"),
         team: asked.team.clone(),
         lost: params.flag("lost"),
+        allow_repeats: params.flag("allow_repeats"),
         skipped: params.flag("skipped"),
         ..RerunBody::default()
     };
@@ -108,7 +109,7 @@ pub(super) async fn plan(asked: ApiCall) -> Result<Response, ApiError> {
     let names = form.jobs.join(",");
     if group.is_some() && names.len() <= NAMES_LEN_MAX {
         let mut query = vec![("job", names.as_str())];
-        let kept = ["since", "label", "node", "lost", "skipped", "team"];
+        let kept = ["since", "label", "node", "lost", "allow_repeats", "skipped", "team"];
         query.extend(kept.map(|key| (key, params.value(key).unwrap_or_default())));
         return Ok(Redirect::to(&address("rerun", &query)).into_response());
     }
@@ -118,6 +119,7 @@ pub(super) async fn plan(asked: ApiCall) -> Result<Response, ApiError> {
         jobs: list("job").join(", "),
         choices: [
             ("lost", "Lost work", form.lost),
+            ("allow_repeats", "Repeats of finished work", form.allow_repeats),
             ("skipped", "Skipped or cancelled", form.skipped),
         ],
         form,

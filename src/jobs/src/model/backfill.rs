@@ -80,6 +80,9 @@ pub struct BackfillOptions {
     /// Whether a time that has failed runs as a whole, with the steps and nodes that are done.
     #[serde(default, rename = "is_whole@2")]
     pub is_whole: bool,
+    /// Whether finished work runs again where the plan needs that, or cannot rule it out.
+    #[serde(default, rename = "allows_repeats@2")]
+    pub allows_repeats: bool,
 }
 
 /// The scheduled times that a backfill runs, by one definition of its job.

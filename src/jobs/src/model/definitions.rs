@@ -300,6 +300,10 @@ pub struct Progress {
     #[doc(hidden)]
     #[serde(default, rename = "cursor@2")]
     pub cursor: Option<Wall>,
+    /// The scheduled time that the run of `catches_up` is for. `None` below level 12.
+    #[doc(hidden)]
+    #[serde(default, rename = "catches_up_for@2")]
+    pub catches_up_for: Option<Wall>,
 }
 
 impl Role {

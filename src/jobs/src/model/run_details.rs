@@ -61,6 +61,10 @@ pub struct RunRequest {
     #[doc(hidden)]
     #[serde(default, rename = "was_called@2")]
     pub was_called: bool,
+    /// Whether its client has agreed to repeat finished work. Called jobs need to know that.
+    #[doc(hidden)]
+    #[serde(default, rename = "allows_repeats@2")]
+    pub allows_repeats: bool,
 }
 
 /// The step that has started a run of another job, and waits for it.
@@ -99,7 +103,7 @@ pub struct EarlierRound {
     pub outcome: Outcome,
     /// The beginning of its reason.
     pub reason: String,
-    /// The time at which the round started.
+    /// The time at which the work of the round started.
     pub started_at: Option<Wall>,
     /// The time at which the round ended.
     pub finished_at: Option<Wall>,

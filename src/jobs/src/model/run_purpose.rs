@@ -95,6 +95,8 @@ impl Execution {
         let EarlierRound { outcome, reason, started_at, finished_at, expect, params } = round;
         let mut execution = Self { outcome, reason, started_at, finished_at, ..self.clone() };
         execution.course.expect = expect;
+        // That is the start of the newest round. An earlier one has its own in `started_at`.
+        execution.course.workflow.iter_mut().for_each(|run| Arc::make_mut(run).start = None);
         let request = Arc::make_mut(execution.course.request.as_mut()?);
         request.earlier_rounds.pop();
         request.mark = None;

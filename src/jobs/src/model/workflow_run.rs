@@ -11,6 +11,8 @@
 //! | `start`, `failures` | how late a run is, how it ends, and late results |
 //! | `timeout` | the time limit of a round |
 //! | `selection`, `repeat` | which steps run in another round, and what it keeps of the others |
+//! | `identity` | which parts of two rounds are the same work |
+//! | `doubt` | the steps that a lost cluster may have run |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,8 +28,10 @@ use crate::model::text_ends::head;
 use crate::time::Wall;
 
 mod decisions;
+mod doubt;
 mod error;
 mod failures;
+mod identity;
 mod repeat;
 mod selection;
 mod start;
@@ -39,6 +43,7 @@ pub use decisions::Event;
 pub use error::WorkflowError;
 use failures::Failure;
 pub use failures::{Attempt, FailedOutput, FailureKind};
+pub use identity::ItemKey;
 pub use repeat::{DoneMark, ROUNDS_MAX, RepeatFrom};
 pub use start::Start;
 
@@ -96,6 +101,11 @@ pub struct WorkflowRun {
     #[doc(hidden)]
     #[serde(default, rename = "has_timed_out@2")]
     pub has_timed_out: bool,
+    /// The parts with an effect that an edit has taken out of the run, each with the name of its
+    /// step. They count again if a later edit brings them back. Empty below level 12.
+    #[doc(hidden)]
+    #[serde(default, rename = "set_aside@2")]
+    pub set_aside: Vec<(String, Part)>,
 }
 
 /// The rules of a round: those of the cluster's level when it began.
@@ -269,6 +279,7 @@ impl WorkflowRun {
             rolled_back_by: None,
             timeout: None,
             has_timed_out: false,
+            set_aside: Vec::new(),
         }
     }
 
@@ -372,7 +383,7 @@ impl WorkflowRun {
             let output = progress.output.as_ref().map_or(0, |it| it.text.len());
             128 + output + progress.reason.len() + settings.chain(parts).sum::<usize>()
         };
-        self.results_len + self.iter().map(of_step).sum::<usize>()
+        self.results_len + self.set_aside_len() + self.iter().map(of_step).sum::<usize>()
     }
 
     /// Returns the output of the run: one line for each step, and what the failed one has printed.

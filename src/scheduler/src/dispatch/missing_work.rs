@@ -9,13 +9,21 @@
 //! | `job run --for`, `rerun ID` | one time, or one run: [`Past`] |
 //! | a step that has called a job | the called run, when the step begins again |
 //!
+//! Every plan then passes one `check`, which compares what would start with the records.
+//!
 //! **Invariants**
-//! - Nothing runs that has succeeded or is marked as done, unless the terms ask for it, or it is a
-//!   step whose effect or input is gone.
+//! - Nothing runs that has succeeded or is marked as done, unless the terms ask for it or allow it,
+//!   or the job says that its effect is gone.
 //! - Nothing runs that may have had its effect, unless the terms include lost work.
 
+mod check;
 mod past;
+mod recorded_times;
+mod terms;
 mod work;
 
+pub use self::check::Repetition;
 pub use self::past::Past;
-pub use self::work::{Terms, Work};
+pub(crate) use self::recorded_times::FormerTimes;
+pub use self::terms::Terms;
+pub use self::work::Work;

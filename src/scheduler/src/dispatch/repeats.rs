@@ -6,6 +6,8 @@ use crate::model::execution::{Execution, Trigger};
 use crate::model::run_values::Values;
 use crate::model::workflow_run::{RepeatFrom, WorkflowRun};
 use crate::state::State;
+use crate::state::incidents::MAY_HAVE_RUN;
+use crate::state::level::Level;
 use crate::state::run_command::Repeat;
 
 /// The definition with which a run is repeated after its job was changed.
@@ -33,6 +35,16 @@ pub enum RepeatError {
     Impossible(String),
 }
 
+/// Returns the last round of a run. Below level 12, a record in doubt shows the steps that a lost
+/// cluster may have run as blocked.
+pub(crate) fn recorded_round(execution: &Execution) -> Option<Arc<WorkflowRun>> {
+    let mut round = Arc::clone(execution.course.workflow.as_ref()?);
+    if execution.course.is_in_doubt {
+        Arc::make_mut(&mut round).lose_later_steps(MAY_HAVE_RUN);
+    }
+    Some(round)
+}
+
 /// Returns the command for another round of the run `execution`. `state` must not be newer than the
 /// history from which the record was read.
 ///
@@ -48,7 +60,7 @@ pub fn plan(
     if execution.outcome.is_open() || state.open_execution(execution.id).is_some() {
         return Err(RepeatError::Active);
     }
-    let run = execution.course.workflow.as_ref().ok_or_else(|| {
+    let run = recorded_round(execution).ok_or_else(|| {
         let job = &execution.job;
         impossible(&format!(
             "no step has run in it: use cronclave job run {job} --for {}",
@@ -75,17 +87,21 @@ pub fn plan(
         }
     };
     let next = WorkflowRun::new(definition, run.times.clone(), params);
-    let round =
-        Arc::new(run.repeated(next, from).map_err(|it| RepeatError::Impossible(it.into()))?);
-    let mut execution = Execution { output: Arc::from(""), ..execution.clone() };
+    let mut round = run.repeated(next, from).map_err(|it| RepeatError::Impossible(it.into()))?;
+    if state.level() < Level::RECORDED_WORK {
+        round.set_aside.clear();
+    }
+    let started_at = execution.work_start().and_then(|it| it.latest).or(execution.started_at);
+    let mut execution = Execution { output: Arc::from(""), started_at, ..execution.clone() };
     execution.course.workflow = None;
     // The terms of the last round do not hold for this one.
     if let Some(request) = execution.course.request.as_mut().map(Arc::make_mut) {
-        (request.spared, request.spares_lost) = Default::default();
+        (request.spared, request.spares_lost, request.allows_repeats) = Default::default();
         request.is_without_children &= execution.trigger == Trigger::Manual;
     }
     execution.course.lineage.iter_mut().for_each(|it| Arc::make_mut(it).spared.clear());
     let read_at = state.applied().unwrap_or_default();
     let mark = if let RepeatFrom::Done(it) = from { Some(Box::new(it.clone())) } else { None };
-    Ok(Repeat { record: Arc::new(execution), round, revision: job.revision, read_at, mark })
+    let (record, round) = (Arc::new(execution), Arc::new(round));
+    Ok(Repeat { record, round, revision: job.revision, read_at, mark })
 }

@@ -8,6 +8,7 @@ use super::timing::{Schedules, local_text, time_zone_of};
 use crate::executors::Quoted;
 use crate::model::execution::Execution;
 use crate::model::job::Job;
+use crate::model::recent::FormerSchedule;
 use crate::model::run_details::RunTimes;
 use crate::schedule::Zone;
 use crate::state::State;
@@ -46,12 +47,31 @@ impl Schedules {
                 firsts.filter_map(|first| self.period_start(state, first, time, is_anew)).max()
             }
         };
-        let text = |time| local_text(state, &job.spec, time);
+        // A past time keeps its date after the job has got another time zone.
+        let former = self.former_of(state, job, time, is_anew).map(|it| job.with_schedule(it));
+        let spec = &former.as_ref().unwrap_or(job).spec;
+        let text = |time| local_text(state, spec, time);
         let mut times = RunTimes::new(text(time), previous.map(text));
-        if job.spec.is_workflow() && state.level() >= Level::FILTERS {
-            time_zone_of(state, &job.spec).name().clone_into(&mut times.zone);
+        if (job.spec.is_workflow() || former.is_some()) && state.level() >= Level::FILTERS {
+            time_zone_of(state, spec).name().clone_into(&mut times.zone);
         }
         times
+    }
+
+    /// Returns the former schedule that has given a job this time. If the past is calculated
+    /// `anew`, the times that the present schedule has too belong to that.
+    fn former_of<'a>(
+        &mut self,
+        state: &State,
+        job: &'a Job,
+        time: Wall,
+        anew: bool,
+    ) -> Option<&'a FormerSchedule> {
+        let own = job.recent.schedules.iter().find(|it| it.since < time && time <= it.until)?;
+        // The cache knows a schedule by the name and the revision of its job.
+        let had_it =
+            Self::default().before(state, &job.with_schedule(own), time + TICK) == Some(time);
+        (had_it && !(anew && self.before(state, job, time + TICK) == Some(time))).then_some(own)
     }
 
     /// Returns the scheduled time before `time`, by the schedules that the job had then. A time
@@ -62,11 +82,10 @@ impl Schedules {
         let Some(changed) = formers.last().map(|it| it.until.max(job.anchor)) else {
             return present;
         };
-        // The cache knows a schedule by the name and the revision of its job.
         let before = |former, time| Self::default().before(state, &job.with_schedule(former), time);
         let own = formers.iter().find(|it| it.since < time && time <= it.until);
         let unbroken = match own {
-            Some(own) if !anew && before(own, time + TICK) == Some(time) => before(own, time),
+            Some(own) if self.former_of(state, job, time, anew).is_some() => before(own, time),
             None if time > changed
                 && present <= Some(changed)
                 && self.unbounded(state, job).is_some() =>
@@ -109,6 +128,14 @@ impl Schedules {
             }
         }
         Some(found)
+    }
+}
+
+/// Returns the time zone that a job had at a past time, as far as it remembers.
+pub(super) fn zone_at(state: &State, job: &Job, time: Wall) -> Zone {
+    match job.recent.schedules.iter().find(|it| it.since < time && time <= it.until) {
+        Some(former) => time_zone_of(state, &job.with_schedule(former).spec),
+        None => time_zone_of(state, &job.spec),
     }
 }
 

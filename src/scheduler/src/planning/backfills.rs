@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::reruns::LEN_MAX;
 use crate::codec::encode;
-use crate::dispatch::missing_work::Past;
+use crate::dispatch::missing_work::{FormerTimes, Past, Repetition, Terms, Work};
 use crate::dispatch::timing::{Schedules, parse_in};
 use crate::history::query::Page;
 use crate::model::backfill::{
@@ -136,13 +136,15 @@ impl Past {
             job.next.is_some_and(|next| time >= next && time > job.cursor) || self.is_late(time)
         };
         let accounts = self.accounts(options.params.clone());
-        let mut schedules = Schedules::default();
+        let (former, mut schedules) = (FormerTimes::of(self, &accounts), Schedules::default());
         let next = schedules.unbounded(state, job).ok_or("the job has no schedule")?;
         let times = std::iter::successors(next(options.from - TICK), |time| next(*time));
         let earlier =
             |time| if is_own(time) { Earlier::Active } else { Earlier::of(&accounts.at(time)) };
         let times = times.take_while(|time| *time <= options.to).take(TIMES_MAX + 1);
+        let times = times.map(|time| if is_own(time) { time } else { former.recorded(time) });
         let mut all: Vec<(Wall, Earlier)> = times.map(|time| (time, earlier(time))).collect();
+        all.sort_unstable();
         if all.len() > TIMES_MAX {
             return Err(format!("the period has more than {TIMES_MAX} scheduled times: split it"));
         }
@@ -159,7 +161,10 @@ impl Past {
         let runs =
             BackfillTimes::new(job.spec.name.clone(), job.revision, options, Arc::new(times));
         let mut plan = BackfillPlan { runs, all, notes: BTreeMap::new() };
-        self.keep_finished_work(&mut plan, &accounts);
+        if begun.is_some() {
+            self.check_resume(&plan.runs, &accounts)?;
+        }
+        self.keep_finished_work(&mut plan, (&accounts, &former));
         plan.runs
             .times
             .iter()
@@ -169,35 +174,53 @@ impl Past {
         Ok(plan)
     }
 
-    /// Narrows the runs of a plan to their missing work.
+    /// Refuses to go on where a lost cluster may have gone on. The times would be left out for good.
+    fn check_resume(&self, runs: &BackfillTimes, accounts: &Accounts) -> Result<(), String> {
+        let is_in_doubt = |time: &&Wall| {
+            self.state.may_have_run(&self.job, &accounts.with_records(**time, &Values::new()))
+        };
+        let mut all = runs.times.iter().filter(|_| !runs.options.includes_lost).filter(is_in_doubt);
+        let Some(first) = all.next() else { return Ok(()) };
+        let more = Some(all.count()).filter(|it| *it > 0).map(|it| format!(" and {it} more times"));
+        Err(format!("the run for {first}{}: {}", more.unwrap_or_default(), Work::LOST))
+    }
+
+    /// Narrows the runs of a plan to their missing work, and leaves out those that lack a consent.
     fn keep_finished_work(
         &self,
-        BackfillPlan { runs, all, notes }: &mut BackfillPlan,
-        accounts: &Accounts,
+        BackfillPlan { runs, notes, .. }: &mut BackfillPlan,
+        (accounts, former): (&Accounts, &FormerTimes),
     ) {
-        let (options, can_keep) = (&mut runs.options, self.state.level() >= Level::MISSING_WORK);
-        if options.is_whole || options.redo == Redo::All || !can_keep {
-            // Older servers would not store these.
-            (options.is_whole, options.includes_lost) =
-                (options.is_whole && can_keep, options.includes_lost && can_keep);
-            let failed = all.iter().filter(|it| it.1 == Earlier::Failed && it.1.runs(options.redo));
-            return notes.extend(
-                failed.map(|it| (it.0, "the whole run, with what has succeeded".to_owned())),
-            );
-        }
+        let (options, level) = (&mut runs.options, self.state.level());
+        let terms = Terms::new(options.includes_lost).with_repeats(options.allows_repeats);
+        let can_keep = level >= Level::MISSING_WORK;
+        let is_whole = options.is_whole || options.redo == Redo::All || !can_keep;
+        // Older servers would not store these.
+        (options.is_whole, options.includes_lost) =
+            (options.is_whole && can_keep, options.includes_lost && can_keep);
+        options.allows_repeats &= level >= Level::RECORDED_WORK;
         let (mut given, defaults) =
             (options.params.clone(), self.job.spec.rules().params.with_defaults(Values::new()));
         given.retain(|name, it| defaults.get(name) != Some(it));
         let (rests, mut len) = (Arc::make_mut(&mut runs.rests), 0);
         let mut narrow = |time| -> Result<Option<String>, String> {
-            let work = self.of_records(&accounts.with_records(time, &given), options.includes_lost);
+            let records = accounts.with_records(time, &given);
+            if is_whole {
+                self.whole_of(&records, &terms).map_err(|it| it.to_string())?;
+                let has_failed = Earlier::of(&records.account) == Earlier::Failed;
+                return Ok(has_failed.then(|| "the whole run, with what has succeeded".to_owned()));
+            }
+            let work = self.of_records(&records, (former, &given), &terms);
             let work = work
                 .map_err(|it| it.to_string())?
                 .ok_or("it has succeeded with these parameters")?;
-            if !work.keeps_work() && work.spared().is_empty() {
-                return Ok(None);
+            let again = (!work.repeats.is_empty())
+                .then(|| format!("; again: {}", Repetition::describe(&work.repeats)));
+            let note = MissingPiece::describe(&work.pieces) + again.as_deref().unwrap_or_default();
+            if !work.keeps_work() && (work.spared().is_empty() || records.records.is_empty()) {
+                return Ok(again.map(|_| note));
             }
-            let (note, run) = (MissingPiece::describe(&work.pieces), work.planned());
+            let run = work.planned();
             len += encode(&run).len();
             if len > LEN_MAX {
                 return Err("the plan is too large: start another backfill afterwards".to_owned());
@@ -206,12 +229,15 @@ impl Past {
             Ok(Some(note))
         };
         Arc::make_mut(&mut runs.times).retain(|time| {
-            let note = if accounts.runs_for(*time).is_empty() { Ok(None) } else { narrow(*time) };
+            let is_new = accounts.runs_for(*time).is_empty()
+                && self.state.in_doubt_until(&self.job).is_none()
+                && former.overlap(self, *time).is_none();
+            let note = if is_new { Ok(None) } else { narrow(*time) };
             let does_run = note.is_ok();
             notes.extend(note.unwrap_or_else(Some).map(|note| (*time, note)));
             does_run
         });
-        runs.read_at = self.state.applied();
+        runs.read_at = self.state.applied().filter(|_| !is_whole);
     }
 }
 

@@ -1,11 +1,12 @@
 //! What the cluster remembers of its bad days: [`Incidents`].
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::LogIndex;
+use crate::id::{JobName, LogIndex};
 use crate::model::nodes::LostServers;
 use crate::state::capacity::pauses::Pause;
 use crate::time::Wall;
@@ -48,4 +49,15 @@ pub(crate) struct Gap {
     pub(crate) until: Wall,
     /// The entries that have created the jobs of that data.
     pub(super) jobs: RangeInclusive<LogIndex>,
+    /// The first and the last time that a backfill or a rerun had still to run, for each job.
+    /// Empty below level 12.
+    #[serde(default, rename = "planned@2")]
+    pub(super) planned: BTreeMap<JobName, (Wall, Wall)>,
+}
+
+impl Gap {
+    /// Returns whether it follows a backup, whose jobs come without their history.
+    pub(super) fn is_restore(&self) -> bool {
+        *self.jobs.start() != LogIndex::default()
+    }
 }

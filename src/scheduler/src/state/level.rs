@@ -250,6 +250,11 @@ impl Level {
     #[doc(hidden)]
     pub const MISSING_WORK: Self = Self(11);
 
+    /// The first level at which a run remembers the work that an edit has taken out of it, and all
+    /// work that a lost cluster could have started is in doubt.
+    #[doc(hidden)]
+    pub const RECORDED_WORK: Self = Self(12);
+
     /// The first level with [leases](crate::dispatch::lease) and fencing tokens.
     #[doc(hidden)]
     pub const LEASES: Self = Self(11);

@@ -120,6 +120,16 @@ impl Account {
         })
     }
 
+    /// Returns the nodes on which runs without steps have succeeded, each with such a run.
+    pub(crate) fn finished_nodes(&self) -> BTreeMap<&NodeName, ExecutionId> {
+        self.counted().flat_map(|run| run.done_nodes().map(|node| (node, run.id))).collect()
+    }
+
+    /// Returns whether the history has the run that the schedule has decided.
+    pub(crate) fn has_regular_run(&self) -> bool {
+        self.regular().is_some()
+    }
+
     /// Returns whether the time has runs, and all of them count.
     pub(crate) fn is_uniform(&self) -> bool {
         !self.runs.is_empty() && self.runs.iter().all(|it| self.difference(it).is_none())

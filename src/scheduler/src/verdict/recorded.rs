@@ -48,7 +48,8 @@ impl TimeRecords {
     }
 }
 
-fn is_called(execution: &Execution) -> bool {
+/// Returns whether a step has started the run, in this round or an earlier one.
+pub(crate) fn is_called(execution: &Execution) -> bool {
     execution.course.request.as_ref().is_some_and(|it| it.caller.is_some() || it.was_called)
 }
 

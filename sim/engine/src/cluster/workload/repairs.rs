@@ -59,7 +59,9 @@ impl Client<'_> {
         let (feature, command) = match repair {
             Repair::Time(time) => {
                 let mut options = RunOptions::default();
-                let work = past.of_time(time, &options.params, false).ok()??;
+                let work = past
+                    .of_time(time, &options.params, &Terms::new(false).with_repeats(true))
+                    .ok()??;
                 (options.time, options.rest) = (time.to_string(), Some(Arc::new(work.rest)));
                 options.is_forced = self.happens(10);
                 self.used.push("run-as");

@@ -77,7 +77,8 @@ impl Client<'_> {
         Some(decision()?.about_step(step.name.clone(), results.collect()))
     }
 
-    fn begin_plan(&mut self, selection: Selection, goal: Goal) -> Option<Request> {
+    fn begin_plan(&mut self, mut selection: Selection, goal: Goal) -> Option<Request> {
+        selection.allows_repeats = true;
         let planner =
             Planner::new(self.state, selection, Role::whole(Rank::Admin), self.state.last_stamp())
                 .ok()?;

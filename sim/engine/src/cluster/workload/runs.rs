@@ -162,7 +162,7 @@ impl Client<'_> {
             (page.rows.first()?, self.one_of([Version::Current, Version::Original]));
         let from =
             execution.course.workflow.as_ref().and_then(|it| self.mark_step(it)).unwrap_or(from);
-        let mut terms = Terms::new(!is_careful);
+        let mut terms = Terms::new(!is_careful).with_repeats(true);
         (terms.from, terms.version) = (from, version);
         self.begin_repair(
             &execution.job,
@@ -190,7 +190,7 @@ impl Client<'_> {
                         (self.state.last_stamp() - period * 6, self.state.last_stamp());
                     options.redo = Redo::Failed;
                 }
-                options.includes_lost = !self.is_careful();
+                (options.includes_lost, options.allows_repeats) = (!self.is_careful(), true);
                 (options.clone(), Repair::Backfill(options))
             }
             Some(it) if it.status == BackfillStatus::Paused && self.happens(80) => {

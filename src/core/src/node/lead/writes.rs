@@ -379,7 +379,10 @@ fn request_of(
         return Err(format!("the id of the request is longer than {ID_LEN_MAX} bytes"));
     }
     let time = Some(options.time.trim()).filter(|text| !text.is_empty());
-    let time = time.map(|text| run_times::meant_by(state, job, text, now)).transpose()?;
+    // A plan has read its time from the history, which also knows those of former schedules.
+    let planned = options.rest.as_ref().and_then(|it| it.request.time);
+    let meant = |text| planned.map_or_else(|| run_times::meant_by(state, job, text, now), Ok);
+    let time = time.map(meant).transpose()?;
     let params = options.params_for(job)?;
     if options.is_forced && !options.nodes.is_empty() {
         return Err("a run on the failed nodes cannot be forced".to_owned());

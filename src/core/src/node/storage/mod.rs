@@ -17,6 +17,7 @@
 
 mod facts;
 mod history;
+mod open_work;
 mod queue;
 pub mod rescue;
 mod watchdog;

@@ -20,6 +20,8 @@ use crate::id::{ClusterId, NodeId};
 use crate::state::command::{Command, Stamped};
 use crate::time::Wall;
 
+#[doc(hidden)]
+pub use super::open_work::stop as stop_open_work;
 pub use crate::consensus::{Position, RescueError, Survey};
 
 /// Summary of the records of a data directory.

@@ -166,6 +166,9 @@ enum Line<'a> {
         /// The time up to which the schedule has been processed. Late runs before it can still be
         /// waiting.
         cursor: String,
+        /// The time up to which all its scheduled times have ended, if that is before `cursor`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        decided_until: Option<String>,
         /// The time from which `@every` counts.
         anchor: String,
     },
@@ -326,7 +329,9 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
     for job in state.jobs() {
         let shown = Box::new(JobView::within(job, state));
         let (cursor, anchor) = (job.cursor.to_string(), job.anchor.to_string());
-        to.line(&Line::Job { job: shown, cursor, anchor }).await?;
+        let decided = Some(state.decided_until(job)).filter(|it| *it < job.cursor);
+        let decided_until = decided.map(|it| it.to_string());
+        to.line(&Line::Job { job: shown, cursor, decided_until, anchor }).await?;
         if let Some(line) = Line::unfinished(state, job) {
             to.line(&line).await?;
         }

@@ -141,7 +141,7 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
         let prepare = move || {
             let restore = content.backup.plan(&state, now, &role, catches_up);
             let mut restore = restore.map_err(ApiError::BadRequest)?;
-            if continues {
+            if continues || state.level() >= Level::RECORDED_WORK {
                 content.backup.continue_in(&mut restore.plan);
             }
             report.describe(&state, &content, &restore);

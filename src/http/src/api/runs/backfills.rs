@@ -61,6 +61,8 @@ pub(crate) struct BackfillBody {
     children: Option<bool>,
     /// Whether work runs that was lost, and may have had its effect.
     lost: Option<bool>,
+    /// Whether finished work runs again whose input changes, or of which the record cannot tell.
+    allow_repeats: Option<bool>,
     /// Whether failed times run as a whole, with the steps and nodes that have succeeded.
     whole: Option<bool>,
     /// Values of the job's parameters.
@@ -266,7 +268,9 @@ pub(crate) async fn resume(path: OnePath, asked: ApiCall) -> Result<Response, Ap
     for _ in 0..ATTEMPTS_MAX {
         let view = asked.view(ApiCall::deadline()).await?;
         let backfill = by_id(&view.state, &path)?;
-        let (name, options) = (backfill.plan.job.clone(), backfill.plan.options.clone());
+        let (name, mut options) = (backfill.plan.job.clone(), backfill.plan.options.clone());
+        options.includes_lost |= asked.params.flag("lost");
+        options.allows_repeats |= asked.params.flag("allow_repeats");
         if backfill.status.has_ended() {
             return Err(rejected(&name, Reject::BackfillHasEnded));
         }
@@ -363,6 +367,7 @@ impl BackfillBody {
         options.has_children = self.children == Some(true);
         (options.includes_lost, options.is_whole) =
             (self.lost == Some(true), self.whole == Some(true));
+        options.allows_repeats = self.allow_repeats == Some(true);
         options.params = run_options::params(self.params.clone())?;
         Ok(options)
     }

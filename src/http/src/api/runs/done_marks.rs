@@ -8,14 +8,17 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::Write;
 use cronclave_jobs::history::query::Select;
+use cronclave_jobs::model::job::Job;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::missing_work::Terms;
 use cronclave_scheduler::dispatch::run_times::period;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::planning::reruns::Selection;
 use cronclave_scheduler::planning::reruns::marks::{Decision, NOTE_LEN_MAX};
+use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::Reject;
 use cronclave_scheduler::state::run_command::RunCommand;
 use schemars::JsonSchema;
@@ -55,6 +58,12 @@ pub(crate) struct StepDoneBody {
     /// The results that the step declares.
     #[serde(default)]
     results: BTreeMap<String, Value>,
+    /// Lets the steps after it run even if they were lost, and may have had their effect.
+    #[serde(default)]
+    lost: bool,
+    /// Lets finished work run again whose input changes, or of which the record cannot tell.
+    #[serde(default)]
+    allow_repeats: bool,
 }
 
 /// A scheduled time that was marked as done.
@@ -77,9 +86,8 @@ pub(crate) async fn time(
     for _ in 0..ATTEMPTS_MAX {
         let (view, decision) =
             (asked.view(ApiCall::deadline()).await?, decision(&asked, &body.note)?);
-        let zone = time_zone_of(&view.state, &find(&view.state, &name)?.spec);
-        let period = period(&body.time, &zone, asked.begun);
-        let period = period.map_err(|why| ApiError::BadRequest(format!("for {why}")))?;
+        let period =
+            period_of(&asked, (&view.state, find(&view.state, &name)?), &body.time).await?;
         let planner =
             missing_work::read_history(&asked, &view.state, Selection::for_mark(&name, period))
                 .await?;
@@ -117,12 +125,26 @@ pub(crate) async fn step(
 ) -> Result<Response, ApiError> {
     let Path((job, id, step)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
-    let StepDoneBody { note, results } = read(&asked, body).await?;
+    let StepDoneBody { note, results, lost, allow_repeats } = read(&asked, body).await?;
     let results = results.iter().map(|(name, value)| (name.clone(), value.into())).collect();
-    let mut terms = Terms::new(false);
+    let mut terms = Terms::new(lost).with_repeats(allow_repeats);
     terms.from = decision(&asked, &note)?.about_step(step, results);
     missing_work::check_level(&asked.view(ApiCall::deadline()).await?.state)?;
     begin_round(&asked, (&name, &id), &terms).await
+}
+
+/// Returns the period that a client means. A night keeps its date after a change of the time zone.
+async fn period_of(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    text: &str,
+) -> Result<(Wall, Wall), ApiError> {
+    let period = period(text, &time_zone_of(state, &job.spec), asked.begun);
+    let (from, to) = period.map_err(|why| ApiError::BadRequest(format!("for {why}")))?;
+    Ok(match missing_work::read_meant(asked, (state, job), text).await? {
+        Ok((past, time)) if past.has_record(time) => (time, time),
+        Ok(_) | Err(_) => (from, to),
+    })
 }
 
 fn decision(asked: &ApiCall, note: &str) -> Result<Decision, ApiError> {

@@ -8,7 +8,7 @@ use cronclave_jobs::model::backfill::BackfillOptions;
 use cronclave_jobs::model::execution::Execution;
 use cronclave_jobs::model::job::{Concurrency, Job};
 use cronclave_schedule::id::ExecutionId;
-use cronclave_scheduler::dispatch::missing_work::{Past, Terms, Work};
+use cronclave_scheduler::dispatch::missing_work::{Past, Repetition, Terms, Work};
 use cronclave_scheduler::dispatch::repeats::RepeatError;
 use cronclave_scheduler::dispatch::run_times::meant_by;
 use cronclave_scheduler::planning::reruns::result::RerunPlan;
@@ -56,7 +56,26 @@ pub(crate) async fn read_time(
     job: &Job,
     time: Wall,
 ) -> Result<Past, ApiError> {
-    let mut past = Past::new(state, job, (time, time)).with_children(&asked.caller.role);
+    read(asked, Past::new(state, job, (time, time))).await
+}
+
+/// Reads the scheduled time that a client means by a day or a time.
+pub(crate) async fn read_meant(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    text: &str,
+) -> Result<Result<(Past, Wall), String>, ApiError> {
+    let past = match Past::for_text(state, job, text, asked.begun) {
+        Ok(past) => read(asked, past).await?,
+        Err(why) => return Ok(Err(why)),
+    };
+    let (text, now) = (text.to_owned(), asked.begun);
+    let meant = compute(move || past.meant_by(&text, now).map(|time| (past, time)));
+    Ok(meant.await.expect("a plan only reads"))
+}
+
+async fn read(asked: &ApiCall, past: Past) -> Result<Past, ApiError> {
+    let mut past = past.with_children(&asked.caller.role);
     while let Some((job, select)) = past.next_query() {
         // The history of this server is at least as new as the state that it has returned.
         let request = Request::Executions { job, select, consistency: Consistency::Stale };
@@ -85,27 +104,57 @@ pub(crate) async fn of_run(
     Ok(work)
 }
 
-/// Narrows a run for a chosen time to its missing work. Returns what its client should know.
-pub(crate) async fn narrow_to_time(
+/// Returns the terms in the flags of a call that runs a job.
+pub(crate) fn terms_of(asked: &ApiCall) -> Terms {
+    Terms::new(asked.params.flag("lost")).with_repeats(asked.params.flag("allow_repeats"))
+}
+
+/// Gives a run for a chosen time the recorded time of that day, and narrows it to its missing work
+/// unless it `is_whole`. Returns what its client should know.
+pub(crate) async fn plan_time(
     asked: &ApiCall,
     (state, job): (&State, &Job),
     options: &mut RunOptions,
+    is_whole: bool,
 ) -> Result<Option<String>, ApiError> {
-    // The leader says what is wrong with a time.
-    let Ok(time) = meant_by(state, job, options.time.trim(), asked.begun) else { return Ok(None) };
-    let (past, is_forced) = (read_time(asked, state, job, time).await?, asked.params.flag("force"));
-    if !is_forced {
+    let text = options.time.trim().to_owned();
+    let (past, time) = match read_meant(asked, (state, job), &text).await? {
+        Ok(meant) => meant,
+        Err(why) if meant_by(state, job, &text, asked.begun).is_ok() => {
+            return Err(ApiError::BadRequest(why));
+        }
+        // The leader says what is wrong with a time.
+        Err(_) => return Ok(None),
+    };
+    keep_time(asked, (state, job), options, time);
+    let is_forced = asked.params.flag("force");
+    // Other settings make other work, which the records of this time say nothing about.
+    if options.settings.is_some() {
+        return Ok(None);
+    }
+    if !is_forced && !is_whole {
         past.check_order(time)?;
     }
-    let (given, includes_lost) = (options.params.clone(), asked.params.flag("lost"));
-    let work = compute(move || past.of_time(time, &given, includes_lost)).await;
-    let work = match work.expect("a plan only reads") {
-        Ok(Some(work)) => work,
-        Ok(None) => return Ok(Some("this time was done before, and runs again".to_owned())),
-        Err(RepeatError::Active) if is_forced || job.spec.concurrency == Concurrency::Replace => {
-            return Ok(None);
+    let (given, terms) = (options.params.clone(), terms_of(asked));
+    let planned = compute(move || {
+        let work = if is_whole { Ok(None) } else { past.of_time(time, &given, &terms) };
+        (work, past.whole(time, &given, &terms).map(drop))
+    });
+    let work = match planned.await.expect("a plan only reads") {
+        (Ok(Some(work)), _) => work,
+        (Ok(None), whole) => {
+            let warning = "this time was done before, and runs again";
+            return Ok(whole.map(|()| (!is_whole).then(|| warning.to_owned()))?);
         }
-        Err(why) => return Err(ApiError::Conflict(format!("{why}. To run all of it: --whole"))),
+        (Err(RepeatError::Active), whole)
+            if is_forced || job.spec.concurrency == Concurrency::Replace =>
+        {
+            return Ok(whole.map(|()| None)?);
+        }
+        (Err(why), Ok(())) => {
+            return Err(ApiError::Conflict(format!("{why}. To run all of it: --whole")));
+        }
+        (Err(why), Err(_)) => return Err(why.into()),
     };
     if state.level() < Level::MISSING_WORK {
         let text = "finished steps and nodes run again until all servers have version 0.7.0";
@@ -116,6 +165,8 @@ pub(crate) async fn narrow_to_time(
         work.keeps_work().then(|| {
             format!("only the missing work runs: {}", MissingPiece::describe(&work.pieces))
         }),
+        (!work.repeats.is_empty())
+            .then(|| format!("again: {}", Repetition::describe(&work.repeats))),
         (!spared.is_empty()).then(|| format!("jobs that have run before do not follow: {spared}")),
     ];
     let notes = Vec::from_iter(notes.into_iter().flatten()).join("; ");
@@ -123,6 +174,21 @@ pub(crate) async fn narrow_to_time(
     // It travels in a header.
     let notes = notes.replace(|it: char| !(' '..='~').contains(&it), "?");
     Ok((!notes.is_empty()).then(|| format!("{notes}. To run all of it: --whole")))
+}
+
+/// Lets a run be for a recorded time. The leader would reject one that the schedule has lost.
+pub(crate) fn keep_time(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    options: &mut RunOptions,
+    time: Wall,
+) {
+    if meant_by(state, job, options.time.trim(), asked.begun) != Ok(time) {
+        options.time = time.to_string();
+        if state.level() >= Level::MISSING_WORK {
+            Arc::make_mut(options.rest.get_or_insert_default()).request.time = Some(time);
+        }
+    }
 }
 
 /// Lets a run do only this work.

@@ -58,6 +58,9 @@ pub(crate) struct RerunBody {
     /// Also lost work, which may have had its effect.
     #[serde(default)]
     pub(crate) lost: bool,
+    /// Also finished work whose input changes, or of which the record cannot tell.
+    #[serde(default)]
+    pub(crate) allow_repeats: bool,
     /// Also runs that were cancelled, or skipped by a pause or a policy.
     #[serde(default)]
     pub(crate) skipped: bool,
@@ -214,6 +217,7 @@ impl RerunBody {
         it.nodes = self.nodes.iter().map(node).collect::<Result<_, _>>()?;
         (it.jobs, it.labels, it.team) = (self.jobs.clone(), self.labels.clone(), self.team.clone());
         (it.includes_lost, it.includes_skipped) = (self.lost, self.skipped);
+        it.allows_repeats = self.allow_repeats;
         Ok(it)
     }
 }

@@ -15,7 +15,7 @@ use cronclave_jobs::model::job::Job;
 use cronclave_jobs::model::workflow_run::{RepeatFrom, StepStatus};
 use cronclave_schedule::Zone;
 use cronclave_schedule::id::JobName;
-use cronclave_scheduler::dispatch::missing_work::{Terms, Work};
+use cronclave_scheduler::dispatch::missing_work::{Repetition, Terms, Work};
 use cronclave_scheduler::dispatch::repeats::Version;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::state::State;
@@ -74,6 +74,8 @@ pub(crate) struct RepeatBody {
     version: Option<String>,
     /// Also work that was lost, and may have had its effect.
     lost: Option<bool>,
+    /// Also finished work whose input changes, or of which the record cannot tell.
+    allow_repeats: Option<bool>,
 }
 
 /// The decision about an approval.
@@ -106,6 +108,10 @@ pub(crate) struct RepeatView {
     missing: Vec<MissingPiece>,
     /// The same in words.
     work: String,
+    /// The first 20 pieces that have succeeded before and run again, each with the reason.
+    repeats: Vec<Repetition>,
+    /// The same in words.
+    repeated_work: String,
     /// Whether nothing was changed.
     dry_run: bool,
 }
@@ -347,7 +353,8 @@ impl RepeatBody {
             "original" => Some(Version::Original),
             other => return Err(invalid("version", other, "current or original")),
         };
-        let mut terms = Terms::new(self.lost == Some(true));
+        let mut terms =
+            Terms::new(self.lost == Some(true)).with_repeats(self.allow_repeats == Some(true));
         (terms.from, terms.version) = (from, version);
         Ok(terms)
     }
@@ -370,6 +377,8 @@ impl RepeatView {
             revision: round.map_or(job.revision, |it| it.revision).0,
             missing: MissingPiece::listed(work.pieces.clone()),
             work: MissingPiece::describe(&work.pieces),
+            repeats: Repetition::listed(work.repeats.clone()),
+            repeated_work: Repetition::describe(&work.repeats),
             steps: names(true),
             kept: names(false),
             dry_run,

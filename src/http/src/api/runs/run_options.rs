@@ -12,9 +12,10 @@ use cronclave_jobs::executors::{Executor, Quoted};
 use cronclave_jobs::model::access::Rank;
 use cronclave_jobs::model::execution::Execution;
 use cronclave_jobs::model::job::{Job, JobSpec};
+use cronclave_jobs::model::lineage::Purpose;
 use cronclave_jobs::model::run_values::{Datum, Values};
 use cronclave_schedule::values;
-use cronclave_scheduler::dispatch::missing_work::{Terms, Work};
+use cronclave_scheduler::dispatch::missing_work::Work;
 use cronclave_scheduler::dispatch::run_times::meant_by;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::level::Level;
@@ -128,15 +129,14 @@ impl Given {
         match &earlier {
             _ if state.knows_request(job, &options.id, asked.begun) => {}
             Some(earlier) if asked.params.flag("failed_nodes") => {
-                let terms = Terms::new(asked.params.flag("lost"));
+                let terms = missing_work::terms_of(asked);
                 let work = missing_work::of_run(asked, (state, job), earlier, &terms).await?;
                 missing_work::narrow(state, &mut options, work);
             }
-            None if !options.time.is_empty()
-                && options.settings.is_none()
-                && !asked.params.flag("whole") =>
-            {
-                warning = missing_work::narrow_to_time(asked, (state, job), &mut options).await?;
+            _ if !options.time.is_empty() => {
+                let is_whole = earlier.is_some() || asked.params.flag("whole");
+                warning =
+                    missing_work::plan_time(asked, (state, job), &mut options, is_whole).await?;
             }
             Some(_) | None => {}
         }
@@ -213,16 +213,20 @@ fn keep_values(
             options.params.insert(name.clone(), value.clone());
         }
     }
-    // A run for the moment of its request is repeated for the present moment. A time that a client
-    // has chosen is never dropped: if the schedule has lost it, the leader says so.
+    // A run for the moment of its request is repeated for the present moment. Any other keeps its
+    // time, also if the schedule has lost it.
     let time = earlier.time().to_string();
     let is_chosen = earlier.course.request.as_ref().is_some_and(|it| it.time.is_some());
+    let is_recorded = earlier.purpose() != Purpose::Manual && state.level() >= Level::MISSING_WORK;
     let is_kept = || {
         (!job.spec.is_child() || state.level() >= Level::RERUNS)
-            && (is_chosen || meant_by(state, job, &time, asked.begun) == Ok(earlier.time()))
+            && (is_chosen
+                || is_recorded
+                || meant_by(state, job, &time, asked.begun) == Ok(earlier.time()))
     };
     if options.time.is_empty() && is_kept() {
         options.time = time;
+        missing_work::keep_time(asked, (state, job), options, earlier.time());
     }
 }
 

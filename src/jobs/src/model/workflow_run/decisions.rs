@@ -178,7 +178,12 @@ impl WorkflowRun {
     }
 
     /// Returns the parts of a step that runs. Those that a repeat has kept stay.
-    fn parts(&self, step: &Step, at: usize, rules: ValueRules) -> Result<Vec<Part>, String> {
+    pub(super) fn parts(
+        &self,
+        step: &Step,
+        at: usize,
+        rules: ValueRules,
+    ) -> Result<Vec<Part>, String> {
         let items = match &step.for_each {
             _ if !self.steps[at].parts.is_empty() => return Ok(self.steps[at].parts.clone()),
             None => return Ok(vec![Part::default()]),

@@ -67,6 +67,14 @@ pub(super) struct Failure {
     pub(super) node: Option<NodeName>,
 }
 
+impl Failure {
+    /// Returns the loss of an attempt that only a lost cluster would know.
+    pub(super) fn without_record() -> Self {
+        let (id, kind) = (ExecutionId::default(), FailureKind::Lost);
+        Self { newest: id, first_lost: id, decisive: id, kind, node: None }
+    }
+}
+
 /// What the first failed part of a step has left.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedOutput {
@@ -105,9 +113,10 @@ impl WorkflowRun {
     #[doc(hidden)]
     pub fn has_work_to_keep(&self) -> bool {
         let is_begun = |part: &Part| !part.results.is_empty() || part.called.is_some();
-        self.steps
-            .iter()
-            .any(|it| it.status == StepStatus::Succeeded || it.parts.iter().any(is_begun))
+        let has_work = |it: &Arc<StepProgress>| {
+            it.status == StepStatus::Succeeded || it.parts.iter().any(is_begun)
+        };
+        self.steps.iter().any(has_work) || !self.set_aside.is_empty()
     }
 
     /// Returns the nodes on which the steps have failed that make the run fail.

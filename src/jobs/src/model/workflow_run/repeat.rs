@@ -66,30 +66,41 @@ impl WorkflowRun {
         let selection = Selection::new(self, &next, from)?;
         let progress = |(at, facts): (usize, &Facts<'_>)| match (facts.earlier, from) {
             (_, RepeatFrom::Done(mark)) if selection.marked == Some(at) => next.marked(facts, mark),
-            (Some(earlier), _) if !selection.again.contains(&at) => {
+            (Some((_, earlier)), _) if !selection.again.contains(&at) => {
                 Ok(self.kept(&next, facts, earlier))
             }
-            (earlier, _) => {
-                let parts = match earlier {
-                    Some((old, it))
-                        if selection.continues(at)
-                            && self.has_same_parts(old, &next, facts.step) =>
-                    {
-                        it.parts.iter().filter_map(Part::continued).collect()
-                    }
-                    Some(_) | None => Vec::new(),
-                };
-                let also_after = selection.hidden_parents(at);
-                Ok(StepProgress { parts, also_after, ..StepProgress::default() })
-            }
+            _ => Ok(StepProgress {
+                also_after: selection.hidden_parents(at),
+                ..StepProgress::default()
+            }),
         };
         let steps = selection.steps.iter().enumerate().map(|it| progress(it).map(Arc::new));
-        next.steps = steps.collect::<Result<_, _>>()?;
+        let steps = steps.collect::<Result<_, _>>()?;
+        let continuing =
+            Vec::from_iter(selection.again.iter().copied().filter(|at| selection.continues(*at)));
+        next.steps = steps;
+        self.hand_parts_to(&mut next, &continuing);
         let marks = next.marks().map(|mark| run_values::len_of(&mark.results));
         next.results_len =
             next.steps.iter().flat_map(|it| &it.parts).map(Part::len).chain(marks).sum();
-        next.check_room(0)?;
+        next.check_room(next.set_aside_len())?;
         next.check_kept(self).map(|()| next)
+    }
+
+    /// Gives the `continuing` steps of `next` their earlier parts, and sets aside those that it has
+    /// no place for. Its other pending steps begin anew.
+    fn hand_parts_to(&self, next: &mut Self, continuing: &[usize]) {
+        let is_pending =
+            |name| next.named(name).is_some_and(|it| it.2.status == StepStatus::Pending);
+        let mut aside = self.removed_in(next);
+        aside.extend(self.set_aside.iter().filter(|it| !is_pending(&it.0)).cloned());
+        for &at in continuing {
+            let name = next.definition.all()[at].name.clone();
+            let (parts, rest) = next.continued_parts(at, self.parts_of(&name));
+            aside.extend(rest.into_iter().map(|part| (name.clone(), part.clone())));
+            Arc::make_mut(&mut next.steps[at]).parts = parts;
+        }
+        next.set_aside = aside;
     }
 
     /// Returns the decisions by which failed steps of this run count as done.
@@ -104,30 +115,16 @@ impl WorkflowRun {
     }
 
     /// Returns the tags of a step, and the name in its `same_node_as`.
-    pub(super) fn placement_of(&self, step: &Step) -> (StringMap, Option<&String>) {
+    #[doc(hidden)]
+    pub fn placement_of(&self, step: &Step) -> (StringMap, Option<&String>) {
         let other = step.same_node_as.and_then(|at| self.step(at));
         (step.options(&self.inherited).tags, other.map(|(it, _)| &it.name))
     }
 
-    /// Returns whether two versions of a step have the same items or nodes, and the same results.
-    fn has_same_parts(&self, old: &Step, next: &Self, new: &Step) -> bool {
-        (&old.for_each, &old.results) == (&new.for_each, &new.results)
-            && (new.for_each.is_some() || self.placement_of(old) == next.placement_of(new))
-    }
-
     /// Returns the progress of a step that does not run in the round `next`.
-    fn kept(
-        &self,
-        next: &Self,
-        facts: &Facts<'_>,
-        (old, progress): (&Step, &StepProgress),
-    ) -> StepProgress {
+    fn kept(&self, next: &Self, facts: &Facts<'_>, progress: &StepProgress) -> StepProgress {
         let blocked_by = progress.blocked_by.and_then(|at| self.position_in(next, at));
         let mut kept = StepProgress { blocked_by, also_after: Vec::new(), ..progress.clone() };
-        // A later round must not take these for the parts of the new definition.
-        if kept.status != StepStatus::Succeeded && !self.has_same_parts(old, next, facts.step) {
-            kept.parts.clear();
-        }
         if next.edition == Edition::Level10 {
             (kept.is_undone, kept.is_outdated) = (facts.is_undone, facts.is_outdated);
         }
@@ -215,7 +212,7 @@ impl WorkflowRun {
                 return Err(WorkflowError::SeveralNodes { step, other });
             }
             for (source, has_default) in decision_inputs(step).chain(reads(step)) {
-                let Source::Result(giver, _) = &source else { continue };
+                let Source::Result(giver, name) = &source else { continue };
                 let kept = self.definition.find(giver).ok().and_then(|at| self.step(at));
                 if kept.is_some_and(|(_, it)| it.mark.is_some()) {
                     if has_default || self.value(&source).is_ok() {
@@ -230,32 +227,17 @@ impl WorkflowRun {
                     Ok(value) => earlier.value(&source) == Ok(value),
                     Err(_) => has_default,
                 };
-                if is_kept && !is_same() {
+                let mut kept_parts =
+                    kept.into_iter().flat_map(|it| &it.1.parts).flat_map(|it| &it.results);
+                let is_pending = kept.is_some_and(|(_, it)| it.status == StepStatus::Pending);
+                let is_lacking =
+                    is_pending && !has_default && kept_parts.any(|it| !it.1.contains_key(name));
+                if is_lacking || (is_kept && !is_same()) {
                     let (step, giver) = (step.name.clone(), giver.clone());
                     return Err(WorkflowError::ResultNotKept { step, value: source, giver });
                 }
             }
         }
         Ok(())
-    }
-}
-
-impl Part {
-    /// Returns this part of a failed step for the next round, if there is something to keep of it.
-    fn continued(&self) -> Option<Self> {
-        if self.status == StepStatus::Succeeded {
-            return Some(self.clone());
-        }
-        let (item, failures) = (self.item.clone(), self.failures.clone());
-        let mut next = Self { item, failures, called: self.called, ..Self::default() };
-        if self.item.is_none() {
-            // An execution that got no node stands for all on which the part was to run.
-            let nodes = self.failures.iter().map(|it| it.node.clone()).collect::<Option<_>>();
-            next.only_on = nodes.unwrap_or_else(|| self.only_on.clone());
-        }
-        if !next.only_on.is_empty() {
-            next.results.clone_from(&self.results);
-        }
-        (next != Self::default()).then_some(next)
     }
 }

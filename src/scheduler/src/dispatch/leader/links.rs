@@ -24,8 +24,8 @@ use crate::state::command::{LinkDecision, Placement};
 use crate::state::level::Level;
 use crate::state::run_command::Rest;
 use crate::time::Now;
-use crate::verdict::Verdict;
 use crate::verdict::recorded::TimeRecords;
+use crate::verdict::{Verdict, may_have_effect};
 
 /// How long a timeout waits for a read of the history, if the awaited job keeps changing.
 const LAST_READ_WITHIN: Duration = Duration::from_secs(1);
@@ -132,8 +132,8 @@ impl Leader {
         Ok(Some((LinkDecision::Wait, format!("it waits for job {name}: {why}"))))
     }
 
-    /// In a further round, a step continues the run that it has called with the same parameters.
-    /// So steps and nodes that have succeeded there do not run twice.
+    /// In a further round, a step continues the run that it has called. So steps and nodes that
+    /// have succeeded there do not run twice.
     fn call_job(
         &mut self,
         at @ (_, state): (Now, &State),
@@ -142,7 +142,7 @@ impl Leader {
         step: &mut Step,
     ) -> Decided {
         let job = state.linked_job(execution)?;
-        let params = params_of(state, execution, link, job)?;
+        let (params, named) = params_of(state, execution, link, job)?;
         let earlier = execution.course.step.as_ref().and_then(|it| {
             state.workflow_run(it.run)?.step(it.position)?.1.parts.get(it.part)?.called
         });
@@ -152,6 +152,8 @@ impl Leader {
         let request =
             state.open_execution(execution.run()).and_then(|it| it.course.request.as_ref());
         let includes_lost = request.is_none_or(|it| !it.spares_lost);
+        let terms =
+            Terms::new(includes_lost).with_repeats(request.is_some_and(|it| it.allows_repeats));
         let refusal = |why: &dyn Display| {
             format!("run {id} of job {} cannot continue: {why}; {START_ANEW}", link.job)
         };
@@ -169,7 +171,19 @@ impl Leader {
             time.last_run().and_then(|it| it.course.workflow.as_ref()).map(|it| &it.params);
         let old =
             job.spec.rules().params.with_defaults(of_round.unwrap_or(&time.account.params).clone());
-        if params.iter().any(|(name, new)| old.get(name) != Some(new)) {
+        let changed =
+            Vec::from_iter(params.iter().filter(|it| old.get(it.0) != Some(it.1)).map(|it| it.0));
+        if !changed.is_empty() && !time.records.iter().any(|it| may_have_effect(it)) {
+            return call;
+        }
+        // A new default does not change the work that has begun. Another value in the step does.
+        if let Some(name) = changed.into_iter().find(|it| named.contains(&it.to_ascii_lowercase()))
+        {
+            let advice = "it may have done work with another value of the parameter";
+            if !terms.allows_repeats {
+                return Err(refusal(&format!("{advice} {name}")));
+            }
+            Work::whole(state, job, &time, &terms).complete().map_err(|it| refusal(&it))?;
             return call;
         }
         let is_open = time.records.iter().any(|it| state.open_execution(it.id).is_some());
@@ -180,17 +194,15 @@ impl Leader {
         if time.account.verdict().is_success() {
             return adopted(state, execution, &time);
         }
-        let work = Work::of(
-            state,
-            job,
-            &time,
-            &Terms { may_begin_anew: !job.spec.is_workflow(), ..Terms::new(includes_lost) },
-        );
+        let terms = Terms { may_begin_anew: !job.spec.is_workflow(), ..terms };
+        let work = Work::of(state, job, &time, &terms);
         let Rest { round, request, .. } =
             work.and_then(Work::complete).map_err(|it| refusal(&it))?.rest;
         let decision = match round {
             Some(round) => LinkDecision::Continue(round),
-            None if !request.nodes.is_empty() => LinkDecision::CallOn(params, request.nodes),
+            None if !request.nodes.is_empty() => {
+                LinkDecision::CallOn(request.params, request.nodes)
+            }
             None => LinkDecision::Call(params),
         };
         Ok(Some((decision, String::new())))
@@ -212,13 +224,14 @@ fn adopted(state: &State, step: &Execution, time: &TimeRecords) -> Decided {
     }
 }
 
-/// Returns the parameters of the run of `job` that a step calls.
+/// Returns the parameters of the run of `job` that a step calls, and the names of those that the
+/// step gives, in lower case.
 fn params_of(
     state: &State,
     execution: &Execution,
     link: &Link<'_>,
     job: &Job,
-) -> Result<Values, String> {
+) -> Result<(Values, Vec<String>), String> {
     let mut given = Values::new();
     for (name, mut value) in link.params().unwrap_or_default() {
         let items = if let Value::Array(all) = &mut value {
@@ -233,7 +246,9 @@ fn params_of(
         }
         given.insert(name, Datum::from(&value));
     }
-    job.spec.rules().params.of_run(&given).map_err(|why| format!("job {}: {why}", link.job))
+    let all =
+        job.spec.rules().params.of_run(&given).map_err(|why| format!("job {}: {why}", link.job))?;
+    Ok((all, given.keys().map(|it| it.trim().to_ascii_lowercase()).collect()))
 }
 
 /// Returns a setting of a step with the values of its references.

@@ -1,9 +1,12 @@
 //! The records of one job for a period, and of the jobs after it: [`Past`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::work::{Terms, Work};
+use super::check::Repetition;
+use super::recorded_times::FormerTimes;
+use super::terms::Terms;
+use super::work::Work;
 use crate::dispatch::awaited_runs::last_unskipped;
 use crate::dispatch::repeats::RepeatError;
 use crate::dispatch::timing::Schedules;
@@ -26,23 +29,24 @@ use crate::verdict::{Accounts, Verdict, may_have_effect};
 pub struct Past {
     pub(crate) state: State,
     pub(crate) job: Job,
-    period: (Wall, Wall),
+    pub(super) period: (Wall, Wall),
     /// The jobs that are still to be read, the next one last, and its last record so far.
     unread: Vec<JobName>,
     after: Option<ExecutionId>,
     /// The records of the job itself.
     pub pages: Vec<Page>,
-    /// The jobs after it that have done work for each time.
-    followed: BTreeMap<Wall, BTreeSet<JobName>>,
+    /// The jobs after it that have done work for each time, and whether all of that was lost.
+    followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
 }
 
 impl Past {
-    /// Begins to read. `state` must not be newer than the history.
+    /// Begins to read a period, and the scheduled times on both sides of it. `state` must not be
+    /// newer than the history.
     pub fn new(state: &State, job: &Job, (from, to): (Wall, Wall)) -> Self {
-        let before =
-            job.spec.rules().depends_on_past.then(|| Schedules::default().before(state, job, from));
-        let (period, unread) =
-            ((before.flatten().unwrap_or(from), to), vec![job.spec.name.clone()]);
+        let mut schedules = Schedules::default();
+        let from = schedules.before(state, job, from).unwrap_or(from);
+        let to = schedules.unbounded(state, job).and_then(|next| next(to)).unwrap_or(to);
+        let (period, unread) = ((from, to), vec![job.spec.name.clone()]);
         let (after, pages, followed) = Default::default();
         Self { state: state.clone(), job: job.clone(), period, unread, after, pages, followed }
     }
@@ -82,13 +86,16 @@ impl Past {
 
     fn add_followers<'a>(&mut self, records: impl Iterator<Item = &'a Arc<Execution>>) {
         for execution in records.filter(|it| may_have_effect(it) && !it.follows_variant()) {
-            self.followed.entry(execution.time()).or_default().insert(execution.job.clone());
+            let is_lost = execution.outcome == Outcome::Lost || execution.course.is_in_doubt;
+            let of_time = self.followed.entry(execution.time()).or_default();
+            let all_lost = of_time.entry(execution.job.clone()).or_insert(true);
+            *all_lost &= is_lost && execution.outcome != Outcome::Succeeded;
         }
     }
 
     /// Returns the jobs after this one that have done work for a time.
     pub fn followers(&self, time: Wall) -> Vec<JobName> {
-        self.followed.get(&time).into_iter().flatten().cloned().collect()
+        self.followed.get(&time).into_iter().flat_map(BTreeMap::keys).cloned().collect()
     }
 
     /// Checks that `depends_on_past` lets a time run. The leader decides when it is to start.
@@ -122,12 +129,44 @@ impl Past {
         &self,
         time: Wall,
         given: &Values,
-        includes_lost: bool,
+        terms: &Terms,
     ) -> Result<Option<Work>, RepeatError> {
+        let (accounts, named) = self.accounts_with(given)?;
+        let former = FormerTimes::of(self, &accounts);
+        self.of_records(&accounts.with_records(time, &named), (&former, &named), terms)
+    }
+
+    /// Returns a run with all work of a time, and with all its child jobs.
+    ///
+    /// # Errors
+    /// If some of that is lost, and the terms do not include it.
+    pub fn whole(&self, time: Wall, given: &Values, terms: &Terms) -> Result<Work, RepeatError> {
+        let (accounts, named) = self.accounts_with(given)?;
+        self.whole_of(&accounts.with_records(time, &named), terms)
+    }
+
+    pub(crate) fn whole_of(&self, time: &TimeRecords, terms: &Terms) -> Result<Work, RepeatError> {
+        let work = Work::whole(&self.state, &self.job, time, terms).complete()?;
+        self.check_lost_children(time.account.time, terms).map(|()| work)
+    }
+
+    /// Checks that no lost job would follow a run that spares none of its children.
+    fn check_lost_children(&self, time: Wall, terms: &Terms) -> Result<(), RepeatError> {
+        let mut all = self.followed.get(&time).into_iter().flatten();
+        match all.find(|(_, is_lost)| **is_lost && !terms.includes_lost) {
+            Some((job, _)) => {
+                Err(RepeatError::Impossible(format!("its child job {job}: {}", Work::LOST)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the accounts for a run with the `given` parameters, and those that were named.
+    fn accounts_with(&self, given: &Values) -> Result<(Accounts, Values), RepeatError> {
         let all = self.job.spec.rules().params.of_run(given).map_err(RepeatError::Impossible)?;
         let mut named = all.clone();
         named.retain(|name, _| given.keys().any(|it| it.trim().eq_ignore_ascii_case(name)));
-        self.of_records(&self.accounts(all).with_records(time, &named), includes_lost)
+        Ok((self.accounts(all), named))
     }
 
     pub(crate) fn accounts(&self, params: Values) -> Accounts {
@@ -142,7 +181,8 @@ impl Past {
     pub(crate) fn of_records(
         &self,
         time: &TimeRecords,
-        includes_lost: bool,
+        (former, named): (&FormerTimes, &Values),
+        terms: &Terms,
     ) -> Result<Option<Work>, RepeatError> {
         let account = &time.account;
         if account.verdict().is_success() {
@@ -151,14 +191,36 @@ impl Past {
         if account.verdict() == Verdict::Pending || self.is_late(account.time) {
             return Err(RepeatError::Active);
         }
-        let terms = Terms { may_begin_anew: true, ..Terms::new(includes_lost) };
-        let mut work = Work::of(&self.state, &self.job, time, &terms)?.complete()?;
+        let terms = Terms { may_begin_anew: true, ..terms.clone() };
+        let mut work = Work::of(&self.state, &self.job, time, &terms)?;
+        let overlap = time.records.is_empty().then(|| former.overlap(self, account.time)).flatten();
+        for unclear in overlap.into_iter().chain(self.by_other_defaults(time, named)) {
+            work.add_repeat(unclear, &terms);
+        }
+        let mut work = work.complete()?;
         work.request().is_without_children = false;
         // The children of a run with other values have done other work.
         if account.is_uniform() {
             work.request().spared = self.followers(account.time);
         }
         Ok(Some(work))
+    }
+
+    /// A time without a regular run gets the present defaults. A record has only the values of its
+    /// run, so after an edit it does not say whether other values were the defaults of that day.
+    fn by_other_defaults(&self, time: &TimeRecords, named: &Values) -> Option<Repetition> {
+        let had_named = |it: &Execution| {
+            let params = it.course.request.iter().flat_map(|it| &it.params);
+            params.into_iter().all(|(name, own)| named.get(name).is_none_or(|it| it == own))
+        };
+        let mut others = time.records.iter().filter(|it| {
+            it.revision != self.job.revision && it.course.with.is_none() && !it.follows_variant()
+        });
+        let run =
+            others.find(|it| !time.account.counts(it) && may_have_effect(it) && had_named(it))?;
+        let reason =
+            format!("the record cannot tell whether run {} had the defaults of its day", run.group);
+        (!time.account.has_regular_run()).then(|| Repetition::of_run(reason))
     }
 
     /// Returns the work that the run of `execution` has left, as far as no later run has done it.
@@ -208,6 +270,8 @@ impl Past {
                 || (account.is_uniform() && !account.verdict().is_success()))
         {
             work.request().spared = self.followers(execution.time());
+        } else {
+            self.check_lost_children(execution.time(), terms)?;
         }
         Ok(work)
     }

@@ -1,45 +1,21 @@
 //! The nodes, steps and values of the run that does the missing work of one time: [`Work`].
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::check::{Findings, Repetition, Start};
+use super::terms::Terms;
 use crate::dispatch::repeats::{self, RepeatError, Version};
 use crate::id::{JobName, NodeName};
-use crate::model::execution::{Execution, Outcome};
-use crate::model::job::Job;
+use crate::model::job::{Job, JobSpec};
 use crate::model::node_tags::node_count;
 use crate::model::rerun::PlannedRun;
 use crate::model::run_details::RunRequest;
-use crate::model::workflow_run::{RepeatFrom, StepStatus};
+use crate::model::workflow_run::{RepeatFrom, StepStatus, WorkflowRun};
 use crate::state::State;
 use crate::state::level::Level;
-use crate::state::run_command::Rest;
+use crate::state::run_command::{Repeat, Rest};
 use crate::verdict::recorded::TimeRecords;
 use crate::verdict::{Missing, MissingPiece};
-
-/// The choices of a user.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Terms {
-    /// Whether work runs that was lost, and may have had its effect.
-    pub includes_lost: bool,
-    /// The steps that run although they have succeeded, or the one that counts as done.
-    pub from: RepeatFrom,
-    /// The definition for a workflow that was changed; `None` if the user has to be asked.
-    pub version: Option<Version>,
-    /// Only the work of these nodes, if there are any.
-    pub(crate) nodes: Vec<NodeName>,
-    /// Whether a time with nothing to keep gets a new run, on any nodes.
-    pub(crate) may_begin_anew: bool,
-}
-
-impl Terms {
-    /// Asks for all missing work, by the present definition of the job.
-    pub fn new(includes_lost: bool) -> Self {
-        let (from, version) = (RepeatFrom::Failures, Some(Version::Current));
-        Self { includes_lost, from, version, nodes: Vec::new(), may_begin_anew: false }
-    }
-}
 
 /// The missing work of one time, divided into what runs and what does not.
 #[derive(Clone, Debug, Default)]
@@ -51,6 +27,10 @@ pub struct Work {
     pub pieces: Vec<MissingPiece>,
     /// The pieces that need the consent of the user.
     pub lost: Vec<MissingPiece>,
+    /// The finished pieces that it does again.
+    pub repeats: Vec<Repetition>,
+    /// Whether some of these need a consent that the user has not given, so that nothing runs.
+    lacks_consent: bool,
     /// The pieces whose nodes cannot run the job.
     pub(crate) absent: Vec<MissingPiece>,
     is_partial: bool,
@@ -58,6 +38,8 @@ pub struct Work {
 
 impl Work {
     pub(crate) const ABSENT: &str = "the node is gone, drained, or does not match the job any more";
+    pub(crate) const LOST: &str =
+        "lost, and may have had its effect; check it, then add --lost or mark it as done";
 
     /// Returns the missing work of a time that has no active run.
     pub(crate) fn of(
@@ -74,10 +56,11 @@ impl Work {
                 let next =
                     continues.then(|| repeats::plan(state, last, &terms.from, terms.version));
                 work.rest.round = next.transpose()?;
-                work.add_steps(time, last, terms);
+                work.add_steps(state, job, round);
             }
             None => work.add_nodes(state, job, time, terms),
         }
+        work.check(state, job, time, terms);
         let (request, declared) = (&mut work.rest.request, &job.spec.rules().params);
         if work.rest.round.is_none() {
             let mut params = time.account.params.clone();
@@ -92,26 +75,72 @@ impl Work {
             work.rest.read_at = state.applied();
             work.request().spares_lost = !terms.includes_lost;
         }
+        work.request().allows_repeats =
+            terms.allows_repeats && state.level() >= Level::RECORDED_WORK;
         Ok(work)
     }
 
-    /// The steps of a run end together, so one that is lost keeps all from running.
-    fn add_steps(&mut self, time: &TimeRecords, last: &Execution, terms: &Terms) {
-        self.pieces = match &self.rest.round {
-            Some(next) => MissingPiece::of_steps(&next.round, |it| it == StepStatus::Pending),
-            None => vec![MissingPiece::default()],
+    /// Returns a new run with all work of a time, which the user has asked for.
+    pub(crate) fn whole(state: &State, job: &Job, time: &TimeRecords, terms: &Terms) -> Self {
+        let mut work = Self { pieces: vec![MissingPiece::default()], ..Self::default() };
+        work.rest.request.time = Some(time.account.time);
+        work.check(state, job, time, &Terms { from: RepeatFrom::Start, ..terms.clone() });
+        work
+    }
+
+    /// Compares the planned run with the records. Its pieces start together, so one that lacks its
+    /// consent keeps all from running.
+    fn check(&mut self, state: &State, job: &Job, time: &TimeRecords, terms: &Terms) {
+        let start = match (&self.rest.round, time.last_run(), &self.rest.request.nodes[..]) {
+            _ if self.pieces.is_empty() => return,
+            (Some(next), Some(last), _) => Start::Round(&next.round, last),
+            (_, _, []) => Start::Whole,
+            (_, _, nodes) => Start::Nodes(nodes),
         };
-        if terms.includes_lost || terms.from != RepeatFrom::Failures {
-            return;
+        let Findings { mut lost, repeats } = Findings::of(time, start, &terms.from);
+        if lost.is_empty() && state.may_have_run(job, time) {
+            lost.extend(self.pieces.iter().map(|it| MissingPiece { lost: true, ..it.clone() }));
         }
-        self.lost = MissingPiece::of(&time.account, Some(last));
-        // The records of 0.5.0 do not say which step was lost.
-        if last.outcome != Outcome::Lost || self.lost.iter().any(|it| it.lost) {
-            let steps = BTreeSet::from_iter(self.pieces.iter().map(|it| &it.step));
-            self.lost.retain(|it| it.lost && (steps.contains(&it.step) || steps.contains(&None)));
-        }
-        if !self.lost.is_empty() {
+        repeats.into_iter().for_each(|it| self.add_repeat(it, terms));
+        self.add_lost(lost, terms);
+    }
+
+    pub(super) fn add_repeat(&mut self, repeat: Repetition, terms: &Terms) {
+        self.lacks_consent |= repeat.needs_consent && !terms.allows_repeats;
+        self.repeats.push(repeat);
+    }
+
+    fn add_lost(&mut self, lost: Vec<MissingPiece>, terms: &Terms) {
+        if !lost.is_empty() && !terms.includes_lost {
+            self.lost.extend(lost);
             self.pieces.clear();
+        }
+    }
+
+    /// A step that has succeeded on some nodes is bound to the others, also after an edit of its
+    /// tags. `last` is the round before the edit.
+    fn add_steps(&mut self, state: &State, job: &Job, last: &WorkflowRun) {
+        let Some(Repeat { round: next, .. }) = &self.rest.round else {
+            return self.pieces.push(MissingPiece::default());
+        };
+        for (step, progress) in next.iter().filter(|it| it.1.status == StepStatus::Pending) {
+            let tags = next.placement_of(step).0;
+            let old = last.named(&step.name).map(|it| last.placement_of(it.1).0);
+            if step.same_node_as.is_some() || old.as_ref() == Some(&tags) {
+                continue;
+            }
+            let spec = JobSpec { tags, ..JobSpec::clone(&job.spec) };
+            let can_run =
+                |node: &NodeName| state.known_node(node).is_some_and(|it| state.can_run(it, &spec));
+            let nodes = progress.parts.iter().flat_map(|it| it.missing_nodes());
+            self.absent.extend(nodes.filter(|it| !can_run(it)).map(|node| MissingPiece {
+                step: Some(step.name.clone()),
+                node: Some(node.to_string()),
+                ..MissingPiece::default()
+            }));
+        }
+        if self.absent.is_empty() {
+            self.pieces = MissingPiece::of_steps(next, |it| it == StepStatus::Pending);
         }
     }
 
@@ -172,13 +201,21 @@ impl Work {
     pub fn complete(self) -> Result<Self, RepeatError> {
         let [lost, absent] = [&self.lost, &self.absent].map(|it| MissingPiece::describe(it));
         Err(RepeatError::Impossible(if !lost.is_empty() {
-            let advice = "check it, then add --lost or mark it as done";
-            format!("{lost}: lost, and may have had its effect; {advice}")
+            format!("{lost}: {}", Self::LOST)
         } else if !absent.is_empty() {
             format!("{absent}: {}", Self::ABSENT)
+        } else if let Some(why) = self.refused_repeats() {
+            why
         } else {
             return Ok(self);
         }))
+    }
+
+    /// Returns the refusal if finished work would run again without consent.
+    pub fn refused_repeats(&self) -> Option<String> {
+        let refused = Repetition::describe(self.repeats.iter().filter(|it| it.needs_consent));
+        let advice = "if that does no harm, add --allow-repeats";
+        self.lacks_consent.then(|| format!("finished work would run again: {refused}; {advice}"))
     }
 
     /// Returns the run in the form in which it waits for its turn.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::edits::{Plan, differences};
+use crate::dispatch::timing::Schedules;
 use crate::id::JobName;
 use crate::model::access::Role;
 use crate::model::definitions::{
@@ -20,7 +21,7 @@ use crate::model::teams::Teams;
 use crate::planning::explain::next_after;
 use crate::state::State;
 use crate::state::level::Level;
-use crate::time::Wall;
+use crate::time::{TICK, Wall};
 
 /// The reason why a restore leaves out a secret that the cluster has in a newer version.
 const KEEPS_NEWER_VALUE: &str = "it was set again after the backup, and keeps its newer value";
@@ -235,9 +236,15 @@ impl Backup {
                 continue;
             };
             let may_run = !job.spec.disabled && after.pauses().of(&job.spec).is_none();
-            if may_run && was_due(job).is_some() {
-                edit.progress.get_or_insert_default().catches_up = true;
-            }
+            let Some(first) = was_due(job).filter(|_| may_run) else { continue };
+            let progress = edit.progress.get_or_insert_default();
+            progress.catches_up = true;
+            // The run counts for a scheduled time, so that no rerun offers that one again.
+            let last = Schedules::default().before(after, job, *now + TICK);
+            let time = last
+                .filter(|_| !job.spec.rules().depends_on_past)
+                .map_or(first, |it| it.max(first));
+            progress.catches_up_for = (after.level() >= Level::RECORDED_WORK).then_some(time);
         }
     }
 }

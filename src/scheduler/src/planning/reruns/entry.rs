@@ -2,7 +2,7 @@
 
 use super::result::{LeftOut, Line};
 use super::times::Times;
-use crate::dispatch::missing_work::{Terms, Work};
+use crate::dispatch::missing_work::{Repetition, Terms, Work};
 use crate::model::job::Job;
 use crate::model::rerun::PlannedRun;
 use crate::planning::report::ScheduledTime;
@@ -34,14 +34,20 @@ impl Entry<'_> {
             return self.block(obstacle);
         }
         let Times { state, selection, .. } = self.times;
-        let terms = Terms { nodes: selection.nodes.clone(), ..Terms::new(selection.includes_lost) };
+        let terms = Terms::new(selection.includes_lost).with_repeats(selection.allows_repeats);
+        let terms = Terms { nodes: selection.nodes.clone(), ..terms };
         let work = Work::of(state, self.job, &self.records(), &terms);
         let work = work.map_or_else(|why| self.block(why.to_string()), Some)?;
         let absent = Line { reason: Work::ABSENT.to_owned(), ..self.line.about(&work.absent) };
         let others = [(LeftOut::Lost, self.line.about(&work.lost)), (LeftOut::Blocked, absent)];
         self.left_out.extend(others.into_iter().filter(|(_, line)| !line.missing.is_empty()));
         self.line = self.line.about(&work.pieces);
-        (!work.pieces.is_empty()).then(|| work.planned())
+        self.line.repeats = Repetition::listed(work.repeats.clone());
+        match work.refused_repeats() {
+            _ if work.pieces.is_empty() => None,
+            Some(why) => self.block(why),
+            None => Some(work.planned()),
+        }
     }
 
     /// Leaves the work out.

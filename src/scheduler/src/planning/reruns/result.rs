@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::dispatch::missing_work::Repetition;
 use crate::id::JobName;
 use crate::model::job::Job;
 use crate::planning::report::ScheduledTime;
@@ -101,6 +102,8 @@ pub struct Line {
     pub work: String,
     /// The first 20 pieces of that work.
     pub missing: Vec<MissingPiece>,
+    /// The first 20 pieces that have succeeded before and run again, each with the reason.
+    pub repeats: Vec<Repetition>,
 }
 
 impl Line {
@@ -132,6 +135,7 @@ impl Line {
             job_changed,
             work,
             missing,
+            repeats: Vec::new(),
         }
     }
 
@@ -159,7 +163,11 @@ impl RerunPlan {
     pub(super) fn add_run(&mut self, line: Line) {
         self.total += 1;
         if self.runs.len() < LISTED_MAX {
-            self.runs.push(line.described());
+            let mut line = line.described();
+            if !line.repeats.is_empty() {
+                line.work += &format!("; again: {}", Repetition::describe(&line.repeats));
+            }
+            self.runs.push(line);
         }
     }
 

@@ -39,6 +39,8 @@ pub struct Selection {
     pub nodes: Vec<NodeName>,
     /// Whether lost work runs.
     pub includes_lost: bool,
+    /// Whether finished work runs again where the plan needs that, or cannot rule it out.
+    pub allows_repeats: bool,
     /// Whether work runs that a rule or a person has prevented.
     pub includes_skipped: bool,
     /// The most runs at the same time.
@@ -69,6 +71,7 @@ impl Selection {
             Self {
                 jobs,
                 includes_lost,
+                allows_repeats: plan.options.allows_repeats,
                 at_once,
                 except,
                 ..Self::new(from.max(to - PERIOD_MAX), to)

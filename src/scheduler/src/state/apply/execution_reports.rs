@@ -85,8 +85,11 @@ impl State {
         }) {
             return Err(Reject::NotAnEnd);
         }
-        let known = known.filter(|it| it.course.step.is_some() || !result.results.is_empty());
-        let kept = known.map(|execution| self.with_kept_results(execution, result));
+        let with_results =
+            known.filter(|it| it.course.step.is_some() || !result.results.is_empty());
+        let kept = with_results.map(|execution| self.with_kept_results(execution, result));
+        let kept =
+            known.and_then(|it| self.with_lost_retry(it, kept.as_ref().unwrap_or(result))).or(kept);
         let result = match kept {
             // Older servers, which apply the same log, know no results.
             Some(_) if self.level < Level::STEPS => {

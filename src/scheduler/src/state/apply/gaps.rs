@@ -1,18 +1,20 @@
 //! A cluster continues from older data: after `raft recover`, or after a restore.
 //!
 //! The lost cluster may have done anything that this data would let it do. So all of that is *in
-//! doubt*: open executions, and the scheduled times up to the end of the [`Gap`].
+//! doubt*: open executions with their retries and later steps, the remaining times of backfills,
+//! and the scheduled times up to the end of the [`Gap`].
 //!
 //! **Invariants**
 //! - Work in doubt never starts, and neither does a retry, a step or a child job that follows it.
 //!   Only a client can run it again.
 //! - A result that a node still has is recorded.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::turn::Turn;
 use crate::history::change::Change;
-use crate::id::LogIndex;
+use crate::id::{JobName, LogIndex};
 use crate::model::backfill::{Backfill, BackfillStatus};
 use crate::model::execution::{Absence, Execution, Outcome, RunResult};
 use crate::model::job::Job;
@@ -23,6 +25,9 @@ use crate::state::flows::joins::Ending;
 use crate::state::incidents::{Gap, MAY_HAVE_RUN};
 use crate::state::level::Level;
 use crate::time::Wall;
+
+/// The most recoveries and restores that are remembered while one of their jobs exists.
+const GAPS_MAX: usize = 1_000;
 
 impl State {
     /// Begins the gap of a recovery. The server may be started much later.
@@ -37,8 +42,8 @@ impl State {
         // The entries that the recovery itself has written have no time.
         let ended = self.incidents.recovery.take_if(|_| stamp != Wall::default());
         let Some((from, index)) = ended else { return };
-        self.add_gap(turn, Gap { from, until: turn.stamp, jobs: LogIndex::default()..=index });
-        self.stop_backfills(turn);
+        let (jobs, planned) = (LogIndex::default()..=index, self.stop_backfills(turn));
+        self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned });
         self.doubt_lost();
         let open: Vec<_> = self.runs.open().keys().copied().collect();
         for id in &open {
@@ -62,7 +67,8 @@ impl State {
         });
         let restored: Vec<Job> = restored.collect();
         let Some(from) = restored.iter().map(|job| job.cursor).min() else { return };
-        self.add_gap(turn, Gap { from, until: turn.stamp, jobs: turn.index..=turn.index });
+        let (jobs, planned) = (turn.index..=turn.index, BTreeMap::new());
+        self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned });
         for mut job in restored {
             job.ask_next();
             self.store_job(turn, Arc::new(job));
@@ -71,18 +77,64 @@ impl State {
 
     fn add_gap(&mut self, turn: &Turn, gap: Gap) {
         self.raise_tokens(turn);
+        let mut most = PREDECESSORS_MAX;
+        // Each restore of single jobs has a gap, which must not push out that of other jobs.
+        if self.level >= Level::RECORDED_WORK {
+            let created = BTreeSet::from_iter(self.jobs().map(|job| job.created));
+            self.incidents.gaps.retain(|it| created.range(it.jobs.clone()).next().is_some());
+            most = GAPS_MAX;
+        }
         let gaps = &mut self.incidents.gaps;
         gaps.push(gap);
-        gaps.drain(..gaps.len().saturating_sub(PREDECESSORS_MAX));
+        gaps.drain(..gaps.len().saturating_sub(most));
     }
 
-    fn stop_backfills(&mut self, turn: &mut Turn) {
+    /// Stops the backfills, and returns the period of the times that each job had still to run.
+    fn stop_backfills(&mut self, turn: &mut Turn) -> BTreeMap<JobName, (Wall, Wall)> {
+        let mut planned = BTreeMap::new();
         let running = self.backfills().filter(|it| it.status == BackfillStatus::Running);
         for mut backfill in running.map(|it| Backfill::clone(it)).collect::<Vec<_>>() {
+            if self.level >= Level::RECORDED_WORK {
+                self.add_planned(&backfill, &mut planned);
+                // That consent was not given for this loss.
+                backfill.plan.options.includes_lost = false;
+            }
             backfill.stop("its next times may have run before the recovery".to_owned());
             turn.backfills_to_advance.insert(backfill.plan.job.clone());
             self.flows.store_backfill(Arc::new(backfill));
         }
+        planned
+    }
+
+    fn add_planned(&self, backfill: &Backfill, planned: &mut BTreeMap<JobName, (Wall, Wall)>) {
+        let (times, job) = (backfill.remaining(), &backfill.plan.job);
+        let Some((&first, &last)) = times.iter().min().zip(times.iter().max()) else { return };
+        let has_children = backfill.plan.options.has_children || backfill.rerun.is_some();
+        for name in self.with_descendants([job].into_iter()) {
+            if has_children || name == *job {
+                let own = planned.entry(name).or_insert((first, last));
+                *own = (own.0.min(first), own.1.max(last));
+            }
+        }
+    }
+
+    /// Returns the result for a failure in doubt, if the lost cluster may have retried it.
+    pub(super) fn with_lost_retry(
+        &self,
+        execution: &Execution,
+        result: &RunResult,
+    ) -> Option<RunResult> {
+        let is_retried = execution.course.is_in_doubt
+            && result.outcome == Outcome::Failed
+            && execution.course.cancelled.is_none()
+            && execution.attempt <= self.job_of(execution)?.spec.retries;
+        (is_retried && self.level >= Level::RECORDED_WORK).then(|| {
+            let reason = format!(
+                "it has failed ({}), and its retry may have run before the recovery",
+                result.reason
+            );
+            RunResult { outcome: Outcome::Lost, reason, ..result.clone() }
+        })
     }
 
     /// Keeps lost executions from starting late, and their late results from starting others.

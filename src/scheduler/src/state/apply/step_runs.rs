@@ -91,7 +91,15 @@ impl State {
                 level if level >= Level::EXACT_NUMBERS => ValueRules::Exact,
                 _ => ValueRules::Rounded,
             };
-            let events = self.edit_run(turn, id, |run| run.advance(now, rules));
+            let is_in_doubt = self.level >= Level::RECORDED_WORK
+                && self.open_execution(id).is_some_and(|it| it.course.is_in_doubt);
+            let events = self.edit_run(turn, id, |run| {
+                let events = run.advance(now, rules);
+                if is_in_doubt {
+                    run.lose_later_steps(MAY_HAVE_RUN);
+                }
+                events
+            });
             for event in events.unwrap_or_default() {
                 self.carry_out_event(turn, id, event);
             }
@@ -271,7 +279,8 @@ impl State {
         let run = Arc::clone(self.workflow_run(id)?);
         let (step, progress) = run.step(position)?;
         let Some(part) = part else {
-            execution.outcome = progress.status.outcome();
+            let is_in_doubt = progress.reason == MAY_HAVE_RUN;
+            execution.outcome = if is_in_doubt { Outcome::Lost } else { progress.status.outcome() };
             execution.reason.clone_from(&progress.reason);
             turn.put_row(execution);
             return Some(());

@@ -5,11 +5,15 @@
 //! condition and the permission of each edit against the state at that moment, and applies them
 //! all.
 
+use std::sync::Arc;
+
 use super::turn::{Cause, Turn};
 use crate::id::LogIndex;
 use crate::model::access::Role;
 use crate::model::definitions::{Definition, Edit};
 use crate::model::execution::Trigger;
+use crate::model::run_details::RunRequest;
+use crate::model::run_values::Values;
 use crate::state::command::{Command, Timing};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
@@ -68,12 +72,25 @@ impl State {
 
     /// Creates one run for each restored job that was due since its backup and is not paused.
     fn catch_up(&mut self, turn: &mut Turn) {
-        let asks = |edit: &&Edit| edit.progress.as_ref().is_some_and(|it| it.catches_up);
-        let jobs = turn.edits.iter().filter(asks).filter_map(|it| self.job(&it.after.job()?.name));
-        let jobs: Vec<_> =
-            jobs.filter(|job| self.pauses().of(&job.spec).is_none()).cloned().collect();
-        for job in jobs {
-            self.open_waiting(turn, &job, Trigger::Manual, turn.stamp, Cause::default());
+        let asked = turn.edits.iter().filter_map(|edit| {
+            let progress = edit.progress.as_ref().filter(|it| it.catches_up)?;
+            Some((Arc::clone(self.job(&edit.after.job()?.name)?), progress.catches_up_for))
+        });
+        let asked = Vec::from_iter(asked.filter(|(job, _)| self.pauses().of(&job.spec).is_none()));
+        for (job, time) in asked {
+            let request = time.map(|time| {
+                let mut request = RunRequest::default();
+                (request.time, request.params) =
+                    (Some(time), job.spec.rules().params.with_defaults(Values::new()));
+                Arc::new(request)
+            });
+            self.open_waiting(
+                turn,
+                &job,
+                Trigger::Manual,
+                turn.stamp,
+                Cause { request, ..Cause::default() },
+            );
         }
     }
 

@@ -1,10 +1,13 @@
 //! Gaps, and lost servers.
 
+use crate::model::execution::Execution;
 use crate::model::job::Job;
+use crate::model::lineage::Purpose;
 use crate::model::nodes::LostServers;
 use crate::state::State;
 use crate::state::incidents::Gap;
-use crate::time::Wall;
+use crate::time::{TICK, Wall};
+use crate::verdict::recorded::TimeRecords;
 
 impl State {
     /// The name of the problem for [`Self::unknown_times`], which an acknowledgement ends.
@@ -40,6 +43,37 @@ impl State {
     /// Returns whether a time lies in a gap of this job.
     pub(crate) fn is_in_gap(&self, job: &Job, time: Wall) -> bool {
         self.gaps_of(job).any(|gap| (gap.from..=gap.until).contains(&time))
+    }
+
+    /// Returns whether a lost cluster may have done work for a time that its records do not show.
+    /// That ends when a run for the time has started since, which needed the user's consent.
+    pub(crate) fn may_have_run(&self, job: &Job, time: &TimeRecords) -> bool {
+        let (at, is_unrecorded) = (time.account.time, !time.account.has_regular_run());
+        self.gaps_of(job).any(|gap| {
+            let is_planned =
+                gap.planned.get(&job.spec.name).is_some_and(|it| (it.0..=it.1).contains(&at));
+            // A child has one record for a whole range, which can begin before the gap.
+            let is_in_gap =
+                at <= gap.until && (gap.from <= at || gap.is_restore() || job.spec.is_child());
+            let is_newer = |it: &Execution| {
+                let decided = it.started_at.or(it.finished_at.filter(|_| it.mark().is_some()));
+                decided > Some(gap.until) && !it.course.is_in_doubt && time.account.counts(it)
+            };
+            (is_planned || (is_in_gap && is_unrecorded))
+                && !time.records.iter().any(|it| is_newer(it))
+        })
+    }
+
+    /// Returns the time up to which all scheduled times of a job have ended. A restore continues
+    /// from there, so that the times that wait or run are unknown afterwards instead of forgotten.
+    #[doc(hidden)]
+    pub fn decided_until(&self, job: &Job) -> Wall {
+        let all =
+            self.with_descendants([&job.spec.name].into_iter().filter(|_| !job.spec.is_child()));
+        let open = all.iter().filter_map(|it| self.job(it)).flat_map(|it| self.open_of(it));
+        let open = open.filter(|it| it.course.step.is_none() && it.purpose() == Purpose::Scheduled);
+        let first = open.map(|it| it.time()).chain(job.late.first()).min();
+        first.map_or(job.cursor, |it| job.cursor.min(it - TICK))
     }
 
     pub(crate) fn gaps_of(&self, job: &Job) -> impl Iterator<Item = &Gap> {

@@ -54,6 +54,8 @@ pub(super) enum Unfinished {
     Backfill(JobName, u64),
     /// This many runs of a job.
     Runs(JobName, u64),
+    /// This many scheduled times of a job, which had not started.
+    Late(JobName, u64),
 }
 
 impl Unfinished {
@@ -71,7 +73,7 @@ impl Unfinished {
     pub(super) fn job(&self) -> Option<&JobName> {
         match self {
             Self::Drain(_) => None,
-            Self::Backfill(job, _) | Self::Runs(job, _) => Some(job),
+            Self::Backfill(job, _) | Self::Runs(job, _) | Self::Late(job, _) => Some(job),
         }
     }
 
@@ -90,6 +92,12 @@ impl Unfinished {
             }
             Self::Runs(job, count) => {
                 format!("{} of {job}", counted(count, "unfinished run", "unfinished runs"))
+            }
+            Self::Late(job, count) => {
+                format!(
+                    "{} of {job}, waiting to run late",
+                    counted(count, "scheduled time", "scheduled times")
+                )
             }
         })
     }
@@ -147,6 +155,9 @@ impl Content {
             "job" => {
                 // A cluster has accepted the job, and the nodes with its plugins may join later.
                 self.add_job(value, &Plugins::Any);
+                let name = value["name"].as_str().and_then(|it| JobName::new(it).ok());
+                let late = name.zip(value["late"].as_u64().filter(|count| *count > 0));
+                self.unfinished.extend(late.map(|(job, count)| Unfinished::Late(job, count)));
                 return Ok(());
             }
             "node" | "unfinished" => {
@@ -216,7 +227,7 @@ fn saved_job(job: &Value, plugins: &Plugins) -> Result<(SavedJob, Vec<String>), 
     let count = |field: &str| job[field].as_u64().unwrap_or(0);
     let time = |field: &str| time(job, field).filter(|time| *time > Wall::EPOCH);
     let mut saved = SavedJob::new(Arc::new(spec));
-    (saved.anchor, saved.cursor) = (time("anchor"), time("cursor"));
+    (saved.anchor, saved.cursor) = (time("anchor"), time("decided_until").or(time("cursor")));
     saved.counts = Counts {
         successes: count("success_count"),
         errors: count("error_count"),

@@ -2,6 +2,8 @@
 
 mod backfills;
 mod bad_days;
+mod doubt;
+mod edits;
 mod links;
 mod missing_work;
 mod repeats;
@@ -186,8 +188,9 @@ impl Cluster {
     fn ask_for(&mut self, asked: &Value, rest: Option<Arc<Rest>>) -> Rows {
         let (job, now) = (self.job(), self.bench.now.wall);
         let given = asked.get("params").map(values).unwrap_or_default();
-        let time =
-            asked["for"].as_str().map(|it| meant_by(&self.bench.state, &job, it, now).unwrap());
+        let meant =
+            || asked["for"].as_str().map(|it| meant_by(&self.bench.state, &job, it, now).unwrap());
+        let time = rest.as_ref().and_then(|it| it.request.time).or_else(meant);
         let params = job.spec.rules().params.of_run(&given).unwrap();
         let mut claim = self.bench.leader.claim_manual(now, &job, &self.bench.nodes).unwrap();
         let Plan::Run(targets) = claim.plan else { panic!("{claim:?}") };

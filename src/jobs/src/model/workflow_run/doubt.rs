@@ -1,0 +1,49 @@
+//! A run was active at the end of the data from which its cluster has continued.
+//!
+//! The lost cluster knew the results that are lost here, and may have gone on with the next steps.
+
+use std::sync::Arc;
+
+use super::failures::Failure;
+use super::{Part, StepProgress, StepStatus, WorkflowRun};
+use crate::model::options::steps::StepRunOn;
+
+impl WorkflowRun {
+    /// Turns the steps that have not run because of a lost one into lost steps, with this reason.
+    #[doc(hidden)]
+    pub fn lose_later_steps(&mut self, reason: &str) {
+        let is_later = |at: &usize| {
+            let (step, it) = (&self.definition.all()[*at], &self.steps[*at]);
+            let has_not_run = match it.status {
+                StepStatus::Blocked => it.blocked_by.is_some(),
+                StepStatus::LeftOut => step.run_on != StepRunOn::Failure,
+                StepStatus::Failed => it.parts.iter().all(|it| it.execution.is_none()),
+                StepStatus::Pending | StepStatus::Active | StepStatus::Succeeded => false,
+            };
+            // A late result has turned the loss that blocked it into a success.
+            let blocker = it.blocked_by.and_then(|by| self.steps.get(by));
+            let is_freed = blocker.is_some_and(|it| it.status == StepStatus::Succeeded);
+            let follows_loss =
+                || self.definition.before(*at).iter().any(|it| self.steps[*it].is_lost());
+            has_not_run && it.round == self.round && !it.is_lost() && (is_freed || follows_loss())
+        };
+        let count = self.steps.len().min(self.definition.all().len());
+        for at in Vec::from_iter((0..count).filter(is_later)) {
+            Arc::make_mut(&mut self.steps[at]).lose(reason);
+        }
+    }
+}
+
+impl StepProgress {
+    /// Its items may be unknown, so one part without an item can stand for all of them.
+    fn lose(&mut self, reason: &str) {
+        if self.parts.iter().all(|it| it.status == StepStatus::Succeeded) {
+            self.parts.push(Part::default());
+        }
+        for part in self.parts.iter_mut().filter(|it| it.status != StepStatus::Succeeded) {
+            (part.status, part.reason) = (StepStatus::Failed, reason.to_owned());
+            part.failures.push(Failure::without_record());
+        }
+        (self.status, self.reason, self.blocked_by) = (StepStatus::Failed, reason.to_owned(), None);
+    }
+}

@@ -1,0 +1,132 @@
+//! Tests of the work that a lost cluster may have done after the end of the data.
+
+use super::missing_work::{COMMANDS, NIGHT, decision};
+use super::reruns::{HOUR, child, daily, night};
+use super::*;
+use crate::dispatch::missing_work::Terms;
+use crate::id::ClusterId;
+use crate::model::backfill::BackfillOptions;
+use crate::state::command::Stamped;
+
+impl Cluster {
+    /// Continues from the present data, `later`. The processes that run still report.
+    fn recover(&mut self, later: Duration) {
+        let (index, command) =
+            (self.bench.index(), Command::Refound { cluster: ClusterId(8), fork: None });
+        let entry = Stamped { stamp: Wall::default(), id: None, command, by: None };
+        self.bench.state.apply(LogIndex(index.0 + 1), &entry);
+        self.bench.pass(later);
+        self.apply(Command::Found { cluster: ClusterId(8) });
+        self.pass(MINUTE);
+    }
+
+    fn mark_step(&mut self, step: &str, results: Value) {
+        let mut terms = Terms::new(false);
+        terms.from = decision().about_step(step.to_owned(), values(&results));
+        self.repair_with("rerun ID", time(NIGHT), &terms).unwrap();
+    }
+}
+
+/// Returns a recovered cluster whose data ends in the first of three steps, which is lost.
+fn lost_flow() -> Cluster {
+    let mut job = daily("job", 13);
+    job["steps"] = json!([
+        { "name": "load", "results": ["all"] },
+        { "name": "pay", "parents": ["load"], "for_each": { "result": "load.all" } },
+        { "name": "mail", "parents": ["pay"] },
+    ]);
+    let mut cluster = night(&[job]);
+    cluster.recover(HOUR);
+    cluster.end("load", RunResult::new(Outcome::Lost, String::new()));
+    cluster
+}
+
+#[test]
+fn steps_after_a_lost_one_are_lost_and_start_only_with_consent() {
+    for command in COMMANDS {
+        let mut cluster = lost_flow();
+        cluster.mark_step("load", json!({ "all": "[1, 2]" }));
+        cluster.repair(command, time(NIGHT), false);
+        assert_eq!(cluster.active(), "", "{command}");
+        cluster.repair(command, time(NIGHT), true);
+        cluster.succeed("pay[1]");
+        cluster.fail("pay[2]");
+        assert!(cluster.refusal(&Terms::new(false)).starts_with("step mail: lost"));
+        cluster.repair(command, time(NIGHT), true);
+        assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["mail", "pay[2]"], "{command}");
+    }
+}
+
+#[test]
+fn each_later_step_can_be_marked() {
+    let mut cluster = lost_flow();
+    cluster.mark_step("load", json!({ "all": "[1, 2]" }));
+    cluster.mark_step("pay", json!({}));
+    cluster.mark_step("mail", json!({}));
+    cluster.assert_repaired();
+}
+
+#[test]
+fn failure_with_a_retry_left_counts_as_lost() {
+    for (retries, outcome) in [(0, Outcome::Failed), (1, Outcome::Lost)] {
+        let mut job = daily("job", 13);
+        job["retries"] = json!(retries);
+        let mut cluster = night(&[job]);
+        let id = cluster.order("job").0.execution;
+        cluster.recover(HOUR);
+        cluster.fail("job");
+        assert_eq!((cluster.row(id).outcome, cluster.active()), (outcome, String::new()));
+    }
+}
+
+#[test]
+fn remaining_times_of_a_backfill_need_consent_whatever_runs_them() {
+    let (from, to) = (time("2026-12-01T13:00:00Z"), time("2026-12-03T13:00:00Z"));
+    let mut cluster = night(&[daily("job", 13), child("next", &["job"])]);
+    cluster.succeed("job next");
+    let options = changed!(BackfillOptions::default(), from = from, to = to, includes_lost = true);
+    let plan = cluster.past((from, to)).backfill(options, None, cluster.bench.now.wall).unwrap();
+    cluster.command(RunCommand::Backfill(plan.runs)).unwrap();
+    cluster.recover(HOUR);
+    cluster.succeed("job");
+    let resume = |it: &Cluster, lost| {
+        let paused = it.bench.state.backfill_of(&job_name("job")).unwrap();
+        let mut options = paused.plan.options.clone();
+        options.includes_lost |= lost;
+        it.past((from, to))
+            .backfill(options, Some(paused), it.bench.now.wall)
+            .map(|it| it.runs.times.len())
+    };
+    assert!(resume(&cluster, false).unwrap_err().contains("and 1 more times: lost"));
+    assert_eq!(resume(&cluster, true), Ok(2));
+    assert_eq!(cluster.repair("run --for", to, false), None);
+    cluster.repair("run --for", from - HOUR * 24, false).unwrap();
+    cluster.succeed("job next");
+    cluster.repair("run --for", to, true).unwrap();
+    cluster.fail("job");
+    cluster.repair("run --for", to, false).unwrap();
+}
+
+#[test]
+fn failed_nights_that_a_rerun_had_planned_need_consent() {
+    let mut cluster = night(&[daily("job", 13)]);
+    cluster.fail("job");
+    cluster.pass(HOUR * 24);
+    cluster.fail("job");
+    cluster.rerun(|_| ());
+    cluster.recover(HOUR);
+    cluster.succeed("job");
+    assert_eq!(cluster.missing(|_| ()).total, 0);
+    assert_eq!(cluster.missing(|it| it.includes_lost = true).total, 1);
+}
+
+#[test]
+fn backup_continues_before_the_times_that_have_not_ended() {
+    let mut cluster = night(&[daily("job", 13), child("next", &["job"])]);
+    let until = |it: &Cluster| it.bench.state.decided_until(&it.job());
+    for name in ["job", "next"] {
+        assert!(until(&cluster) < time(NIGHT), "{name}");
+        cluster.succeed(name);
+    }
+    assert_eq!(until(&cluster), time(NIGHT));
+}

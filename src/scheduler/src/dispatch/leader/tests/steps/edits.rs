@@ -1,0 +1,251 @@
+//! Tests of repairs after an edit that adds work, or of which the record cannot tell.
+
+use super::links::call;
+use super::missing_work::{COMMANDS, NIGHT};
+use super::reruns::{HOUR, child, daily, night};
+use super::*;
+use crate::dispatch::missing_work::Terms;
+use crate::model::access::{Rank, Role};
+use crate::model::backfill::{BackfillOptions, Redo};
+use crate::model::workflow_run::RepeatFrom;
+use crate::planning::report::{Options, Reporter};
+use crate::verdict::Verdict;
+
+fn with_steps(steps: Value) -> Value {
+    let mut job = daily("job", 13);
+    job["steps"] = steps;
+    job
+}
+
+fn allowed() -> Terms {
+    Terms::new(false).with_repeats(true)
+}
+
+impl Cluster {
+    pub(super) fn refusal(&self, terms: &Terms) -> String {
+        let at = time(NIGHT);
+        self.past((at, at)).of_time(at, &Values::new(), terms).unwrap_err().to_string()
+    }
+
+    /// Returns the times that a backfill would run, followed by its notes.
+    fn backfill_notes(
+        &self,
+        (from, to): (&str, &str),
+        set: fn(&mut BackfillOptions),
+    ) -> (usize, String) {
+        let mut options = changed!(BackfillOptions::default(), from = time(from), to = time(to));
+        set(&mut options);
+        let plan = self
+            .past((options.from, options.to))
+            .backfill(options, None, self.bench.now.wall)
+            .unwrap();
+        (plan.runs.times.len(), plan.notes.into_values().collect())
+    }
+}
+
+#[test]
+fn items_are_known_by_their_values_through_any_lists() {
+    let job = |list: Value| with_steps(json!([{ "name": "pay", "for_each": list }]));
+    for command in COMMANDS {
+        let mut cluster = night(&[job(json!(["eu", "us", "us", "aisa"]))]);
+        cluster.finish(|it| if it == "pay[aisa]" { Outcome::Failed } else { Outcome::Succeeded });
+        cluster.put(job(json!(["asia", "us"])));
+        cluster.repair(command, time(NIGHT), false);
+        assert_eq!(cluster.finish(|_| Outcome::Failed), ["pay[asia]"], "{command}");
+        cluster.put(job(json!(["us", "eu", "us", "us", "asia"])));
+        cluster.repair(command, time(NIGHT), false);
+        assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["pay[asia]", "pay[us]"], "{command}");
+        cluster.assert_repaired();
+    }
+}
+
+#[test]
+fn work_of_which_the_record_cannot_tell_needs_consent() {
+    let mail = json!({ "name": "mail" });
+    let edits = [
+        (with_steps(json!([{ "name": "payment" }, mail])), "the finished step pay", "mail payment"),
+        (with_steps(json!([{ "name": "pay" }, mail])), "", "mail"),
+        (with_steps(json!([{ "name": "pay" }, mail, { "name": "new" }])), "", "mail new"),
+        (daily("job", 13), "step pay (run", "job"),
+    ];
+    for (command, (job, why, ran)) in
+        COMMANDS.into_iter().flat_map(|it| edits.iter().map(move |edit| (it, edit)))
+    {
+        if command == "rerun ID" && *ran == "job" {
+            continue;
+        }
+        let mut cluster = night(&[with_steps(json!([{ "name": "pay" }, mail]))]);
+        cluster.succeed("pay");
+        cluster.fail("mail");
+        cluster.put(job.clone());
+        if !why.is_empty() {
+            let refusal = cluster.refusal(&Terms::new(true));
+            assert!(refusal.contains(why) && refusal.contains("--allow-repeats"), "{refusal}");
+            cluster.repair(command, time(NIGHT), true);
+            assert_eq!(cluster.active(), "", "{command}: {ran}");
+        }
+        cluster.repair_with(command, time(NIGHT), &Terms::new(false).with_repeats(!why.is_empty()));
+        assert_eq!(cluster.finish(|_| Outcome::Succeeded).join(" "), *ran, "{command}");
+    }
+}
+
+#[test]
+fn step_that_was_removed_and_has_come_back_stays_done() {
+    let both = with_steps(json!([{ "name": "pay" }, { "name": "mail" }]));
+    let mut cluster = night(std::slice::from_ref(&both));
+    cluster.succeed("pay");
+    cluster.fail("mail");
+    cluster.put(with_steps(json!([{ "name": "mail" }])));
+    cluster.repair("run --for", time(NIGHT), false);
+    cluster.fail("mail");
+    cluster.put(both);
+    cluster.repair("run --for", time(NIGHT), false);
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["mail"]);
+    cluster.assert_repaired();
+}
+
+#[test]
+fn step_that_gets_or_loses_its_list_needs_consent() {
+    let job = |list: Value| with_steps(json!([{ "name": "pay", "for_each": list }]));
+    let mut cluster = night(&[job(json!([1, 2]))]);
+    cluster.succeed("pay[1]");
+    cluster.fail("pay[2]");
+    cluster.put(with_steps(json!([{ "name": "pay" }])));
+    assert!(cluster.refusal(&Terms::new(true)).contains("got or lost its for_each"));
+    cluster.repair_with("rerun", time(NIGHT), &allowed());
+    assert_eq!(cluster.active(), "pay");
+}
+
+#[test]
+fn changed_input_needs_consent_and_what_the_job_asks_for_is_only_listed() {
+    let mut cluster = night(&[with_steps(json!([
+        { "name": "create", "results": ["id"] }, { "name": "bill", "parents": ["create"] },
+        { "name": "send", "parents": ["bill"] },
+        { "name": "drop", "run_on": "always", "undoes": ["create"] },
+    ]))]);
+    cluster.give("create", json!({ "id": "1" }));
+    cluster.succeed("bill");
+    cluster.fail("send");
+    cluster.succeed("drop");
+    let refusal = cluster.refusal(&Terms::new(true));
+    assert!(
+        refusal.contains("again: step bill (its input from step create changes);"),
+        "{refusal}"
+    );
+    assert_eq!(cluster.missing(|_| ()).total, 0);
+    let plan = cluster.missing(|it| it.allows_repeats = true);
+    let listed = plan.runs[0].repeats.iter().map(|it| (&*it.reason, it.needs_consent));
+    assert_eq!(
+        Vec::from_iter(listed),
+        [
+            ("its input from step create changes", true),
+            ("it was undone", false),
+            ("it has run_on: always", false)
+        ]
+    );
+}
+
+#[test]
+fn no_way_to_ask_for_everything_includes_lost_work() {
+    let at = time(NIGHT);
+    for (jobs, lost) in [
+        ([with_steps(json!([{ "name": "a" }, { "name": "b" }])), child("next", &["job"])], "b"),
+        ([daily("job", 13), child("next", &["job"])], "job"),
+        ([daily("job", 13), child("next", &["job"])], "next"),
+    ] {
+        let mut cluster = night(&jobs);
+        cluster.finish(|it| if it == lost { Outcome::Lost } else { Outcome::Succeeded });
+        let past = cluster.past((at, at));
+        for includes_lost in [false, true] {
+            let mut terms = Terms::new(includes_lost).with_repeats(true);
+            assert_eq!(past.whole(at, &Values::new(), &terms).is_ok(), includes_lost, "{lost}");
+            for from in [RepeatFrom::Start, RepeatFrom::Step("b".to_owned())]
+                .into_iter()
+                .filter(|_| lost == "b")
+            {
+                terms.from = from;
+                let work = past.of_run(&past.pages[0].rows[0], &terms).unwrap();
+                assert_eq!(work.complete().is_ok(), includes_lost);
+            }
+        }
+        let night = (NIGHT, NIGHT);
+        assert_eq!(cluster.backfill_notes(night, |it| it.is_whole = true).0, 0, "{lost}");
+        assert_eq!(cluster.backfill_notes(night, |it| it.redo = Redo::All).0, 0, "{lost}");
+        let with_lost = |it: &mut BackfillOptions| (it.redo, it.includes_lost) = (Redo::All, true);
+        assert_eq!(cluster.backfill_notes(night, with_lost).0, 1, "{lost}");
+    }
+}
+
+#[test]
+fn night_without_steps_keeps_its_time_and_its_date_after_a_new_zone() {
+    for command in ["rerun", "backfill", "run --for"] {
+        let mut job = daily("job", 13);
+        let mut cluster = night(&[job.clone()]);
+        cluster.fail("job");
+        job["timezone"] = json!("Pacific/Auckland");
+        cluster.put(job);
+        cluster.repair(command, time(NIGHT), false);
+        assert_eq!(cluster.variable("job", "DATE"), &NIGHT[..10], "{command}");
+        cluster.succeed("job");
+        cluster.assert_repaired();
+    }
+}
+
+#[test]
+fn backfill_needs_consent_where_another_schedule_or_default_may_have_done_the_work() {
+    let mut job = daily("job", 13);
+    job["params"] = json!({ "mode": "old" });
+    let mut cluster = night(&[job.clone()]);
+    cluster.succeed("job");
+    let past_day = ("2026-12-01T13:00:00Z", "2026-12-01T13:00:00Z");
+    cluster.repair("backfill", time(past_day.0), false);
+    cluster.succeed("job");
+    job["params"]["mode"] = json!("new");
+    cluster.put(job.clone());
+    let (count, note) = cluster.backfill_notes(past_day, |_| ());
+    assert!(count == 0 && note.contains("the defaults of its day"), "{count}: {note}");
+    job["schedule"] = json!("30 */6 * * *");
+    cluster.put(job);
+    let days = ("2026-12-23T00:00:00Z", NIGHT);
+    let (count, note) = cluster.backfill_notes(days, |_| ());
+    assert!(count == 4 && note.contains("by an earlier schedule"), "{count}: {note}");
+    assert_eq!(cluster.backfill_notes(days, |it| it.allows_repeats = true).0, 7);
+}
+
+#[test]
+fn called_run_with_work_gets_other_parameters_only_with_consent() {
+    let job = |size: u32| {
+        let mut step = call("inner");
+        step["executor_config"]["params"] = json!(json!({ "size": size }).to_string());
+        with_steps(json!([step]))
+    };
+    let inner = json!({ "name": "inner", "params": { "size": 0 }, "tags": { "dc": "1:1" },
+                        "steps": [{ "name": "pay" }, { "name": "mail" }] });
+    let mut cluster = night(&[job(1), inner]);
+    cluster.succeed("pay");
+    cluster.fail("mail");
+    cluster.put(job(2));
+    cluster.repair("rerun ID", time(NIGHT), false);
+    assert_eq!(cluster.active(), "");
+    cluster.repair_with("rerun ID", time(NIGHT), &allowed());
+    assert_eq!(cluster.active(), "pay mail");
+}
+
+#[test]
+fn rerun_of_a_tolerated_failure_leaves_its_night_on_time() {
+    let mut cluster = night(&[with_steps(json!([{ "name": "fetch", "may_fail": true }]))]);
+    cluster.fail("fetch");
+    cluster.pass(HOUR);
+    cluster.repair("rerun ID", time(NIGHT), false);
+    cluster.succeed("fetch");
+    let (state, at) = (&cluster.bench.state, time(NIGHT));
+    let options = Options::new(at, at, state.default_zone(), Role::whole(Rank::Admin));
+    let mut reporter = Reporter::new(state, options, cluster.bench.now.wall).unwrap();
+    while let Some((job, select)) = reporter.next_query() {
+        reporter
+            .read(cluster.store.page(&Query { job, open: Vec::new(), select }).unwrap())
+            .unwrap();
+    }
+    let counts = &reporter.finish().jobs[0].counts;
+    assert_eq!(counts.get(&Verdict::OnTime), Some(&1), "{counts:?}");
+}

@@ -1,0 +1,173 @@
+//! The scheduled times that a job has had, whatever its schedule and its time zone are now.
+//!
+//! A night keeps the time and the date with which it was recorded. So after a new schedule, a day
+//! means the time that was recorded on it, and not the one that the job would have today.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chrono::NaiveDate;
+
+use super::check::Repetition;
+use super::past::Past;
+use crate::dispatch::run_times::{self, period, zone_at};
+use crate::dispatch::timing::{Schedules, local_text, time_zone_of};
+use crate::model::backfill::TIMES_MAX;
+use crate::model::job::Job;
+use crate::model::late_times::Span;
+use crate::model::run_values::Values;
+use crate::state::State;
+use crate::time::{TICK, Wall};
+use crate::verdict::recorded::is_called;
+use crate::verdict::{Accounts, may_have_effect};
+
+/// The largest difference between two time zones.
+const ZONES_APART: Duration = Duration::from_secs(26 * 3_600);
+
+/// An interval has times with microseconds, and people write seconds.
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Past {
+    /// Begins to read the records that a client can mean by a day or a time.
+    ///
+    /// # Errors
+    /// If the text is neither, or the job is scheduled several times on that day.
+    pub fn for_text(state: &State, job: &Job, text: &str, now: Wall) -> Result<Self, String> {
+        let (from, to) = period(text, &time_zone_of(state, &job.spec), now)?;
+        if from == to {
+            return Ok(Self::new(state, job, (from, from + (SECOND - TICK))));
+        }
+        let roots = state.firsts_of(&job.spec.name);
+        let roots = roots.iter().filter(|_| job.spec.is_child()).filter_map(|it| state.job(it));
+        if roots.map(|it| &**it).chain([job]).any(|it| times_in(state, it, (from, to), 2).len() > 1)
+        {
+            run_times::meant_by(state, job, text, now)?;
+        }
+        Ok(Self::new(state, job, (from - ZONES_APART, to + ZONES_APART)))
+    }
+
+    /// Returns the recorded time that a client means, or else that of the present schedule.
+    ///
+    /// # Errors
+    /// If there is none, or more than one.
+    pub fn meant_by(&self, text: &str, now: Wall) -> Result<Wall, String> {
+        let (state, job) = (&self.state, &self.job);
+        let zone = time_zone_of(state, &job.spec);
+        let (from, to) = period(text, &zone, now)?;
+        let is_meant = |(time, day): &(Wall, NaiveDate)| match from == to {
+            true => (from..from + SECOND).contains(time),
+            false => *day == zone.local(from).date_naive(),
+        };
+        let recorded = self.recorded_times(&self.accounts(Values::new()));
+        let shown = |time| local_text(state, &job.spec, time);
+        match Vec::from_iter(recorded.into_iter().filter(is_meant).map(|it| it.0))[..] {
+            [only] => Ok(only),
+            [first, second, ..] if from != to => Err(format!(
+                "the job has had several scheduled times on {text}: name one, such as {} or {}",
+                shown(first),
+                shown(second)
+            )),
+            _ => run_times::meant_by(state, job, text, now),
+        }
+    }
+
+    /// Returns whether a run of the job was for this time.
+    pub fn has_record(&self, time: Wall) -> bool {
+        !self.accounts(Values::new()).runs_for(time).is_empty()
+    }
+
+    /// Returns the scheduled times that have records, each with the date that its run had.
+    fn recorded_times(&self, accounts: &Accounts) -> BTreeMap<Wall, NaiveDate> {
+        let (state, job, mut all) = (&self.state, &self.job, BTreeMap::new());
+        // Without a schedule, each time that a client chooses is other work.
+        let is_scheduled =
+            !job.spec.is_child() && Schedules::default().unbounded(state, job).is_some();
+        for run in accounts.runs.iter().filter(|it| it.results.is_regular || is_scheduled) {
+            let first = &run.records[0];
+            let written =
+                first.course.workflow.as_ref().and_then(|it| it.times.time.get(..10)?.parse().ok());
+            let times = first.span.map_or_else(|| vec![first.time()], |it| self.times_of(it));
+            for time in times.into_iter().filter(|_| !is_called(first)) {
+                let day = || zone_at(state, job, time).local(time).date_naive();
+                all.entry(time).or_insert_with(|| written.unwrap_or_else(day));
+            }
+        }
+        all
+    }
+
+    /// Returns the ends of a range of missed times, and the times of former schedules in it.
+    fn times_of(&self, Span { first, last, .. }: Span) -> Vec<Wall> {
+        let formers = self.job.recent.schedules.iter().flat_map(|it| {
+            let from = first.max(it.since + TICK).max(self.period.0);
+            let to = last.min(it.until).min(self.period.1);
+            times_in(&self.state, &self.job.with_schedule(it), (from, to), TIMES_MAX)
+        });
+        formers.chain([first, last]).collect()
+    }
+}
+
+/// Returns the first `most` scheduled times of a job in a period.
+fn times_in(state: &State, job: &Job, (from, to): (Wall, Wall), most: usize) -> Vec<Wall> {
+    let mut schedules = Schedules::default();
+    let Some(next) = schedules.unbounded(state, job).filter(|_| from <= to) else {
+        return Vec::new();
+    };
+    let all = std::iter::successors(next(from - TICK), |time| next(*time));
+    all.take_while(|time| *time <= to).take(most).collect()
+}
+
+/// The recorded times of a job that its present schedule does not have.
+#[derive(Debug, Default)]
+pub(crate) struct FormerTimes {
+    /// The present times whose days had one other time, each with that time.
+    moved: BTreeMap<Wall, Wall>,
+    /// The other former times with an effect, each with the period that it may have covered.
+    unmatched: BTreeMap<Wall, (Wall, Wall)>,
+}
+
+impl FormerTimes {
+    pub(crate) fn of(past: &Past, accounts: &Accounts) -> Self {
+        let (state, job, mut it) = (&past.state, &past.job, Self::default());
+        let (mut schedules, zone) = (Schedules::default(), time_zone_of(state, &job.spec));
+        let Some(next) = schedules.unbounded(state, job).filter(|_| !job.spec.is_child()) else {
+            return it;
+        };
+        let recorded = past.recorded_times(accounts);
+        let mut counts: BTreeMap<NaiveDate, usize> = BTreeMap::new();
+        recorded.values().for_each(|day| *counts.entry(*day).or_default() += 1);
+        let with_effect =
+            accounts.runs.iter().filter(|it| it.records.iter().any(|it| may_have_effect(it)));
+        let with_effect = BTreeSet::from_iter(with_effect.map(|it| it.records[0].time()));
+        for (&time, day) in recorded.iter().filter(|(time, _)| next(**time - TICK) != Some(**time))
+        {
+            let (from, to) = period(&day.to_string(), &zone, time).unwrap_or((time, time));
+            let present =
+                next(from - TICK).filter(|it| *it <= to && next(*it).is_none_or(|it| it > to));
+            match present.filter(|it| counts[day] == 1 && !recorded.contains_key(it)) {
+                Some(present) => drop(it.moved.insert(present, time)),
+                None if with_effect.contains(&time) => {
+                    let later = next(time).map_or(to, |it| it.max(to));
+                    it.unmatched.insert(time, (from, later.min(job.cursor)));
+                }
+                None => {}
+            }
+        }
+        it
+    }
+
+    /// Returns the recorded time that stands for a time of the present schedule.
+    pub(crate) fn recorded(&self, time: Wall) -> Wall {
+        self.moved.get(&time).copied().unwrap_or(time)
+    }
+
+    /// Returns the finding for a time without a record whose work a former time may have done.
+    pub(crate) fn overlap(&self, past: &Past, time: Wall) -> Option<Repetition> {
+        let near = [self.unmatched.range(..time).next_back(), self.unmatched.range(time..).next()];
+        let (former, _) =
+            near.into_iter().flatten().find(|it| (it.1.0..=it.1.1).contains(&time))?;
+        Some(Repetition::of_run(format!(
+            "the record cannot tell whether the run for {}, by an earlier schedule, has done it",
+            local_text(&past.state, &past.job.spec, *former)
+        )))
+    }
+}
