@@ -173,7 +173,9 @@ impl Leader {
             job.spec.rules().params.with_defaults(of_round.unwrap_or(&time.account.params).clone());
         let changed =
             Vec::from_iter(params.iter().filter(|it| old.get(it.0) != Some(it.1)).map(|it| it.0));
-        if !changed.is_empty() && !time.records.iter().any(|it| may_have_effect(it)) {
+        let has_work =
+            time.account.has_work_to_keep() || time.records.iter().any(|it| may_have_effect(it));
+        if !changed.is_empty() && !has_work {
             return call;
         }
         // A new default does not change the work that has begun. Another value in the step does.
