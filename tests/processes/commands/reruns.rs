@@ -122,3 +122,39 @@ fn times_behind_a_failed_one_are_shown_with_their_cause() {
     assert!(status.contains("runs waiting for an earlier one"), "{status}");
     assert!(status.contains("-> rerun the earlier time"), "{status}");
 }
+
+#[test]
+fn night_is_repaired_after_a_new_schedule_and_a_renamed_step_needs_consent() {
+    let nights = Nights::start();
+    let flow = |schedule: &str, first: &str| {
+        let steps =
+            [first, "mail"].map(|it| json!({ "name": it, "executor_config": nights.work(it, "") }));
+        json!({ "name": "flow", "schedule": schedule, "executor": "steps", "steps": steps })
+    };
+    let plain = |schedule: &str| {
+        let work = nights.work("plain", "$CRONCLAVE_TIME");
+        json!({ "name": "plain", "schedule": schedule, "executor": "shell", "executor_config": work })
+    };
+    let (night, day) = (["plain 2026-01-01T00:00:00Z"], "--for 2026-01-01 --wait 20s");
+    nights.save(&plain("@yearly"));
+    nights.set_broken("plain", true);
+    nights.check(&format!("job run plain {day}"), 1, &night);
+    nights.save(&plain("0 5 1 1 *"));
+    nights.check(&format!("job run plain {day} --whole"), 1, &night);
+    nights.set_broken("plain", false);
+    let failed = nights.newest("/v1/jobs/plain/runs");
+    nights.check(&format!("run rerun {failed} --wait 20s"), 0, &night);
+    assert!(nights.shell.say(&["run", "list", "plain"]).contains(&failed));
+
+    let mut first = flow("@yearly", "pay");
+    first["steps"][1]["parents"] = json!(["pay"]);
+    nights.save(&first);
+    nights.set_broken("mail", true);
+    nights.check(&format!("job run flow {day}"), 1, &["pay", "mail"]);
+    let mut renamed = flow("0 5 1 1 *", "payment");
+    renamed["steps"][1]["parents"] = json!(["payment"]);
+    nights.save(&renamed);
+    let refusal = nights.check(&format!("job run flow {day}"), 1, &[]);
+    assert!(refusal.contains("the finished step pay, which is gone"), "{refusal}");
+    nights.check(&format!("job run flow {day} --allow-repeats"), 1, &["payment", "mail"]);
+}

@@ -59,3 +59,19 @@ pub(super) fn finish(cluster: &Cluster) {
     let runs = get(cluster, "/v1/jobs/called/runs");
     assert_eq!(runs.as_array().map(Vec::len), Some(1), "{runs:#}");
 }
+
+/// Checks that a recovery has ended both runs, and that a rerun with other tags keeps their work.
+pub(super) fn rerun_after_recovery(cluster: &Cluster, outcome: &str) {
+    let run = wait(outcome, || {
+        Some(get(cluster, ANSWERS[0].1)[0].take()).filter(|run| run["outcome"] == outcome)
+    });
+    let repeat = format!("/v1/jobs/caller/runs/{}/repeat", run["id"].as_str().expect("it has one"));
+    let unasked = cluster.post(0, &format!("{repeat}?dry_run"), "{}").expect("it answers");
+    assert_eq!(unasked.text.contains("step sum: lost"), outcome == "lost", "{}", unasked.text);
+    let mut called = get(cluster, "/v1/jobs/called");
+    called["steps"][1]["tags"] = json!({ "seat": "0:1" });
+    post(cluster, "/v1/jobs", &called);
+    post(cluster, "/v1/unpause", &json!({}));
+    post(cluster, &repeat, &json!({ "lost": true }));
+    finish(cluster);
+}

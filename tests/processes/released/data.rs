@@ -7,6 +7,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use nix::sys::signal::Signal;
 use reqwest::Method;
@@ -319,6 +320,22 @@ fn three_servers_go_on_with_the_leases_yaml_texts_and_unknown_times_of_version_0
             keys::check(&mut cluster, &golden);
             leased_runs::check(&cluster, &golden);
         }
+    }
+}
+
+#[test]
+fn open_runs_of_versions_0_6_and_0_7_end_with_a_recovery_and_are_rerun_after_an_edit() {
+    let releases = [(EARLIER[3], "cancelled"), (RELEASE, "lost")];
+    for (release, outcome) in releases.into_iter().filter(|_| old_binary().is_none()) {
+        let mut cluster = prepare();
+        let data = cluster.nodes[0].dir.join("data");
+        copy(&golden(release).join("s0"), &data);
+        let mut recover = Command::new(env!("CARGO_BIN_EXE_cronclave"));
+        recover.args(["raft", "recover", "--unsafe", "--yes", "s0"]).arg(data);
+        let recovered = recover.output().expect("the binary starts");
+        assert!(recovered.status.success(), "{recovered:?}");
+        cluster.spawn(0);
+        called_job::rerun_after_recovery(&cluster, outcome);
     }
 }
 

@@ -111,6 +111,25 @@ async fn what_was_due_since_the_backup_runs_once_if_it_is_asked_for() {
 }
 
 #[tokio::test]
+async fn past_times_of_a_restored_job_need_consent_except_the_one_that_is_caught_up() {
+    for query in ["catch_up", "catch_up&job=often"] {
+        let (old, new) = (Bench::start().await, Bench::start().await);
+        new.apply_level();
+        old.put("often", json!({ "schedule": "* * * * * *" })).await;
+        let backup = old.get("/v1/backup").await.text;
+        for owner in 0..10 {
+            new.put("other", json!({ "owner": owner.to_string() })).await;
+        }
+        assert!(new.restore(query, &backup).await.status.is_success());
+        let caught_up = new.fake.lock().jobs.open().next().and_then(|it| it.chosen_time());
+        assert!(caught_up.is_some(), "{query}");
+        let earlier = json!({ "for": "2020-01-01T00:00:00Z" }).to_string();
+        let refused = new.post("/v1/jobs/often/run", earlier).await;
+        assert!(refused.text.contains("add --lost"), "{query}: {}", refused.text);
+    }
+}
+
+#[tokio::test]
 async fn only_a_whole_restore_takes_over_the_agents_of_the_backup() {
     let (old, new) = (Bench::start().await, Bench::start().await);
     old.apply_level();

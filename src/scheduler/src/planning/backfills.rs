@@ -143,6 +143,8 @@ impl Past {
             |time| if is_own(time) { Earlier::Active } else { Earlier::of(&accounts.at(time)) };
         let times = times.take_while(|time| *time <= options.to).take(TIMES_MAX + 1);
         let times = times.map(|time| if is_own(time) { time } else { former.recorded(time) });
+        let failed = former.failed.iter().filter(|it| (options.from..=options.to).contains(it));
+        let times = times.chain(failed.copied());
         let mut all: Vec<(Wall, Earlier)> = times.map(|time| (time, earlier(time))).collect();
         all.sort_unstable();
         if all.len() > TIMES_MAX {

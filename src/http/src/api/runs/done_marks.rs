@@ -8,17 +8,14 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
-use cronclave_base::time::Wall;
 use cronclave_core::node::request::Write;
 use cronclave_jobs::history::query::Select;
-use cronclave_jobs::model::job::Job;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::missing_work::Terms;
 use cronclave_scheduler::dispatch::run_times::period;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::planning::reruns::Selection;
 use cronclave_scheduler::planning::reruns::marks::{Decision, NOTE_LEN_MAX};
-use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::Reject;
 use cronclave_scheduler::state::run_command::RunCommand;
 use schemars::JsonSchema;
@@ -86,8 +83,13 @@ pub(crate) async fn time(
     for _ in 0..ATTEMPTS_MAX {
         let (view, decision) =
             (asked.view(ApiCall::deadline()).await?, decision(&asked, &body.note)?);
-        let period =
-            period_of(&asked, (&view.state, find(&view.state, &name)?), &body.time).await?;
+        let job = find(&view.state, &name)?;
+        let period = period(&body.time, &time_zone_of(&view.state, &job.spec), asked.begun);
+        let period = period.map_err(|why| ApiError::BadRequest(format!("for {why}")))?;
+        // A night keeps its date after a change of the time zone.
+        let meant = missing_work::read_meant(&asked, (&view.state, job), &body.time).await?.ok();
+        let recorded = meant.as_ref().filter(|(past, time)| past.has_record(*time));
+        let period = recorded.map_or(period, |(_, time)| (*time, *time));
         let planner =
             missing_work::read_history(&asked, &view.state, Selection::for_mark(&name, period))
                 .await?;
@@ -96,7 +98,15 @@ pub(crate) async fn time(
         let results =
             body.results.iter().map(|(name, it)| (name.trim().to_ascii_lowercase(), it.into()));
         let decision = decision.with_results(results.collect(), &recent.rows);
-        let mark = compute(move || planner.mark(&job, decision)).await;
+        let mark = compute(move || {
+            let unlisted = |why| {
+                meant
+                    .and_then(|(past, time)| decision.clone().about_doubt(&past, time))
+                    .unwrap_or(Err(why))
+            };
+            planner.mark(&job, decision.clone()).or_else(unlisted)
+        })
+        .await;
         let mut mark = mark.expect("a plan only reads").map_err(ApiError::Conflict)?;
         let (time, job) = (mark.request.time.unwrap_or_default(), find(&view.state, &name)?);
         let past = missing_work::read_time(&asked, &view.state, job, time).await?;
@@ -131,20 +141,6 @@ pub(crate) async fn step(
     terms.from = decision(&asked, &note)?.about_step(step, results);
     missing_work::check_level(&asked.view(ApiCall::deadline()).await?.state)?;
     begin_round(&asked, (&name, &id), &terms).await
-}
-
-/// Returns the period that a client means. A night keeps its date after a change of the time zone.
-async fn period_of(
-    asked: &ApiCall,
-    (state, job): (&State, &Job),
-    text: &str,
-) -> Result<(Wall, Wall), ApiError> {
-    let period = period(text, &time_zone_of(state, &job.spec), asked.begun);
-    let (from, to) = period.map_err(|why| ApiError::BadRequest(format!("for {why}")))?;
-    Ok(match missing_work::read_meant(asked, (state, job), text).await? {
-        Ok((past, time)) if past.has_record(time) => (time, time),
-        Ok(_) | Err(_) => (from, to),
-    })
 }
 
 fn decision(asked: &ApiCall, note: &str) -> Result<Decision, ApiError> {

@@ -120,7 +120,7 @@ pub(crate) async fn plan_time(
     let text = options.time.trim().to_owned();
     let (past, time) = match read_meant(asked, (state, job), &text).await? {
         Ok(meant) => meant,
-        Err(why) if meant_by(state, job, &text, asked.begun).is_ok() => {
+        Err(why) if meant_by(state, job, &text, asked.begun).err().as_ref() != Some(&why) => {
             return Err(ApiError::BadRequest(why));
         }
         // The leader says what is wrong with a time.
@@ -136,15 +136,22 @@ pub(crate) async fn plan_time(
         past.check_order(time)?;
     }
     let (given, terms) = (options.params.clone(), terms_of(asked));
+    let is_named = asked.params.flag("whole");
     let planned = compute(move || {
-        let work = if is_whole { Ok(None) } else { past.of_time(time, &given, &terms) };
+        let work = if is_named { Ok(None) } else { past.of_time(time, &given, &terms) };
         (work, past.whole(time, &given, &terms).map(drop))
     });
     let work = match planned.await.expect("a plan only reads") {
+        // `?again` asks for a whole run, but does not say that the user knows of finished work.
+        (work, whole) if is_whole => {
+            let repeats = !is_named && !work.is_ok_and(|it| it.is_some_and(|it| !it.keeps_work()));
+            let warning = "all work of that time runs again, also what has succeeded";
+            return Ok(whole.map(|()| repeats.then(|| warning.to_owned()))?);
+        }
         (Ok(Some(work)), _) => work,
         (Ok(None), whole) => {
             let warning = "this time was done before, and runs again";
-            return Ok(whole.map(|()| (!is_whole).then(|| warning.to_owned()))?);
+            return Ok(whole.map(|()| Some(warning.to_owned()))?);
         }
         (Err(RepeatError::Active), whole)
             if is_forced || job.spec.concurrency == Concurrency::Replace =>

@@ -29,6 +29,8 @@ pub enum WorkflowError {
     ResultNotKept { step: String, value: Source, giver: String },
     #[error("step {step} cannot be marked as done: {why}")]
     NotMarkable { step: String, why: String },
+    #[error("the job no longer has the failed step {0}: mark the time as done")]
+    FailedStepRemoved(String),
 }
 
 /// The reason of a failed step is stored as text.

@@ -122,7 +122,10 @@ impl<'a> Selection<'a> {
                 let first = find(name)?;
                 it.asked = it.all(|at, facts| at == first || facts.before.contains(&first));
             }
-            RepeatFrom::Failures => it.add_failures()?,
+            RepeatFrom::Failures => it.add_failures().map_err(|nothing| {
+                let removed = last.failures().next().map(|(step, _)| step.name.clone());
+                removed.map_or(nothing, WorkflowError::FailedStepRemoved)
+            })?,
             RepeatFrom::Done(mark) => {
                 let done = *it.marked.insert(find(&mark.step)?);
                 it.again.remove(&done);

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::check::Repetition;
-use super::recorded_times::FormerTimes;
+use super::recorded_times::{FormerTimes, ZONES_APART, had_other_schedule};
 use super::terms::Terms;
 use super::work::Work;
 use crate::dispatch::awaited_runs::last_unskipped;
@@ -40,10 +41,11 @@ pub struct Past {
 }
 
 impl Past {
-    /// Begins to read a period, and the scheduled times on both sides of it. `state` must not be
-    /// newer than the history.
+    /// Begins to read a period, and the times around it whose runs may have done its work. `state`
+    /// must not be newer than the history.
     pub fn new(state: &State, job: &Job, (from, to): (Wall, Wall)) -> Self {
-        let mut schedules = Schedules::default();
+        let margin = if had_other_schedule(job, (from, to)) { ZONES_APART } else { Duration::ZERO };
+        let (mut schedules, from, to) = (Schedules::default(), from - margin, to + margin);
         let from = schedules.before(state, job, from).unwrap_or(from);
         let to = schedules.unbounded(state, job).and_then(|next| next(to)).unwrap_or(to);
         let (period, unread) = ((from, to), vec![job.spec.name.clone()]);
@@ -134,6 +136,14 @@ impl Past {
         let (accounts, named) = self.accounts_with(given)?;
         let former = FormerTimes::of(self, &accounts);
         self.of_records(&accounts.with_records(time, &named), (&former, &named), terms)
+    }
+
+    /// Returns the parameters of a time if a lost cluster may have run it, and it has no record.
+    pub(crate) fn unrecorded_doubt(&self, time: Wall) -> Option<Values> {
+        let (accounts, named) = self.accounts_with(&Values::new()).ok()?;
+        let time = accounts.with_records(time, &named);
+        (time.records.is_empty() && self.state.may_have_run(&self.job, &time))
+            .then_some(time.account.params)
     }
 
     /// Returns a run with all work of a time, and with all its child jobs.

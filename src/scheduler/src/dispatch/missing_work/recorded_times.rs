@@ -21,8 +21,8 @@ use crate::time::{TICK, Wall};
 use crate::verdict::recorded::is_called;
 use crate::verdict::{Accounts, may_have_effect};
 
-/// The largest difference between two time zones.
-const ZONES_APART: Duration = Duration::from_secs(26 * 3_600);
+/// The largest difference between two time zones, which is also longer than a day.
+pub(super) const ZONES_APART: Duration = Duration::from_secs(26 * 3_600);
 
 /// An interval has times with microseconds, and people write seconds.
 const SECOND: Duration = Duration::from_secs(1);
@@ -39,8 +39,11 @@ impl Past {
         }
         let roots = state.firsts_of(&job.spec.name);
         let roots = roots.iter().filter(|_| job.spec.is_child()).filter_map(|it| state.job(it));
-        if roots.map(|it| &**it).chain([job]).any(|it| times_in(state, it, (from, to), 2).len() > 1)
-        {
+        // The records of such a day can be many, and would give no other answer.
+        let is_frequent = |it: &Job| {
+            !had_other_schedule(it, (from, to)) && times_in(state, it, (from, to), 2).len() > 1
+        };
+        if roots.map(|it| &**it).chain([job]).any(is_frequent) {
             run_times::meant_by(state, job, text, now)?;
         }
         Ok(Self::new(state, job, (from - ZONES_APART, to + ZONES_APART)))
@@ -58,16 +61,39 @@ impl Past {
             true => (from..from + SECOND).contains(time),
             false => *day == zone.local(from).date_naive(),
         };
-        let recorded = self.recorded_times(&self.accounts(Values::new()));
+        let accounts = self.accounts(Values::new());
+        let mut meant = Vec::from_iter(
+            self.recorded_times(&accounts).into_iter().filter(is_meant).map(|it| it.0),
+        );
+        // A job without a schedule has the times of its callers. Of several, the undone ones count.
+        if meant.is_empty()
+            && Schedules::default().unbounded(state, job).is_none()
+            && !job.spec.is_child()
+        {
+            let called = accounts.runs.iter().map(|it| &it.records[0]).filter(|it| is_called(it));
+            let called = BTreeSet::from_iter(
+                called.map(|it| (it.time(), zone.local(it.time()).date_naive())),
+            );
+            meant.extend(called.into_iter().filter(is_meant).map(|it| it.0));
+            let is_single = meant.len() == 1;
+            meant.retain(|it| is_single || !accounts.at(*it).verdict().is_success());
+        }
         let shown = |time| local_text(state, &job.spec, time);
-        match Vec::from_iter(recorded.into_iter().filter(is_meant).map(|it| it.0))[..] {
+        match meant[..] {
             [only] => Ok(only),
             [first, second, ..] if from != to => Err(format!(
                 "the job has had several scheduled times on {text}: name one, such as {} or {}",
                 shown(first),
                 shown(second)
             )),
-            _ => run_times::meant_by(state, job, text, now),
+            _ => {
+                let time = run_times::meant_by(state, job, text, now)?;
+                Ok(if time <= job.cursor {
+                    FormerTimes::of(self, &accounts).recorded(time)
+                } else {
+                    time
+                })
+            }
         }
     }
 
@@ -106,6 +132,14 @@ impl Past {
     }
 }
 
+/// Returns whether a job has had another schedule within a day of a period.
+pub(super) fn had_other_schedule(job: &Job, (from, to): (Wall, Wall)) -> bool {
+    job.recent
+        .schedules
+        .iter()
+        .any(|it| it.since <= to + ZONES_APART && from - ZONES_APART <= it.until)
+}
+
 /// Returns the first `most` scheduled times of a job in a period.
 fn times_in(state: &State, job: &Job, (from, to): (Wall, Wall), most: usize) -> Vec<Wall> {
     let mut schedules = Schedules::default();
@@ -123,6 +157,8 @@ pub(crate) struct FormerTimes {
     moved: BTreeMap<Wall, Wall>,
     /// The other former times with an effect, each with the period that it may have covered.
     unmatched: BTreeMap<Wall, (Wall, Wall)>,
+    /// The former times that have failed, and that no present one stands for.
+    pub(crate) failed: Vec<Wall>,
 }
 
 impl FormerTimes {
@@ -145,11 +181,15 @@ impl FormerTimes {
                 next(from - TICK).filter(|it| *it <= to && next(*it).is_none_or(|it| it > to));
             match present.filter(|it| counts[day] == 1 && !recorded.contains_key(it)) {
                 Some(present) => drop(it.moved.insert(present, time)),
-                None if with_effect.contains(&time) => {
-                    let later = next(time).map_or(to, |it| it.max(to));
-                    it.unmatched.insert(time, (from, later.min(job.cursor)));
+                None => {
+                    let account = accounts.at(time);
+                    it.failed.extend(
+                        (account.has_failure() && !account.verdict().is_success()).then_some(time),
+                    );
+                    let later = next(time).map_or(to, |it| it.max(to)).min(job.cursor);
+                    it.unmatched
+                        .extend(with_effect.contains(&time).then_some((time, (from, later))));
                 }
-                None => {}
             }
         }
         it

@@ -141,6 +141,17 @@ impl Work {
         }
         if self.absent.is_empty() {
             self.pieces = MissingPiece::of_steps(next, |it| it == StepStatus::Pending);
+            // After an edit, a step can be pending although all its items are done.
+            let is_done = |it: &MissingPiece| {
+                let parts =
+                    it.step.as_ref().and_then(|name| next.named(name)).map(|it| &it.2.parts);
+                parts.is_some_and(|it| {
+                    !it.is_empty() && it.iter().all(|it| it.status == StepStatus::Succeeded)
+                })
+            };
+            if !self.pieces.iter().all(is_done) {
+                self.pieces.retain(|it| !is_done(it));
+            }
         }
     }
 

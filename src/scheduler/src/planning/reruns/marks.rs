@@ -4,16 +4,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::times::Times;
+use crate::dispatch::missing_work::Past;
 use crate::executors::references;
 use crate::id::JobName;
 use crate::model::execution::{Execution, Outcome};
-use crate::model::job::JobSpec;
+use crate::model::job::{Job, JobSpec};
 use crate::model::options::RunOn;
 use crate::model::run_details::{Mark, RunRequest};
 use crate::model::run_values::{self, Values};
 use crate::model::workflow_run::{DoneMark, RepeatFrom};
 use crate::state::State;
 use crate::state::run_command::MarkDone;
+use crate::time::Wall;
 use crate::verdict::Verdict;
 
 /// The most bytes of a note.
@@ -95,6 +97,34 @@ impl Decision {
                 return Err("the job was not scheduled then, or that time is done".to_owned());
             }
         };
+        // A child that has run by itself does not follow once more.
+        let is_decided = |child: &JobName| {
+            let skipped = times.at(child, account.time).map(|it| &it.account);
+            let is_blocked = skipped
+                .is_some_and(|it| it.verdict() == Verdict::Skipped && it.last_run().is_none());
+            !state.hides(&times.role, child) && !is_blocked
+        };
+        let mut request = RunRequest::new(account.params.clone(), Values::new());
+        request.time = Some(account.time);
+        self.into_command((state, job), request, is_decided)
+    }
+
+    /// Returns the mark for a time that a lost cluster may have run, and that no report has, such
+    /// as the rest of a backfill from before the job's creation. `None` for any other time.
+    #[doc(hidden)]
+    pub fn about_doubt(self, past: &Past, time: Wall) -> Option<Result<MarkDone, String>> {
+        let mut request = RunRequest::new(past.unrecorded_doubt(time)?, Values::new());
+        (request.time, request.is_by_present_schedule) = (Some(time), true);
+        Some(self.into_command((&past.state, &past.job), request, |_| true))
+    }
+
+    fn into_command(
+        self,
+        (state, job): (&State, &Job),
+        mut request: RunRequest,
+        is_decided: impl Fn(&JobName) -> bool,
+    ) -> Result<MarkDone, String> {
+        let name = &job.spec.name;
         run_values::check_results(&self.results)?;
         // A script can read a variable that no setting names.
         let usual = self.usual.into_iter().filter(|_| heirs(state, name).next().is_some());
@@ -102,21 +132,13 @@ impl Decision {
         if let Some(it) = needed.find(|it| !self.results.contains_key(it)) {
             return Err(format!("its child jobs need the result {it}: add --result {it}=VALUE"));
         }
-        let mut request = RunRequest::new(account.params.clone(), Values::new());
-        (request.time, request.mark) = (Some(account.time), Some(self.mark));
-        // A child that has run by itself does not follow once more.
-        let is_decided = |child: &&JobName| {
-            let skipped = times.at(child, account.time).map(|it| &it.account);
-            let is_blocked = skipped
-                .is_some_and(|it| it.verdict() == Verdict::Skipped && it.last_run().is_none());
-            !state.hides(&times.role, child) && !is_blocked
-        };
+        request.mark = Some(self.mark);
         Ok(MarkDone {
             results: self.results,
             job: name.clone(),
             revision: job.revision,
             request: Arc::new(request),
-            decided: state.children_of(name).filter(is_decided).cloned().collect(),
+            decided: state.children_of(name).filter(|it| is_decided(it)).cloned().collect(),
             read_at: state.applied().unwrap_or_default(),
         })
     }

@@ -52,9 +52,11 @@ impl State {
         self.gaps_of(job).any(|gap| {
             let is_planned =
                 gap.planned.get(&job.spec.name).is_some_and(|it| (it.0..=it.1).contains(&at));
-            // A child has one record for a whole range, which can begin before the gap.
-            let is_in_gap =
-                at <= gap.until && (gap.from <= at || gap.is_restore() || job.spec.is_child());
+            // The times of a child or a called job are those of other runs, and can be older.
+            let follows_others =
+                || job.spec.is_child() || self.jobs_linking(&job.spec.name).next().is_some();
+            let is_older = || gap.is_restore() || (time.records.is_empty() && follows_others());
+            let is_in_gap = at <= gap.until && (gap.from <= at || is_older());
             let is_newer = |it: &Execution| {
                 let decided = it.started_at.or(it.finished_at.filter(|_| it.mark().is_some()));
                 decided > Some(gap.until) && !it.course.is_in_doubt && time.account.counts(it)

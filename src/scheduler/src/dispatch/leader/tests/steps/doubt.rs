@@ -1,5 +1,6 @@
 //! Tests of the work that a lost cluster may have done after the end of the data.
 
+use super::links::call;
 use super::missing_work::{COMMANDS, NIGHT, decision};
 use super::reruns::{HOUR, child, daily, night};
 use super::*;
@@ -99,6 +100,9 @@ fn remaining_times_of_a_backfill_need_consent_whatever_runs_them() {
     };
     assert!(resume(&cluster, false).unwrap_err().contains("and 1 more times: lost"));
     assert_eq!(resume(&cluster, true), Ok(2));
+    let mark = decision().about_doubt(&cluster.past((from, to)), from + HOUR * 24);
+    cluster.command(RunCommand::MarkDone(mark.unwrap().unwrap())).unwrap();
+    assert_eq!((resume(&cluster, true), cluster.active()), (Ok(1), String::new()));
     assert_eq!(cluster.repair("run --for", to, false), None);
     cluster.repair("run --for", from - HOUR * 24, false).unwrap();
     cluster.succeed("job next");
@@ -129,4 +133,16 @@ fn backup_continues_before_the_times_that_have_not_ended() {
         cluster.succeed(name);
     }
     assert_eq!(until(&cluster), time(NIGHT));
+}
+
+#[test]
+fn job_that_a_lost_step_would_have_called_needs_consent_too() {
+    let (mut caller, mut step) = (daily("caller", 13), call("job"));
+    step["parents"] = json!(["first"]);
+    caller["steps"] = json!([{ "name": "first" }, step]);
+    let mut cluster = night(&[json!({ "tags": { "dc": "1:1" } }), caller]);
+    cluster.pass(MINUTE);
+    cluster.put(daily("other", 20));
+    cluster.recover(HOUR);
+    assert!(cluster.refusal(&Terms::new(false)).contains("add --lost"));
 }

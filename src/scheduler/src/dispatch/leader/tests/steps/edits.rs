@@ -249,3 +249,39 @@ fn rerun_of_a_tolerated_failure_leaves_its_night_on_time() {
     let counts = &reporter.finish().jobs[0].counts;
     assert_eq!(counts.get(&Verdict::OnTime), Some(&1), "{counts:?}");
 }
+
+#[test]
+fn new_times_of_a_recorded_day_do_not_repeat_its_work() {
+    let mut job = with_steps(json!([{ "name": "pay" }, { "name": "mail" }]));
+    let mut cluster = night(&[job.clone()]);
+    cluster.succeed("pay");
+    cluster.fail("mail");
+    let new_time = "2026-12-24T01:00:00Z";
+    let meant = |it: &Cluster, text| it.meant(text).1;
+    job["schedule"] = json!("0 1 * * *");
+    cluster.put(job.clone());
+    assert_eq!(meant(&cluster, new_time), time(NIGHT));
+    job["schedule"] = json!("0 1,2 * * *");
+    cluster.put(job.clone());
+    assert_eq!(meant(&cluster, &NIGHT[..10]), time(NIGHT));
+    let (past, at) = cluster.meant(new_time);
+    let refusal = past.of_time(at, &Values::new(), &Terms::new(true)).unwrap_err().to_string();
+    assert!(refusal.contains("by an earlier schedule"), "{refusal}");
+    job["schedule"] = json!("0 1 * * MON");
+    cluster.put(job);
+    cluster.repair("backfill", time(NIGHT), false);
+    assert_eq!(cluster.active(), "mail");
+}
+
+#[test]
+fn day_of_a_job_without_a_schedule_is_the_time_of_its_call() {
+    let mut caller = with_steps(json!([call("job")]));
+    caller["name"] = json!("caller");
+    let called =
+        json!({ "tags": { "dc": "1:1" }, "steps": [{ "name": "pay" }, { "name": "mail" }] });
+    let mut cluster = night(&[called, caller]);
+    cluster.succeed("pay");
+    cluster.fail("mail");
+    cluster.repair("run --for", time(NIGHT), false);
+    assert_eq!(cluster.active(), "mail");
+}

@@ -27,6 +27,13 @@ impl Cluster {
         self.read(Past::new(&self.bench.state, &self.job(), period))
     }
 
+    pub(super) fn meant(&self, text: &str) -> (Past, Wall) {
+        let now = self.bench.now.wall;
+        let past = self.read(Past::for_text(&self.bench.state, &self.job(), text, now).unwrap());
+        let time = past.meant_by(text, now).unwrap();
+        (past, time)
+    }
+
     fn backfill_of(&self, (from, to): (Wall, Wall), terms: &Terms) -> Option<BackfillTimes> {
         let mut options = changed!(BackfillOptions::default(), from = from, to = to);
         (options.includes_lost, options.allows_repeats) =
@@ -62,8 +69,7 @@ impl Cluster {
                 RunCommand::Repeat(work.complete().ok()?.rest.round?)
             }
             _ => {
-                let past = self.read(Past::for_text(state, &job, day, now).unwrap());
-                let time = past.meant_by(day, now).unwrap();
+                let (past, time) = self.meant(day);
                 let rest = past.of_time(time, &Values::new(), terms).ok()??.rest;
                 self.ask_for(&json!({}), Some(Arc::new(rest)));
                 return Some(());
