@@ -156,6 +156,26 @@ impl From<Fault> for Detection {
             Fault::RecoveryRunsTimesAgain | Fault::RecoveryStartsOpenWork => {
                 by(&["recovery"]).seen_in(CRONCLAVE)
             }
+            Fault::EditedListBeginsAnew => {
+                by(&["steps"]).plan("scenarios/edits_and_listed_repeats").seen_in(CRONCLAVE)
+            }
+            Fault::NightMovesWithSchedule
+            | Fault::NewDefaultCallsAnew
+            | Fault::RepeatsNeedNoConsent => {
+                by(&["steps"]).plan("scenarios/edits_before_repairs").seen_in(CRONCLAVE)
+            }
+            Fault::WholeRunsLostWork => {
+                by(&["steps"]).plan("scenarios/whole_repairs").seen_in(CRONCLAVE)
+            }
+            Fault::RerunMakesNightLate => {
+                by(&["verdicts"]).plan("scenarios/edits_and_listed_repeats").seen_in(CRONCLAVE)
+            }
+            Fault::LaterStepsNotInDoubt | Fault::RetryNotInDoubt | Fault::BackfillNotInDoubt => {
+                by(&["recovery"]).plan("scenarios/repairs_after_a_recovery").seen_in(CRONCLAVE)
+            }
+            Fault::BackupForgetsOpenTimes => {
+                by(&["recovery"]).plan("scenarios/repairs_after_a_restore").seen_in(CRONCLAVE)
+            }
             Fault::BacklogScannedInEachStep => {
                 by(&["expectations"]).plan("scenarios/backlog_without_collapse")
             }

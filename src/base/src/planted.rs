@@ -78,6 +78,26 @@ faults! {
         RecoveryRunsTimesAgain = "recovery-runs-times-again",
         /// A recovered cluster starts the executions that were open at the end of its data.
         RecoveryStartsOpenWork = "recovery-starts-open-work",
+        /// A rerun forgets the finished items of a list that was edited.
+        EditedListBeginsAnew = "edited-list-begins-anew",
+        /// The start of a rerun counts as that of the regular run.
+        RerunMakesNightLate = "rerun-makes-night-late",
+        /// A day means the time of the present schedule, and not the one that was recorded.
+        NightMovesWithSchedule = "night-moves-with-schedule",
+        /// A step calls a new run if a default of the called job has changed.
+        NewDefaultCallsAnew = "new-default-calls-anew",
+        /// The last check of a plan lets finished work run again without consent.
+        RepeatsNeedNoConsent = "repeats-need-no-consent",
+        /// `--whole` runs lost work without `--lost`.
+        WholeRunsLostWork = "whole-runs-lost-work",
+        /// After a recovery, the steps after a lost one are merely blocked.
+        LaterStepsNotInDoubt = "later-steps-not-in-doubt",
+        /// After a recovery, a failure with retries left is a plain failure.
+        RetryNotInDoubt = "retry-not-in-doubt",
+        /// After a recovery, the remaining times of a backfill run without `--lost`.
+        BackfillNotInDoubt = "backfill-not-in-doubt",
+        /// A backup continues after the scheduled times that wait or run.
+        BackupForgetsOpenTimes = "backup-forgets-open-times",
         /// A leader looks at all executions with a node in each step, however many there are.
         BacklogScannedInEachStep = "backlog-scanned-in-each-step",
         /// A leader claims runs at full speed until its history is too far behind, and then none.

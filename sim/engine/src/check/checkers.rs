@@ -523,9 +523,7 @@ impl Checkers {
         if let Some(node) = node.filter(|_| self.has_log()) {
             self.teams.on_launch(&mut self.judge, spec, node.name.as_str());
             self.step_runs.on_launch(&mut self.judge, spec);
-            if self.setup.is_careful && self.setup.history == Default::default() {
-                self.step_runs.check_repair(&mut self.judge, spec.execution);
-            }
+            self.step_runs.check_repair(&mut self.judge, spec.execution, &self.setup);
             self.verdicts.on_launch(&mut self.judge, spec);
         }
     }

@@ -87,4 +87,5 @@ mod violations;
 pub use self::checkers::Checkers;
 pub(crate) use self::checkers::run_records::RunKey;
 pub use self::setup::Setup;
+pub(crate) use self::step_runs::{OldWork, is_nightly};
 pub use self::violations::{Verdict, Violation};

@@ -43,6 +43,10 @@ pub struct Setup {
     pub takes_over: bool,
     /// Whether clients never insist on work that is done or lost.
     pub is_careful: bool,
+    /// Whether such clients do insist on work that is done.
+    pub may_repeat_whole: bool,
+    /// Whether clients agree to the repeats that a plan lists.
+    pub allows_repeats: bool,
 }
 
 impl Default for Setup {
@@ -68,6 +72,8 @@ impl Default for Setup {
             forbids_rejections: false,
             takes_over: false,
             is_careful: false,
+            may_repeat_whole: false,
+            allows_repeats: true,
         }
     }
 }

@@ -85,7 +85,7 @@ impl Sim {
         self.starts += 1;
         self.offer_to_aim(Trigger::Start, host);
         self.check_start(spec);
-        self.check_start_after_recovery(spec);
+        self.check_start_after_recovery(host, spec);
         self.check_lease_at_start(host, spec);
         self.check_deleted_job_at_start(spec);
         self.note_usage(host, spec);

@@ -104,6 +104,8 @@ pub(super) fn setup(plan: &Plan) -> Setup {
         history: options.history,
         takes_over: options.live_restore,
         is_careful: options.features.get(crate::plan::CAREFUL) > 0,
+        may_repeat_whole: options.features.get(crate::plan::WHOLE) > 0,
+        allows_repeats: options.features.get(crate::plan::NO_REPEATS) == 0,
         // No message is forged here.
         forbids_rejections: true,
         ..Setup::default()

@@ -38,6 +38,7 @@ request_kinds! {
     ACKNOWLEDGEMENTS: Acknowledge = "acknowledge";
     RERUNS: RerunMissing = "rerun-missing", MarkDone = "mark-done";
     SURVIVORS: GiveUp = "give-up";
+    STEPS: Edit = "edit";
 }
 
 /// The fields that jobs have in Dkron, and forms of their schedules and commands.
@@ -59,8 +60,28 @@ pub(crate) const CERTIFICATES: &str = "certificates";
 /// With any number above 0, the run ends with the loss of all servers, and a recovery.
 pub(crate) const RECOVERY: &str = "recovery";
 
+/// With any number above 0, the cluster after that loss is restored from a backup instead.
+pub(crate) const FROM_BACKUP: &str = "from-backup";
+
 /// With any number above 0, clients never insist on work that is done or lost.
 pub(crate) const CAREFUL: &str = "careful";
+
+/// The percentage of the repairs in which careful clients insist on finished work after all.
+pub(crate) const WHOLE: &str = "whole";
+
+/// With any number above 0, clients never give `--allow-repeats`. Otherwise they always do.
+pub(crate) const NO_REPEATS: &str = "no-repeats";
+
+/// The weight of small edits among the requests. Clients then also rerun jobs without steps by
+/// their id, and name the day of a nightly job.
+pub(crate) const EDIT: &str = "edit";
+
+/// The percentage of the jobs that run once a day, a few seconds after they are saved.
+pub(crate) const NIGHTLY: &str = "nightly";
+
+/// The features that a seed draws from streams of their own.
+pub(super) const DRAWN_APART: [&str; 9] =
+    [CERTIFICATES, RECOVERY, CAREFUL, AT_LIMIT, FROM_BACKUP, WHOLE, NIGHTLY, EDIT, NO_REPEATS];
 
 /// The percentage of the jobs with a field just below, at or just above its limit.
 pub(crate) const AT_LIMIT: &str = "at-limit";
@@ -128,6 +149,10 @@ impl Features {
             RECOVERY,
             CAREFUL,
             AT_LIMIT,
+            FROM_BACKUP,
+            WHOLE,
+            NIGHTLY,
+            NO_REPEATS,
         ])
     }
 
@@ -140,6 +165,12 @@ impl Features {
 
     pub(crate) fn get(&self, name: &str) -> u32 {
         self.0.get(name).copied().unwrap_or(0)
+    }
+
+    /// Replaces the requests by those in `text`, which is known to be valid.
+    pub(crate) fn replace_requests(&mut self, text: &str) {
+        RequestKind::ALL.iter().for_each(|kind| self.set(kind.1, 0));
+        self.read(text, 100).expect("the features are valid");
     }
 
     /// Sets the number of a feature; 0 switches it off.

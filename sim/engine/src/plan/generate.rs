@@ -13,13 +13,16 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::damage::add_damage;
+use super::features::DRAWN_APART;
 use super::outages::{FaultKind, Outages, millis, pick, wide};
 use super::slow_period::add_slow_period;
 use super::{
     ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Step,
     Target, Way,
 };
-use super::{AT_LIMIT, CAREFUL, CERTIFICATES, RECOVERY};
+use super::{
+    AT_LIMIT, CAREFUL, CERTIFICATES, EDIT, FROM_BACKUP, NIGHTLY, NO_REPEATS, RECOVERY, WHOLE,
+};
 use crate::random::RandomStream;
 
 /// Time for a cluster to bootstrap, or to recognise a disk that was copied or set back.
@@ -59,6 +62,10 @@ pub fn generate(seed: u64) -> Plan {
     }
     if RandomStream::new(seed, "disaster").chance(300_000) {
         options.features.set(RECOVERY, 100);
+    }
+    add_edits(&mut options);
+    if options.features.get(RECOVERY) > 0 && RandomStream::new(seed, FROM_BACKUP).chance(600_000) {
+        options.features.set(FROM_BACKUP, 100);
     }
     if options.level == Level::KNOWN.0 && options.features.get("team") > 0 {
         options.unprivileged = RandomStream::new(seed, "unprivileged").index(options.agents.max(1));
@@ -162,9 +169,7 @@ fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
     options.fails = pick(rng, &[0, 10, 30, 60]);
     options.alerts = usize::from(rng.random_bool(density)) * rng.random_range(1..=ALERTS_MAX);
     (options.deferrals, options.slow_receivers) = (pick(rng, &[0, 30]), pick(rng, &[0, 0, 0, 20]));
-    for name in
-        Features::names().filter(|name| ![CERTIFICATES, RECOVERY, CAREFUL, AT_LIMIT].contains(name))
-    {
+    for name in Features::names().filter(|name| !DRAWN_APART.contains(name)) {
         let value = if rng.random_bool(density) { feature_value(rng, name) } else { 0 };
         options.features.set(name, value);
     }
@@ -205,6 +210,29 @@ fn favour_repairs(options: &mut Options) {
     [CAREFUL, "cron"].into_iter().for_each(|name| options.features.set(name, 100));
     options.fails = 30;
     make_changes_rare(options);
+}
+
+/// Lets clients edit jobs between failures and their repairs: in most plans with careful clients,
+/// and in a few others.
+fn add_edits(options: &mut Options) {
+    let mut draws = RandomStream::new(options.seed, EDIT);
+    let is_careful = options.features.get(CAREFUL) > 0;
+    if !draws.chance(if is_careful { 800_000 } else { 100_000 }) {
+        return;
+    }
+    options.features.set(EDIT, [10, 30, 60][draws.index(3)]);
+    let often = [(NIGHTLY, 30), ("params", 90), ("expect_start_within", 50), (RECOVERY, 100)];
+    for (name, value) in often {
+        if draws.chance(500_000) {
+            options.features.set(name, value);
+        }
+    }
+    if is_careful && draws.chance(250_000) {
+        options.features.set(WHOLE, 40);
+    }
+    if draws.chance(700_000) {
+        options.features.set(NO_REPEATS, 100);
+    }
 }
 
 fn make_changes_rare(options: &mut Options) {

@@ -42,7 +42,10 @@ pub use self::action::{
 pub use self::aim::{Aim, Strike, Trigger};
 pub use self::expect::Expect;
 pub use self::features::Features;
-pub(crate) use self::features::{AT_LIMIT, CAREFUL, CERTIFICATES, RECOVERY, RequestKind};
+pub(crate) use self::features::{
+    AT_LIMIT, CAREFUL, CERTIFICATES, EDIT, FROM_BACKUP, NIGHTLY, NO_REPEATS, RECOVERY, RequestKind,
+    WHOLE,
+};
 pub use self::generate::{generate, mutate};
 pub(crate) use self::options::ALERTS_MAX;
 pub use self::options::{Options, Range};

@@ -8,6 +8,7 @@ use cronclave_core::time::{Mono, Wall};
 use cronclave_scheduler::planning::reruns::result::RerunPlan;
 
 use super::Checkers;
+use crate::check::OldWork;
 use crate::check::exemptions::Exemption;
 use crate::check::runs::service::{Duty, InService, duties};
 
@@ -82,6 +83,11 @@ impl Checkers {
         if self.has_log() && self.setup.history == Default::default() {
             self.step_runs.check_rerun_plan(&mut self.judge, (state, since), plan);
         }
+    }
+
+    /// Takes out the work that a new cluster must not repeat if it continues from `data`.
+    pub(crate) fn take_old_work(&mut self, data: State, has_history: bool) -> Option<OldWork> {
+        self.has_log().then(|| self.step_runs.take_old_work(data, has_history, &self.setup))
     }
 
     /// Returns a few facts about the work of the cluster, for an abstract state.

@@ -60,6 +60,8 @@ struct Night {
     /// Whether a rerun ended before the regular run did.
     is_overtaken: bool,
     is_done: bool,
+    /// The records as they were before the reruns that have not been judged yet.
+    before_rerun: Option<BTreeMap<ExecutionId, Arc<Execution>>>,
 }
 
 /// Returns whether a record is one of a run for a chosen time, or of a further round.
@@ -148,6 +150,7 @@ impl Verdicts {
                 has_later_success,
                 is_overtaken,
                 is_done,
+                before_rerun: None,
             };
             self.jobs.entry(execution.job.clone()).or_default().all.insert(execution.due, night);
         }
@@ -156,6 +159,9 @@ impl Verdicts {
     fn note(&mut self, state: &State, execution: &Arc<Execution>) {
         let Some(nights) = self.jobs.get_mut(&execution.job) else { return };
         let Some(night) = nights.all.get_mut(&execution.time()) else { return };
+        if is_again(execution) && night.before_rerun.is_none() {
+            night.before_rerun = Some(night.records.clone());
+        }
         night.records.insert(execution.id, Arc::clone(execution));
         let (is_good, regular) = (execution.outcome == Outcome::Succeeded, night.regular.id);
         if is_again(execution) || execution.group != regular {
@@ -209,15 +215,16 @@ impl Verdicts {
         });
     }
 
-    /// A time is done only if its own work has succeeded, and then stays done. A rerun does not
-    /// make it on time. The overview lists it exactly while the report calls it a failure.
+    /// A time is done only if its own work has succeeded, and then stays done. A rerun makes it
+    /// neither on time nor worse. The overview lists it exactly while the report calls it failed.
     fn check_night(&mut self, judge: &mut Judge, after: &AppliedEntry<'_>, job: &Job, time: Wall) {
         use TimeVerdict::{Failed, Late, Lost, MadeUp, Missed, OnTime};
         let (state, name) = (after.state, &job.spec.name);
         let Some(night) = self.jobs.get_mut(name).and_then(|it| it.all.get_mut(&time)) else {
             return;
         };
-        let Some(verdict) = reported(state, name, time, night) else { return };
+        let Some(verdict) = reported(state, name, time, &night.records) else { return };
+        let was_better = night.was_better(state, job, (time, verdict));
         let arrears = || state.problems_of(name).iter().map(|it| it.arrears);
         let is_listed = arrears().any(|it| it.has_more || it.since.is_some_and(|it| it <= time));
         let is_done = matches!(verdict, OnTime | Late | MadeUp);
@@ -235,6 +242,7 @@ impl Verdicts {
             (matches!(verdict, OnTime | Late) && !night.has_own_success, "its own run failed"),
             (verdict == MadeUp && !night.has_later_success, "no run like its own has succeeded"),
             (!is_done && night.is_done, "it was done before"),
+            (was_better, "a rerun has made it worse"),
             (!is_done && has_whole_success, "a rerun has succeeded"),
             (
                 matches!(verdict, Failed | Lost | Missed) && is_recent && !is_listed,
@@ -267,13 +275,28 @@ impl Verdicts {
     }
 }
 
+impl Night {
+    /// Returns whether the time had a better verdict before its last reruns, if these have ended.
+    fn was_better(&mut self, state: &State, job: &Job, (time, now): (Wall, TimeVerdict)) -> bool {
+        let rank = |it: TimeVerdict| (it.is_success(), it == TimeVerdict::OnTime);
+        let before = self.before_rerun.take_if(|_| state.open_of(job).all(|it| it.time() != time));
+        let before = before.and_then(|it| reported(state, &job.spec.name, time, &it));
+        !self.is_overtaken && before.is_some_and(|it| rank(it) > rank(now))
+    }
+}
+
 /// Returns what the report says about a time, from a history that has deleted nothing.
-fn reported(state: &State, job: &JobName, time: Wall, night: &Night) -> Option<TimeVerdict> {
+fn reported(
+    state: &State,
+    job: &JobName,
+    time: Wall,
+    records: &BTreeMap<ExecutionId, Arc<Execution>>,
+) -> Option<TimeVerdict> {
     let mut options = Options::new(time, time, Zone::UTC, Role::whole(Rank::Viewer));
     (options.jobs, options.details) = (vec![job.to_string()], Some(TimeVerdict::ALL.to_vec()));
     let mut reporter = Reporter::new(state, options, state.last_stamp()).ok()?;
     while let Some((name, _)) = reporter.next_query() {
-        let rows = night.records.values().filter(|it| it.job == name).cloned().collect();
+        let rows = records.values().filter(|it| it.job == name).cloned().collect();
         reporter.read(Page { rows, ..Page::default() }).ok()?;
     }
     Some(reporter.finish().jobs.pop()?.times?.pop()?.verdict)

@@ -189,7 +189,8 @@ impl StepRuns {
         let earlier =
             run.steps[place.position].parts[place.part].called.and_then(|it| self.records.get(&it));
         let starts_anew = earlier.is_some_and(|it| {
-            (&it.job, it.revision) == (&execution.job, execution.revision)
+            (&it.job, it.job_created) == (&execution.job, execution.job_created)
+                && job.spec.is_workflow()
                 && it.id != execution.id
                 && execution.earlier_rounds().is_empty()
                 && it.course.workflow.as_ref().is_some_and(|it| it.params == *params)

@@ -14,13 +14,17 @@
 //! | `prohibitions` | runs and retries that the manual rules out |
 //! | `settings` | its dates, image and variables |
 //! | `timeouts` | the time limit of a run |
+//! | `pieces` | the identity of a piece of work, which no edit changes |
+//! | `old_work` | the pieces that a lost cluster has done, for the checker `recovery` |
 //! | `repairs` | work that is done or lost, whichever command asks for it again |
 //! | `rerun_plans`, `reruns` | a rerun has all missing work, and does it |
 //! | `requests` | runs by hand, and backfills |
 
 mod conditions;
 mod links;
+mod old_work;
 mod order;
+mod pieces;
 mod places;
 mod processes;
 mod prohibitions;
@@ -44,6 +48,8 @@ use cronclave_core::state::command::{Command, Stamped};
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
 
+pub(crate) use self::old_work::OldWork;
+pub(crate) use self::pieces::is_nightly;
 use self::processes::Processes;
 use self::requests::Requests;
 use self::rounds::Round;

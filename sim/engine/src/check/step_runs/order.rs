@@ -152,7 +152,7 @@ impl StepRuns {
         let (place, before) = (execution.course.step.as_ref()?, self.records.get(&execution.id)?);
         if (before.outcome, execution.outcome) == (Outcome::Lost, Outcome::Succeeded) {
             let round = self.runs.get_mut(&place.run)?.rounds.values_mut().last()?;
-            round.steps.get_mut(&place.name)?.correct(place.part, execution);
+            round.steps.get_mut(&place.name)?.correct(execution);
         }
         Some(())
     }

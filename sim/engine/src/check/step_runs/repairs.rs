@@ -1,83 +1,114 @@
 //! No process starts for work that has succeeded, was marked as done or was lost, unless a client
-//! insists. Clients with the feature `careful` never do, with any command.
+//! insists. Clients with the feature `careful` never insist on lost work, with any command, and
+//! only with the feature `whole` on finished work. With `no-repeats` they do not even agree to the
+//! repeats that a plan lists.
 //!
-//! This checker knows no plan of the product. A piece of work is named by its scheduled time, and
-//! by the jobs, steps and items that lead to it. A changed job has other work.
+//! This checker knows no plan of the product, and an edit of a job is no consent.
 
 use std::collections::BTreeMap;
 
-use cronclave_core::history::change::Change;
-use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeName, Revision};
+use cronclave_core::id::{ExecutionId, LogIndex, NodeName, Revision};
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::options::RunOn;
 use cronclave_core::jobs::options::steps::{StepRunOn, Steps};
 use cronclave_core::state::State;
 use cronclave_core::state::level::Level;
-use cronclave_core::time::Wall;
 
 use super::StepRuns;
+use super::pieces::{Names, Piece, Place};
+use super::rounds::StepRecords;
+use crate::check::Setup;
 use crate::check::model::actual::Actual;
 use crate::check::terms::roots_of;
 use crate::check::violations::Judge;
 
-/// A job, and one of its steps with the position of an item.
-type Place = (JobName, Revision, Option<(String, usize)>);
-
-/// The first attempts of a piece of work, and its marks.
-type Tries = BTreeMap<ExecutionId, Try>;
+/// The first attempts of a piece of work.
+pub(super) type Tries = BTreeMap<ExecutionId, Try>;
 
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
-    /// By the time, and the places from the process up to the run that no step has called.
-    pieces: BTreeMap<(Wall, Vec<Place>), Tries>,
+    pub(super) names: Names,
+    pub(super) pieces: BTreeMap<Piece, Tries>,
+    /// The entry that has marked a whole time or a whole step as done.
+    pub(super) marks: BTreeMap<Piece, LogIndex>,
+    /// The origin of the last round of each run.
+    pub(super) origins: BTreeMap<ExecutionId, Origin>,
     /// The piece and the first attempt of each execution.
-    attempts: BTreeMap<ExecutionId, ((Wall, Vec<Place>), ExecutionId)>,
-    /// The entry with which each run has got its last round, if that is a rerun.
-    requested: BTreeMap<ExecutionId, LogIndex>,
-    /// The step that has called each run. Its work stays that of the caller if a client reruns it.
-    callers: BTreeMap<ExecutionId, ExecutionId>,
+    attempts: BTreeMap<ExecutionId, (Piece, ExecutionId)>,
+}
+
+/// Why a round of a run exists.
+#[derive(Clone, Debug)]
+pub(super) struct Origin {
+    /// The steps that have called it. Its work stays theirs if a client reruns it.
+    pub(super) above: Piece,
+    round: usize,
+    /// The entry that has opened it or its first caller, if that is a rerun.
+    pub(super) requested: Option<LogIndex>,
+    /// That entry for the first of its parents, and the backfill that has led to it.
+    pub(super) cause: Option<(LogIndex, Option<ExecutionId>)>,
+    follows_parent: bool,
+    /// Whether it is part of a step that runs again without consent, such as a cleanup.
+    may_repeat: bool,
+    /// The newest execution of a step before its own, or before one of its callers.
+    input: Option<ExecutionId>,
+    /// The versions of its callers, and of its own job.
+    revisions: Vec<Revision>,
 }
 
 /// A first attempt with its retries.
 #[derive(Debug)]
-struct Try {
+pub(super) struct Try {
+    run: ExecutionId,
     group: ExecutionId,
-    node: Option<NodeName>,
-    outcome: Outcome,
-    /// The entry that has recorded the outcome.
-    since: LogIndex,
-    /// The entry of the rerun that it belongs to.
-    requested: Option<LogIndex>,
-    follows_parent: bool,
+    node: NodeName,
+    /// Its last attempt, the outcome of that, and the entry that has recorded it.
+    pub(super) last: ExecutionId,
+    pub(super) outcome: Outcome,
+    pub(super) since: LogIndex,
+    pub(super) has_started: bool,
     /// Whether its group is for all nodes of the piece.
     is_whole: bool,
+    pub(super) origin: Origin,
 }
 
-/// Returns whether the manual names no reason to run a step again after its success.
-fn stays_done(steps: &Steps, at: usize) -> bool {
+/// Returns whether a step is neither a handler nor a cleanup, and no step takes back its effect.
+fn is_lasting(steps: &Steps, at: usize) -> bool {
     let all = steps.all();
-    all[at].run_on == StepRunOn::Success
+    !matches!(all[at].run_on, StepRunOn::Always | StepRunOn::Failure)
         && all.iter().all(|it| !it.undoes.contains(&at))
-        && all[at].parents.iter().all(|it| !all[*it].may_fail && stays_done(steps, *it))
+}
+
+/// Returns whether each scheduled time has one run of this job. A handler runs for each failure,
+/// and independent parents each have their own times.
+pub(super) fn has_one_run_a_time(state: &State, execution: &Execution) -> bool {
+    state.job(&execution.job).is_some_and(|it| it.spec.rules().run_on != RunOn::Failure)
+        && roots_of(state, &execution.job).len() <= 1
+        && execution.course.with.is_none()
+}
+
+/// Returns a try that `counts`, and whose work a start on `node` does again.
+pub(super) fn repeated<'a>(
+    tries: &'a Tries,
+    node: &NodeName,
+    counts: impl Fn(&Try) -> bool,
+) -> Option<&'a Try> {
+    tries.values().filter(|it| counts(it)).find(|it| {
+        let mut group = tries.values().filter(|other| other.group == it.group);
+        let may_be_done = |it: &Try| matches!(it.outcome, Outcome::Succeeded | Outcome::Lost);
+        it.node == *node || (it.is_whole && group.all(may_be_done))
+    })
 }
 
 impl StepRuns {
     /// Notes what an entry says about pieces of work.
     pub(super) fn follow_work(&mut self, actual: &Actual) {
         let (state, index) = (&actual.after, actual.after.applied().unwrap_or_default());
-        for change in &actual.changes {
-            // A client that deletes the history of a job gives up the knowledge of what is done.
-            if let Change::Forget(job) = change {
-                self.repairs.pieces.retain(|(_, places), _| places.iter().all(|it| it.0 != *job));
+        actual.changes.iter().for_each(|change| self.repairs.names.on_change(state, change));
+        for execution in actual.records.values().filter(|_| state.level() >= Level(11)) {
+            if execution.course.step.is_none() {
+                self.follow_run(state, execution, index);
             }
-        }
-        for execution in actual.records.values() {
-            let is_new =
-                execution.outcome.is_open() && actual.before.open_execution(execution.id).is_none();
-            if is_new && execution.id == execution.run() && execution.is_rerun() {
-                self.repairs.requested.insert(execution.id, index);
-            }
-            self.repairs.callers.extend(execution.caller().map(|it| (execution.run(), it.step)));
             let before = execution.course.after.filter(|_| execution.is_retry());
             if let Some(known) = self.repairs.attempts.get(&before.unwrap_or(execution.id)).cloned()
             {
@@ -85,70 +116,159 @@ impl StepRuns {
                 if let Some(it) = tries.and_then(|it| it.get_mut(&known.1))
                     && it.outcome != Outcome::Succeeded
                 {
-                    (it.outcome, it.since) = (execution.outcome, index);
+                    (it.last, it.outcome, it.since) = (execution.id, execution.outcome, index);
                 }
                 self.repairs.attempts.insert(execution.id, known);
-            } else if before.is_none() && state.level() >= Level(11) {
-                self.add_try(state, execution, index);
+            } else if before.is_none() {
+                self.add_try(execution, index);
             }
         }
     }
 
-    fn add_try(&mut self, state: &State, execution: &Execution, since: LogIndex) -> Option<()> {
-        let node = execution.node.as_ref().map(|it| it.name.clone());
-        if node.is_none() && (execution.mark().is_none() || execution.course.workflow.is_some()) {
+    /// Notes the origin and the marks of a round that begins.
+    fn follow_run(&mut self, state: &State, run: &Execution, index: LogIndex) -> Option<()> {
+        let (round, known) = (run.earlier_rounds().len(), self.repairs.origins.get(&run.group));
+        if known.is_some_and(|it| it.round >= round) {
             return None;
         }
-        let (mut places, mut own) = (Vec::new(), execution);
-        let root = loop {
-            let (execution, step) = (self.records.get(&own.run())?, own.course.step.as_ref());
-            if let Some((step, round)) = step.zip(execution.course.workflow.as_ref()) {
-                stays_done(&round.definition, round.definition.find(&step.name).ok()?)
-                    .then_some(())?;
+        let (known, job) = (known.map(|it| it.above.clone()), state.job(&run.job)?);
+        let number = self.repairs.names.job(&run.job, run.job_created);
+        let origin = match run.caller() {
+            Some(caller) => {
+                let step = self.records.get(&caller.step)?.clone();
+                let (above, origin) = self.piece_of(&step)?;
+                Origin { above, round, ..origin }
             }
-            places.push((own.job.clone(), own.revision, step.map(|it| (it.name.clone(), it.part))));
-            let Some(caller) = self.repairs.callers.get(&execution.id) else { break execution };
-            own = self.records.get(caller)?;
+            None if known.is_none() && !has_one_run_a_time(state, run) => return None,
+            None => {
+                if run.trigger == Trigger::Schedule && round == 0 {
+                    self.repairs.names.on_regular_run(state, job, run.time());
+                }
+                let time = self.repairs.names.period(state, (job, number), run.time());
+                let follows_parent = run.trigger == Trigger::Parent && round == 0;
+                let parent = run.course.after.filter(|_| follows_parent);
+                let parent = parent.and_then(|it| self.repairs.origins.get(&it)?.cause);
+                let requested = run.is_rerun().then_some(index);
+                Origin {
+                    above: known.unwrap_or(Piece { time, places: Vec::new() }),
+                    round,
+                    requested,
+                    cause: requested.map(|it| parent.unwrap_or((it, run.backfill()))),
+                    follows_parent,
+                    may_repeat: false,
+                    input: None,
+                    revisions: Vec::new(),
+                }
+            }
         };
-        let rules = state.job(&root.job)?.spec.rules();
-        // A handler runs for each failure, and independent parents each have their own times.
-        if rules.run_on == RunOn::Failure
-            || roots_of(state, &root.job).len() > 1
-            || root.course.with.is_some()
-        {
-            return None;
+        let marked = match &run.course.workflow {
+            Some(round) => round.marks().map(|it| Some(it.step.clone())).collect(),
+            None => Vec::from_iter(run.mark().map(|_| None)),
+        };
+        for step in marked {
+            let piece = origin.above.with(Place { job: number, step, item: None });
+            self.repairs.marks.entry(piece).or_insert(index);
         }
-        let (key, requested) =
-            ((root.time(), places), self.repairs.requested.get(&root.id).copied());
-        let follows_parent = root.trigger == Trigger::Parent && root.earlier_rounds().is_empty();
-        let (group, outcome) = (execution.group, execution.outcome);
+        self.repairs.origins.insert(run.group, origin);
+        Some(())
+    }
+
+    fn piece_of(&mut self, execution: &Execution) -> Option<(Piece, Origin)> {
+        let mut origin = self.repairs.origins.get(&execution.run())?.clone();
+        let number = self.repairs.names.job(&execution.job, execution.job_created);
+        let piece = origin.above.below(number, execution, self.records.get(&execution.run())?);
+        if let Some(step) = &execution.course.step {
+            let rounds = &self.runs.get(&step.run)?.rounds;
+            let versions = rounds.values().map(|it| &it.definition);
+            let versions = versions.filter_map(|it| Some((it, it.find(&step.name).ok()?)));
+            let before = versions.clone().flat_map(|(steps, at)| {
+                steps.before(at).into_iter().map(|it| &steps.all()[it].name)
+            });
+            let before =
+                before.flat_map(|name| rounds.values().filter_map(|it| it.steps.get(name)));
+            origin.input = origin.input.max(before.filter_map(StepRecords::newest).max());
+            origin.may_repeat |= versions.clone().any(|(steps, at)| !is_lasting(steps, at));
+        }
+        origin.revisions.push(execution.revision);
+        Some((piece, origin))
+    }
+
+    fn add_try(&mut self, execution: &Execution, since: LogIndex) -> Option<()> {
+        let node = execution.node.as_ref()?.name.clone();
+        let (piece, origin) = self.piece_of(execution)?;
+        let (group, last, outcome) = (execution.group, execution.id, execution.outcome);
         let is_whole = execution.required_nodes().is_empty();
-        let new = Try { group, node, outcome, since, requested, follows_parent, is_whole };
-        self.repairs.pieces.entry(key.clone()).or_default().insert(execution.id, new);
-        self.repairs.attempts.insert(execution.id, (key, execution.id));
+        let new = Try {
+            run: execution.run(),
+            group,
+            node,
+            last,
+            outcome,
+            since,
+            has_started: false,
+            is_whole,
+            origin,
+        };
+        self.repairs.pieces.entry(piece.clone()).or_default().insert(execution.id, new);
+        self.repairs.attempts.insert(execution.id, (piece, execution.id));
         Some(())
     }
 
     /// The process of an execution starts.
-    pub(crate) fn check_repair(&mut self, judge: &mut Judge, id: ExecutionId) -> Option<()> {
-        let (key, _) = self.repairs.attempts.get(&id)?;
-        let tries = self.repairs.pieces.get(key)?;
-        let (own, (job, revision, _)) = (tries.get(&id)?, key.1.last()?);
-        let requested = own.requested?;
-        let marks = self.repairs.pieces.get(&(key.0, vec![(job.clone(), *revision, None)]));
-        let marks = marks.into_iter().flatten().filter(|it| it.1.node.is_none());
-        let may_be_done = |it: &Try| matches!(it.outcome, Outcome::Succeeded | Outcome::Lost);
-        let repeated = tries.iter().chain(marks).find(|(_, it)| {
-            let mut group = tries.values().filter(|other| other.group == it.group);
-            // Which children follow is decided before their parent runs.
-            let is_known = it.since < requested && (!own.follows_parent || it.requested.is_none());
-            is_known
-                && may_be_done(it)
-                && (it.node == own.node || (it.is_whole && group.all(may_be_done)))
-        });
-        self.count.check(judge, repeated.is_none(), || {
-            format!("{id} starts {key:?} again, which nobody has asked for: {repeated:?}")
-        });
+    pub(crate) fn check_repair(
+        &mut self,
+        judge: &mut Judge,
+        id: ExecutionId,
+        setup: &Setup,
+    ) -> Option<()> {
+        let (piece, first) = self.repairs.attempts.get(&id)?;
+        self.repairs.pieces.get_mut(piece)?.get_mut(first)?.has_started = true;
+        let own = self.repairs.pieces.get(piece)?.get(&id)?;
+        if !setup.is_careful || setup.history != Default::default() {
+            return None;
+        }
+        let wrong = self.repairs.wrong_start(piece, own, setup)?;
+        let execution = self.records.get(&id)?.clone();
+        self.report(judge, &execution, wrong);
         Some(())
+    }
+}
+
+impl Repairs {
+    /// Returns what a rerun must not do again with this start; `None` if it is no rerun.
+    fn wrong_start(&self, piece: &Piece, own: &Try, setup: &Setup) -> Option<Option<String>> {
+        let (requested, tries) = (own.origin.requested?, self.pieces.get(piece)?);
+        // Which children follow is decided before their parent runs.
+        let is_known = |it: &Try| {
+            it.since < requested && (!own.origin.follows_parent || it.origin.requested.is_none())
+        };
+        let may_repeat = setup.may_repeat_whole || own.origin.may_repeat;
+        let is_marked = self.mark_of(piece).is_some_and(|it| it < requested);
+        // A plan lists a step with a new input, and work of which the record cannot tell. The
+        // record does tell what the round before has done.
+        let is_listed = |it: &Try| {
+            let is_of_last_round = (it.run, it.origin.round + 1) == (own.run, own.origin.round);
+            Some(it.group) < own.origin.input
+                || (it.origin.revisions != own.origin.revisions && !is_of_last_round)
+        };
+        let counts = |it: &Try| {
+            let is_allowed =
+                may_repeat || it.origin.may_repeat || (setup.allows_repeats && is_listed(it));
+            (it.outcome == Outcome::Lost && !is_marked)
+                || (it.outcome == Outcome::Succeeded && !is_allowed)
+        };
+        let wrong = repeated(tries, &own.node, |it| is_known(it) && counts(it))
+            .map(|it| format!("{} has {}", it.last, it.outcome.as_str()))
+            .or_else(|| (is_marked && !may_repeat).then(|| "it is marked as done".to_owned()));
+        Some(wrong.map(|why| format!("starts {piece} again without consent, though {why}")))
+    }
+
+    /// Returns the entry that has marked the time of a piece as done, or its step.
+    pub(super) fn mark_of(&self, piece: &Piece) -> Option<LogIndex> {
+        let (first, (last, above)) = (piece.places.first()?, piece.places.split_last()?);
+        let of_time = vec![Place { job: first.job, step: None, item: None }];
+        let of_step = [above, &[Place { item: None, ..last.clone() }]].concat();
+        let all = [of_time, of_step].map(|places| Piece { time: piece.time, places });
+        all.iter().filter_map(|it| self.marks.get(it)).min().copied()
     }
 }

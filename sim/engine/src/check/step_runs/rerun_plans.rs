@@ -90,6 +90,8 @@ impl StepRuns {
             || spec.rules().depends_on_past
             || spec.is_workflow()
             || is_paused(state, spec))
+            // An edit can give it parents, or take its nodes or the value of a parameter.
+            && records.iter().all(|it| it.revision == job.revision)
             && state.backfill_of(&spec.name).is_none()
             && state.teams().is_empty()
             && failed.iter().flat_map(|it| &it.node).all(|it| {
@@ -120,8 +122,8 @@ impl StepRuns {
     }
 }
 
-/// Returns whether a time of an unchanged job has only had its regular run and planned reruns, and
-/// all of them had ended with a result when the client asked.
+/// Returns whether a time has only had its regular run and planned reruns, and all
+/// of them had ended with a result when the client asked.
 fn is_plain(state: &State, job: &Job, time: Wall, records: &[Arc<Execution>]) -> bool {
     let Some(regular) = records.first().filter(|it| it.trigger == Trigger::Schedule) else {
         return false;
@@ -130,7 +132,7 @@ fn is_plain(state: &State, job: &Job, time: Wall, records: &[Arc<Execution>]) ->
         && records.iter().all(|it| {
             let is_planned = it.course.request.as_ref().is_some_and(|it| it.rerun.is_some());
             (is_planned || (it.group == regular.group && it.earlier_rounds().is_empty()))
-                && (it.job_created, it.revision) == (job.created, job.revision)
+                && it.job_created == job.created
                 && matches!(it.outcome, Outcome::Succeeded | Outcome::Failed)
                 && it.started_at.is_some()
                 && Some(it.id.claim) <= state.applied()

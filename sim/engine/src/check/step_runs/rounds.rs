@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cronclave_core::id::{ExecutionId, NodeName, Revision};
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::options::steps::{Step, StepRunOn, Steps};
-use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
+use cronclave_core::jobs::workflow_run::{Part, StepStatus, WorkflowRun};
 use serde_json::Value;
 
 use super::timeouts::Timeout;
@@ -18,6 +18,8 @@ pub(super) struct Round {
     pub(super) revision: Revision,
     /// The records of each step, by its name.
     pub(super) steps: BTreeMap<String, StepRecords>,
+    /// The records of the steps that only earlier rounds had.
+    removed: BTreeMap<String, StepRecords>,
     pub(super) is_cancelled: bool,
     pub(super) is_cancelled_twice: bool,
     /// Whether its version is known to have `step_defaults`.
@@ -44,6 +46,8 @@ pub(super) struct StepRecords {
     pub(super) parts: BTreeMap<usize, PartRecords>,
     /// The parts that have failed in an earlier round, until they begin again.
     pub(super) unfinished: BTreeMap<usize, PartRecords>,
+    /// The parts of earlier rounds whose items the list does not have now.
+    unlisted: Vec<PartRecords>,
     /// Whether a person has marked it as done.
     pub(super) is_marked: bool,
     /// Whether that was in an earlier round, in which it may have been another kind of step.
@@ -57,6 +61,7 @@ pub(super) struct StepRecords {
 /// The executions of one element, or of a step without `for_each`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartRecords {
+    item: Option<String>,
     /// Whether it has succeeded in an earlier round.
     pub(super) is_kept: bool,
     /// Whether its last execution has ended.
@@ -75,6 +80,7 @@ impl Round {
         let steps = definition.all().iter().map(|it| (it.name.clone(), StepRecords::default()));
         Self {
             steps: steps.collect(),
+            removed: BTreeMap::new(),
             definition,
             revision,
             is_cancelled: false,
@@ -91,22 +97,21 @@ impl Round {
     /// Returns the next round, with the records of what `next` shows its client as kept.
     pub(super) fn repeated(&self, next: &WorkflowRun) -> Self {
         let mut round = Self::first(next.definition.clone(), next.revision);
+        let removed = self.steps.iter().filter(|it| !round.steps.contains_key(it.0));
+        round.removed = self
+            .removed
+            .iter()
+            .chain(removed)
+            .map(|(name, it)| (name.clone(), it.clone()))
+            .collect();
         for (step, progress) in next.iter() {
-            let Some(mut kept) = self.steps.get(&step.name).cloned() else { continue };
+            let earlier = self.steps.get(&step.name).cloned();
+            let Some(mut kept) = earlier.or_else(|| round.removed.remove(&step.name)) else {
+                continue;
+            };
             kept.is_kept = progress.status.has_ended();
             if !kept.is_kept {
-                let stays = |at: usize| progress.parts.get(at).map(|it| it.status);
-                kept.parts.append(&mut kept.unfinished);
-                let all =
-                    std::mem::take(&mut kept.parts).into_iter().filter(|it| stays(it.0).is_some());
-                (kept.parts, kept.unfinished) =
-                    all.partition(|it| stays(it.0) == Some(StepStatus::Succeeded));
-                for (at, part) in &mut kept.unfinished {
-                    if progress.parts[*at].results.is_empty() {
-                        part.successes.clear();
-                    }
-                }
-                kept.passed = None;
+                kept.continue_with(&progress.parts);
             }
             let is_marked = next.marks().any(|it| it.step == step.name);
             (kept.was_marked, kept.is_marked) = (kept.is_marked && is_marked, is_marked);
@@ -154,8 +159,37 @@ impl Round {
 }
 
 impl StepRecords {
-    /// A lost execution of the part `at` has succeeded.
-    pub(super) fn correct(&mut self, at: usize, execution: &Arc<Execution>) -> Option<()> {
+    /// Gives the records of each item the position that it has among the parts of the next round.
+    fn continue_with(&mut self, next: &[Part]) {
+        self.parts.append(&mut self.unfinished);
+        let mut earlier = Vec::from_iter(std::mem::take(&mut self.parts).into_values());
+        earlier.append(&mut self.unlisted);
+        for (at, shown) in next.iter().enumerate() {
+            let item = shown.item.as_ref().map(|it| it.text());
+            let Some(found) = earlier.iter().position(|it| it.item == item) else { continue };
+            let mut part = earlier.remove(found);
+            if shown.status == StepStatus::Succeeded {
+                self.parts.insert(at, part);
+                continue;
+            }
+            if shown.results.is_empty() {
+                part.successes.clear();
+            }
+            self.unfinished.insert(at, part);
+        }
+        (self.unlisted, self.passed) = (earlier, None);
+    }
+
+    /// Returns its newest execution, unless a person has done its work.
+    pub(super) fn newest(&self) -> Option<ExecutionId> {
+        let all = self.parts.values().filter_map(|it| it.firsts.keys().next_back().copied());
+        all.chain(self.passed.iter().filter(|_| !self.is_marked).map(|it| it.id)).max()
+    }
+
+    /// A lost execution has succeeded.
+    pub(super) fn correct(&mut self, execution: &Arc<Execution>) -> Option<()> {
+        let mut all = self.parts.iter().chain(&self.unfinished);
+        let at = *all.find(|it| it.1.firsts.contains_key(&execution.id))?.0;
         let part =
             self.parts.get_mut(&at).or(self.unfinished.get_mut(&at)).filter(|it| it.has_ended)?;
         part.successes
@@ -237,6 +271,7 @@ impl PartRecords {
         if self.has_ended {
             return;
         }
+        self.item = execution.course.step.as_ref().and_then(|it| Some(it.item.as_ref()?.text()));
         let before = execution.course.after.filter(|_| execution.attempt > 1);
         let first = before.and_then(|it| self.firsts.get(&it).copied()).unwrap_or(execution.id);
         self.firsts.insert(execution.id, first);

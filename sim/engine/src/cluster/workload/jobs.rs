@@ -21,7 +21,7 @@ use crate::check::observations::OpId;
 use crate::cluster::Sim;
 use crate::cluster::clients::TICK;
 use crate::cluster::machine::{POOL, SSD};
-use crate::plan::{CHANGING_ZONE, Options};
+use crate::plan::{CHANGING_ZONE, NIGHTLY, Options};
 use crate::random::RandomStream;
 
 /// Jobs with at least this interval in seconds get schedules with minutes and hours.
@@ -128,6 +128,7 @@ impl Client<'_> {
             job["tags"] = Value::Null;
         }
         self.go_to_limit(&mut job);
+        self.remember_file(&job);
         self.memory.usage.jobs.insert((self.op, name.clone()), self.used.split_off(others));
         let spec = parse_job(job.to_string().as_bytes(), &valid::check_schedule);
         spec.unwrap_or_else(|error| panic!("{job} is not valid: {error}"))
@@ -224,7 +225,7 @@ impl Client<'_> {
     }
 
     /// Chooses parents among the jobs with lower numbers, or by mistake any name.
-    fn parents(&mut self, name: &JobName) -> Option<BTreeSet<String>> {
+    pub(super) fn parents(&mut self, name: &JobName) -> Option<BTreeSet<String>> {
         if self.errs() {
             let any = self.name();
             return (any != *name).then(|| [any.to_string()].into());
@@ -249,6 +250,13 @@ impl Client<'_> {
             let ((zone, hours), factor) = (self.pick(&all), self.number(1..=4));
             job["schedule"] = json!(format!("{} * {hours} * * *", each(period * factor)));
             job["timezone"] = json!(zone);
+        }
+        if self.uses(NIGHTLY, Level::CLOCK) {
+            let at = self.wall.as_secs() + i64::from(self.number(1..=4));
+            let (second, minute, hour) = (at % 60, at / 60 % 60, at / 3_600 % 24);
+            job["schedule"] = json!(format!("{second} {minute} {hour} * * *"));
+            job["timezone"] = json!("UTC");
+            return;
         }
         if self.uses("after", Level::RULES) {
             let at = Wall::from_secs(self.wall.as_secs() - 8 + i64::from(self.number(0..=16)));

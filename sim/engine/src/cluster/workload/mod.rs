@@ -4,6 +4,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `jobs`, `steps` | definitions of jobs |
+//! | `edits` | small edits of jobs |
 //! | `boundaries` | jobs at the limits of their fields |
 //! | `runs` | manual runs, cancels, approvals, reruns, backfills |
 //! | `settings` | limits, calendars, secrets, tokens, teams, drains |
@@ -13,6 +14,7 @@
 
 mod boundaries;
 mod changes;
+mod edits;
 mod jobs;
 mod pauses;
 mod repairs;
@@ -40,6 +42,7 @@ use cronclave_core::time::Wall;
 use cronclave_scheduler::dispatch::missing_work;
 use cronclave_scheduler::planning::reruns::Planner;
 use cronclave_scheduler::planning::reruns::result::RerunPlan;
+use serde_json::Value;
 
 pub(super) use self::pauses::Pauses;
 pub(super) use self::settings::{CALENDAR, LABELS, TODAY};
@@ -63,7 +66,11 @@ pub(super) const ADMIN: &str = "token=40 role=25 notify=35 race=30";
 #[derive(Debug, Default)]
 pub(super) struct Workload {
     /// The last runs of workflows that they have seen.
-    runs: VecDeque<(JobName, ExecutionId)>,
+    pub(super) runs: VecDeque<(JobName, ExecutionId)>,
+    /// The scheduled times that a disaster has left in doubt.
+    pub(super) in_doubt: Vec<(JobName, Wall)>,
+    /// The file of the job that each request has saved.
+    files: BTreeMap<OpId, Value>,
     backup: Option<Backup>,
     /// The requests that wait for a page of the history, each with the state before it was read.
     preparing: BTreeMap<OpId, (State, JobName, Purpose)>,
@@ -135,7 +142,8 @@ impl Sim {
     pub(super) fn continue_request(&mut self, op: OpId, via: usize, answer: &Answer) {
         self.workload.usage.on_answer(op, answer);
         let Some((state, job, purpose)) = self.workload.preparing.remove(&op) else { return };
-        let (Answer::Reply(Reply::Executions(page)), true) = (answer, self.now < self.end) else {
+        let goes_on = self.now < self.end || self.is_in_disaster();
+        let (Answer::Reply(Reply::Executions(page)), true) = (answer, goes_on) else {
             return;
         };
         let features = self.options.features.clone();
@@ -297,6 +305,7 @@ impl Client<'_> {
         }
         let write = match kind {
             Kind::Save => Write::PutJob(Arc::new(self.job(&name))),
+            Kind::Edit => self.edit(&name)?,
             Kind::Delete => Write::DeleteJob(name),
             Kind::DeleteTree => Write::DeleteTree(name),
             Kind::Toggle => Write::ToggleJob(name),

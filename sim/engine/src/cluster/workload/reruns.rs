@@ -42,6 +42,7 @@ impl Client<'_> {
     pub(super) fn rerun_missing(&mut self, name: &JobName) -> Option<Request> {
         let (state, now) = (self.state, self.state.last_stamp());
         let since = now - Duration::from_secs(self.number(5..=40).into());
+        let since = self.memory.in_doubt.iter().map(|it| it.1).fold(since, Wall::min);
         let mut it = Selection::new(since, now);
         it.jobs.extend(self.happens(40).then(|| name.to_string()));
         if self.happens(15) {
@@ -56,6 +57,9 @@ impl Client<'_> {
 
     /// Begins to prepare the mark for a time at which a job has had a problem.
     pub(super) fn mark_time(&mut self) -> Option<Request> {
+        if let Some((job, time)) = self.one_of(self.memory.in_doubt.clone()) {
+            return self.begin_plan(Selection::for_mark(&job, (time, time)), Goal::Mark(job));
+        }
         let job = self.one_of(self.state.jobs_with_problems())?;
         let time = self.one_of(self.state.problems_of(job))?.arrears.since?;
         self.begin_plan(Selection::for_mark(job, (time, time)), Goal::Mark(job.clone()))
@@ -78,7 +82,7 @@ impl Client<'_> {
     }
 
     fn begin_plan(&mut self, mut selection: Selection, goal: Goal) -> Option<Request> {
-        selection.allows_repeats = true;
+        selection.allows_repeats = self.allows_repeats();
         let planner =
             Planner::new(self.state, selection, Role::whole(Rank::Admin), self.state.last_stamp())
                 .ok()?;

@@ -15,6 +15,7 @@ use cronclave_core::jobs::workflow_run::RepeatFrom;
 use cronclave_core::node::request::{Consistency, Request, RunOptions, Write};
 use cronclave_core::state::acknowledgements::Acknowledge;
 use cronclave_core::state::command::Counts;
+use cronclave_core::state::level::Level;
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
 use cronclave_scheduler::dispatch::missing_work::Terms;
@@ -24,7 +25,7 @@ use super::repairs::Repair;
 use super::steps::MODES;
 use super::{Client, Purpose, job_name};
 use crate::cluster::clients::NEWEST;
-use crate::plan::CAREFUL;
+use crate::plan::{CAREFUL, EDIT, NO_REPEATS, WHOLE};
 
 /// Number of runs that clients remember, to rerun them.
 const REMEMBERED: usize = 6;
@@ -39,6 +40,18 @@ impl Client<'_> {
         let is_careful = self.options.features.get(CAREFUL) > 0;
         self.memory.usage.used.extend(is_careful.then_some(CAREFUL));
         is_careful
+    }
+
+    /// Returns whether this client agrees to the repeats that a plan lists.
+    pub(super) fn allows_repeats(&mut self) -> bool {
+        let refuses = self.options.features.get(NO_REPEATS) > 0;
+        self.memory.usage.used.extend(refuses.then_some(NO_REPEATS));
+        !refuses
+    }
+
+    /// Decides whether a careful client asks for finished work, though not for lost work.
+    pub(super) fn wants_whole(&mut self) -> bool {
+        self.is_careful() && self.uses(WHOLE, Level(11))
     }
 
     fn run_params(&mut self, job: &Job) -> Values {
@@ -131,17 +144,16 @@ impl Client<'_> {
         }
         let jobs =
             (0..self.options.jobs).filter_map(|it| self.state.job(&job_name(self.options, it)));
-        for run in
-            jobs.filter(|job| job.spec.is_workflow()).flat_map(|job| self.state.active_runs(job))
-        {
+        let jobs = jobs.filter(|job| job.spec.is_workflow() || self.features.get(EDIT) > 0);
+        for run in jobs.flat_map(|job| self.state.active_runs(job)) {
             if self.memory.runs.iter().all(|(_, id)| *id != run.id) {
                 self.memory.runs.push_front((run.job.clone(), run.id));
             }
         }
-        let mut ended = 0;
+        let (mut ended, has_doubts) = (0, !self.memory.in_doubt.is_empty());
         self.memory.runs.retain(|(_, id)| {
             ended += usize::from(self.state.open_execution(*id).is_none());
-            ended <= REMEMBERED
+            ended <= REMEMBERED || has_doubts
         });
     }
 
@@ -157,12 +169,12 @@ impl Client<'_> {
         let from =
             self.pick(&[RepeatFrom::Failures, RepeatFrom::Failures, RepeatFrom::Start, step]);
         let is_careful = self.is_careful();
-        let from = if is_careful { RepeatFrom::Failures } else { from };
+        let from = if is_careful && !self.wants_whole() { RepeatFrom::Failures } else { from };
         let (execution, version) =
             (page.rows.first()?, self.one_of([Version::Current, Version::Original]));
         let from =
             execution.course.workflow.as_ref().and_then(|it| self.mark_step(it)).unwrap_or(from);
-        let mut terms = Terms::new(!is_careful).with_repeats(true);
+        let mut terms = Terms::new(!is_careful).with_repeats(self.allows_repeats());
         (terms.from, terms.version) = (from, version);
         self.begin_repair(
             &execution.job,
@@ -186,11 +198,19 @@ impl Client<'_> {
                 (options.is_newest_first, options.redo) = (self.happens(30), self.pick(&Redo::ALL));
                 (options.has_children, options.params) = (self.happens(50), self.run_params(job));
                 if self.is_careful() {
-                    (options.from, options.to) =
-                        (self.state.last_stamp() - period * 6, self.state.last_stamp());
-                    options.redo = Redo::Failed;
+                    let in_doubt = self.memory.in_doubt.iter().filter(|it| it.0 == name);
+                    let in_doubt = Vec::from_iter(in_doubt.map(|it| it.1 + period * 3));
+                    options.to = self.one_of(in_doubt).unwrap_or(self.state.last_stamp());
+                    options.from = match self.day_of(job, options.to) {
+                        Some(_) => options.to - Duration::from_secs(12 * 3_600),
+                        None => options.to - period * 6,
+                    };
+                    options.is_whole = self.wants_whole();
+                    let redoes_all = !options.is_whole && self.wants_whole();
+                    options.redo = if redoes_all { Redo::All } else { Redo::Failed };
                 }
-                (options.includes_lost, options.allows_repeats) = (!self.is_careful(), true);
+                (options.includes_lost, options.allows_repeats) =
+                    (!self.is_careful(), self.allows_repeats());
                 (options.clone(), Repair::Backfill(options))
             }
             Some(it) if it.status == BackfillStatus::Paused && self.happens(80) => {

@@ -106,7 +106,7 @@ mod tests {
 
     use super::*;
     use crate::heap::Heap;
-    use crate::plan::generate;
+    use crate::plan::{FROM_BACKUP, RECOVERY, generate};
     use crate::run::Look;
 
     /// Returns the variants of an enum, which serde lists in its error for an unknown one.
@@ -178,7 +178,7 @@ mod tests {
         for plan in plans.filter(|plan| plan.options.features.get("backfill") > 10).take(100) {
             let (mut sim, mut heap) = (Sim::new(&plan, Look::default()), Heap::default());
             // A recovery comes after the end of the plan.
-            let goes_on = unused.contains(crate::plan::RECOVERY);
+            let goes_on = [RECOVERY, FROM_BACKUP].iter().any(|it| unused.contains(*it));
             while (sim.now < sim.end || goes_on) && !sim.is_finished() && heap.advance(&mut sim) {}
             let Usage { asked, used, .. } = &sim.workload.usage;
             let asked = BTreeSet::from_iter(asked.iter().flat_map(variants));

@@ -1,0 +1,80 @@
+//! After a disaster, the report accounts for each scheduled time that the data shows as open, as
+//! waiting or as next, and `rerun --lost` offers those whose result is unknown.
+
+use std::collections::BTreeSet;
+
+use cronclave_core::dispatch::report::result::Verdict;
+use cronclave_core::dispatch::report::{Options, Reporter};
+use cronclave_core::history::query::{Page, Query, Select};
+use cronclave_core::history::store::Store;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::execution::Trigger;
+use cronclave_core::schedule::Zone;
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
+use cronclave_scheduler::planning::reruns::result::LeftOut;
+use cronclave_scheduler::planning::reruns::{Planner, Selection};
+
+/// Returns the scheduled times before `loss` about which `data` has no result.
+pub(super) fn undecided_times(data: &State, loss: Wall) -> BTreeSet<(JobName, Wall)> {
+    let roots = data.jobs().filter(|it| !it.spec.is_child() && !it.spec.disabled);
+    let times = roots.flat_map(|job| {
+        let open = data.open_of(job).filter(|it| it.trigger == Trigger::Schedule);
+        let open = open.filter(|it| it.course.step.is_none() && !it.is_rerun());
+        let waiting = job.late.spans.iter().flat_map(|it| [it.first, it.last]);
+        let all = open.map(|it| it.time()).chain(waiting).chain(job.next);
+        all.filter(|it| *it < loss).map(|it| (job.spec.name.clone(), it)).collect::<Vec<_>>()
+    });
+    times.collect()
+}
+
+pub(super) fn read(store: &Store, (job, select): (JobName, Select)) -> Page {
+    store.page(&Query { job, open: Vec::new(), select }).unwrap_or_default()
+}
+
+/// Returns what is wrong with the report about a time. `has_started` says whether the lost cluster
+/// has started a process for it, if that is known.
+pub(super) fn wrong_report(
+    (state, store): (&State, &Store),
+    (job, time): (&JobName, Wall),
+    has_started: Option<bool>,
+) -> Option<String> {
+    let mut options = Options::new(time, time, Zone::UTC, Role::whole(Rank::Viewer));
+    (options.jobs, options.details) = (vec![job.to_string()], Some(Verdict::ALL.to_vec()));
+    let mut reporter = Reporter::new(state, options, state.last_stamp()).ok()?;
+    while let Some(query) = reporter.next_query() {
+        reporter.read(read(store, query)).ok()?;
+    }
+    let line = reporter.finish().jobs.pop().and_then(|it| it.times?.pop());
+    let Some(verdict) = line.map(|it| it.verdict) else {
+        return Some(format!("the report does not list {time} of {job}"));
+    };
+    let says_not_run = matches!(verdict, Verdict::Missed | Verdict::Skipped | Verdict::Disabled);
+    let why = if says_not_run && has_started == Some(true) {
+        "the lost cluster has started it"
+    } else if verdict.is_success() && has_started == Some(false) {
+        "no process has started for it"
+    } else if matches!(verdict, Verdict::Unknown | Verdict::Lost)
+        && !is_offered((state, store), (job, time))?
+    {
+        "rerun --lost does not offer it"
+    } else {
+        return None;
+    };
+    Some(format!("the report has {time} of {job} as {}, but {why}", verdict.as_str()))
+}
+
+/// Returns whether `rerun --lost` runs a time, or names what keeps it from running now.
+fn is_offered((state, store): (&State, &Store), (job, time): (&JobName, Wall)) -> Option<bool> {
+    let mut selection = Selection::new(time, time);
+    (selection.jobs, selection.includes_lost) = (vec![job.to_string()], true);
+    let role = Role::whole(Rank::Admin);
+    let mut planner = Planner::new(state, selection, role, state.last_stamp()).ok()?;
+    while let Some(query) = planner.next_query() {
+        planner.read(read(store, query)).ok()?;
+    }
+    let plan = planner.finish();
+    let blocked = plan.left_out.get(&LeftOut::Blocked).into_iter().flat_map(|it| &it.times);
+    Some(plan.runs.iter().chain(blocked).any(|it| it.job == *job))
+}
