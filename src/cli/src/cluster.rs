@@ -259,6 +259,19 @@ pub(crate) fn resume(scope: &Scope, client: &ClusterClient) -> Result<(), ExitEr
     Ok(())
 }
 
+/// Ends the wait for the leases of an old cluster.
+pub(crate) fn release(scope: &Scope, client: &ClusterClient) -> Result<(), ExitError> {
+    let (path, query) = (["v1", "old-leases", "release"], scope.query(client)?);
+    let answer = client.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)?.good()?.body;
+    client.show(&answer, || match entries(&answer["jobs"]).len() {
+        0 => "nothing changed: no lease of an old cluster is awaited\n".to_owned(),
+        count => {
+            format!("the wait for the old leases of {} has ended\n", counted(count, "job", "jobs"))
+        }
+    });
+    Ok(())
+}
+
 /// The arguments of `cronclave schedule`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ScheduleArgs {

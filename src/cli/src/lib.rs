@@ -324,6 +324,9 @@ enum Command {
     Resume {
         #[command(flatten)]
         scope: cluster::Scope,
+        /// End the wait for the leases of the old cluster after a recovery or restore, not a pause
+        #[arg(long, conflicts_with_all = ["label", "team"])]
+        old_leases: bool,
         #[command(flatten)]
         client: cluster_client::ClusterClient,
     },
@@ -490,7 +493,8 @@ fn carry_out(
         Command::Pause { scope, args, edits, client } => {
             cluster::pause(&scope, &args, edits, &client)
         }
-        Command::Resume { scope, client } => cluster::resume(&scope, &client),
+        Command::Resume { scope, old_leases: true, client } => cluster::release(&scope, &client),
+        Command::Resume { scope, client, .. } => cluster::resume(&scope, &client),
         Command::Schedule { args, client } => cluster::schedule(&args, &client),
         Command::Token { command, client } => access::token(&command, &client),
         Command::Role { command, client } => access::role(&command, &client),

@@ -30,8 +30,8 @@ use crate::api::jobs::matching::Matched;
 use crate::api::jobs::{job_list, plan, schedules, single_job};
 use crate::api::runs::run_list::{self, SearchView};
 use crate::api::runs::{
-    backfills, done_marks, executions, hooks, manual_runs, output, report, reruns, run_calls,
-    run_options, run_view,
+    backfills, done_marks, executions, hooks, manual_runs, old_leases, output, report, reruns,
+    run_calls, run_options, run_view,
 };
 
 fn call<H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call
@@ -309,6 +309,10 @@ fn of_everything() -> Vec<Call> {
             .asks(&[DRY, DAYS, JOBS, CATCH_UP, PAUSED, REPORT, STRICT, BACKUP_KEY])
             .takes_file()
             .gives::<restore::Answer>(),
+        post("/v1/old-leases/release", old_leases::release, "End the wait for old leases")
+            .by(Rank::Operator)
+            .asks(old_leases::PARAMS)
+            .gives::<old_leases::ReleasedLeases>(),
     ]
 }
 

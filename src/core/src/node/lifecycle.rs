@@ -22,7 +22,7 @@ use super::request::{Reply, Request, RequestError};
 use super::storage::Storage;
 use crate::consensus::Status;
 use crate::dispatch::agent::{Agent, NODE_STOPPED};
-use crate::id::{Boot, ClusterId, NodeId, NodeName, RequestId};
+use crate::id::{Boot, ClusterId, LogIndex, NodeId, NodeName, RequestId};
 use crate::time::Mono;
 
 /// How long a stopping node waits for others: for another server to become the leader, and, if it
@@ -56,6 +56,8 @@ pub(super) enum LifecycleEffect {
     HandOver,
     /// Inform gossip that this node is gone for good.
     LeaveGossip,
+    /// Store that this agent will move to a cluster which knows no execution after this entry.
+    PrepareMove(ClusterId, LogIndex),
 }
 
 /// The life of a node. See the [module](self).
@@ -323,11 +325,19 @@ impl Lifecycle {
         if self.stage != Stage::Running || !storage.is_idle() {
             return;
         }
+        let takes_along = !fits
+            && !agent.is_settled()
+            && invitation.takes_old_runs
+            && agent.can_take_runs_along();
+        let common = agent.common_log(invitation.fork);
+        if takes_along && self.keeps_runs && !storage.is_moving(cluster, common) {
+            return self.effects.push_back(LifecycleEffect::PrepareMove(cluster, common));
+        }
         let join = vec![invitation.gossip_addr];
         let reason = format!("cluster {cluster} has replaced the cluster of this agent");
-        let output = if agent.is_settled() || fits && self.keeps_runs {
+        let output = if agent.is_settled() || (fits || takes_along) && self.keeps_runs {
             self.stage = Stage::Over;
-            match fits {
+            match fits || takes_along {
                 true => Output::Rehome { cluster, join },
                 false => Output::Reincarnate { reason, cluster, join },
             }

@@ -268,6 +268,7 @@ impl Node {
         if let Some(starts) = policy.starts.take() {
             self.agent.drop_unstarted(&starts);
         }
+        self.peers.update_me(|me| me.old_runs = self.agent.old_runs());
         if policy.enforces_leases {
             self.agent.allow_leases(self.config.boot);
         }

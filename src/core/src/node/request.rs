@@ -712,6 +712,9 @@ pub struct Observed {
     /// The results of this node's checks of its data.
     #[doc(hidden)]
     pub repairs: RepairCounts,
+    /// The agents of a replaced cluster that are invited to this one, and have not moved yet.
+    #[doc(hidden)]
+    pub moving_agents: Vec<NodeName>,
 }
 
 impl Observed {

@@ -139,7 +139,12 @@ impl Node {
             }
             Input::Delivery(result) => self.lead.on_delivery(*result),
             Input::RunStarted { execution, at } => self.agent.on_started(at, execution),
-            Input::RunFinished { execution, result } => self.agent.on_finished(execution, result),
+            Input::RunFinished { execution, result } => {
+                self.agent.on_finished(execution, result);
+                if !self.peers.me().old_runs.is_empty() {
+                    self.peers.update_me(|me| me.old_runs = self.agent.old_runs());
+                }
+            }
             Input::RunSurvives(execution, what) => self.agent.on_survivor(execution, &what),
             Input::OutputRead { reader, answer } => self.clients.on_output_read(reader, answer),
             Input::Retag(tags) => {
@@ -709,6 +714,7 @@ impl Node {
             LifecycleEffect::StartNothing => self.agent.stop(),
             LifecycleEffect::Leave => self.peers.leave(),
             LifecycleEffect::HandOver => self.ask_lead(Lead::hand_over),
+            LifecycleEffect::PrepareMove(to, common) => self.storage.keep_move(to, common),
             LifecycleEffect::LeaveGossip => self.peers.leave_gossip(self.now.mono),
         }
     }

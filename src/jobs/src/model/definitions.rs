@@ -13,6 +13,7 @@ use crate::model::job::JobSpec;
 use crate::model::notifications::Notify;
 use crate::model::options::Misfire;
 use crate::model::pause_scope::Scope;
+use crate::model::predecessors::Extent;
 use crate::model::run_status::Counts;
 use crate::model::secrets::Secret;
 use crate::model::teams::Team;
@@ -304,6 +305,10 @@ pub struct Progress {
     #[doc(hidden)]
     #[serde(default, rename = "catches_up_for@2")]
     pub catches_up_for: Option<Wall>,
+    /// Set if the job comes from a cluster whose leases may still be valid.
+    #[doc(hidden)]
+    #[serde(default, rename = "awaits_leases@2")]
+    pub awaits_leases: Option<Extent>,
 }
 
 impl Role {

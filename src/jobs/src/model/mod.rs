@@ -20,6 +20,7 @@
 //! | [`predecessors`] | the clusters that a recovery or a restore has replaced |
 //! | [`placement`], [`restrictions`] | where and as whom a job may run; what a node refuses |
 //! | [`absence`] | what the absence of a node means for an execution |
+//! | [`lease_time`] | when a lease has certainly expired |
 //! | [`survivor`] | what still runs of an execution that had to end |
 //! | [`teams`] | the names, nodes and quotas of a team |
 //! | [`definitions`] | a job or a setting in one type, with its owner |
@@ -45,6 +46,7 @@ pub mod job;
 pub mod json;
 mod json_fields;
 pub mod late_times;
+pub mod lease_time;
 pub mod lineage;
 pub mod node_tags;
 pub mod nodes;

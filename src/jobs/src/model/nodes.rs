@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::collections::insertion::InsertAll as _;
 use crate::id::{NodeId, NodeName};
+use crate::model::predecessors::OldRun;
 use crate::model::restrictions::Restrictions;
 use crate::model::teams::{Audience, Teams};
 use crate::model::text_ends::head;
@@ -58,6 +59,10 @@ pub struct NodeProfile {
     #[doc(hidden)]
     #[serde(default, rename = "restrictions@2")]
     pub restrictions: Option<Arc<Restrictions>>,
+    /// The runs of a replaced cluster that are still active on the node; none below level 12.
+    #[doc(hidden)]
+    #[serde(default, rename = "old_runs@2")]
+    pub old_runs: Vec<OldRun>,
 }
 
 impl NodeProfile {
@@ -76,6 +81,7 @@ impl NodeProfile {
             dials_out: false,
             has_left: false,
             restrictions: None,
+            old_runs: Vec::new(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ClusterId, LogIndex, Term};
+use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, Term};
 
 /// The most predecessors that a cluster remembers. Only an agent that was switched off during that
 /// many recoveries needs an older one.
@@ -18,6 +18,28 @@ pub struct Fork {
     pub index: LogIndex,
     /// The last entry that was known to be committed. A later leader may have replaced the rest.
     pub committed: LogIndex,
+}
+
+/// The most runs that an agent takes along into a cluster that does not know them.
+pub const OLD_RUNS_MAX: usize = 128;
+
+/// An execution that a replaced cluster has started, and that still runs on an agent which has
+/// moved. The new cluster may use its id for another execution.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldRun {
+    /// Its id in the replaced cluster.
+    pub execution: ExecutionId,
+    /// Its job.
+    pub job: JobName,
+}
+
+/// How much of another cluster's backup is restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Extent {
+    /// Some of its jobs.
+    Jobs,
+    /// All of it, so that this cluster replaces the other.
+    Cluster,
 }
 
 /// The replaced clusters, the oldest first. One that was restored from a backup has no [`Fork`].

@@ -38,9 +38,10 @@
 //!   unanswered, and gets it again when it is back.
 
 mod leases;
+mod old_runs;
 mod survivors;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -52,9 +53,8 @@ use super::lease::LeaseRequest;
 use super::message::{Order, Progress, Report};
 use super::outbox::Outbox;
 use super::start_record::StartRecord;
-use crate::id::{ExecutionId, Term};
+use crate::id::{ExecutionId, JobName, Term};
 use crate::model::execution::{Outcome, RunResult};
-use crate::model::predecessors::Fork;
 use crate::planted::stress::{Rare, is_provoked};
 use crate::planted::{Fault, is_planted};
 use crate::state::admission::Reason;
@@ -94,6 +94,10 @@ pub enum Fact {
         #[doc(hidden)]
         #[serde(default, rename = "lease@2")]
         lease: Option<Duration>,
+        /// Its job. Versions before 0.8.0 do not record it.
+        #[doc(hidden)]
+        #[serde(default, rename = "job@2")]
+        job: Option<JobName>,
     },
     /// This execution has ended.
     Ended {
@@ -151,6 +155,8 @@ pub enum Effect {
 #[derive(Clone, Debug, Default)]
 pub struct Agent {
     journal: BTreeMap<ExecutionId, Entry>,
+    /// The executions in the journal that [only a replaced cluster knows](old_runs).
+    old: BTreeSet<ExecutionId>,
     outbox: Outbox,
     forgotten: VecDeque<ExecutionId>,
     /// Upper bound of the ids in `forgotten`. It spares most new orders a search of that list.
@@ -184,6 +190,7 @@ pub struct Agent {
 struct Entry {
     at: Wall,
     slots: Option<u32>,
+    job: Option<JobName>,
     stage: Stage,
 }
 
@@ -211,6 +218,10 @@ pub struct Checkpoint {
     /// The lengths of the leases of those that have one.
     #[serde(default, rename = "leases@2")]
     leases: BTreeMap<ExecutionId, Duration>,
+    #[serde(default, rename = "jobs@2")]
+    jobs: BTreeMap<ExecutionId, JobName>,
+    #[serde(default, rename = "old@2")]
+    old: BTreeSet<ExecutionId>,
 }
 
 impl Agent {
@@ -220,7 +231,7 @@ impl Agent {
     pub fn recover(checkpoint: Checkpoint, facts: impl IntoIterator<Item = Fact>) -> Self {
         let mut agent = Self { term_max: checkpoint.term_max, ..Self::default() };
         agent.forgotten_max = checkpoint.forgotten.iter().copied().max().unwrap_or_default();
-        agent.forgotten = checkpoint.forgotten.into();
+        (agent.forgotten, agent.old) = (checkpoint.forgotten.into(), checkpoint.old);
         for (execution, at, result) in checkpoint.entries {
             if let Some(result) = &result {
                 agent.outbox.hold(execution, result);
@@ -228,7 +239,8 @@ impl Agent {
             }
             let stage = result.map_or(Stage::Running, Stage::Ended);
             let slots = checkpoint.slots.get(&execution).copied();
-            agent.journal.insert(execution, Entry { at, slots, stage });
+            let job = checkpoint.jobs.get(&execution).cloned();
+            agent.journal.insert(execution, Entry { at, slots, job, stage });
             agent.leases.add(execution, checkpoint.leases.get(&execution).copied());
         }
         for fact in facts {
@@ -265,6 +277,7 @@ impl Agent {
 
     fn remove(&mut self, execution: ExecutionId) {
         self.journal.remove(&execution);
+        self.old.remove(&execution);
         self.leases.remove(execution);
     }
 
@@ -278,10 +291,10 @@ impl Agent {
 
     fn replay(&mut self, fact: Fact) {
         match fact {
-            Fact::Starting { term, execution, at, slots, lease } => {
+            Fact::Starting { term, execution, at, slots, lease, job } => {
                 self.term_max = self.term_max.max(term);
                 self.leases.add(execution, lease);
-                self.journal.insert(execution, Entry { at, slots, stage: Stage::Running });
+                self.journal.insert(execution, Entry { at, slots, job, stage: Stage::Running });
             }
             Fact::Ended { execution, result } => {
                 if let Some(entry) = self.journal.get_mut(&execution) {
@@ -289,6 +302,10 @@ impl Agent {
                     self.outbox.ready(execution);
                     entry.stage = Stage::Ended(result);
                 }
+            }
+            // The new cluster may still order an execution with this id.
+            Fact::Acknowledged(execution) if self.old.contains(&execution) => {
+                self.remove(execution)
             }
             Fact::Acknowledged(execution) => self.forget(execution),
         }
@@ -309,6 +326,8 @@ impl Agent {
             forgotten: self.forgotten.iter().copied().collect(),
             slots: self.journal.iter().filter_map(|(id, it)| Some((*id, it.slots?))).collect(),
             leases: self.leases.lengths().collect(),
+            jobs: self.journal.iter().filter_map(|(id, it)| Some((*id, it.job.clone()?))).collect(),
+            old: self.old.clone(),
         }
     }
 
@@ -316,7 +335,7 @@ impl Agent {
     pub fn on_order(&mut self, now: Wall, order: Order) {
         let execution = order.spec.execution;
         // Leaders repeat an order until they hear of its start. It must never start twice.
-        if let Some(entry) = self.journal.get(&execution) {
+        if let Some(entry) = self.own_entry(execution) {
             let report = report_of(execution, entry);
             self.effects.extend(report.map(Effect::Report));
             return;
@@ -329,6 +348,8 @@ impl Agent {
             Some("it comes from an earlier leader")
         } else if execution <= self.forgotten_max && self.forgotten.contains(&execution) {
             Some("it ended and was acknowledged")
+        } else if self.old.contains(&execution) {
+            Some("a run of the old cluster has its id")
         } else if self.stopping || self.is_draining || self.is_detached {
             Some("the node is stopping")
         } else if self.held {
@@ -373,7 +394,8 @@ impl Agent {
         );
         let lease = order.spec.run.lease.map(|it| it.length());
         self.leases.add(execution, lease);
-        let fact = Fact::Starting { term: order.term, execution, at: now, slots, lease };
+        let (term, job) = (order.term, Some(order.spec.job.clone()));
+        let fact = Fact::Starting { term, execution, at: now, slots, lease, job: job.clone() };
         let stage = match is_planted(Fault::LaunchBeforeJournal) {
             true => {
                 self.effects.push_back(Effect::Launch(order.spec));
@@ -383,7 +405,7 @@ impl Agent {
         };
         // The process starts only when this fact is durable, in `on_journaled`. Otherwise a crash
         // could hide the start, and a repeated order would start it again.
-        self.journal.insert(execution, Entry { at: now, slots, stage });
+        self.journal.insert(execution, Entry { at: now, slots, job, stage });
         self.effects.push_back(Effect::Persist(fact));
         if is_provoked(Rare::RepeatedReports) {
             self.report_all();
@@ -398,7 +420,7 @@ impl Agent {
             return;
         }
         self.term_max = term;
-        match self.journal.get(&execution) {
+        match self.own_entry(execution) {
             Some(Entry { stage: Stage::Starting(_), .. }) => {
                 // No process exists yet that could be killed. `on_journaled` ends it instead.
                 self.cancelled.insert(execution, failed(reason));
@@ -420,7 +442,7 @@ impl Agent {
         // The leader acts on the answer, so a delayed order of an earlier leader must not start the
         // execution afterwards.
         self.term_max = self.term_max.max(term);
-        let progress = match self.journal.get(&execution) {
+        let progress = match self.own_entry(execution) {
             None => Progress::Unstarted,
             Some(Entry { stage: Stage::Running, at, .. }) => Progress::Started(*at),
             Some(_) => return,
@@ -453,9 +475,9 @@ impl Agent {
                 || self.journal.len() >= JOURNAL_LEN_MAX
                 || self.forgotten.contains(&execution) => {}
             None => {
-                let (at, slots) = (now, None);
-                self.journal.insert(execution, Entry { at, slots, stage: Stage::Running });
-                let fact = Fact::Starting { term, execution, at, slots, lease: None };
+                let (at, slots, stage) = (now, None, Stage::Running);
+                self.journal.insert(execution, Entry { at, slots, job: None, stage });
+                let fact = Fact::Starting { term, execution, at, slots, lease: None, job: None };
                 self.effects.push_back(Effect::Persist(fact));
                 self.on_finished(execution, result);
             }
@@ -486,7 +508,7 @@ impl Agent {
     /// [`Agent::report_all`].
     pub fn on_started(&mut self, at: Wall, execution: ExecutionId) {
         let Some(entry) = self.journal.get_mut(&execution) else { return };
-        if entry.stage == Stage::Running {
+        if entry.stage == Stage::Running && !self.old.contains(&execution) {
             entry.at = at;
             self.effects.extend(report_of(execution, entry).map(Effect::Report));
         }
@@ -523,6 +545,9 @@ impl Agent {
 
     /// Records the result of a process that has ended or could not be started.
     pub fn on_finished(&mut self, execution: ExecutionId, result: RunResult) {
+        if self.old.contains(&execution) {
+            return self.end_old_run(execution);
+        }
         let Some(entry) = self.journal.get_mut(&execution) else { return };
         // Only the first result counts, because it may be on its way to the leader already.
         if entry.stage == Stage::Running {
@@ -600,7 +625,7 @@ impl Agent {
     fn report_starts(&mut self) {
         let running = self.journal.iter().filter(|(_, entry)| entry.stage == Stage::Running);
         // Executions with a lease report their start with each request for a renewal.
-        let running = running.filter(|(id, _)| !self.leases.has(**id));
+        let running = running.filter(|(id, _)| !self.leases.has(**id) && !self.old.contains(id));
         let reports = running.filter_map(|(&id, entry)| report_of(id, entry));
         self.effects.extend(reports.map(Effect::Report));
     }
@@ -671,19 +696,6 @@ impl Agent {
             Stage::Running => self.is_detached,
             Stage::Ended(_) => true,
         }
-    }
-
-    /// Returns whether the journal is valid in a cluster that was recovered at `fork`, is in
-    /// `term`, and waits for the results of `open`. It is not if the recovery has lost an order or
-    /// a result of this node: the cluster would use the id again, or wait for ever.
-    #[doc(hidden)]
-    pub fn continues_at(&self, fork: Fork, term: Term, open: &[ExecutionId]) -> bool {
-        // `fork` is the last log entry that the recovery kept. Up to the index `common`, the
-        // recovered log is certainly the same as that of the leaders that this node has followed.
-        let common = if self.term_max <= fork.term { fork.index } else { fork.committed };
-        self.term_max <= term
-            && self.journal.keys().chain([&self.forgotten_max]).all(|id| id.claim <= common)
-            && !open.iter().any(|id| self.forgotten.contains(id))
     }
 
     /// Returns the term before which all orders are refused.

@@ -302,7 +302,7 @@ impl Leader {
             return step;
         }
         self.lookups.sweep(now.mono);
-        self.leases.observe(now, state);
+        self.leases.set_now(now.mono);
         self.settle_absences(now, state, nodes, &mut step);
         // Late starts get an entry of their own, because they change the room for other runs.
         self.is_placing |= !step.placements.is_empty();

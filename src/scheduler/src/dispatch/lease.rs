@@ -27,26 +27,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::executors::kill_grace;
 use crate::id::{Boot, ExecutionId, NodeId};
+pub use crate::model::lease_time::safe_after;
 use crate::schedule::format_go_duration;
 use crate::time::Mono;
 
 /// The environment variable with the fencing token of an execution.
 pub const TOKEN_VARIABLE: &str = "CRONCLAVE_FENCING_TOKEN";
 
-/// Time for a supervisor to send SIGKILL, and for the processes to end.
-const KILL_TIME: Duration = Duration::from_secs(1);
-
 /// A node asks for a renewal this many times in the length of a lease.
 const REQUESTS_PER_LEASE: u32 = 10;
 
 /// Longest time between two requests. They also report that the execution runs.
 const REQUEST_EVERY_MAX: Duration = Duration::from_secs(5);
-
-/// Returns after which time by a leader's clock a lease of this length has ended on its node. If
-/// one clock is 10 % too fast and the other 10 % too slow, their rates differ by less than 25 %.
-pub fn safe_after(length: Duration) -> Duration {
-    length.saturating_add(length / 4).saturating_add(KILL_TIME)
-}
 
 /// Returns the time between two requests for a lease of this length.
 pub(super) fn request_every(length: Duration) -> Duration {

@@ -6,6 +6,7 @@
 //! | May a waiting execution get nodes? | `rule_hold`, then `place_on` | the leader, `apply` |
 //! | May it take slots on the node that it has? | `hold_on_node`, `slots_hold` | the same |
 //! | May it start late on a node that was away? | `late_deadline`, `late_hold` | the same |
+//! | Could it collide with an old cluster? | `old_cluster` | the same |
 //! | Why has it not started? | [`AdmissionView::hold`] | the API, the web UI, the metrics |
 //! | How long may it wait? | `deadline`, `Deadline` | the leader |
 //! | What does a stored reason say? | [`ReasonKind::of`] | readers of the history |
@@ -15,8 +16,10 @@
 //!   overloaded is known to the leader alone, so it has no part in these decisions.
 
 mod late_starts;
+mod old_cluster;
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +28,7 @@ use super::State;
 use super::level::Level;
 use super::limits::{ALL_RESULTS_LEN_MAX, Reached};
 use super::node_turns::Turns;
+use super::old_leases::OldLeases;
 use super::pauses::Pause;
 pub(crate) use super::reasons::Reason;
 pub use super::reasons::{Hold, QuotaKind, ReasonKind};
@@ -67,13 +71,20 @@ pub struct AdmissionView<'a> {
     turns: Turns,
     /// What the nodes lack for a team, tags and a number of slots.
     by_need: BTreeMap<(Option<&'a str>, StringMap, u32), Option<Hold>>,
+    old_leases: OnceCell<Arc<OldLeases>>,
 }
 
 /// New runs.
 impl<'a> AdmissionView<'a> {
     /// Returns the view of `state` when the cluster's clock shows `now`.
     pub fn new(state: &'a State, now: Wall) -> Self {
-        Self { state, now, turns: Turns::default(), by_need: BTreeMap::new() }
+        Self {
+            state,
+            now,
+            turns: Turns::default(),
+            by_need: BTreeMap::new(),
+            old_leases: OnceCell::new(),
+        }
     }
 
     /// Decides about a new run by pauses, the concurrency policy, limits and quotas, in this order.
@@ -122,6 +133,7 @@ impl<'a> AdmissionView<'a> {
         let others_wait = || self.state.is_room_taken_by_queue(spec, self.now);
         let hold = self.pause(spec).filter(|_| self.lasting_pause(spec).is_none());
         let hold = hold.or_else(|| self.deleted_run(job));
+        let hold = hold.or_else(|| self.old_cluster_of_new(job));
         let hold = hold.or_else(|| self.limit(spec, ExecutionId::default(), &[]));
         let hold = hold.or_else(|| self.quota(spec));
         let hold = hold.or_else(|| others_wait().then_some(Hold::QueuedBehindOthers));
@@ -167,7 +179,8 @@ impl<'a> AdmissionView<'a> {
                 let node = execution.node.as_ref().map(|node| node.name.clone());
                 self.hold_on_node(execution).or(Some(Hold::Slots { node }))
             }
-            Phase::Ordered => self.awaits_turn(execution).then_some(Hold::NodeTurn),
+            Phase::Ordered if self.awaits_turn(execution) => Some(Hold::NodeTurn),
+            Phase::Ordered => self.old_cluster(&*self.state.job_of(execution)?, execution),
         }
     }
 
@@ -251,6 +264,9 @@ impl<'a> AdmissionView<'a> {
             && let Some(deleted) = self.deleted_run(job)
         {
             return Some(deleted);
+        }
+        if let Some(old) = self.old_cluster(job, execution) {
+            return Some(old);
         }
         if !execution.is_approval()
             && let Some(Reached { label, max }) = self.state.lacking_yielded(execution)

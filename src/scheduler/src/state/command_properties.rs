@@ -245,6 +245,10 @@ fn audited_run(command: &RunCommand) -> AuditedAs<'_> {
         RunCommand::Repeat(_) | RunCommand::MarkDone(_) => Act::MarkDone,
         RunCommand::Backfill(_) | RunCommand::ChangeBackfill(..) => Act::Backfill,
         RunCommand::CancelRerun(..) => Act::Rerun,
+        RunCommand::ReleaseOldLeases(jobs) if jobs.is_empty() => {
+            return AuditedAs::Entry(Act::Resume, None, command.to_string());
+        }
+        RunCommand::ReleaseOldLeases(_) => Act::Resume,
         RunCommand::GiveUp(execution, reason) => return AuditedAs::Cancelled(*execution, reason),
         RunCommand::Rerun(rerun) => {
             let note = |BackfillTimes { options, times, .. }: &BackfillTimes| match times.len() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{JobName, LogIndex};
 use crate::model::nodes::LostServers;
 use crate::state::capacity::pauses::Pause;
+use crate::state::old_leases::OldLeases;
 use crate::time::Wall;
 
 /// The reason of all work that a cluster may have done in a [`Gap`].
@@ -31,6 +33,9 @@ pub(super) struct Incidents {
     /// What is added to an index of the log to get a fencing token. Each gap raises it.
     #[serde(default, rename = "token_offset@2")]
     pub(super) token_offset: u64,
+    /// Empty below level 12.
+    #[serde(default, rename = "old_leases@2")]
+    pub(super) old_leases: Arc<OldLeases>,
 }
 
 /// The last jump of the cluster's clock by more than [`JUMP_MIN`].

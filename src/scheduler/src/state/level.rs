@@ -268,6 +268,11 @@ impl Level {
     #[doc(hidden)]
     pub const SURVIVORS: Self = Self(12);
 
+    /// The first level at which the cluster records the leases and runs that an old cluster may
+    /// have left, and at which servers stand down for their successor.
+    #[doc(hidden)]
+    pub const OLD_CLUSTER: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

@@ -23,7 +23,7 @@
 //! | `apply` | the application of one log entry: all changes that combine parts |
 //! | [`admission`], `reasons`, `node_turns` | whether a run may start, and why it waits |
 //! | [`cluster_state`], `queries` | the state, and all other questions that it answers |
-//! | `incidents` | recoveries, lost servers and jumps of the clock |
+//! | `incidents`, `old_leases` | recoveries and their leases, lost servers, jumps of the clock |
 //! | `image`, [`saved_rules`] | the state in a snapshot; settings in a backup |
 //! | `check`, `invariants` | the invariants between the parts; the error of all checks |
 //! | `collections` | what the parts have in common |
@@ -53,6 +53,7 @@ pub mod key_ring;
 pub mod level;
 pub mod moved_runs;
 mod node_turns;
+mod old_leases;
 pub mod parts;
 mod queries;
 mod reasons;

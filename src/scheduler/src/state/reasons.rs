@@ -50,6 +50,13 @@ pub enum Hold {
     NoNode { required: Option<NodeName> },
     /// The step waits for a run of another job.
     OtherJob,
+    /// After a recovery or a restore, the old cluster may have a lease for the job, or for a place
+    /// in the limit of `label`.
+    #[doc(hidden)]
+    OldLease { until: Wall, label: Option<String> },
+    /// A run that the old cluster has started is still active on `node`.
+    #[doc(hidden)]
+    OldRun { node: NodeName },
 }
 
 /// A quota of a team for which runs wait.
@@ -81,6 +88,7 @@ impl Hold {
             Self::Drained(_) => ReasonKind::Drained,
             Self::NoNode { .. } => ReasonKind::NoNode,
             Self::OtherJob => ReasonKind::OtherJob,
+            Self::OldLease { .. } | Self::OldRun { .. } => ReasonKind::OldCluster,
         }
     }
 }
@@ -110,6 +118,15 @@ impl fmt::Display for Hold {
                 write!(f, "the team {team} has reached its quota of {what}: {max}")
             }
             Self::OtherJob => f.write_str("it waits for another job"),
+            Self::OldLease { until, label: None } => {
+                write!(f, "a lease of the old cluster may be valid until {until}")
+            }
+            Self::OldLease { until, label: Some(label) } => {
+                write!(f, "a lease of the old cluster may fill the limit of {label} until {until}")
+            }
+            Self::OldRun { node } => {
+                write!(f, "a run of the old cluster is still active on {node}")
+            }
             Self::QueuedBehindOthers => f.write_str("other runs came first"),
             Self::ResultsFull => {
                 write!(f, "the active runs have over {} MiB of results", ALL_RESULTS_LEN_MAX >> 20)
@@ -237,11 +254,13 @@ pub enum ReasonKind {
     FailurePause,
     /// A step waits for a run of another job.
     OtherJob,
+    /// After a recovery or a restore, something of the old cluster may still run.
+    OldCluster,
 }
 
 impl ReasonKind {
     /// The kinds of holds, with their names in the API and the metrics.
-    pub const HOLDS: [(Self, &str); 15] = [
+    pub const HOLDS: [(Self, &str); 16] = [
         (Self::Backoff, "backoff"),
         (Self::Approval, "approval"),
         (Self::Paused, "paused"),
@@ -257,15 +276,18 @@ impl ReasonKind {
         (Self::Drained, "drained"),
         (Self::NoNode, "no_node"),
         (Self::OtherJob, "other_job"),
+        (Self::OldCluster, "old_cluster"),
     ];
 
     /// The form of each text. The first match counts, so those with words of users come first.
-    const FORMS: [(&str, Self); 23] = [
+    const FORMS: [(&str, Self); 25] = [
         ("the cluster was paused at *", Self::Paused),
         ("jobs with the label * were paused at *", Self::Paused),
         ("the job was paused at *", Self::Paused),
         ("the team * was paused at *", Self::Paused),
         ("the limit of * is reached", Self::Limit),
+        ("a lease of the old cluster may *", Self::OldCluster),
+        ("a run of the old cluster is still active on *", Self::OldCluster),
         ("the backoff before its retry ends at *", Self::Backoff),
         ("it needs an approval by *", Self::Approval),
         ("concurrency *: execution * is still open", Self::EarlierRun),

@@ -46,6 +46,9 @@ pub enum RunCommand {
     /// Stops the wait for what has survived the end of this execution, with this reason.
     #[doc(hidden)]
     GiveUp(ExecutionId, String),
+    /// Ends the wait for the leases of an old cluster: for these jobs, or without any for all.
+    #[doc(hidden)]
+    ReleaseOldLeases(Vec<JobName>),
 }
 
 /// The missing work of many jobs, as a backfill for each of them.
@@ -145,6 +148,7 @@ impl RunCommand {
             Self::Backfill(plan) => slice::from_ref(&plan.job),
             Self::MarkDone(mark) => slice::from_ref(&mark.job),
             Self::Rerun(Rerun { jobs, .. }) | Self::CancelRerun(_, jobs) => jobs,
+            Self::ReleaseOldLeases(jobs) => jobs,
             // Its job may be deleted.
             Self::GiveUp(..) => &[],
         }
@@ -154,6 +158,7 @@ impl RunCommand {
     pub(super) fn level(&self) -> Level {
         match self {
             Self::GiveUp(..) => Level::SURVIVORS,
+            Self::ReleaseOldLeases(_) => Level::OLD_CLUSTER,
             Self::MarkDone(mark) if !mark.results.is_empty() => Level::MISSING_WORK,
             Self::Repeat(repeat) if repeat.mark.is_some() => Level::RERUNS,
             Self::Rerun(_) | Self::CancelRerun(..) | Self::MarkDone(_) => Level::RERUNS,
@@ -185,6 +190,7 @@ impl fmt::Display for RunCommand {
             Self::Rerun(it) => write!(f, "rerun {} runs of {} jobs", it.total(), it.jobs.len()),
             Self::CancelRerun(id, _) => write!(f, "cancel rerun {id}"),
             Self::GiveUp(id, _) => write!(f, "give up execution {id}"),
+            Self::ReleaseOldLeases(_) => f.write_str("end the wait for old leases"),
             Self::MarkDone(MarkDone { request, .. }) => {
                 let note = request.mark.as_ref().map_or("", |mark| &mark.note);
                 write!(f, "mark {} as done: {note}", request.time.unwrap_or_default())

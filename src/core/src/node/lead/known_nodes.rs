@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_jobs::model::nodes::LostServers;
+use cronclave_jobs::model::predecessors::{OLD_RUNS_MAX, OldRun};
 use cronclave_jobs::model::restrictions::Restrictions;
 
 use super::proposals::Own;
@@ -62,14 +63,17 @@ impl Lead {
             let known = state.known_node(&hello.name).filter(|it| it.gone_since.is_none());
             let known = proposed.described.get(&hello.name).or(known.map(|it| &it.profile));
             let restrictions = restrictions_of(hello, state.level());
+            let old_runs = old_runs_of(hello, state.level());
             if hello.cluster == peers.me().cluster
                 && state.has_place_for(&hello.name)
                 && known.is_none_or(|known| {
-                    !describes(known, hello, team) || known.restrictions != restrictions
+                    !describes(known, hello, team)
+                        || known.restrictions != restrictions
+                        || known.old_runs != old_runs
                 })
             {
                 let mut profile = profile(hello, team);
-                profile.restrictions = restrictions;
+                (profile.restrictions, profile.old_runs) = (restrictions, old_runs.to_vec());
                 let profile = Arc::new(profile);
                 proposed.described.insert(hello.name.clone(), Arc::clone(&profile));
                 described.push(profile);
@@ -184,6 +188,12 @@ fn restrictions_of(hello: &Hello, level: Level) -> Option<Arc<Restrictions>> {
         (all.cannot_enforce_leases, all.cannot_kill_others) = (false, false);
     }
     (level >= Level::NODE_RESTRICTIONS && all.text_len() <= TEXTS_LEN_MAX).then_some(all)
+}
+
+/// Returns the runs of a replaced cluster on a node that the cluster remembers.
+fn old_runs_of(hello: &Hello, level: Level) -> &[OldRun] {
+    let most = if level >= Level::OLD_CLUSTER { OLD_RUNS_MAX } else { 0 };
+    &hello.old_runs[..hello.old_runs.len().min(most)]
 }
 
 fn profile(hello: &Hello, team: Option<&str>) -> NodeProfile {

@@ -4,7 +4,7 @@ use cronclave_jobs::model::predecessors::Fork;
 use serde::{Deserialize, Serialize};
 
 use crate::dispatch::agent::Agent;
-use crate::id::{ClusterId, ExecutionId, NodeId, SessionId, Term};
+use crate::id::{ClusterId, ExecutionId, NodeId, NodeName, SessionId, Term};
 use crate::state::level::Level;
 
 /// A server's offer to an agent of a cluster that its own has replaced.
@@ -17,11 +17,14 @@ pub struct Invitation {
     /// Gossip address of the server.
     pub(in crate::node) gossip_addr: String,
     /// The end of what both logs have in common; `None` after a restore.
-    pub(super) fork: Option<Fork>,
+    pub(in crate::node) fork: Option<Fork>,
     /// The present term of the new cluster.
     pub(super) term: Term,
     /// The executions whose results the new cluster expects from the agent.
     pub(super) open: Vec<ExecutionId>,
+    /// Whether the new cluster holds back what could collide with the runs that it does not know.
+    #[serde(default, rename = "takes_old_runs@2")]
+    pub(in crate::node) takes_old_runs: bool,
 }
 
 impl Invitation {
@@ -32,10 +35,11 @@ impl Invitation {
 }
 
 /// An agent of another cluster, which has shown a valid certificate and was refused.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ForeignAgent {
     pub(super) session: SessionId,
     pub(super) id: NodeId,
+    pub(super) name: NodeName,
     pub(super) cluster: ClusterId,
     /// The newest level that it supports.
     pub(super) level: Level,

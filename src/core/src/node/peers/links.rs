@@ -528,8 +528,8 @@ impl Links {
         if let (true, Some(mine), Some(cluster)) = (is_proven_agent, self.me.cluster, hello.cluster)
             && mine != cluster
         {
-            let agent = ForeignAgent { session, id: hello.id, cluster, level: hello.level };
-            events.push(LinkEvent::Foreign(agent));
+            let (id, name, level) = (hello.id, hello.name.clone(), hello.level);
+            events.push(LinkEvent::Foreign(ForeignAgent { session, id, name, cluster, level }));
         }
         let objection = objection.or_else(|| self.objection(&hello, known(hello.id)));
         self.note_older_copy(&hello, objection.as_ref());

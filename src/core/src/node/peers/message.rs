@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cronclave_jobs::model::predecessors::OldRun;
 use cronclave_jobs::model::restrictions::Restrictions;
 use serde::{Deserialize, Serialize};
 
@@ -390,6 +391,10 @@ pub struct Hello {
     #[doc(hidden)]
     #[serde(default)]
     pub older_copies: Vec<NodeId>,
+    /// On an agent: the runs that it has taken along from a replaced cluster.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub old_runs: Vec<OldRun>,
 }
 
 impl Hello {

@@ -142,6 +142,8 @@ pub(super) struct Peers {
     named_servers: Vec<(NodeId, String)>,
     foreign_clusters: ForeignClusters,
     waiting_agents: WaitingAgents,
+    /// On a server: the agents of replaced clusters, with the time of their last invitation.
+    invited_agents: BTreeMap<NodeName, Mono>,
     dial_basis: Option<DialBasis>,
     /// When peers are informed next how far this server's disk has got.
     send_position_at: Mono,
@@ -180,6 +182,7 @@ impl Peers {
             named_servers: Vec::new(),
             foreign_clusters: ForeignClusters::default(),
             waiting_agents: WaitingAgents::new(),
+            invited_agents: BTreeMap::new(),
             dial_basis: None,
             send_position_at: now,
             events: VecDeque::new(),
@@ -703,6 +706,7 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_empty_log: bool, no
         unreached: Vec::new(),
         restrictions: None,
         credentials: None,
+        old_runs: Vec::new(),
     }
 }
 

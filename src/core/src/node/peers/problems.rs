@@ -33,7 +33,7 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 43] = [
+pub const NAMES: [&str; 44] = [
     "agents_of_other_cluster",
     "catching_up",
     "certificate_ends",
@@ -56,6 +56,7 @@ pub const NAMES: [&str; 43] = [
     "not_founded",
     "notifications_dropped",
     "notifications_fail",
+    "old_leases",
     "overloaded",
     "paused",
     "peer_port_blocked",
@@ -238,6 +239,7 @@ pub fn find(known: &Known<'_>) -> Vec<Problem> {
         found.in_limits(known, state);
         found.in_survivors(state);
         found.in_leases(state);
+        found.in_old_leases(state, known.right_time());
         found.in_teams(known, state);
         found.in_incidents(known, state);
         found.in_credentials(known, state);
@@ -301,7 +303,16 @@ impl Found {
     }
 
     fn in_connections(&mut self, Known { status, state, .. }: &Known<'_>) {
-        if let count @ 1.. = status.observed.waiting_agents {
+        let moving = &status.observed.moving_agents;
+        if !moving.is_empty() {
+            self.add(
+                ("agents_of_other_cluster", Severity::Warning),
+                format!("{} about to move here from the replaced cluster", are(moving)),
+                "an agent moves after ten seconds without a leader, so stop the old servers. One \
+                 that cannot take its runs along moves when these runs have ended: its log says so",
+            );
+        }
+        if let count @ 1.. = status.observed.waiting_agents.saturating_sub(moving.len()) {
             let agents = if count == 1 { "agent belongs" } else { "agents belong" };
             let successor = state.filter(|it| it.access().predecessors.clusters().count() > 0);
             let remedy = match successor.and_then(State::cluster) {
@@ -607,6 +618,7 @@ impl Found {
         };
         let gone = members.iter().filter(|member| member.status == MemberStatus::Failed);
         let gone = gone.filter(is_missed).filter(|it| !status.observed.expelled.contains(&it.id));
+        let gone = gone.filter(|it| !status.observed.moving_agents.contains(&it.name));
         // A drained node is meant to be away.
         let gone = gone.filter(|member| member.work.drain.is_none());
         let gone: Vec<&NodeName> = gone.map(|member| &member.name).collect();

@@ -9,9 +9,10 @@
 //! - Both sides have proved their roles with certificates, and the agent is not expelled.
 //! - An agent moves only after [`WITHOUT_LEADER`] without a leader, and only to a server at an
 //!   address where it searches for its own cluster. So a copy of a live cluster takes no agents.
-//! - An agent keeps its journal only if each id in it means the same in the new cluster.
+//! - An agent reports only the executions whose ids mean the same in the new cluster. The others
+//!   go on as [old runs](cronclave_jobs::model::predecessors::OldRun).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use super::links::LinkEvent;
 use super::message::Message;
 use super::{Peers, PeersEffect};
 use crate::dispatch::agent::JOURNAL_LEN_MAX;
-use crate::id::NodeId;
+use crate::id::{NodeId, NodeName};
 use crate::membership::roster::{MEMBERS_MAX, Stranger};
 use crate::node::replica::Replica;
 use crate::state::State;
@@ -41,7 +42,7 @@ impl Peers {
     /// Invites the agents among `events` whose cluster this one has replaced.
     pub(super) fn invite(&mut self, events: &[LinkEvent], replica: &Replica) {
         for event in events {
-            let LinkEvent::Foreign(agent) = *event else { continue };
+            let LinkEvent::Foreign(agent) = event else { continue };
             // Without a leader, the state may lack the entry that has expelled the agent.
             if self.leader().is_none() {
                 continue;
@@ -49,6 +50,10 @@ impl Peers {
             if let Some(Some(invitation)) = replica.read(|state| self.invitation(agent, state)) {
                 self.links.say(agent.session, Message::Invite(Box::new(invitation)));
                 self.waiting_agents.remove(&agent.id);
+                self.invited_agents.insert(agent.name.clone(), self.now);
+                if self.invited_agents.len() > MEMBERS_MAX {
+                    self.invited_agents.pop_first();
+                }
                 continue;
             }
             self.waiting_agents.insert(agent.id, self.now);
@@ -58,7 +63,7 @@ impl Peers {
         }
     }
 
-    fn invitation(&self, agent: ForeignAgent, state: &State) -> Option<Invitation> {
+    fn invitation(&self, agent: &ForeignAgent, state: &State) -> Option<Invitation> {
         let predecessors = &state.access().predecessors;
         if agent.level < Level::SUCCESSION || !predecessors.contains(agent.cluster) {
             return None;
@@ -71,6 +76,7 @@ impl Peers {
             fork: predecessors.fork(agent.cluster),
             term: self.leader_term(),
             open: open.map(|it| it.id).take(JOURNAL_LEN_MAX).collect(),
+            takes_old_runs: state.level() >= Level::OLD_CLUSTER,
         })
     }
 
@@ -80,6 +86,16 @@ impl Peers {
         let refused = self.waiting_agents.values().filter(|at| self.now < **at + WAITS_FOR);
         let former = self.roster.strangers().into_iter().filter(|it| is_former_agent(it, replica));
         refused.count().max(former.count())
+    }
+
+    /// Returns the agents that keep getting an invitation, and have not moved.
+    pub(super) fn moving_agents(&self) -> Vec<NodeName> {
+        let invited = self.invited_agents.iter().filter(|(_, at)| self.now < **at + WAITS_FOR);
+        let mut names = BTreeSet::from_iter(invited.map(|(name, _)| name));
+        if !names.is_empty() {
+            self.linked().for_each(|(_, peer)| _ = names.remove(&peer.hello.name));
+        }
+        names.into_iter().cloned().collect()
     }
 
     /// Returns whether `retry-join` leads to no other node than this one.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::record::{Record, Recovered};
 use crate::codec::{DecodeError, decode, encode};
 use crate::dispatch::agent::{self, Agent};
-use crate::id::{Boot, ClusterId, ExecutionId, NodeId, Term};
+use crate::id::{Boot, ClusterId, ExecutionId, LogIndex, NodeId, Term};
 use crate::membership::formation::Pledge;
 
 /// Maximum number of servers whose boots are remembered on disk: more than the present and former
@@ -27,6 +27,8 @@ pub(crate) enum Fact {
     Agent(agent::Fact),
     /// This boot of another server was seen.
     Met(NodeId, Met),
+    /// The agent is about to move to this cluster, which knows no execution after this entry.
+    MovesTo(ClusterId, LogIndex),
 }
 
 /// Returns the execution that the node starts after this record, and the term of the leader that
@@ -38,6 +40,7 @@ pub fn order_in(record: &Record) -> Option<(ExecutionId, Term)> {
         Fact::Agent(agent::Fact::Ended { .. } | agent::Fact::Acknowledged(_))
         | Fact::Cluster(_)
         | Fact::Pledge(_)
+        | Fact::MovesTo(..)
         | Fact::Met(..) => None,
     }
 }
@@ -50,6 +53,7 @@ pub fn end_in(record: &Record) -> Option<ExecutionId> {
         Fact::Agent(agent::Fact::Starting { .. } | agent::Fact::Acknowledged(_))
         | Fact::Cluster(_)
         | Fact::Pledge(_)
+        | Fact::MovesTo(..)
         | Fact::Met(..) => None,
     }
 }
@@ -87,6 +91,9 @@ pub(super) struct Facts {
     /// Empty on a server, which has them in the Raft configuration.
     #[serde(default, rename = "servers@2")]
     pub(super) servers: Vec<String>,
+    /// The last [`Fact::MovesTo`], until the agent has moved.
+    #[serde(default, rename = "moves_to@2")]
+    pub(super) moves_to: Option<(ClusterId, LogIndex)>,
 }
 
 impl Facts {
@@ -101,7 +108,16 @@ impl Facts {
         let mut facts = Vec::new();
         for bytes in &recovered.locals {
             match decode::<Fact>("fact of the node", bytes)? {
-                Fact::Cluster(cluster) => local.cluster = Some(cluster),
+                Fact::Cluster(cluster) => {
+                    local.cluster = Some(cluster);
+                    if let Some((_, common)) = local.moves_to.take().filter(|it| it.0 == cluster) {
+                        let before = std::mem::take(&mut local.agent);
+                        let mut agent = Agent::recover(before, std::mem::take(&mut facts));
+                        agent.leave_behind(common);
+                        local.agent = agent.checkpoint();
+                    }
+                }
+                Fact::MovesTo(cluster, common) => local.moves_to = Some((cluster, common)),
                 Fact::Pledge(pledge) => local.pledge = pledge,
                 Fact::Agent(fact) => facts.push(fact),
                 Fact::Met(id, met) => remember(&mut local.met, id, met),

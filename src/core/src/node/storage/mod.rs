@@ -139,6 +139,20 @@ impl Storage {
         self.queue.push_local(encode(&Fact::Cluster(cluster)), Some(After::Cluster(cluster)));
     }
 
+    /// Returns whether [`Self::keep_move`] was called with these arguments.
+    pub(super) fn is_moving(&self, cluster: ClusterId, common: LogIndex) -> bool {
+        self.facts.moves_to == Some((cluster, common))
+    }
+
+    /// Stores that `cluster` knows no execution after the entry `common`. The journal changes only
+    /// when the node belongs to that cluster, so it stays valid if the move does not happen.
+    pub(super) fn keep_move(&mut self, cluster: ClusterId, common: LogIndex) {
+        self.facts.moves_to = Some((cluster, common));
+        self.queue.push_local(encode(&Fact::MovesTo(cluster, common)), Some(After::Nothing));
+        // Older versions cannot read the fact, and skip what a checkpoint covers.
+        self.queue.want_checkpoint();
+    }
+
     /// Stores the pledge to a set of founders, or its end. [`After::Pledge`] follows.
     pub(super) fn keep_pledge(&mut self, pledge: Option<Pledge>) {
         self.facts.pledge.clone_from(&pledge);
@@ -308,6 +322,7 @@ mod tests {
         storage.keep_met(NodeId(2), met.clone());
         let execution = ExecutionId { claim: LogIndex(7), slot: 0 };
         storage.keep_run(agent::Fact::Starting {
+            job: None,
             term: Term(1),
             lease: None,
             execution,

@@ -187,6 +187,7 @@ mod tests {
     fn start(queue: &mut WriteQueue) {
         let execution = ExecutionId { claim: LogIndex(7), slot: 0 };
         let fact = agent::Fact::Starting {
+            job: None,
             term: Term(1),
             lease: None,
             execution,

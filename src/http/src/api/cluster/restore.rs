@@ -21,6 +21,7 @@ use cronclave_jobs::backup::{File, ReadError, Reader, lacks_expelled_agents};
 use cronclave_jobs::model::access::{AccessChange, Rank};
 use cronclave_jobs::model::definitions::{DefinitionKind, Edit, Key};
 use cronclave_jobs::model::job::JobSpec;
+use cronclave_jobs::model::predecessors::Extent;
 use cronclave_net::trust::Vault;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::planning::plan::placements::{self, PlacementChange};
@@ -144,6 +145,8 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
             if continues || state.level() >= Level::RECORDED_WORK {
                 content.backup.continue_in(&mut restore.plan);
             }
+            let extent = if continues { Extent::Cluster } else { Extent::Jobs };
+            content.backup.await_leases(&mut restore.plan, extent);
             report.describe(&state, &content, &restore);
             let placements = placements::compare(&state, &restore.plan, &role);
             report.warn_of(&placements);

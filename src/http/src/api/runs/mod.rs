@@ -6,6 +6,7 @@ pub(crate) mod executions;
 pub(crate) mod hooks;
 pub(crate) mod manual_runs;
 pub(crate) mod missing_work;
+pub(crate) mod old_leases;
 pub(crate) mod output;
 pub(crate) mod report;
 pub(crate) mod reruns;

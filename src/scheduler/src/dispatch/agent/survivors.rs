@@ -32,7 +32,7 @@ impl Agent {
             known.what = what;
             return;
         }
-        self.effects.push_back(report(execution, &what));
+        self.effects.extend(self.own_entry(execution).map(|_| report(execution, &what)));
         self.survivors.insert(execution, Surviving { what, rounds: 0 });
     }
 
@@ -42,9 +42,10 @@ impl Agent {
             return;
         }
         self.term_max = term;
-        if self.survivors.contains_key(&execution) {
+        let is_own = self.own_entry(execution).is_some();
+        if is_own && self.survivors.contains_key(&execution) {
             self.effects.push_back(Effect::GiveUp(execution, reason));
-        } else if self.journal.contains_key(&execution) {
+        } else if is_own {
             // After a restart, the driver first tries again to end it.
             self.on_cancel(term, execution, reason);
         } else {
@@ -68,7 +69,8 @@ impl Agent {
     }
 
     pub(super) fn report_survivors(&mut self) {
-        self.effects.extend(self.survivors.iter().map(|(id, it)| report(*id, &it.what)));
+        let own = self.survivors.iter().filter(|(id, _)| !self.old.contains(id));
+        self.effects.extend(own.map(|(id, it)| report(*id, &it.what)));
     }
 }
 

@@ -1,26 +1,21 @@
 //! The leader's part of [leases](crate::dispatch::lease): which requests it grants, and when it may
 //! give an execution up.
-//!
-//! After a recovery, the lost cluster may have granted leases that this one knows nothing of. So
-//! whatever could be their successor waits for the longest lease of all jobs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Leader;
-use crate::dispatch::lease::{Grants, LeaseRequest, Pending, safe_after};
+use crate::dispatch::lease::{Grants, LeaseRequest, Pending};
 use crate::dispatch::message::{Message, Progress, Report};
 use crate::id::{ExecutionId, NodeId};
 use crate::model::execution::Execution;
-use crate::model::job::Job;
-use crate::model::options::LEASE_MAX;
 use crate::state::State;
-use crate::time::{Mono, Now, Wall};
+use crate::time::Mono;
 
 /// The reason of an execution that still runs after it was given up, as on a frozen machine.
 const OUTLIVED: &str = "it still ran when its node came back, although its lease had expired";
 
-/// A leader's grants, and its wait for the leases of a lost cluster.
+/// A leader's grants.
 #[derive(Debug)]
 pub(super) struct Leases {
     pub(super) grants: Grants,
@@ -28,35 +23,16 @@ pub(super) struct Leases {
     pub(super) unsent: BTreeMap<ExecutionId, LeaseRequest>,
     /// The time of the last step.
     now: Mono,
-    /// The end of the last gap, and from when on no lease from before it is valid.
-    gap: Option<(Wall, Mono)>,
 }
 
 impl Leases {
     pub(super) fn new(now: Mono) -> Self {
-        Self { grants: Grants::new(now), unsent: BTreeMap::new(), now, gap: None }
+        Self { grants: Grants::new(now), unsent: BTreeMap::new(), now }
     }
 
-    /// Notes the time of a step, and a new recovery or restore.
-    pub(super) fn observe(&mut self, now: Now, state: &State) {
-        self.now = now.mono;
-        let Some(end) = state.gaps().last().map(|it| it.until) else { return };
-        if self.gap.is_some_and(|(known, _)| known == end) {
-            return;
-        }
-        let is_recent = |length: &Duration| now.wall < end + safe_after(*length);
-        let jobs = is_recent(&LEASE_MAX).then(|| state.jobs()).into_iter().flatten();
-        let longest = jobs.filter_map(|job| job.spec.rules().lease).max().filter(is_recent);
-        self.gap = Some((end, longest.map_or(Mono::ZERO, |it| now.mono + safe_after(it))));
-    }
-
-    /// Returns until when an execution of `job` waits for the leases of a lost cluster. One without
-    /// a lease can still take the place of another job in a limit.
-    pub(super) fn hold(&self, state: &State, job: &Job, execution: &Execution) -> Option<Mono> {
-        let until = self.gap.map(|(_, until)| until).filter(|until| self.now < *until)?;
-        let mut specs = state.job(&execution.job).map(|it| &it.spec).into_iter().chain([&job.spec]);
-        let waits = execution.course.lease.is_some() || specs.any(|it| state.limits().concerns(it));
-        waits.then_some(until)
+    /// Notes the time of a step.
+    pub(super) fn set_now(&mut self, now: Mono) {
+        self.now = now;
     }
 
     /// Returns whether the processes of an execution may still hold a lease.

@@ -186,7 +186,7 @@ impl Leader {
                     self.ask(now, (node, execution), Message::Inquire { term, execution }, step);
                 }
             }
-            Some(&session) => self.order(now, state, execution, session, step),
+            Some(&session) => self.order(now, (state, &pass.view), execution, session, step),
             None => self.consider_lost(now, execution, target, pass.nodes, step),
         }
     }
@@ -194,7 +194,7 @@ impl Leader {
     fn order(
         &mut self,
         now: Now,
-        state: &State,
+        (state, view): (&State, &AdmissionView<'_>),
         execution: &Execution,
         (session, node): (SessionId, &NodeView),
         step: &mut Step,
@@ -243,9 +243,9 @@ impl Leader {
             let hold = Hold::TooLarge { needs, largest, node: Some(node.name.clone()) };
             return self.fail(execution.id, hold.to_string(), step);
         }
-        // If this cluster replaces a lost one, that one's leases may have to expire first.
-        if let Some(until) = self.leases.hold(state, &job, execution) {
-            return wake_at(step, until);
+        // The next scan of all executions looks at it again.
+        if view.old_cluster(&job, execution).is_some() {
+            return;
         }
         match self.launch_spec(state, &job, execution, node) {
             Ok(spec) => {

@@ -16,6 +16,7 @@ use crate::model::definitions::{
 };
 use crate::model::job::{Job, JobSpec};
 use crate::model::pause_scope::Scope;
+use crate::model::predecessors::Extent;
 use crate::model::run_status::{Counts, JobStatus};
 use crate::model::teams::Teams;
 use crate::planning::explain::next_after;
@@ -158,6 +159,20 @@ impl Backup {
             let job = edit.after.job().filter(|spec| !spec.disabled && !spec.is_child());
             if let Some(cursor) = job.and_then(|spec| self.jobs.get(&spec.name)?.cursor) {
                 edit.progress.get_or_insert_default().cursor = Some(cursor);
+            }
+        }
+    }
+
+    /// Lets the jobs of `plan` wait for the leases that the backup's cluster may have granted. If
+    /// this cluster has replaced that one earlier, the wait has begun then.
+    #[doc(hidden)]
+    pub fn await_leases(&self, plan: &mut Plan, extent: Extent) {
+        let state = &plan.after;
+        let own = || state.access().predecessors.clusters().chain(state.cluster());
+        let is_other = !self.cluster.is_empty() && own().all(|id| id.to_string() != self.cluster);
+        if is_other && state.level() >= Level::OLD_CLUSTER {
+            for edit in plan.edits.iter_mut().filter(|edit| edit.after.job().is_some()) {
+                edit.progress.get_or_insert_default().awaits_leases = Some(extent);
             }
         }
     }

@@ -33,6 +33,7 @@ impl State {
         self.last_claim.0 = moved(self.last_claim.0, from, to);
         self.runs.move_times(|at| moved(at, from, to));
         self.capacity.set_clock(to, |at| moved(at, from, to));
+        Arc::make_mut(&mut self.incidents.old_leases).move_times(|at| moved(at, from, to));
         // No job is ahead of a clock that is set forward.
         if to < from || self.level < Level::PASSES {
             self.put_back_jobs(turn, from, to);

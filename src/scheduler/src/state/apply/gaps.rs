@@ -44,6 +44,7 @@ impl State {
         let Some((from, index)) = ended else { return };
         let (jobs, planned) = (LogIndex::default()..=index, self.stop_backfills(turn));
         self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned });
+        self.await_all_leases(turn);
         self.doubt_lost();
         let open: Vec<_> = self.runs.open().keys().copied().collect();
         for id in &open {

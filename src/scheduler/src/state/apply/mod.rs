@@ -19,7 +19,7 @@
 //! | `backfills`, `backfill_children`, `reruns`, `done_marks` | runs for past times |
 //! | `absences` | executions whose nodes are or were away |
 //! | `survivors` | executions that their nodes have failed to end |
-//! | `gaps` | work that may have run before a recovery or a restore |
+//! | `gaps`, `old_leases` | what may have run, or still runs, after a recovery or a restore |
 //! | `notifications`, `problem_updates` | what is reported about runs |
 //! | `old_levels` | the rules of earlier releases, and upgrades |
 
@@ -42,6 +42,7 @@ mod leases;
 mod links;
 mod new_runs;
 mod notifications;
+mod old_leases;
 mod old_levels;
 mod problem_updates;
 mod renames;
@@ -218,6 +219,7 @@ impl State {
             RunCommand::Rerun(rerun) => self.begin_rerun(turn, rerun),
             RunCommand::CancelRerun(id, jobs) => self.cancel_rerun(turn, *id, jobs),
             RunCommand::GiveUp(id, reason) => self.give_up_survivor(*id, reason),
+            RunCommand::ReleaseOldLeases(jobs) => Ok(self.release_old_leases(jobs)),
             RunCommand::MarkDone(mark) => self.mark_done(turn, mark),
             RunCommand::ChangeBackfill(job, id, change) => {
                 self.change_backfill(turn, (job, *id), change)

@@ -36,6 +36,10 @@ impl State {
             if self.level < Level::JOINS && level >= Level::JOINS {
                 self.begin_joins(turn);
             }
+            if level >= Level::OLD_CLUSTER {
+                // Until now they have followed from the last gap.
+                self.incidents.old_leases = self.old_leases(turn.stamp);
+            }
             let has_tokens = self.fencing_token().is_some();
             (self.level, self.raised_by) = (level, by.to_owned());
             if !has_tokens {

@@ -41,6 +41,7 @@ impl State {
                 false => Err(Reject::Changed),
             })
         })?;
+        self.await_restored_leases(turn);
         self.continue_restored(turn);
         self.catch_up(turn);
         Ok(Applied::Saved(turn.index))

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 
 use super::Capacity;
 use crate::id::NodeName;
@@ -28,6 +28,8 @@ const AVOIDED_FOR: Duration = Duration::from_secs(300);
 pub struct KnownNodes {
     pub(crate) by_name: OrdMap<NodeName, Arc<KnownNode>>,
     pub(crate) limited: usize,
+    /// The nodes that have runs of a replaced cluster.
+    pub(super) with_old_runs: OrdSet<NodeName>,
 }
 
 impl KnownNodes {
@@ -41,14 +43,22 @@ impl KnownNodes {
         self.by_name.len() < NODE_COUNT_MAX || self.by_name.contains_key(name)
     }
 
+    pub(crate) fn with_old_runs(&self) -> impl Iterator<Item = &Arc<KnownNode>> {
+        self.with_old_runs.iter().filter_map(|name| self.by_name.get(name))
+    }
+
     pub(super) fn store(&mut self, node: KnownNode) {
         self.remove(&node.profile.name);
         self.limited += usize::from(node.profile.max_runs.is_some());
+        if !node.profile.old_runs.is_empty() {
+            self.with_old_runs.insert(node.profile.name.clone());
+        }
         self.by_name.insert(node.profile.name.clone(), Arc::new(node));
     }
 
     fn remove(&mut self, name: &NodeName) {
         let gone = self.by_name.remove(name);
+        self.with_old_runs.remove(name);
         self.limited -= usize::from(gone.is_some_and(|it| it.profile.max_runs.is_some()));
     }
 

@@ -71,6 +71,10 @@ impl State {
             if role.teams.iter().any(|it| audience.serves(Some(&it.team))) {
                 let mut node = KnownNode::clone(node);
                 node.avoided = node.avoided.filter(|_| audience.team().is_some());
+                if !node.profile.old_runs.is_empty() {
+                    let old_runs = &mut Arc::make_mut(&mut node.profile).old_runs;
+                    old_runs.retain(|it| !self.hides(role, &it.job));
+                }
                 seen.push(Arc::new(node));
             }
         }

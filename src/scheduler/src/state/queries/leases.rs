@@ -131,7 +131,10 @@ impl State {
     }
 
     /// Returns the jobs without a lease of their own that this one runs, directly or not.
-    fn heirs_of<'a>(&'a self, spec: &JobSpec) -> impl Iterator<Item = &'a JobSpec> + use<'a> {
+    pub(super) fn heirs_of<'a>(
+        &'a self,
+        spec: &JobSpec,
+    ) -> impl Iterator<Item = &'a JobSpec> + use<'a> {
         let names = self.called_by(&spec.name, spec.rules().steps.all()).into_keys();
         let jobs = names.filter_map(|name| Some(&*self.job(&name)?.spec));
         jobs.filter(|it| it.rules().lease.is_none() && !it.disabled)

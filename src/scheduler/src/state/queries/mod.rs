@@ -10,6 +10,7 @@
 //! | `known_nodes`, `node_slots` | the nodes that the cluster remembers, their drains and slots |
 //! | `absences` | lost executions that may still run; the nodes that a run waits for |
 //! | `leases` | what survives its end, and which nodes could not stop a job with a lease |
+//! | `old_cluster` | the leases and runs that a replaced cluster may have left |
 //! | [`permissions`], `restricted_roles`, `teams` | who may change what |
 //! | `role_views`, `role_jobs` | the copy of the state that a role may read |
 //! | the others | one kind of setting or of stored data each |
@@ -26,6 +27,7 @@ mod leases;
 mod links;
 mod node_slots;
 pub mod notifications;
+mod old_cluster;
 pub mod permissions;
 pub mod placement_order;
 pub mod quotas;

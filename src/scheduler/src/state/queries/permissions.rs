@@ -163,6 +163,7 @@ impl<'a> Action<'a> {
             return Self::Cancel(*execution);
         }
         match command.jobs() {
+            [] if matches!(command, RunCommand::ReleaseOldLeases(_)) => Self::OnAll(Rank::Operator),
             [job] => Self::OnJob(Rank::Operator, job),
             jobs => Self::OnJobs(jobs),
         }

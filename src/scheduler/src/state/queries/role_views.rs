@@ -120,6 +120,7 @@ impl State {
         };
         state.capacity.retain(is_own, shows, has_jobs);
         state.incidents.gaps = self.gaps().to_vec();
+        state.incidents.old_leases = Arc::new(self.incidents.old_leases.only(shows, is_own));
         state.capacity.count_jobs_of(&own.capacity);
         state.alerts.retain(is_own, shows);
         state.writes.retain(shows);
@@ -198,6 +199,8 @@ impl State {
             ..Self::default()
         };
         state.capacity.count_jobs_of(&own.capacity);
+        let old_leases = self.incidents.old_leases.only(|job| is_own(job.as_str()), has_label);
+        state.incidents.old_leases = Arc::new(old_leases);
         for execution in self.runs.lost().values().filter(|it| is_own(it.job.as_str())) {
             state.store_lost(Arc::clone(execution));
         }

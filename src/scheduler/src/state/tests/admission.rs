@@ -177,6 +177,7 @@ impl World {
             Hold::NoNode { required: Some(node) } => self.set_node(node.as_str(), None, false),
             Hold::TooLarge { .. } => NODES.iter().for_each(|it| self.set_node(it, None, false)),
             Hold::Approval { .. } | Hold::QueuedBehindOthers | Hold::NodeTurn => return false,
+            Hold::OldLease { .. } | Hold::OldRun { .. } => return false,
             Hold::Slots { .. } | Hold::OtherJob | Hold::NoNode { required: None } => return false,
         }
         true

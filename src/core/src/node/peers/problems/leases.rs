@@ -1,8 +1,9 @@
-//! Problems of runs that their nodes have failed to end, or could fail to.
+//! Problems of runs that their nodes have failed to end, or could fail to, and of old leases.
 
 use super::{Found, NAMES_MAX, Severity, names};
 use crate::id::JobName;
 use crate::state::State;
+use crate::time::Wall;
 
 impl Found {
     pub(super) fn in_survivors(&mut self, state: &State) {
@@ -32,6 +33,21 @@ impl Found {
                 ),
             );
         }
+    }
+
+    pub(super) fn in_old_leases(&mut self, state: &State, now: Wall) {
+        let awaited = state.awaited_leases(now);
+        let Some(until) = awaited.values().max() else { return };
+        let jobs = names(&Vec::from_iter(awaited.keys()));
+        self.add(
+            (State::OLD_LEASES, Severity::Warning),
+            format!(
+                "the old cluster may still run {jobs} with a lease, so runs that could overlap \
+                 with that wait, at most until {until}"
+            ),
+            "wait, or check that no node runs these jobs any more, and end the wait with `cronclave \
+             resume --old-leases`, or for one job with `--job NAME`",
+        );
     }
 
     pub(super) fn in_leases(&mut self, state: &State) {

@@ -22,6 +22,8 @@ const STORED: [(&str, ReasonKind); 23] = [
     ("the team web has reached its quota of runs per minute: 1", ReasonKind::Quota),
     ("other runs came first", ReasonKind::Queued),
     ("it waits for another job", ReasonKind::OtherJob),
+    ("a lease of the old cluster may be valid until 2026-01-01T00:00:00Z", ReasonKind::OldCluster),
+    ("a run of the old cluster is still active on a1", ReasonKind::OldCluster),
     ("the active runs have over 1 MiB of results", ReasonKind::ResultsFull),
     ("other nodes of its run come first (at_once)", ReasonKind::NodeTurn),
     ("its nodes have no free slots for it (max-runs)", ReasonKind::Slots),
