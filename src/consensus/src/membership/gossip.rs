@@ -42,6 +42,10 @@ pub struct Holdings {
     /// The TCP port for sessions, if the node is a server.
     #[serde(default, rename = "peer_port@2")]
     pub peer_port: Option<u16>,
+    /// Whether the node is a server whose cluster has replaced another one.
+    #[doc(hidden)]
+    #[serde(default, rename = "has_predecessors@2")]
+    pub has_predecessors: bool,
 }
 
 /// Receiver id for a node of which only the address is known. No node has this id.

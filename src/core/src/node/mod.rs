@@ -246,6 +246,9 @@ impl Node {
         if let (None, Some(cluster)) = (node.storage.cluster(), node.config.joins) {
             node.belong_to(cluster);
         }
+        if node.peers.successor().is_some() {
+            node.stand_down();
+        }
         Ok(node)
     }
 

@@ -715,6 +715,9 @@ pub struct Observed {
     /// The agents of a replaced cluster that are invited to this one, and have not moved yet.
     #[doc(hidden)]
     pub moving_agents: Vec<NodeName>,
+    /// Whether this server has stood down, because another cluster has replaced its own.
+    #[doc(hidden)]
+    pub is_replaced: bool,
 }
 
 impl Observed {

@@ -251,6 +251,10 @@ impl Node {
             PeersEffect::Invited(invitation) => {
                 self.lifecycle.on_invited(*invitation, &self.agent, &self.storage);
             }
+            PeersEffect::Replaced(successor) => {
+                self.storage.keep_successor(successor);
+                self.stand_down();
+            }
             // The server `by` has noticed that this node's disk was reset to an earlier state.
             PeersEffect::SetBack { by, cluster, seen } => {
                 if !self.storage.is_bound_elsewhere(cluster) {
@@ -284,6 +288,12 @@ impl Node {
             self.belong_to(cluster);
         }
         self.lead.look_again();
+    }
+
+    /// Starts and leads nothing any more, because another cluster has replaced this one.
+    pub(super) fn stand_down(&mut self) {
+        self.agent.stop();
+        self.lead.resign(self.now.mono, self.replica.raft());
     }
 
     pub(super) fn belong_to(&mut self, cluster: ClusterId) {
@@ -352,7 +362,8 @@ impl Node {
         match effect {
             Effect::Send { peer, message } => {
                 // Without a session no reply will come, so the engine should not wait for one.
-                if !self.peers.send(peer, Message::Raft(message)) {
+                let is_replaced = self.peers.successor().is_some();
+                if is_replaced || !self.peers.send(peer, Message::Raft(message)) {
                     self.replica.with(|engine| engine.on_disconnected(peer));
                 }
             }

@@ -172,6 +172,9 @@ pub(super) fn hello(place: usize) -> Hello {
         unreached: Vec::new(),
         restrictions: None,
         credentials: None,
+        old_runs: Vec::new(),
+        predecessors: Vec::new(),
+        successor: None,
     }
 }
 

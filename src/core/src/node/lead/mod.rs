@@ -155,6 +155,8 @@ pub(super) struct Lead {
     unanswered: Unanswered,
     /// Whether the configured time zone was compared with the cluster's.
     zone_is_checked: bool,
+    /// Whether this node never acts as the leader again, whatever Raft says.
+    has_resigned: bool,
     effects: VecDeque<LeadEffect>,
 }
 
@@ -226,6 +228,7 @@ impl Lead {
             nodes: Nodes::default(),
             unanswered: Unanswered::default(),
             zone_is_checked: false,
+            has_resigned: false,
             effects: VecDeque::new(),
         }
     }
@@ -311,9 +314,15 @@ impl Lead {
         self.clock.read(context.now, self.me, &voters, context.state.last_stamp())
     }
 
+    /// Ends the leadership for good. Raft would let a single voter lead on.
+    pub(super) fn resign(&mut self, now: Mono, raft: &Status) {
+        self.has_resigned = true;
+        self.on_role(now, raft);
+    }
+
     /// Raft's view of the leadership has changed.
     fn on_role(&mut self, now: Mono, raft: &Status) {
-        let leads = raft.leader == Some(self.me);
+        let leads = raft.leader == Some(self.me) && !self.has_resigned;
         let current = self.leading.as_ref().map(|leading| leading.term);
         if let Some(term) = current.filter(|term| !leads || *term != raft.term) {
             self.leading = None;

@@ -7,6 +7,7 @@
 //! **Invariants**
 //! - The advice is to give up the cluster that holds less: fewer jobs, or with as many jobs the
 //!   older last entry. All servers compare the same numbers, so all of them name the same cluster.
+//! - If one cluster has replaced the other, the advice keeps the successor, whatever they hold.
 //! - A server without entries never suggests that other servers give up theirs.
 
 use std::cmp::Reverse;
@@ -15,7 +16,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::Peers;
+use super::{Peers, standing_down};
 use crate::id::ClusterId;
 use crate::membership::gossip::{DatagramError, Holdings};
 use crate::membership::roster::Stranger;
@@ -80,6 +81,9 @@ struct Own {
 impl Peers {
     /// Returns what is wrong if this node's cluster is one of several that were meant to be one.
     pub(in crate::node) fn division(&self, replica: &Replica) -> Option<Division> {
+        if let advice @ Some(_) = self.advice_of_replaced() {
+            return advice;
+        }
         let cluster = self.roster.cluster()?;
         let mut strangers = self.roster.strangers();
         strangers.retain(|it| !is_former_agent(it, replica));
@@ -89,7 +93,10 @@ impl Peers {
         }
         let voters = self.config.is_server().then_some(self.raft.voters.len());
         let (expect, holds) = (self.config.expect(), replica.holdings()?);
-        describe(&Own { cluster, expect, voters, holds }, &strangers)
+        let own = Own { cluster, expect, voters, holds };
+        let (replaced, others): (Vec<_>, Vec<_>) =
+            strangers.into_iter().partition(|it| self.me().predecessors.contains(&it.cluster));
+        describe(&own, &others).or_else(|| describe_replaced(&own, &replaced))
     }
 
     /// Reports a datagram that was dropped.
@@ -110,7 +117,8 @@ impl Peers {
     pub(super) fn send_holdings(&mut self, to: SocketAddr, replica: &Replica) {
         if let Some(holds) = replica.holdings() {
             let peer_port = self.config.is_server().then(|| self.config.peer_addr.port());
-            self.roster.introduce(to, &Holdings { peer_port, ..holds });
+            let has_predecessors = !self.me().predecessors.is_empty();
+            self.roster.introduce(to, &Holdings { peer_port, has_predecessors, ..holds });
         } else if self.foreign_clusters.waiting.len() < WAITING_MAX {
             self.foreign_clusters.waiting.insert(to);
             self.foreign_clusters.check_at = Some(self.now + CHECK_EVERY);
@@ -153,19 +161,45 @@ pub(super) fn is_former_agent(node: &Stranger, replica: &Replica) -> bool {
         && replica.read(|state| state.access().predecessors.contains(node.cluster)) == Some(true)
 }
 
-/// Returns what is wrong, and the remedy. Nodes of other clusters for which this node does not look
-/// matter only while its own cluster has fewer voters than `bootstrap-expect`, or if they have jobs
-/// while it is alone without any, as after the loss of its disk.
+impl Own {
+    /// Returns the number of voters, if there are fewer than `bootstrap-expect`.
+    fn too_few_voters(&self) -> Option<usize> {
+        let expect = usize::try_from(self.expect).ok()?;
+        self.voters.filter(|voters| (1..expect).contains(voters))
+    }
+
+    /// Returns the nodes that matter. Those for which this node does not look matter only while its
+    /// cluster has too few voters, or if they have jobs while it is alone without any, as after the
+    /// loss of its disk.
+    fn concerned<'a>(&self, strangers: &'a [Stranger]) -> Vec<&'a Stranger> {
+        let is_empty = self.voters == Some(1) && self.holds.jobs == 0;
+        let concerns = |it: &&Stranger| {
+            it.is_sought
+                || self.too_few_voters().is_some()
+                || is_empty && it.holds.is_some_and(|it| it.jobs > 0)
+        };
+        strangers.iter().filter(concerns).collect()
+    }
+}
+
+/// Returns what is wrong and the remedy, for servers of clusters that this one has replaced.
+fn describe_replaced(own: &Own, strangers: &[Stranger]) -> Option<Division> {
+    let mut strangers = own.concerned(strangers);
+    let old = strangers.first()?.cluster;
+    strangers.retain(|it| it.cluster == old);
+    let verb = if strangers.len() == 1 { "belongs" } else { "belong" };
+    let what = format!(
+        "{} {verb} to another cluster, {old}, which this one has replaced by a recovery or a \
+         restore (if this is only a copy of it, take that cluster out of retry-join instead)",
+        names(&strangers)
+    );
+    Some(Division { what, remedy: standing_down::remedy(old, own.cluster) })
+}
+
+/// Returns what is wrong and the remedy, for nodes of clusters that were founded separately.
 fn describe(own: &Own, strangers: &[Stranger]) -> Option<Division> {
     let Own { cluster: ours, expect, voters, holds } = *own;
-    let missing = voters.filter(|&voters| {
-        voters > 0 && usize::try_from(expect).is_ok_and(|expect| expect > voters)
-    });
-    let is_empty = voters == Some(1) && holds.jobs == 0;
-    let concerns = |it: &&Stranger| {
-        it.is_sought || missing.is_some() || is_empty && it.holds.is_some_and(|it| it.jobs > 0)
-    };
-    let strangers: Vec<&Stranger> = strangers.iter().filter(concerns).collect();
+    let (missing, strangers) = (own.too_few_voters(), own.concerned(strangers));
     let mut clusters: BTreeMap<ClusterId, Option<Holdings>> = BTreeMap::new();
     for stranger in &strangers {
         let known = clusters.entry(stranger.cluster).or_default();
@@ -279,7 +313,7 @@ mod tests {
     const OURS: ClusterId = ClusterId(0xabc);
 
     fn holds(jobs: u64, secs: i64) -> Holdings {
-        Holdings { entries: jobs + 4, jobs, last: Wall::from_secs(secs), peer_port: None }
+        Holdings { entries: jobs + 4, jobs, last: Wall::from_secs(secs), ..Holdings::default() }
     }
 
     fn stranger(addr: &str, cluster: u64, holds: Option<Holdings>) -> Stranger {

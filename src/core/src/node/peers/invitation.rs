@@ -1,4 +1,6 @@
-//! What sessions pass on when a cluster takes over the agents of another: [`Invitation`].
+//! What sessions pass on when a cluster has replaced another: [`Invitation`], [`Successor`].
+
+use std::net::SocketAddr;
 
 use cronclave_jobs::model::predecessors::Fork;
 use serde::{Deserialize, Serialize};
@@ -43,4 +45,14 @@ pub(super) struct ForeignAgent {
     pub(super) cluster: ClusterId,
     /// The newest level that it supports.
     pub(super) level: Level,
+}
+
+/// A server that this one has connected to, and whose Hello says that it has replaced this cluster.
+#[derive(Clone, Debug)]
+pub(super) struct Successor {
+    /// The address to which this server has connected.
+    pub(super) addr: SocketAddr,
+    pub(super) id: NodeId,
+    pub(super) name: NodeName,
+    pub(super) cluster: ClusterId,
 }

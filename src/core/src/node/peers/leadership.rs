@@ -258,7 +258,8 @@ impl Peers {
     }
 
     /// Learns the leader, and informs the node and its peers if it is another one.
-    fn learn_leader(&mut self, term: Term, leader: Option<NodeId>) {
+    pub(super) fn learn_leader(&mut self, term: Term, leader: Option<NodeId>) {
+        let leader = if self.successor().is_some() { None } else { leader };
         if !self.leadership.learn(self.now, term, leader) {
             return;
         }
@@ -302,6 +303,9 @@ impl Peers {
 
     /// Returns a text for operators that says what is missing while there is no leader.
     pub(in crate::node) fn missing(&self, replica: &Replica) -> String {
+        if let Some(advice) = self.advice_of_replaced() {
+            return advice.to_string();
+        }
         let mut text = match replica.is_server() {
             true => self.bootstrap.waiting_for().unwrap_or_else(|| self.missing_voters()),
             false => self.missing_servers(),

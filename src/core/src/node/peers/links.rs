@@ -27,7 +27,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use self::objections::{Objection, impostor};
-use super::invitation::{ForeignAgent, Invitation};
+use super::invitation::{ForeignAgent, Invitation, Successor};
 use super::message::{Envelope, Hello, Message};
 use super::outgoing::{Frame, Outgoing};
 use super::pace::Pace;
@@ -92,6 +92,8 @@ pub(super) enum LinkEvent {
     Foreign(ForeignAgent),
     /// A server of another cluster has invited this agent.
     Invited(Box<Invitation>),
+    /// A server of another cluster says that it has replaced this one.
+    Claim(Successor),
     /// A frame or a message was invalid.
     Garbled { peer: Option<NodeId>, reason: String },
 }
@@ -531,6 +533,9 @@ impl Links {
             let (id, name, level) = (hello.id, hello.name.clone(), hello.level);
             events.push(LinkEvent::Foreign(ForeignAgent { session, id, name, cluster, level }));
         }
+        if objection.is_none() {
+            events.extend(self.claim_in(session, &hello).map(LinkEvent::Claim));
+        }
         let objection = objection.or_else(|| self.objection(&hello, known(hello.id)));
         self.note_older_copy(&hello, objection.as_ref());
         if let Some(objection) = objection {
@@ -571,6 +576,15 @@ impl Links {
         self.version += 1;
         self.forget_oldest();
         events.push(if up { LinkEvent::Up(id) } else { LinkEvent::Changed(id) });
+    }
+
+    /// Returns the claim of a server to have replaced this cluster, if this server has connected.
+    fn claim_in(&self, session: SessionId, hello: &Hello) -> Option<Successor> {
+        let addr = self.sessions.get(&session).filter(|it| it.dialed.is_some())?.remote.addr;
+        let (mine, cluster) = (self.me.cluster?, hello.cluster?);
+        let is_claim = self.me.server && hello.server && hello.predecessors.contains(&mine);
+        (is_claim && cluster != mine && !self.me.predecessors.contains(&cluster))
+            .then(|| Successor { addr, id: hello.id, name: hello.name.clone(), cluster })
     }
 
     /// Records the boot of a server of this cluster.

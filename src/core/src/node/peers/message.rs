@@ -395,6 +395,14 @@ pub struct Hello {
     #[doc(hidden)]
     #[serde(default)]
     pub old_runs: Vec<OldRun>,
+    /// On a server: the clusters that its own has replaced.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub predecessors: Vec<ClusterId>,
+    /// On a server that has stood down: the cluster that has replaced its own.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub successor: Option<ClusterId>,
 }
 
 impl Hello {

@@ -13,6 +13,7 @@
 //! | [`pace`] | round trips between servers, and the factor for Raft's timeouts |
 //! | [`foreign_clusters`] | nodes of other clusters |
 //! | [`succession`], [`invitation`] | agents that follow a recovered or restored cluster |
+//! | [`standing_down`] | servers that find the successor of their cluster |
 //! | [`members`], [`observed`] | answers to users about the other nodes |
 //!
 //! [`Peers::poll_effect`] returns what concerns the rest of the node: messages, new and lost peers,
@@ -34,6 +35,7 @@ mod outgoing;
 mod pace;
 pub mod problems;
 mod stalled_leader;
+mod standing_down;
 mod succession;
 #[cfg(test)]
 pub(in crate::node) mod tests;
@@ -110,6 +112,8 @@ pub(super) enum PeersEffect {
     Found(Proposal),
     /// Move this agent to the cluster that has replaced its own.
     Invited(Box<Invitation>),
+    /// This cluster has replaced that of this server, which has to stand down.
+    Replaced(ClusterId),
     /// A server of this cluster has seen a later boot of this node, or more data on its disk.
     SetBack { by: NodeName, cluster: ClusterId, seen: Boot },
 }
@@ -164,6 +168,7 @@ impl Peers {
     ) -> Self {
         let mut me = hello(&config, storage.cluster(), is_empty_log, rng.random());
         (me.standing, me.footing) = replica.log_state();
+        me.successor = storage.successor();
         let bootstrap = Bootstrap::new(&config, &me, storage.pledge(), rng.random(), now);
         let mut roster = Roster::new(roster_config(&config, &me), rng.random(), now);
         roster.remember_servers(storage.servers().iter().filter_map(|addr| addr.parse().ok()));
@@ -373,6 +378,7 @@ impl Peers {
     /// Ends the sessions of nodes whose certificates are revoked by the new access rules.
     pub(super) fn on_access(&mut self, now: Mono, access: Arc<Access>) {
         self.now = now;
+        self.links.update_me(|me| me.predecessors = access.predecessors.clusters().collect());
         self.events.extend(self.links.expel(now, access));
     }
 
@@ -583,6 +589,7 @@ impl Peers {
                     self.event(Event::MemberUp { name, addr });
                 }
                 self.effects.push_back(PeersEffect::Up(peer));
+                self.follow_voter(peer);
                 if self.config.is_server() {
                     self.links.send(peer, self.leadership.message());
                     self.name_servers(peer);
@@ -599,7 +606,10 @@ impl Peers {
                 self.effects.push_back(PeersEffect::Down(peer));
                 self.on_leader_down(peer);
             }
-            LinkEvent::Changed(peer) => self.effects.push_back(PeersEffect::Changed(peer)),
+            LinkEvent::Changed(peer) => {
+                self.effects.push_back(PeersEffect::Changed(peer));
+                self.follow_voter(peer);
+            }
             LinkEvent::Received { from, wall, message } => {
                 self.effects.push_back(PeersEffect::Clock(from, wall));
                 let is_agent = self.links.peer(from).is_some_and(|peer| !peer.hello.server);
@@ -618,6 +628,7 @@ impl Peers {
             }
             // `invite` has answered it.
             LinkEvent::Foreign(_) => {}
+            LinkEvent::Claim(claim) => self.on_claim(&claim),
             LinkEvent::Invited(invitation) => self.on_invitation(invitation),
             LinkEvent::Garbled { peer, reason } => self.event(Event::Rejected { peer, reason }),
         }
@@ -707,6 +718,8 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_empty_log: bool, no
         restrictions: None,
         credentials: None,
         old_runs: Vec::new(),
+        predecessors: Vec::new(),
+        successor: None,
     }
 }
 

@@ -71,6 +71,7 @@ impl Peers {
             catch_up_left: replica.catch_up_left(),
             division: self.division(replica),
             waiting_agents: self.waiting_agent_count(replica),
+            is_replaced: self.successor().is_some(),
             moving_agents: self.moving_agents(),
             agents_ahead: names(&self.agents_ahead()),
         }

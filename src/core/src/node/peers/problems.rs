@@ -226,6 +226,11 @@ impl Voters {
 /// Returns all problems, most urgent first.
 pub fn find(known: &Known<'_>) -> Vec<Problem> {
     let mut found = Found(Vec::new());
+    // Any other advice would be about keeping a cluster that was given up.
+    if let (true, Some(it)) = (known.status.observed.is_replaced, &known.status.observed.division) {
+        found.add(("separate_clusters", Severity::Critical), &it.what, &it.remedy);
+        return found.0;
+    }
     found.in_encryption(known);
     found.in_connections(known);
     found.in_leadership(known.status);

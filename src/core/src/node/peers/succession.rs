@@ -112,10 +112,16 @@ impl Peers {
         }
     }
 
-    /// Returns the servers of other clusters that an agent without a leader asks for an invitation.
-    /// Their ids are unknown, so small numbers stand for them.
+    /// Returns the servers of other clusters that a server asks for a proof, or an agent without a
+    /// leader for an invitation. Their ids are unknown, so small numbers stand for them.
     pub(super) fn possible_successors(&self) -> Vec<(NodeId, String)> {
-        if self.me().server || self.leader().is_some() {
+        if self.me().server {
+            return (1..)
+                .map(NodeId)
+                .zip(self.claimants().iter().map(|it| it.to_string()))
+                .collect();
+        }
+        if self.leader().is_some() {
             return Vec::new();
         }
         let peer_addr = |it: Stranger| {

@@ -214,7 +214,7 @@ impl Replica {
             entries,
             jobs: jobs as u64,
             last,
-            peer_port: None,
+            ..Holdings::default()
         })
     }
 

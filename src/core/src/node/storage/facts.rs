@@ -94,6 +94,9 @@ pub(super) struct Facts {
     /// The last [`Fact::MovesTo`], until the agent has moved.
     #[serde(default, rename = "moves_to@2")]
     pub(super) moves_to: Option<(ClusterId, LogIndex)>,
+    /// A cluster of this server, and the one that has replaced it.
+    #[serde(default, rename = "replaced@2")]
+    pub(super) replaced: Option<(ClusterId, ClusterId)>,
 }
 
 impl Facts {

@@ -153,6 +153,18 @@ impl Storage {
         self.queue.want_checkpoint();
     }
 
+    /// Returns the cluster that has replaced the present one of this server.
+    pub(super) fn successor(&self) -> Option<ClusterId> {
+        let (old, new) = self.facts.replaced?;
+        (Some(old) == self.facts.cluster).then_some(new)
+    }
+
+    /// Stores that this cluster has replaced that of this server.
+    pub(super) fn keep_successor(&mut self, successor: ClusterId) {
+        self.facts.replaced = self.facts.cluster.map(|old| (old, successor));
+        self.queue.want_checkpoint();
+    }
+
     /// Stores the pledge to a set of founders, or its end. [`After::Pledge`] follows.
     pub(super) fn keep_pledge(&mut self, pledge: Option<Pledge>) {
         self.facts.pledge.clone_from(&pledge);

@@ -78,6 +78,7 @@ impl Node {
         }
         let now = self.now.mono;
         if self.peers.is_in_our_cluster(from)
+            && self.peers.successor().is_none()
             && self.peers.heeds(now, from, &message, &self.replica)
         {
             self.replica.with(|engine| engine.on_message(now, from, message));

@@ -40,6 +40,9 @@ fn hello(name: &str, boot: u64, nonce: u64) -> Hello {
         unreached: Vec::new(),
         restrictions: None,
         credentials: None,
+        old_runs: Vec::new(),
+        predecessors: Vec::new(),
+        successor: None,
     }
 }
 
