@@ -10,13 +10,16 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chrono::Utc;
 use clap::Args;
 use cronclave_formats::wording::counted;
+use cronclave_jobs::backup::lacks_expelled_agents;
 use cronclave_process::exit::ExitError;
 use hyper::body::{Body, Frame};
 use reqwest::Method;
 use serde_json::Value;
 
+use crate::backup_files::{Directory, read_back};
 use crate::cluster_client::{ClusterClient, plain, table, text};
 use crate::job_definitions::warn;
 use crate::output_file::OutputFile;
@@ -39,6 +42,13 @@ pub(crate) struct BackupArgs {
     /// The file to write; without it, or with -, the backup is printed
     #[arg(default_value = "-", value_name = "FILE")]
     file: PathBuf,
+    /// Write a new file into this directory, with the time in its name
+    #[arg(long, value_name = "DIR", conflicts_with = "file")]
+    dir: Option<PathBuf>,
+    /// Number of this cluster's backups that stay in the directory (default: all)
+    #[arg(long, value_name = "COUNT", requires = "dir", conflicts_with = "file")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
     /// Include the execution history and the audit log
     #[arg(long)]
     history: bool,
@@ -73,38 +83,123 @@ pub(crate) struct RestoreArgs {
 
 /// Writes the backup. An existing file is replaced only by a complete backup.
 pub(crate) fn backup(args: &BackupArgs, client: &ClusterClient) -> Result<(), ExitError> {
-    let history = if args.history { "true" } else { "false" };
-    let query = [("history", history)];
-    let path = ["v1", "backup"];
-    let mut tail = Tail::default();
+    if let Some(dir) = &args.dir {
+        return into_directory(&Directory(dir), args, client);
+    }
     if args.file == Path::new("-") {
-        let received = client.receive(&path, &query, &mut |chunk| {
-            tail.take(chunk);
-            io::stdout().write_all(chunk)
-        });
-        let missing = tail.check(received)?;
-        if !missing.is_empty() {
-            crate::complain(&lacks(&missing));
+        let received = receive(args, client, &mut |chunk| io::stdout().write_all(chunk))?;
+        if !received.missing.is_empty() {
+            crate::complain(&lacks(&received.missing));
         }
-        crate::complain(&backup_keys::needed(&tail.0));
+        crate::complain(&backup_keys::needed(&received.last_line));
         return Ok(());
     }
-    let shown = args.file.display();
-    let fail = |cause: io::Error| ExitError::Environment(format!("cannot write {shown}: {cause}"));
+    if args.file.is_dir() {
+        let shown = args.file.display();
+        return Err(ExitError::Environment(format!(
+            "cannot write {shown}: for a directory, use --dir"
+        )));
+    }
+    let fail = |cause| cannot_write(&args.file, &cause);
     let output = OutputFile::create(&args.file).map_err(fail)?;
-    let progress = Progress::start("receiving", Goal::Unknown);
-    let received = client.receive(&path, &query, &mut |chunk| {
-        tail.take(chunk);
-        progress.done.fetch_add(chunk.len() as u64, Ordering::Relaxed);
-        output.file().write_all(chunk)
-    });
-    let len = progress.done.load(Ordering::Relaxed);
-    drop(progress);
-    let missing = tail.check(received)?;
+    let received = receive_into(output.file(), args, client)?;
+    let is_file = matches!(output, OutputFile::Replacement(..));
+    if is_file {
+        read_back(output.file()).map_err(fail)?;
+    }
     output.finish().map_err(fail)?;
-    crate::complain(&format!("backup written to {shown} ({len} bytes)\n{}", lacks(&missing)));
-    crate::complain(&backup_keys::needed(&tail.0));
+    received.report(&args.file);
+    if is_file {
+        // The backups of scripts have to work as ever, also with older servers.
+        let _ = record(&received, client);
+    }
     Ok(())
+}
+
+/// Adds a backup to a directory, and then deletes those that are not to be kept.
+fn into_directory(
+    dir: &Directory<'_>,
+    args: &BackupArgs,
+    client: &ClusterClient,
+) -> Result<(), ExitError> {
+    let fail = |cause| cannot_write(dir.0, &cause);
+    let new = dir.begin().map_err(fail)?;
+    let received = receive_into(new.as_file(), args, client)?;
+    let name = dir.finish(new, Utc::now()).map_err(fail)?;
+    received.report(&dir.path_of(&name));
+    if let Err(error) = record(&received, client) {
+        crate::complain(&format!("warning: status does not count this backup: {error}\n"));
+    }
+    let Some(keep) = args.keep else { return Ok(()) };
+    let deleted = dir.prune(&name, keep as usize).map_err(|cause| {
+        ExitError::Environment(format!(
+            "cannot delete older backups in {}: {cause}",
+            dir.0.display()
+        ))
+    })?;
+    if deleted > 0 {
+        crate::complain(&format!(
+            "{} deleted\n",
+            counted(deleted, "older backup", "older backups")
+        ));
+    }
+    Ok(())
+}
+
+fn cannot_write(path: &Path, cause: &io::Error) -> ExitError {
+    ExitError::Environment(format!("cannot write {}: {cause}", path.display()))
+}
+
+/// Informs the cluster of a backup from which all of it can be restored as it is now.
+fn record(received: &Received, client: &ClusterClient) -> Result<(), ExitError> {
+    if lacks_expelled_agents(&received.missing) || client.is_stale() {
+        let text = "that needs the role admin for the whole cluster, and no --stale";
+        return Err(ExitError::Environment(text.to_owned()));
+    }
+    client.change(&Method::POST, &["v1", "backup", "saved"], None).map(drop)
+}
+
+/// A backup that has arrived completely.
+struct Received {
+    len: usize,
+    /// The parts that it does not contain.
+    missing: Vec<String>,
+    last_line: Vec<u8>,
+}
+
+impl Received {
+    fn report(&self, path: &Path) {
+        let (shown, len, lacks) = (path.display(), self.len, lacks(&self.missing));
+        crate::complain(&format!("backup written to {shown} ({len} bytes)\n{lacks}"));
+        crate::complain(&backup_keys::needed(&self.last_line));
+    }
+}
+
+fn receive_into(
+    mut file: &File,
+    args: &BackupArgs,
+    client: &ClusterClient,
+) -> Result<Received, ExitError> {
+    let progress = Progress::start("receiving", Goal::Unknown);
+    receive(args, client, &mut |chunk| {
+        progress.done.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+        file.write_all(chunk)
+    })
+}
+
+fn receive(
+    args: &BackupArgs,
+    client: &ClusterClient,
+    write: &mut dyn FnMut(&[u8]) -> io::Result<()>,
+) -> Result<Received, ExitError> {
+    let query = [("history", if args.history { "true" } else { "false" })];
+    let (mut tail, mut len) = (Tail::default(), 0);
+    let received = client.receive(&["v1", "backup"], &query, &mut |chunk| {
+        tail.take(chunk);
+        len += chunk.len();
+        write(chunk)
+    });
+    Ok(Received { len, missing: tail.check(received)?, last_line: tail.0 })
 }
 
 fn lacks(missing: &[String]) -> String {

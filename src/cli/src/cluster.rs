@@ -1,11 +1,14 @@
 //! `cronclave status`, `pause`, `resume` and `schedule`: commands for the whole cluster.
 
+use std::time::Duration;
+
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use cronclave_consensus::quorum;
 use cronclave_core::node::problems::runbook;
 use cronclave_formats::wording::{counted, servers_answer};
 use cronclave_process::exit::ExitError;
+use cronclave_schedule::format_go_duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -50,6 +53,7 @@ pub(crate) fn status(is_check: bool, client: &ClusterClient) -> Result<(), ExitE
         "slots": slot_counts(members).map(|(used, all)| json!({ "in_use": used, "all": all })),
         "nodes": with_notes(members),
         "waiting": of_jobs.waiting,
+        "backup": of_jobs.backup,
         "problems": problems,
         "job_problems": of_jobs.listed,
         "job_problems_total": of_jobs.total,
@@ -79,9 +83,18 @@ pub(crate) fn status(is_check: bool, client: &ClusterClient) -> Result<(), ExitE
         };
         let problems: String = problems.iter().map(shown).collect();
         let waiting: String = of_jobs.waiting.iter().map(wait_line).collect();
-        format!("{leads}; {servers}\n{rules}{}{waiting}{problems}{of_jobs}", status_lines(members))
+        let lines = backup_line(&of_jobs.backup) + &status_lines(members);
+        format!("{leads}; {servers}\n{rules}{lines}{waiting}{problems}{of_jobs}")
     });
     exit_of_status(&leader, if is_check { problems.len() } else { 0 })
+}
+
+/// Formats the time and the age of the newest backup, if one is known.
+fn backup_line(backup: &Value) -> String {
+    backup["age_seconds"].as_u64().map_or_else(String::new, |age| {
+        let age = format_go_duration(Duration::from_secs(age));
+        format!("newest backup: {age} ago, at {}\n", plain(&text(backup, "saved_at")))
+    })
 }
 
 fn exit_of_status(leader: &str, problems: usize) -> Result<(), ExitError> {

@@ -33,6 +33,8 @@ pub(super) struct JobProblems {
     of_cluster: Vec<Value>,
     /// The executions that wait, by the kind of their reason.
     pub(super) waiting: Vec<Value>,
+    /// The newest backup; `null` if none is known.
+    pub(super) backup: Value,
 }
 
 impl JobProblems {
@@ -56,6 +58,7 @@ impl JobProblems {
             groups_total: body["groups_total"].as_u64().unwrap_or(total),
             of_cluster: list(&body["cluster"]).to_vec(),
             waiting: list(&body["waiting"]).to_vec(),
+            backup: body["backup"].clone(),
             listed: listed.to_vec(),
             total,
             runbook,

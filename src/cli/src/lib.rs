@@ -38,7 +38,7 @@
 //! | `activity` | `running`, `forecast`, `stats`, `events`, `whoami` |
 //! | `rerun` | `rerun`: runs the work that is missing in a period |
 //! | `backfill` | `job backfill`, `backfill`: runs for the scheduled times of a past period |
-//! | `backup` | `backup`, `restore` |
+//! | `backup`, `backup_files` | `backup`, `restore`; a directory of backups |
 //! | `cluster` | `status`, `pause`, `resume`, `schedule` |
 //! | `confirm` | asks for confirmation before data is changed |
 //! | `data_owner` | gives the files that root creates to the account of the node |
@@ -97,6 +97,7 @@ mod agent_config;
 mod apply;
 mod backfill;
 mod backup;
+mod backup_files;
 mod backup_keys;
 mod cluster;
 mod cluster_client;

@@ -23,8 +23,8 @@ use super::{Api, openapi};
 use crate::api::access::{join_tokens, keys, secrets, teams, tokens};
 use crate::api::cluster::acknowledgements::{self, AcknowledgeBody, Acknowledged};
 use crate::api::cluster::{
-    audit, backup, debug_vars, events, health, members, metrics, nodes, notifications, problems,
-    restore, rules, zone_rules,
+    audit, backup, backup_age, debug_vars, events, health, members, metrics, nodes, notifications,
+    problems, restore, rules, zone_rules,
 };
 use crate::api::jobs::matching::Matched;
 use crate::api::jobs::{job_list, plan, schedules, single_job};
@@ -304,6 +304,9 @@ fn of_everything() -> Vec<Call> {
         get("/v1/backup", backup::backup, "Get a backup of jobs, settings and counters")
             .asks(&[Param::flag("history", "Include ended executions and the audit log."), STALE])
             .streams(Shape::Lines),
+        post("/v1/backup/saved", backup_age::record, "Record that a whole backup was saved")
+            .by(Rank::Admin)
+            .gives::<backup_age::NewestBackup>(),
         post("/v1/restore", restore::restore, "Restore a backup (role admin), or a list of jobs")
             .by(Rank::Editor)
             .asks(&[DRY, DAYS, JOBS, CATCH_UP, PAUSED, REPORT, STRICT, BACKUP_KEY])

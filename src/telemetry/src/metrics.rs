@@ -156,6 +156,10 @@ impl Metrics {
             metrics.of_slots(state, sources.members, now);
             metrics.of_schedule(state, now);
             metrics.of_ends(state);
+            if let Some(saved) = state.newest_backup() {
+                let help = "Age of the newest backup of the whole cluster";
+                metrics.all("cronclave.backup_age_seconds", help, now.saturating_since(saved));
+            }
             metrics.of_jobs(state);
             if sources.has_dkron_names {
                 metrics.of_jobs_for_dkron(state);

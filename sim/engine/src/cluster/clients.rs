@@ -397,6 +397,7 @@ fn label(request: &Request) -> String {
         Request::Write(Write::Part(part)) => part.to_string(),
         Request::Write(Write::Run(command)) => command.to_string(),
         Request::Write(Write::Node(name, change)) => format!("node {name}: {change}"),
+        Request::Write(Write::BackupSaved) => "a backup is saved".to_owned(),
         Request::Write(Write::Acknowledge(it)) => format!("acknowledge {it}"),
         Request::Write(Write::RunAs(job, options)) => format!("run {job} with {options:?}"),
         Request::Transaction(by, transaction) => {

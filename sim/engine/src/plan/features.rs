@@ -39,6 +39,8 @@ request_kinds! {
     RERUNS: RerunMissing = "rerun-missing", MarkDone = "mark-done";
     SURVIVORS: GiveUp = "give-up";
     STEPS: Edit = "edit";
+    OLD_CLUSTER: ReleaseLeases = "release-leases";
+    BACKUP_AGE: BackupSaved = "backup-saved";
 }
 
 /// The fields that jobs have in Dkron, and forms of their schedules and commands.

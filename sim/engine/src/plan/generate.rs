@@ -156,6 +156,9 @@ fn machines(seed: u64, rng: &mut StdRng, density: f64, is_for_runs: bool) -> Opt
     options
 }
 
+/// Requests that change little in a working cluster, so that one plan in ten is enough for each.
+const SELDOM: [&str; 2] = ["release-leases", "backup-saved"];
+
 /// Draws the work for a plan with `span` milliseconds of faults. Longer plans and larger clusters
 /// have a lighter load, so that all cost about the same.
 fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
@@ -170,6 +173,11 @@ fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
     options.alerts = usize::from(rng.random_bool(density)) * rng.random_range(1..=ALERTS_MAX);
     (options.deferrals, options.slow_receivers) = (pick(rng, &[0, 30]), pick(rng, &[0, 0, 0, 20]));
     for name in Features::names().filter(|name| !DRAWN_APART.contains(name)) {
+        if SELDOM.contains(&name) {
+            let is_used = RandomStream::new(options.seed, name).chance(100_000);
+            options.features.set(name, if is_used { 5 } else { 0 });
+            continue;
+        }
         let value = if rng.random_bool(density) { feature_value(rng, name) } else { 0 };
         options.features.set(name, value);
     }

@@ -185,6 +185,9 @@ pub enum Write {
     /// Change join tokens, certificates or keys.
     #[doc(hidden)]
     Trust(Box<TrustChange>),
+    /// Record that a whole backup was saved and read back.
+    #[doc(hidden)]
+    BackupSaved,
 }
 
 /// What a client can give to a run by hand. The leader checks it against the job.
@@ -283,6 +286,7 @@ impl Write {
             | Self::Node(..)
             | Self::Acknowledge(_)
             | Self::Trust(_)
+            | Self::BackupSaved
             | Self::ZoneRules(_) => Touch::Other,
         }
     }
@@ -336,7 +340,7 @@ impl Write {
             Self::Access(change) => Action::of_access(change),
             Self::Rule(rule) => Action::of_rule(rule),
             Self::Batch(_) | Self::Part(_) => Action::Edits,
-            Self::SetTimezone(_) | Self::ZoneRules(_) | Self::Trust(_) => {
+            Self::SetTimezone(_) | Self::ZoneRules(_) | Self::Trust(_) | Self::BackupSaved => {
                 Action::OnAll(Rank::Admin)
             }
         }

@@ -141,6 +141,7 @@ impl FakeNode {
             }
             Write::Run(command) => Command::Run(command),
             Write::Node(name, change) => Command::Node(name, change),
+            Write::BackupSaved => Command::BackupSaved,
             Write::Trust(it) => Command::Trust(it),
             Write::Acknowledge(it) => Command::Acknowledge(it),
             Write::RunAs(job, options) => {

@@ -230,6 +230,9 @@ pub enum Command {
         /// The node's description of it.
         what: String,
     },
+    /// Records that a client has saved a whole backup, and has read it back.
+    #[doc(hidden)]
+    BackupSaved,
 }
 
 impl Command {

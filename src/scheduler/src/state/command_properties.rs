@@ -93,6 +93,7 @@ impl Command {
             Self::Pass => Level::PASSES,
             Self::Trust(_) => Level::TRUST,
             Self::Survives { .. } => Level::SURVIVORS,
+            Self::BackupSaved => Level::BACKUP_AGE,
             Self::Rule(ClusterRule::Notify { rule: Some(rule), .. }) => level_of_rule(rule),
             Self::Rule(ClusterRule::Secret { secret: Some(it), .. }) if it.users.is_some() => {
                 Level::TEAMS
@@ -232,6 +233,7 @@ impl Command {
             | Self::Nodes(_)
             | Self::Pass
             | Self::Survives { .. }
+            | Self::BackupSaved
             | Self::Told { .. } => none,
         }
     }
@@ -363,6 +365,7 @@ impl fmt::Display for Command {
                 write!(f, "execution {execution} {}", result.outcome.as_str())
             }
             Self::Survives { execution, what } => write!(f, "{what} of {execution} survives"),
+            Self::BackupSaved => f.write_str("a backup is saved"),
             Self::Refound { cluster, .. } => write!(f, "continue as cluster {cluster}"),
             Self::Raise { level, by } => write!(f, "raise the level to {level}, by version {by}"),
             Self::SetClock { to } => write!(f, "set the clock to {to}"),

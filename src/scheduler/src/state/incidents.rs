@@ -36,6 +36,9 @@ pub(super) struct Incidents {
     /// Empty below level 12.
     #[serde(default, rename = "old_leases@2")]
     pub(super) old_leases: Arc<OldLeases>,
+    /// When the newest whole backup was saved; `None` below level 12.
+    #[serde(default, rename = "backup@2")]
+    pub(super) backup: Option<Wall>,
 }
 
 /// The last jump of the cluster's clock by more than [`JUMP_MIN`].

@@ -273,6 +273,10 @@ impl Level {
     #[doc(hidden)]
     pub const OLD_CLUSTER: Self = Self(12);
 
+    /// The first level at which the cluster knows the time of its newest backup.
+    #[doc(hidden)]
+    pub const BACKUP_AGE: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

@@ -100,6 +100,7 @@ impl Durability {
             | Write::Node(..)
             | Write::Acknowledge(_)
             | Write::Trust(_)
+            | Write::BackupSaved
             | Write::ZoneRules(_)
             | Write::Access(_) => return,
         };

@@ -130,7 +130,7 @@ impl Model {
             Command::Told { .. } | Command::Delivery(_) | Command::Run(_) => true,
             // In the model, a changed setting reaches all jobs at once.
             Command::Pass | Command::Acknowledge(_) | Command::Survives { .. } => true,
-
+            Command::BackupSaved => true,
             Command::Raise { level, .. } => self.raise(*level),
         }
     }
@@ -398,6 +398,7 @@ fn write_of(entry: &Stamped, fate: WriteResult) -> Option<Step> {
         | Command::Trust(_)
         | Command::Pass
         | Command::Survives { .. }
+        | Command::BackupSaved
         | Command::ZoneRules { .. }
         | Command::Access(_) => return None,
     };

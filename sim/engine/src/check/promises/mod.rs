@@ -323,6 +323,7 @@ fn is_for(write: &Write, command: &Command) -> bool {
         (Write::Node(a, of_a), Command::Node(b, of_b)) => (a, of_a) == (b, of_b),
         (Write::Acknowledge(a), Command::Acknowledge(b)) => a == b,
         (Write::ZoneRules(_), Command::ZoneRules { .. })
+        | (Write::BackupSaved, Command::BackupSaved)
         | (Write::Batch(_) | Write::Part(_), Command::Batch(_) | Command::Transaction(_)) => true,
         _ => false,
     }

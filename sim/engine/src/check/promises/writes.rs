@@ -136,6 +136,9 @@ impl<'a> Promise<'a> {
             Write::Access(change) => it.access(change),
             Write::Trust(change) => it.trust(change),
             Write::Run(command) => it.run_command(command),
+            Write::BackupSaved => it.then("it is the newest backup", |after, _| {
+                after.state.newest_backup() == Some(after.state.last_stamp())
+            }),
             Write::Node(name, change) => it.node(name, change),
             Write::Acknowledge(seen) => {
                 it.rank = Rank::Operator;
@@ -334,6 +337,9 @@ impl<'a> Promise<'a> {
     fn run_command(&mut self, command: &'a RunCommand) {
         if let RunCommand::GiveUp(id, _) = command {
             return self.give_up(*id);
+        }
+        if let RunCommand::ReleaseOldLeases(jobs) = command {
+            return self.release_leases(jobs);
         }
         let (state, name) = (self.state, command.job());
         let (job, last) = (self.on_job(Rank::Operator, name), state.backfill_of(name));
@@ -658,6 +664,15 @@ impl<'a> Promise<'a> {
     }
 
     /// `leases`: its node stops the wait.
+    fn release_leases(&mut self, jobs: &'a [JobName]) {
+        self.rank = Rank::Operator;
+        self.job = jobs.first().and_then(|job| self.state.job(job)).map(Arc::as_ref);
+        self.then("nothing waits for these leases", move |after, _| {
+            let awaited = after.state.awaited_leases(after.state.last_stamp());
+            awaited.keys().all(|job| !jobs.is_empty() && !jobs.contains(job))
+        });
+    }
+
     fn give_up(&mut self, id: ExecutionId) {
         let (execution, live) = (self.state.cancellable(id), self.state.live_execution(id));
         self.rank = Rank::Operator;

@@ -320,6 +320,8 @@ impl Client<'_> {
             Kind::RunAs => self.run_as(name)?,
             Kind::Cancel => self.cancel()?,
             Kind::GiveUp => self.give_up()?,
+            Kind::ReleaseLeases => self.release_leases(name),
+            Kind::BackupSaved => Write::BackupSaved,
             Kind::Approve => self.approve()?,
             Kind::Acknowledge => self.acknowledge()?,
             Kind::Pause => self.pause_jobs(name),

@@ -108,6 +108,12 @@ impl Client<'_> {
         Some(Write::Run(Box::new(RunCommand::GiveUp(id, "given up by a client".to_owned()))))
     }
 
+    /// Ends the wait for the old leases of one job, or of all.
+    pub(super) fn release_leases(&mut self, job: JobName) -> Write {
+        let jobs = self.happens(70).then_some(job).into_iter().collect();
+        Write::Run(Box::new(RunCommand::ReleaseOldLeases(jobs)))
+    }
+
     pub(super) fn approve(&mut self) -> Option<Write> {
         let execution = self.one_of(self.state.waiting().filter(|it| it.is_approval()))?;
         let (job, execution, is_approved) = (execution.job.clone(), execution.id, self.happens(80));

@@ -278,6 +278,7 @@ impl Lead {
             }
             Write::Access(change) => Ok(Command::Access(change.clone())),
             Write::Trust(change) => Ok(Command::Trust(change.clone())),
+            Write::BackupSaved => Ok(Command::BackupSaved),
             Write::Batch(edits) => with_timings(state, edits, stamp).map(Command::Batch),
             Write::Part(part) => {
                 let staged = state.staged_before(part).map(|(edit, _)| edit);

@@ -3,6 +3,7 @@
 pub(crate) mod acknowledgements;
 pub(crate) mod audit;
 pub(crate) mod backup;
+pub(crate) mod backup_age;
 pub(crate) mod connect;
 pub(crate) mod debug_vars;
 pub(crate) mod events;

@@ -11,6 +11,7 @@ use cronclave_scheduler::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::backup_age::NewestBackup;
 use super::failure_pauses;
 use super::health::ProblemView;
 use super::members::{fetch_members, fetch_stale, status};
@@ -78,6 +79,9 @@ pub(crate) struct ProblemsView {
     groups_total: usize,
     /// The executions that wait, by the kind of their reason. They do not count as problems.
     waiting: Vec<WaitGroup>,
+    /// The newest backup, if one is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup: Option<NewestBackup>,
 }
 
 /// A problem of the cluster, with its acknowledgement.
@@ -258,6 +262,7 @@ pub(crate) async fn show(asked: ApiCall, url: PublicUrl) -> Result<Response, Api
         jobs_total: jobs.len(),
         groups: groups.iter().take(max).map(|it| GroupView::new(state, it)).collect(),
         groups_total: groups.len(),
+        backup: NewestBackup::of(state, now),
         waiting: waiting.await.expect("the state is only ever read"),
     };
     Ok(asked.answer(StatusCode::OK, &view))

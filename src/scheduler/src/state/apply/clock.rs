@@ -34,6 +34,7 @@ impl State {
         self.runs.move_times(|at| moved(at, from, to));
         self.capacity.set_clock(to, |at| moved(at, from, to));
         Arc::make_mut(&mut self.incidents.old_leases).move_times(|at| moved(at, from, to));
+        self.incidents.backup = self.incidents.backup.map(|at| moved(at, from, to));
         // No job is ahead of a clock that is set forward.
         if to < from || self.level < Level::PASSES {
             self.put_back_jobs(turn, from, to);

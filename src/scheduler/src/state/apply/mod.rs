@@ -197,6 +197,7 @@ impl State {
             Command::Node(name, change) => self.change_node(turn, name, change),
             Command::Acknowledge(it) => self.acknowledge(turn, it),
             Command::Survives { execution, what } => Ok(self.note_survivor(*execution, what)),
+            Command::BackupSaved => Ok(self.note_backup(turn)),
             Command::Pass => {
                 self.catalog.continue_pass(self.capacity.pauses());
                 Ok(Applied::SettingsChanged)
@@ -244,6 +245,11 @@ impl State {
                 Applied::Repeated
             }
         }
+    }
+
+    fn note_backup(&mut self, turn: &Turn) -> Applied {
+        self.incidents.backup = Some(turn.stamp);
+        Applied::SettingsChanged
     }
 
     fn learn_of_nodes(&mut self, turn: &Turn, news: &NodeNews) -> Applied {

@@ -1,4 +1,4 @@
-//! Gaps, and lost servers.
+//! Gaps, lost servers, and the newest backup.
 
 use crate::model::execution::Execution;
 use crate::model::job::Job;
@@ -18,6 +18,12 @@ impl State {
     #[doc(hidden)]
     pub fn unknown_times(&self) -> Option<(Wall, Wall)> {
         self.incidents.unknown
+    }
+
+    /// Returns when the newest whole backup of this cluster was saved.
+    #[doc(hidden)]
+    pub fn newest_backup(&self) -> Option<Wall> {
+        self.incidents.backup
     }
 
     /// Returns the servers that the cluster should have beside its live voters.

@@ -103,6 +103,7 @@ impl Command {
             | Self::Nodes(_)
             | Self::Pass
             | Self::Survives { .. }
+            | Self::BackupSaved
             | Self::ZoneRules { .. } => Action::OnAll(Rank::Admin),
         }
     }
