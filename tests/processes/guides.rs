@@ -263,3 +263,24 @@ fn fleet_is_upgraded_without_a_missed_run() {
     terminal.follow(finish);
     assert_each_ran_once(&cluster.finish_job(0, "tick"), &file);
 }
+
+#[test]
+fn servers_back_up_their_cluster_by_a_job() {
+    let mut cluster = Cluster::prepare(1, 0, &[]);
+    let (data, dir) = (cluster.nodes[0].dir.join("data"), cluster.path("backups"));
+    cluster.spawn(0);
+    cluster.settle(1, 0);
+    let text = page("backups.md")
+        .replace("/var/lib/cronclave", &data.display().to_string())
+        .replace("/var/backups/cronclave", &dir.display().to_string())
+        .replace("/usr/bin/cronclave", env!("CARGO_BIN_EXE_cronclave"));
+    let [directory, job, age] = sections(&text);
+    let mut terminal = Terminal::open(&cluster);
+    assert!(!cluster.get(0, "/metrics").unwrap().text.contains("backup_age"));
+    [job, age, directory].into_iter().for_each(|section| terminal.follow(section));
+    assert!(cluster.get(0, "/metrics").unwrap().text.contains("\ncronclave_backup_age_seconds "));
+    let command = format!("cronclave backup --dir {} --keep 1", dir.display());
+    terminal.expect(&command, &["2 older backups deleted"]);
+    let restore = format!("cronclave restore {}/* --dry-run", dir.display());
+    terminal.expect(&restore, &["1 job and ... can be restored"]);
+}

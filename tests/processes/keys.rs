@@ -5,6 +5,7 @@ mod clock;
 mod disasters;
 mod https;
 mod lockouts;
+mod old_cluster;
 mod years;
 
 use std::fs;

@@ -56,6 +56,7 @@ const REPORTS_MAX: usize = 30;
 #[derive(Debug)]
 pub(crate) enum Stage {
     Copy,
+    Lose,
     Recover,
     /// The operator looks at the server that restores, at most this many more times.
     Restore(usize, u32),
@@ -138,6 +139,11 @@ impl Sim {
         disaster.old_work = self.checkers.take_old_work(disaster.data.clone(), has_history);
         std::mem::swap(&mut self.checkers, &mut disaster.other_checkers);
         (self.disaster, self.is_watched, self.is_over) = (Some(disaster), false, false);
+        let lead_up = self.begin_last_runs();
+        self.after(lead_up, Event::Disaster(Stage::Lose));
+    }
+
+    fn lose_servers(&mut self) {
         for host in 0..self.machines.len() {
             if self.machines[host].config.is_server() {
                 self.machines[host].has_left = true;
@@ -150,6 +156,7 @@ impl Sim {
     pub(super) fn on_disaster(&mut self, stage: &Stage) {
         let result = match *stage {
             Stage::Copy => return self.copy_a_server(),
+            Stage::Lose => return self.lose_servers(),
             Stage::Recover => self.recover(),
             Stage::Restore(host, left) => self.continue_restore(host, left),
             Stage::Repair(host, left) => self.repair_after_disaster(host, left),
@@ -218,11 +225,13 @@ impl Sim {
         cluster: ClusterId,
         left: u32,
     ) -> Result<(), Box<dyn Error>> {
+        self.check_wait_for_leases(server, left == FOLLOWS_WITHIN);
         let is_outside = |index: &usize| {
             let machine = &self.machines[*index];
             let Some(host) = &machine.host else { return *index == server };
             // The copy may lack the newest key, and older agents do not follow.
             let may_follow = !self.has_certificates()
+                && !machine.config.is_server()
                 && !machine.is_expelled
                 && machine.level >= Level::SUCCESSION;
             match *index == server {
@@ -284,9 +293,13 @@ impl Sim {
         self.repair_after_disaster(server, REPAIR_COUNT)
     }
 
-    /// Sends the next repair, or ends the run when the last ones have had their time.
+    /// Sends the next repair. When the last ones have had their time, old servers may come back,
+    /// and then the run ends.
     fn repair_after_disaster(&mut self, server: usize, left: u32) -> Result<(), Box<dyn Error>> {
         let Some(left) = left.checked_sub(1) else {
+            if self.bring_back(server, Event::Disaster(Stage::Repair(server, 0))) {
+                return Ok(());
+            }
             let disaster = self.disaster.as_mut().ok_or("no disaster")?;
             std::mem::swap(&mut self.checkers, &mut disaster.other_checkers);
             (self.is_watched, self.is_over) = (true, true);
@@ -299,8 +312,8 @@ impl Sim {
     }
 
     pub(super) fn check_start_after_recovery(&mut self, host: usize, spec: &LaunchSpec) {
-        let (now, is_recovered) = (self.wall(), self.is_recovered());
-        let Some(disaster) = &mut self.disaster else { return };
+        let (now, is_recovered, is_old) = (self.wall(), self.is_recovered(), self.has_old_servers());
+        let Some(disaster) = self.disaster.as_mut().filter(|_| !is_old) else { return };
         if is_recovered {
             // The server's state cannot be read during its own turn.
             let started = Stage::Started(host, spec.execution, spec.time.clone());

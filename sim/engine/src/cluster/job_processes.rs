@@ -86,6 +86,7 @@ impl Sim {
         self.offer_to_aim(Trigger::Start, host);
         self.check_start(spec);
         self.check_start_after_recovery(host, spec);
+        self.check_start_beside_old(host, spec);
         self.check_lease_at_start(host, spec);
         self.check_deleted_job_at_start(spec);
         self.note_usage(host, spec);
@@ -118,7 +119,7 @@ impl Sim {
         }
         let at = self.machines[host].clock.now(self.now).wall;
         self.give(host, Input::RunStarted { execution, at });
-        let runs = self.duration_of(spec);
+        let runs = self.outlive_cluster(host, spec).unwrap_or_else(|| self.duration_of(spec));
         self.after(runs, Event::ProcessEnds { host, execution, serial });
     }
 
@@ -233,6 +234,7 @@ impl Sim {
             return;
         }
         let Some(process) = self.machines[host].processes.remove(&execution) else { return };
+        self.forget_old_process(host, execution);
         let given_up = process.survival.and_then(|it| it.given_up);
         let fails = self.draws.run.chance(self.options.fails * 10_000);
         let mut result = match process.killed {

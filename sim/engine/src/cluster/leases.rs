@@ -114,8 +114,12 @@ impl Sim {
 impl Sim {
     /// Returns whether a clock has left the bounds of the manual while a lease relied on it.
     fn has_unfit_clock(&self, host: usize, started: Mono, lease: &Lease) -> bool {
+        self.has_clock_unfit_for(host, started, lease.length())
+    }
+
+    pub(super) fn has_clock_unfit_for(&self, host: usize, started: Mono, length: Duration) -> bool {
         // The request for its first lease is older than the process.
-        let since = started - lease.length() * 2;
+        let since = started - length * 2;
         let is_fast = |it: usize| self.machines[it].clock.was_too_fast_since(since);
         self.machines[host].clock.was_too_slow_since(since)
             || (0..self.machines.len()).any(|it| self.options.is_server(it) && is_fast(it))
@@ -244,7 +248,7 @@ impl Sim {
         let (before, id) = (self.leases.token_max, spec.execution);
         if !self.is_recovered() {
             self.leases.token_max = before.max(token.unwrap_or(0));
-        } else if token <= Some(before) {
+        } else if token <= Some(before) && !self.has_old_servers() {
             let text = format!("{id} has the token {token:?}, and the lost cluster had {before}");
             self.violated(crate::plan::RECOVERY, &text);
         }

@@ -259,6 +259,7 @@ impl Machine {
         policy.leave_drain = Duration::from_secs(options.leave_drain.into());
         policy.max_runs = self.max_runs;
         policy.takes_over = options.live_restore;
+        policy.keeps_runs = self.keeps_runs(options);
         policy.enforces_leases = self.level >= Level::LEASES && !self.lacks_leases(options, host);
         policy.starts = self.has_all_starts.then(|| self.starts.clone());
         policy.dials_out = options.dials_out(host);
@@ -270,6 +271,11 @@ impl Machine {
             Arc::make_mut(policy.restrictions.get_or_insert_default()).cannot_enforce_leases = true;
         }
         policy
+    }
+
+    /// Returns whether its processes go on when its node moves to another cluster.
+    pub(super) fn keeps_runs(&self, options: &Options) -> bool {
+        options.live_restore && self.level >= Level::OLD_CLUSTER
     }
 
     /// Returns whether it has no supervisors for leases, in a cluster that can know that.

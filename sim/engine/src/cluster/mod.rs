@@ -41,6 +41,7 @@
 //! | `rehearsed` | the cluster of a rehearsal: nodes of a backup, and skipped idle time |
 //! | `fleet_cost` | a measurement with many agents |
 //! | `ending`, `disaster` | the end of a run, and a recovery after it |
+//! | `old_cluster` | the processes and servers that the lost cluster leaves behind |
 
 mod abstract_states;
 mod addresses;
@@ -74,6 +75,7 @@ mod member_requests;
 pub(crate) mod network;
 mod node_checks;
 mod observers;
+mod old_cluster;
 mod operator;
 mod past_bugs;
 mod probes;
@@ -422,6 +424,7 @@ pub(crate) struct Sim {
     is_settling: bool,
     end_checks: ending::EndChecks,
     disaster: Option<Box<disaster::Disaster>>,
+    old_cluster: old_cluster::OldCluster,
     pub(crate) is_over: bool,
 }
 
@@ -509,6 +512,7 @@ impl Sim {
             is_settling: false,
             end_checks: ending::EndChecks::default(),
             disaster: disaster::Disaster::of(plan),
+            old_cluster: old_cluster::OldCluster::default(),
             is_over: false,
         }
     }

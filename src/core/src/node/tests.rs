@@ -38,6 +38,7 @@ mod outputs;
 mod peers;
 mod results;
 mod run_options;
+mod standing_down;
 mod stop;
 mod succession;
 
@@ -67,6 +68,9 @@ struct Bench {
     /// Frames for peers that no test has looked at yet.
     sent: Vec<(SessionId, Bytes)>,
     closed: Vec<SessionId>,
+    /// The attempts to connect, and the datagrams, that no test has looked at yet.
+    dials: Vec<(io::DialId, String)>,
+    datagrams: Vec<Bytes>,
     has_stopped: bool,
     /// The output with which the node has ended in order to start again.
     moved: Option<Output>,
@@ -151,6 +155,8 @@ impl Bench {
             readers: Vec::new(),
             sent: Vec::new(),
             closed: Vec::new(),
+            dials: Vec::new(),
+            datagrams: Vec::new(),
             has_stopped: false,
             moved: None,
         }
@@ -228,9 +234,9 @@ impl Bench {
             Output::Halt { reason } => panic!("the node halts: {reason}"),
             Output::Send { session, payload, .. } => self.sent.push((session, payload)),
             Output::Close { session } => self.closed.push(session),
-            Output::Dial { .. }
-            | Output::Datagram { .. }
-            | Output::Resolve { .. }
+            Output::Dial { dial, addr } => self.dials.push((dial, addr)),
+            Output::Datagram { payload, .. } => self.datagrams.push(payload),
+            Output::Resolve { .. }
             | Output::Tell(_)
             | Output::Keys(_)
             | Output::Work(_)

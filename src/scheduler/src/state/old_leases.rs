@@ -40,7 +40,9 @@ pub(super) struct OldLease {
 impl OldLease {
     /// Returns a lease of this length that was renewed for the last time at `since`.
     pub(super) fn new(since: Wall, length: Duration) -> Self {
-        let until = Wall::from_secs((since + safe_after(length)).as_secs().saturating_add(1));
+        // Users see the end, so it is a whole second.
+        let end = since + safe_after(length) + Duration::from_micros(999_999);
+        let until = Wall::from_secs(end.as_secs());
         Self { since, until, places: Vec::new() }
     }
 }

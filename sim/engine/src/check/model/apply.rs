@@ -128,9 +128,8 @@ impl Model {
             }
             // Notifications are compared by a checker of their own.
             Command::Told { .. } | Command::Delivery(_) | Command::Run(_) => true,
-            // In the model, a changed setting reaches all jobs at once.
-            Command::Pass | Command::Acknowledge(_) | Command::Survives { .. } => true,
-            Command::BackupSaved => true,
+            Command::Pass => true, // In the model, a changed setting reaches all jobs at once.
+            Command::Acknowledge(_) | Command::Survives { .. } | Command::BackupSaved => true,
             Command::Raise { level, .. } => self.raise(*level),
         }
     }

@@ -1,23 +1,24 @@
 //! Tests of which nodes move to a recovered or restored cluster, with real nodes on both sides.
 
 use super::*;
+use crate::dispatch::agent::Effect;
 use crate::id::ClusterId;
 use crate::jobs::access::AccessChange;
 use crate::node::io::Identity;
-use crate::node::rescue::refound;
+use crate::node::rescue::{refound, rehome};
 
-const NEW: ClusterId = ClusterId(77);
+pub(super) const NEW: ClusterId = ClusterId(77);
 const OUTAGE: Duration = Duration::from_secs(11);
 
 /// Returns the certificate of a node.
-fn proof(bench: &Bench) -> Identity {
+pub(super) fn proof(bench: &Bench) -> Identity {
     let config = &bench.node.config;
     let (name, is_server) = (config.name.clone(), config.is_server());
     Identity { name, is_server, issued: Some(START), team: None }
 }
 
 /// Opens a session on which each node has shown one of `proofs`.
-fn connect(session: u64, mut nodes: [&mut Bench; 2], proofs: [Option<Identity>; 2]) {
+pub(super) fn connect(session: u64, mut nodes: [&mut Bench; 2], proofs: [Option<Identity>; 2]) {
     let (session, remote) = (SessionId(session), SocketAddr::from(([10, 0, 0, 9], 1)));
     for (node, identity) in nodes.iter_mut().rev().zip(proofs) {
         node.input(Input::Connected { session, dial: None, remote, identity });
@@ -30,7 +31,7 @@ fn meet(session: u64, server: &mut Bench, other: &mut Bench) {
     connect(session, [server, other], proofs);
 }
 
-fn exchange(nodes: [&mut Bench; 2]) {
+pub(super) fn exchange(nodes: [&mut Bench; 2]) {
     for turn in 0..20 {
         nodes[turn % 2].pass(Duration::from_millis(50));
         for (session, payload) in std::mem::take(&mut nodes[turn % 2].sent) {
@@ -43,13 +44,13 @@ fn exchange(nodes: [&mut Bench; 2]) {
 }
 
 /// A server, and an agent that runs its jobs.
-struct OldCluster {
-    server: Bench,
-    agent: Bench,
+pub(super) struct OldCluster {
+    pub(super) server: Bench,
+    pub(super) agent: Bench,
 }
 
 impl OldCluster {
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         let name = NodeName::new("a1").unwrap();
         let mut agent = Bench::boot(NodeConfig { name, role: NodeRole::Agent, ..config(1) });
         agent.node.set_policy(Policy { keeps_runs: true, ..Policy::default() });
@@ -71,7 +72,7 @@ impl OldCluster {
     }
 
     /// Returns a server that was recovered from the log as it is now.
-    fn recovered(&self) -> Bench {
+    pub(super) fn recovered(&self) -> Bench {
         let log = self.server.disk.clone().recover().unwrap();
         let mut new = Bench::boot(config(1));
         new.disk.write(&refound(&log, self.server.node.id(), None, NEW).unwrap(), None).unwrap();
@@ -115,12 +116,44 @@ fn agent_that_has_heard_a_later_leader_keeps_its_journal_unless_it_would_refuse_
 }
 
 #[test]
-fn agent_whose_order_was_lost_finishes_its_run_and_joins_as_a_new_node() {
+fn agent_whose_order_was_lost_takes_its_run_along_and_reports_nothing_of_it() {
     let mut old = OldCluster::start();
+    let (mut new, execution) = (old.recovered(), old.run());
+    let mut agent = old.lost_for(OUTAGE);
+    (2..4).for_each(|session| meet(session, &mut new, &mut agent));
+    assert!(matches!(agent.moved, Some(Output::Rehome { cluster: NEW, .. })), "{:?}", agent.moved);
+    assert_eq!(agent.killed, []);
+
+    let log = agent.disk.recover().unwrap();
+    let (_, mut unmoved) = Storage::recover(&log).unwrap();
+    unmoved.report_all();
+    assert!(std::iter::from_fn(|| unmoved.poll_effect()).any(|it| matches!(it, Effect::Report(_))));
+
+    let mut disk = MemoryDisk::new(agent.node.id());
+    disk.write(&rehome(&log, NEW), None).unwrap();
+    disk.finish();
+    let (_, mut moved) = Storage::recover(&disk.recover().unwrap()).unwrap();
+    assert_eq!(Vec::from_iter(moved.old_runs().iter().map(|it| it.execution)), [execution]);
+    // The new cluster cancels an execution of its own with the same id.
+    moved.on_cancel(Term(1), execution, "not needed".to_owned());
+    moved.report_all();
+    moved.on_finished(execution, lost("it ends"));
+    let effects = Vec::from_iter(std::iter::from_fn(|| moved.poll_effect()));
+    let is_expected =
+        matches!(effects[..], [Effect::EndLeftover(_), Effect::Report(_), Effect::Persist(_)]);
+    assert!(is_expected && !moved.has_unreported(), "{effects:?}");
+}
+
+#[test]
+fn agent_that_cannot_keep_its_run_is_named_until_that_has_ended_and_joins_as_a_new_node() {
+    let mut old = OldCluster::start();
+    old.agent.node.lifecycle.set_keeps_runs(false);
     let (mut new, execution) = (old.recovered(), old.run());
     let mut agent = old.lost_for(OUTAGE);
     meet(2, &mut new, &mut agent);
     assert!(agent.moved.is_none() && agent.killed.is_empty());
+    let moving = new.node.peers.observed(&new.node.replica, false).moving_agents;
+    assert_eq!(moving, [agent.node.config.name.clone()]);
     agent.finish(execution, 1);
     meet(3, &mut new, &mut agent);
     assert!(matches!(agent.moved, Some(Output::Reincarnate { cluster: NEW, .. })));

@@ -1,5 +1,7 @@
 //! Tests of leases and fencing tokens, with the real agents.
 
+mod old_cluster;
+
 use serde_json::{Value, json};
 
 use super::*;
