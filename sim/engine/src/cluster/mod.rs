@@ -444,8 +444,7 @@ impl Sim {
 
     /// Returns the machines of a plan, on which nothing runs yet.
     fn switched_off(plan: &Plan, look: Look) -> Self {
-        let options = plan.options.clone();
-        let count = options.machines();
+        let (options, count) = (plan.options.clone(), plan.options.machines());
         let mut draws = Streams::new(options.seed);
         Self {
             machines: (0..count).map(|it| Machine::new(&options, it, &mut draws.boot)).collect(),

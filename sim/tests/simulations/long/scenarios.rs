@@ -115,6 +115,7 @@ scenarios! {
     more_due_at_once_than_an_entry_claims,
     more_servers_than_expected,
     nodes_away_for_minutes,
+    old_cluster_is_left_behind,
     older_version_after_an_upgrade,
     one_job_of_many_clients,
     one_leader_sets_the_rate,

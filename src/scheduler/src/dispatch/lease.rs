@@ -250,7 +250,8 @@ mod tests {
     #[test]
     fn the_wait_covers_the_stated_drift() {
         for length in [5, 20, 86_400].map(Duration::from_secs) {
-            assert!(safe_after(length).div_f64(1.1) > length.div_f64(0.9) + KILL_TIME / 2);
+            let to_kill = Duration::from_millis(500);
+            assert!(safe_after(length).div_f64(1.1) > length.div_f64(0.9) + to_kill);
         }
     }
 

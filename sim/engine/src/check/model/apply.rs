@@ -126,9 +126,9 @@ impl Model {
                 self.change_nodes(false);
                 true
             }
-            // Notifications are compared by a checker of their own.
-            Command::Told { .. } | Command::Delivery(_) | Command::Run(_) => true,
-            Command::Pass => true, // In the model, a changed setting reaches all jobs at once.
+            // Notifications are compared by a checker of their own. In the model, a changed setting
+            // reaches all jobs at once.
+            Command::Told { .. } | Command::Delivery(_) | Command::Run(_) | Command::Pass => true,
             Command::Acknowledge(_) | Command::Survives { .. } | Command::BackupSaved => true,
             Command::Raise { level, .. } => self.raise(*level),
         }

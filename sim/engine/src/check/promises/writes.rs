@@ -5,6 +5,8 @@
 // The lint names a new variant of the enums for which the compiler demands a catch-all arm.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+mod incidents;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,9 +138,7 @@ impl<'a> Promise<'a> {
             Write::Access(change) => it.access(change),
             Write::Trust(change) => it.trust(change),
             Write::Run(command) => it.run_command(command),
-            Write::BackupSaved => it.then("it is the newest backup", |after, _| {
-                after.state.newest_backup() == Some(after.state.last_stamp())
-            }),
+            Write::BackupSaved => it.backup_saved(),
             Write::Node(name, change) => it.node(name, change),
             Write::Acknowledge(seen) => {
                 it.rank = Rank::Operator;
@@ -664,15 +664,6 @@ impl<'a> Promise<'a> {
     }
 
     /// `leases`: its node stops the wait.
-    fn release_leases(&mut self, jobs: &'a [JobName]) {
-        self.rank = Rank::Operator;
-        self.job = jobs.first().and_then(|job| self.state.job(job)).map(Arc::as_ref);
-        self.then("nothing waits for these leases", move |after, _| {
-            let awaited = after.state.awaited_leases(after.state.last_stamp());
-            awaited.keys().all(|job| !jobs.is_empty() && !jobs.contains(job))
-        });
-    }
-
     fn give_up(&mut self, id: ExecutionId) {
         let (execution, live) = (self.state.cancellable(id), self.state.live_execution(id));
         self.rank = Rank::Operator;

@@ -58,6 +58,7 @@ const FOR_ALL: &[(&str, &str)] = &[
     ("/v1/notifications", "GET"),
     ("/v1/notifications/{name}", "PUT DELETE"),
     ("/v1/notifications/{name}/test", "POST"),
+    ("/v1/old-leases/release", "POST"),
     ("/v1/pause", "GET POST"),
     ("/v1/pauses", "GET"),
     ("/v1/plan", "POST"),

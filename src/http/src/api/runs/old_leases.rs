@@ -36,7 +36,8 @@ pub(crate) async fn release(asked: ApiCall) -> Result<Response, ApiError> {
         return Err(ApiError::Forbidden(text.to_owned()));
     }
     let until = ApiCall::deadline();
-    let state = asked.view(until).await?.state;
+    let view = asked.view(until).await?;
+    let state = &view.state;
     let mut awaited = state.awaited_leases(asked.api.now());
     awaited.retain(|name, _| job.as_ref().is_none_or(|job| job == name));
     if let Some(job) = job.as_ref().filter(|it| awaited.is_empty() && state.job(it).is_none()) {

@@ -9,7 +9,7 @@ use crate::state::admission::{Reason, ReasonKind};
 use crate::state::run_problems::HELD_BY_PAST;
 
 /// A stored text for each form. The tests of admission check that new texts have the same forms.
-const STORED: [(&str, ReasonKind); 23] = [
+const STORED: [(&str, ReasonKind); 25] = [
     ("the cluster was paused at T", ReasonKind::Paused),
     ("jobs with the label a=b were paused at T", ReasonKind::Paused),
     ("the job was paused at T", ReasonKind::Paused),
