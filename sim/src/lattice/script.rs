@@ -72,6 +72,11 @@ impl Script {
         &self.id
     }
 
+    /// Gives the machines volumes, and lets them write snapshots often.
+    pub(super) fn use_volumes(&mut self) {
+        (self.options.volumes, self.options.snapshot_kb) = (true, 16);
+    }
+
     /// Advances the time, in whole microseconds, as in the text of a plan.
     pub(super) fn wait(&mut self, by: Duration) {
         self.now += Duration::from_micros(u64::try_from(by.as_micros()).unwrap_or(u64::MAX));

@@ -3,7 +3,11 @@
 //! With as many failed servers as tolerated, the leader among them, the others work. With one more,
 //! the cluster stops. In both cases every checker watches that nothing is lost or invented.
 
-use cronclave_sim_engine::plan::{Action, Disk, Files, Flaw, Keep, Part, Place, Target, Way};
+use std::time::Duration;
+
+use cronclave_sim_engine::plan::{
+    Action, Disk, Expect, Files, Flaw, Keep, Part, Place, Target, Way,
+};
 use cronclave_sim_engine::run::World;
 
 use super::disks::{NOTICED, SWAPPED, holders, tolerable};
@@ -11,6 +15,9 @@ use super::script::Script;
 use super::sets::{Places, quorum, tolerated};
 use super::{Experiment, Kind};
 use crate::stored::{self, QUORUM, quorum_plans};
+
+/// Time until a leader has used a hanging volume, has waited 10 s for it, and has handed over.
+const STALL_NOTICED: Duration = Duration::from_secs(15);
 
 /// A way in which servers fail: a column of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +82,10 @@ pub fn verify(size: usize, outage: Outage) -> Result<Cell, String> {
     }
     if outage == Outage::BitRot {
         scripts.push(rot_while_running(script("running"), everyone));
+    }
+    if (size, outage) == (3, Outage::DiskHangs) {
+        let parts = [Part::Snapshot, Part::History];
+        scripts.extend(parts.map(|it| volume_hangs(script(&it.to_string()), everyone, it)));
     }
     for plan in scripts.into_iter().map(Script::into_plan) {
         let verdict = stored::judge(&plan, World::Madsim, "replay FILE");
@@ -175,6 +186,17 @@ fn rot_while_running(mut script: Script, everyone: Places) -> Script {
     script.crash(everyone, Keep::All);
     script.restart(everyone);
     script.progress(everyone);
+    script
+}
+
+/// One volume of the leader hangs, while its log works. It has to hand over by itself.
+fn volume_hangs(mut script: Script, everyone: Places, part: Part) -> Script {
+    let others = everyone.without(Places::one(0));
+    script.use_volumes();
+    script.act(Action::Disk(Target::After(0), Disk::HangIn(part)));
+    script.wait(STALL_NOTICED);
+    script.act(Action::Expect(Expect::Leader(others.targets())));
+    script.works(others);
     script
 }
 
