@@ -275,6 +275,11 @@ impl DataDir {
     /// Stores and syncs new facts of the node, other than its peers.
     fn store(&mut self, mut node: NodeFacts) -> Result<(), DataDirError> {
         self.finish_storing(true)?;
+        assert_eq!(
+            (node.id, node.boot),
+            (self.node.id, self.node.boot),
+            "a node keeps its identity"
+        );
         node.peers.clone_from(&self.node.peers);
         node.has_superblock |= *self.wrote_superblock.get_mut();
         write_node(&self.path, &node).map_err(DataDirError::Io)?;

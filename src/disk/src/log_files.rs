@@ -38,6 +38,8 @@ pub struct LogFiles {
     steps: VecDeque<Step>,
     /// The segment that was last written.
     open: Option<(SegmentNumber, File)>,
+    /// Whether records that are more than hints may lack their sync.
+    owes_sync: bool,
     /// A segment, and a length that its file is known to have.
     allocated: Option<(SegmentNumber, u64)>,
     /// Whether [`ADVANCE_LEN`] was not taken yet.
@@ -113,6 +115,7 @@ impl LogFiles {
             writer,
             steps,
             open,
+            owes_sync: false,
             allocated: None,
             has_advance: true,
             guards: None,
@@ -204,6 +207,7 @@ impl LogFiles {
             superblock.probe().map_err(WriteError::repeatable)?;
         }
         self.steps.extend(steps);
+        self.owes_sync |= !batch.iter().all(Record::is_hint);
         Ok(())
     }
 
@@ -265,6 +269,7 @@ impl LogFiles {
         while !self.steps.is_empty() {
             self.step()?;
         }
+        assert!(!self.owes_sync, "votes, entries and starts are confirmed only after a sync");
         self.reader.follow(&self.writer);
         let Some((held, superblock)) = &mut self.guards else { return Ok(()) };
         superblock.follow(&self.writer, held.last_len()).map_err(WriteError::repeatable)
@@ -318,6 +323,7 @@ impl LogFiles {
             Step::Sync { segment } => {
                 let begun = self.log_dir.fs().now();
                 self.on_file(*segment, File::sync_data)?;
+                self.owes_sync &= self.steps.iter().any(|it| matches!(it, Step::Write { .. }));
                 #[cfg(target_os = "linux")]
                 {
                     let took = self.log_dir.fs().now().saturating_sub(begun).as_micros();

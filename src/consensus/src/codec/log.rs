@@ -345,7 +345,7 @@ impl LogWriter {
 
     /// Removes the segments before the current one, `number`, that have no needed entries.
     fn remove_unneeded(&mut self, plan: &mut Plan, number: SegmentNumber) {
-        debug_assert!(self.is_durable_after(plan), "segments are removed only after a sync");
+        assert!(self.is_durable_after(plan), "segments are removed only after a sync");
         let needed = self.ledger.index.oldest_segment().unwrap_or(number);
         while self.oldest < needed {
             plan.steps.push(Step::Remove { segment: self.oldest });
@@ -456,7 +456,7 @@ impl LogWriter {
             self.current.expect("a group begins before its records");
         self.append(plan, |bytes, chain| format::put_record(bytes, chain, record));
         let frame = Frames { segment, start, end: start + frame_len(record), chain };
-        debug_assert!(
+        assert!(
             self.current.is_some_and(|current| current.len == frame.end),
             "the index has the position at which the record was written"
         );
@@ -495,8 +495,8 @@ impl LogWriter {
         // Otherwise a crash might keep the name of the new segment but not that of the one before
         // it.
         self.sync_names(plan);
-        debug_assert!(plan.bytes.is_empty(), "no bytes of a segment are written into the next");
-        debug_assert!(self.is_durable_after(plan), "only the last segment can be incomplete");
+        assert!(plan.bytes.is_empty(), "no bytes of a segment are written into the next");
+        assert!(self.is_durable_after(plan), "only the last segment can be incomplete");
         let (number, chain) = match before {
             Some((number, chain)) => (number.next(), chain),
             None => (SegmentNumber(1), 0),
@@ -533,7 +533,7 @@ impl LogWriter {
 
     fn put_mark(&mut self, plan: &mut Plan) {
         let Some(current) = &mut self.current else { return };
-        debug_assert!(current.synced <= current.len, "a mark names only bytes before it as synced");
+        assert!(current.synced <= current.len, "a mark names only bytes before it as synced");
         current.marked = current.synced;
         let current = *current;
         let (node, number, at) = (self.owner.node, current.number, current.len);
@@ -545,7 +545,7 @@ impl LogWriter {
 
     /// Durably marks everything before as synced.
     fn put_seal(&mut self, plan: &mut Plan) {
-        debug_assert!(self.is_durable_after(plan), "a seal follows a sync of all that it covers");
+        assert!(self.is_durable_after(plan), "a seal follows a sync of all that it covers");
         self.put_mark(plan);
         self.sync(plan);
         if let Some(current) = &mut self.current {

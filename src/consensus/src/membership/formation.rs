@@ -380,11 +380,11 @@ impl Formation {
     }
 
     fn send(&mut self, to: NodeId, message: Message) {
-        debug_assert!(
+        assert!(
             !matches!(&message, Message::Pledge { cluster } if !self.is_pledged_to(*cluster)),
             "a pledge is sent only when it is durable"
         );
-        debug_assert!(
+        assert!(
             !matches!(&message, Message::Release { cluster } if self.is_pledged_to(*cluster)),
             "members are released only when the withdrawal is durable"
         );
@@ -396,7 +396,7 @@ impl Formation {
     fn persist(&mut self, pledge: Option<Pledge>) {
         assert!(self.writing.is_none(), "one pledge is written at a time");
         assert!(self.stage == Stage::Forming, "a pledge changes only while there is no cluster");
-        debug_assert!(!matches!(&self.pledge, Some(Pledge::Sealed(_))), "a sealed pledge is final");
+        assert!(!matches!(&self.pledge, Some(Pledge::Sealed(_))), "a sealed pledge is final");
         self.writing = Some(pledge.clone());
         self.effects.push_back(FormationEffect::Persist { pledge });
     }

@@ -40,7 +40,7 @@ impl Campaign {
         is_connected: impl Fn(NodeId) -> bool,
         multiplier: u32,
     ) -> Self {
-        debug_assert!(voters.contains(&me), "only a voter campaigns");
+        assert!(voters.contains(&me), "only a voter campaigns");
         // A voter without a session is probably down, and waiting for its turn would be time lost.
         let before = voters.iter().filter(|voter| **voter < me && is_connected(**voter));
         let turn = TURN * multiplier;

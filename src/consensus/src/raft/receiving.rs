@@ -223,7 +223,7 @@ impl<M: Machine> Engine<M> {
 
     fn verify_incoming(&mut self) {
         let Some(incoming) = &mut self.incoming else { return };
-        debug_assert!(
+        assert!(
             matches!(&incoming.stage, Stage::Receiving(it) if it.written == incoming.file.len),
             "only a complete file is verified"
         );
@@ -272,7 +272,7 @@ impl<M: Machine> Engine<M> {
 
     /// Passes the complete and decoded snapshot to openraft.
     fn install_incoming(&mut self, raft: Raft<M>) -> Result<(), Inadmissible> {
-        debug_assert!(
+        assert!(
             matches!(&self.incoming, Some(Incoming { stage: Stage::Verified(_), .. })),
             "only a verified snapshot reaches openraft"
         );

@@ -211,11 +211,11 @@ impl<M: Machine> Engine<M> {
     /// Asserts what [`Engine::dispatch`] relies on.
     fn assert_ready_for(&self, peer: NodeId, session: u64, message: &Message) {
         debug_assert!(self.net.session(peer) == Some(session), "the message's session is open");
-        debug_assert!(
+        assert!(
             !is_request(message) || !self.store.is_vote_pending(),
             "no request is passed on while openraft waits for the sync of a vote"
         );
-        debug_assert!(
+        assert!(
             !self.pending.is_dirty
                 || !matches!(message, Message::Vote { .. } | Message::Transfer { .. }),
             "openraft runs before a request for a vote or a transfer is checked"

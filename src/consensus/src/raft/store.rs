@@ -262,7 +262,7 @@ impl LogStore {
     /// Hands out the open group, unless it is empty or another group is being written.
     pub(crate) fn flush(&self) -> Option<(WriteId, Vec<Record>)> {
         let mut inner = lock(&self.inner);
-        debug_assert!(
+        assert!(
             !inner.open.records.is_empty()
                 || (inner.open.waiting.is_empty() && !inner.open.has_vote),
             "nothing waits for an empty group, which is never written"
@@ -322,7 +322,7 @@ impl LogStore {
     /// Writes the record that ends the doubt.
     pub(crate) fn end_doubt(&self) {
         let mut inner = lock(&self.inner);
-        debug_assert!(!inner.open.ends_doubt, "a doubt ends once");
+        assert!(!inner.open.ends_doubt, "a doubt ends once");
         inner.record(Record::Settled);
         inner.open.ends_doubt = true;
     }
@@ -462,7 +462,7 @@ impl LogStore {
             } else if let Some(entry) = ahead.pop_front_if(|entry| entry.log_id == log_id) {
                 out.push(entry);
             } else {
-                debug_assert!(index < inner.durable_below, "only durable entries leave memory");
+                assert!(index < inner.durable_below, "only durable entries leave memory");
                 debug_assert!(
                     inner.reader.is_some(),
                     "entries leave memory only if they can be read"

@@ -150,7 +150,7 @@ impl<M: Machine> Engine<M> {
             }
             return;
         };
-        debug_assert!(self.election_timer.is_stopped, "a server in doubt does not campaign");
+        assert!(self.election_timer.is_stopped, "a server in doubt does not campaign");
         // The record that ends the doubt is being written, and one is enough.
         if self.doubts.settling.is_some() {
             return;

@@ -275,7 +275,7 @@ impl<M: Machine> Engine<M> {
         let surplus =
             if is_much { self.store.purgeable(covered, keep_bytes, keep_entries) } else { None };
         let Some(upto) = surplus.max(damaged) else { return };
-        debug_assert!(upto <= covered.0, "only entries that a snapshot covers are purged");
+        assert!(upto <= covered.0, "only entries that a snapshot covers are purged");
         // openraft purges nothing that a replication stream still uses. So the streams are told
         // whether the purge can wait for their followers, which can change after it was requested.
         let is_overdue =

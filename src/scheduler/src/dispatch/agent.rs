@@ -382,13 +382,10 @@ impl Agent {
     /// Writes an order to the journal.
     fn accept(&mut self, now: Wall, order: Order) {
         let (execution, slots) = (order.spec.execution, order.slots);
-        debug_assert!(!self.journal.contains_key(&execution), "an execution starts at most once");
-        debug_assert_eq!(
-            order.term, self.term_max,
-            "orders of earlier terms are refused from now on"
-        );
+        assert!(!self.journal.contains_key(&execution), "an execution starts at most once");
+        assert_eq!(order.term, self.term_max, "orders of earlier terms are refused from now on");
         debug_assert!(!self.held && self.journal.len() < JOURNAL_LEN_MAX, "the journal has room");
-        debug_assert!(
+        assert!(
             self.cancelled.contains_key(&execution) || !self.leases.forbid_start(&order.spec),
             "an order without a valid lease is accepted only to fail it"
         );

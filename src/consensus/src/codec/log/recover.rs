@@ -158,7 +158,7 @@ pub(in crate::codec) fn recover_with_end<E>(
         reader.release_unused(number, &bytes);
         let is_last = Some(&number) == consecutive.last();
         if let Some(end) = reader.classify_end(number, &bytes, read, is_last)? {
-            debug_assert!(is_last, "only the last segment is ever cut");
+            assert!(is_last, "only the last segment is ever cut");
             cut = end.cut;
             anew = end.is_headless.then_some(number);
         }
