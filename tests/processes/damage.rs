@@ -9,6 +9,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use redb::ReadableTable;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, wait};
@@ -199,6 +200,22 @@ fn two_of_three_servers_fetch_their_snapshots_without_a_leader() {
         assert!(
             replaced(&cluster, node).is_empty() && cluster.log(node).contains("fetched a snapshot")
         );
+    }
+}
+
+#[test]
+fn a_file_that_cannot_be_checked_is_a_problem_until_it_can() {
+    let cluster = Cluster::start_with(1, 0, &FLAGS);
+    (0..2).for_each(|_| cluster.put_job(0, &crate::load::job("large", &"x".repeat(40_000))));
+    let snapshots = data(&cluster, 0).join("snapshots");
+    let snapshot = wait("a snapshot", || files(&snapshots, "snap").pop());
+    // Not even root can read a directory as a file.
+    let other = data(&cluster, 0).join("other");
+    fs::create_dir(&other).expect("the directory is ours");
+    for is_unreadable in [true, false] {
+        renameat_with(CWD, &snapshot, CWD, &other, RenameFlags::EXCHANGE).expect("both are ours");
+        let is_right = |it: &String| it.contains("storage_unchecked") == is_unreadable;
+        wait("the status", || problems(&cluster, 0).filter(is_right));
     }
 }
 

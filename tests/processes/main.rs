@@ -44,6 +44,7 @@ mod restarts;
 mod runs;
 mod service;
 mod setup;
+mod shortages;
 mod signals;
 #[path = "../support/skip.rs"]
 mod skip;

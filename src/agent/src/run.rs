@@ -14,7 +14,7 @@ mod supervision;
 mod waiting;
 mod zone_rules;
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -70,6 +70,9 @@ use crate::node_io::{End, InputChannels, ServerStorage, TokioWorld};
 /// Number of threads that answer HTTP and watch processes, beside the thread that owns the node.
 const WORKER_THREADS: usize = 2;
 
+/// How long an idle thread for the node's blocking work stays: for ever. There are only a few.
+const KEEP_THREADS: Duration = Duration::from_secs(100 * 365 * 86_400);
+
 /// Directory in the data directory for the full outputs of runs with `output: keep`.
 const OUTPUTS_DIR: &str = "outputs";
 
@@ -96,8 +99,12 @@ pub fn run(config: AgentConfig) -> Result<(), ExitError> {
     let workers = builder.build().map_err(no_threads)?;
     // The sessions with the peers are on the node's own thread: handing a frame over to another
     // thread would cost more than reading it.
-    let node = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    node.map_err(no_threads)?.block_on(serve(config, workers.handle(), &busy))
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let node = builder.thread_keep_alive(KEEP_THREADS).enable_all().build().map_err(no_threads)?;
+    // When no thread can be started, blocking work waits for one that exists. Without any, the
+    // runtime would panic.
+    drop(node.spawn_blocking(|| ()));
+    node.block_on(serve(config, workers.handle(), &busy))
 }
 
 async fn serve(config: AgentConfig, workers: &Handle, busy: &Arc<Busy>) -> Result<(), ExitError> {
@@ -478,6 +485,10 @@ async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir, trus
                 Ok(()) => None,
                 // The log has these facts as well, so they can wait for space.
                 Err(error) if error.is_full() => Some(Instant::now()),
+                // Or for a file descriptor, or a thread.
+                Err(DataDirError::Io(error)) if error.kind() == ErrorKind::WouldBlock => {
+                    Some(Instant::now())
+                }
                 Err(error) => return End::Halted(error.to_string()),
             };
         }

@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use cronclave_core::codec::snapshot::SnapshotFile;
 use cronclave_core::node::repair_io::RepairEvent;
@@ -35,9 +34,9 @@ pub(crate) struct Known {
     /// The number of snapshots that have replaced it. A new one can have the same content.
     pub(crate) snapshots_named: u64,
     pub(crate) is_snapshot_damaged: bool,
-    /// The time of the last progress of the snapshot that is being built.
-    pub(crate) building_at: Option<Duration>,
-    /// Whether the last attempt to build one has found no room.
+    /// Whether a snapshot is being built.
+    pub(crate) is_building: bool,
+    /// Whether the last attempt to build or install one has found no room.
     pub(crate) lacks_room: bool,
 }
 

@@ -21,6 +21,7 @@
 //! the log. [`Disk::start`] passes the files of the log to a thread that writes in groups:
 //! everything that is queued when a sync ends is the next group. [`Snapshots::start`] passes the
 //! snapshot files to another thread. The [`Scrubber`] reads all files again and again.
+//! The node times all this work, and long work reports its progress.
 //!
 //! **Invariants**
 //! - Every file except segments is created under a temporary name, synced and renamed, and then its
@@ -53,6 +54,7 @@ mod format_check;
 pub mod fs;
 #[doc(hidden)]
 pub mod fuzzing;
+mod heartbeat;
 mod held_files;
 pub mod history;
 mod inspect;
@@ -67,6 +69,7 @@ mod rescue;
 mod reserve;
 mod scrubber;
 mod segment_reader;
+mod set_aside_parts;
 mod snapshot_files;
 mod snapshot_tasks;
 mod snapshots;

@@ -12,6 +12,7 @@ use cronclave_core::codec::superblock::SYNC_EVERY;
 use cronclave_core::id::{ClusterId, WriteId};
 use cronclave_process::process_limits::First;
 
+use super::fs::waiting_for_descriptors;
 use super::log_files::{LogFiles, WriteError};
 
 /// Number of groups that can wait. A node has one in flight, so more are a bug of the caller.
@@ -97,7 +98,7 @@ impl Disk {
         };
         let thread = Builder::new().name("cronclave-disk".into()).spawn(|| {
             let _first = First::take();
-            writer.run();
+            waiting_for_descriptors(|| writer.run());
         })?;
         Ok(Self { sender, stopping, thread })
     }

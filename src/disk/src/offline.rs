@@ -19,10 +19,10 @@ use super::error::DataDirError;
 use super::examination::Examination;
 use super::fs::{DiskPath, Lock};
 use super::log_files::LogFiles;
-use super::names::{LOG_DIR, NODE_FILE, PARTS, SUPERBLOCK_FILE};
+use super::names::{LOG_DIR, NODE_FILE, SUPERBLOCK_FILE};
 use super::node_file::{self, NodeFacts};
 use super::snapshot_files::Keep;
-use super::{contents, data_dir, files, format_check, replaced_data};
+use super::{contents, data_dir, files, format_check, replaced_data, set_aside_parts};
 
 /// Directory in which a tool writes new files.
 const STAGE: &str = "stage.tmp";
@@ -205,7 +205,7 @@ impl Offline {
     }
 
     /// Returns the name of the data that this server has set aside last, if no leader has admitted
-    /// it since. That is then its only copy.
+    /// it since. That is then its only copy. So is data whose log is back in its place.
     #[doc(hidden)]
     pub fn only_copy(&self) -> Result<Option<String>, DataDirError> {
         let Some(newest) =
@@ -213,10 +213,15 @@ impl Offline {
         else {
             return Ok(None);
         };
-        let log = self.node().ok().map(|node| self.recover(node)).transpose()?;
-        let is_empty =
-            matches!(log, Some(Ok(it)) if it.entries.is_empty() && it.snapshot.is_none());
-        Ok(is_empty.then_some(newest))
+        let owner = |set| set_aside_parts::owner_of_log(&self.path, set).map_err(DataDirError::Io);
+        let log = match self.node().ok().map(|node| self.recover(node)).transpose()? {
+            Some(Ok(log)) => log,
+            Some(Err(_)) | None => return owner(None),
+        };
+        if !log.entries.is_empty() || log.snapshot.is_some() {
+            return Ok(None);
+        }
+        Ok(Some(owner(Some(&newest))?.unwrap_or_else(|| newest.clone())))
     }
 
     /// Puts the data back that was set aside as `set`. Returns the directory with the files that it
@@ -232,8 +237,12 @@ impl Offline {
             )));
         }
         let (aside, mut moves) = (self.free_name("before-restore")?, Renames::default());
-        PARTS.iter().try_for_each(|part| moves.add_part(dir, part, None, Some(&aside)))?;
-        PARTS.iter().try_for_each(|part| moves.add_part(dir, part, Some(set), None))?;
+        let places = set_aside_parts::places(dir, set).map_err(DataDirError::Io)?;
+        for (part, from) in places.map_err(ToolError::Refused)? {
+            let Some(from) = from else { continue };
+            moves.add_part(dir, part, None, Some(&aside))?;
+            moves.add_part(dir, part, Some(&from), None)?;
+        }
         // Without its content, the directory must not pass for old data.
         moves.add(set, &format!("{aside}/{set}"));
         moves.perform(dir)?;

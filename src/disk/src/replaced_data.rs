@@ -1,7 +1,9 @@
 //! Old data of a node whose disk was set back or has lost files, kept for the operator.
 //!
-//! It may be the last copy, so it is deleted only after a leader has admitted a later id.
+//! It may be the last copy, so it is deleted only after a leader has admitted a later id, and
+//! only if its room is needed.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
@@ -80,11 +82,16 @@ fn remove(dir: &DiskPath, set: &str) -> io::Result<()> {
 /// Removes old data of which the disk has no room for a second copy.
 pub(super) fn make_room(dir: &DiskPath) -> io::Result<()> {
     for set in sets(dir)?.iter().rev() {
-        let parts =
-            [LOG_DIR, SNAPSHOT_DIR, HISTORY_DIR].map(|it| dir.join(place(dir, it, Some(set))));
-        let files = parts.iter().flat_map(|part| part.list().unwrap_or_default());
-        let len: u64 = files.filter_map(|file| Some(file.stat().ok()?.allocated)).sum();
-        if parts.iter().any(|it| it.free_space().is_ok_and(|free| free < len + SEGMENT_LEN)) {
+        // Parts that are mount points can still share a file system.
+        let mut volumes: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
+        for part in [LOG_DIR, SNAPSHOT_DIR, HISTORY_DIR] {
+            let path = dir.join(place(dir, part, Some(set)));
+            let (Ok(found), Ok(free)) = (path.stat(), path.free_space()) else { continue };
+            let files = path.list().unwrap_or_default();
+            let len: u64 = files.iter().filter_map(|file| Some(file.stat().ok()?.allocated)).sum();
+            volumes.entry(found.id.0).or_insert((free, 0)).1 += len;
+        }
+        if volumes.values().any(|(free, len)| *len > 0 && *free < len + SEGMENT_LEN) {
             remove(dir, set)?;
         }
     }

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_consensus::codec::log::{LogReader, SegmentCheck, SegmentNumber};
-use cronclave_core::node::repair_io::{FileReport, RepairEvent};
+use cronclave_core::node::repair_io::{FileReport, RepairEvent, StorageWork};
 
 use super::files::{self, SEGMENT, is_damage};
 use super::findings::{Findings, Reporter};
 use super::fs::{DiskPath, Mode};
+use super::heartbeat::{Announced, Heartbeat};
 use super::history::{ArchiveSnapshots, PageCheck};
 use super::names::{LOG_DIR, SNAPSHOT_DIR};
 use super::node_file;
@@ -25,13 +26,11 @@ const RATE: u64 = 8 << 20;
 const WINDOW_LEN: u64 = 256 << 10;
 
 /// The first pass begins after this time at the latest: a start does not read the whole history.
+/// So does the pass after one that has failed.
 const FIRST_AFTER: Duration = Duration::from_secs(60);
 
 /// Interval at which the findings of other threads are passed on.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-
-/// A snapshot is stalled if it has made no progress for this long.
-const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// The position of a pass.
 enum Stage {
@@ -56,6 +55,11 @@ pub struct Scrubber {
     /// The pause between two passes; zero for no passes.
     interval: Duration,
     stage: Stage,
+    heartbeat: Heartbeat,
+    /// Set during a pass.
+    pass: Option<Announced>,
+    /// Whether this pass has had to leave out a file.
+    has_failed: bool,
     /// The bytes that were read so far.
     bytes: u64,
     files: FileReport,
@@ -76,6 +80,9 @@ impl Scrubber {
         let stage = Stage::Waiting(dir.fs().now() + interval.min(FIRST_AFTER));
         let (bytes, files, reported, rewrite_at) = Default::default();
         Self {
+            heartbeat: Heartbeat::new(StorageWork::Check, &dir, Arc::clone(&report)),
+            pass: None,
+            has_failed: false,
             dir,
             log,
             history,
@@ -93,37 +100,63 @@ impl Scrubber {
     /// Reads the next part of a file, if a pass is due. Returns the pause before the next call.
     pub fn step(&mut self) -> Duration {
         let (now, before) = (self.dir.fs().now(), self.bytes);
-        let next_pass = Stage::Waiting(now.saturating_add(self.interval));
-        let next = match std::mem::replace(&mut self.stage, next_pass) {
-            Stage::Waiting(at) if now < at || self.interval.is_zero() => {
-                Ok(Some(Stage::Waiting(at)))
+        let _observing = self.heartbeat.resume();
+        self.stage = match std::mem::replace(&mut self.stage, Stage::Waiting(now)) {
+            Stage::Waiting(at) if now < at || self.interval.is_zero() => Stage::Waiting(at),
+            Stage::Waiting(_) => self.begin_pass(),
+            Stage::Log(check, end, window) => self.check_log(check, end, window),
+            Stage::LogRest(segment, at) => self.check_log_rest(segment, at),
+            Stage::Snapshot(check) => {
+                let next = self.check_snapshot(check);
+                self.or_failure(next).unwrap_or(Stage::History(None))
             }
-            Stage::Waiting(_) => self.begin_pass().map(Some),
-            Stage::Log(check, end, window) => self.check_log(check, end, window).map(Some),
-            Stage::LogRest(segment, at) => self.check_log_rest(segment, at).map(Some),
-            Stage::Snapshot(check) => self.check_snapshot(check).map(Some),
-            Stage::History(check) => self.check_history(check),
+            Stage::History(check) => {
+                self.check_history(check).unwrap_or_else(|| self.end_pass(now))
+            }
         };
-        match next {
-            Ok(Some(stage)) => self.stage = stage,
-            Ok(None) => (self.files.passes, self.files.bytes) = (self.files.passes + 1, self.bytes),
-            Err(error) => tracing::warn!(%error, "cannot check the data directory for damage"),
-        }
         self.publish(now);
-        match matches!(self.stage, Stage::Waiting(_)) {
-            true => REPORT_EVERY,
-            false => Duration::from_micros((self.bytes - before) * 1_000_000 / RATE),
+        if self.is_checking() {
+            return Duration::from_micros((self.bytes - before) * 1_000_000 / RATE);
         }
+        self.heartbeat.rest();
+        REPORT_EVERY
     }
 
-    fn begin_pass(&self) -> io::Result<Stage> {
+    /// Returns whether a pass has begun and not ended.
+    pub fn is_checking(&self) -> bool {
+        self.pass.is_some()
+    }
+
+    fn begin_pass(&mut self) -> Stage {
+        (self.pass, self.has_failed) = (self.heartbeat.announce(StorageWork::Check), false);
         self.findings.get().is_superblock_due = true;
-        if !node_file::is_intact(&self.dir)? {
+        if self.or_failure(node_file::is_intact(&self.dir)) == Some(false) {
             self.findings.note(&"node.json has a wrong checksum");
             self.findings.get().is_node_file_damaged = true;
         }
         let begin = |(first, end)| Stage::Log(SegmentCheck::new(first), end, WINDOW_LEN);
-        Ok(self.log.span().map_or(Stage::Snapshot(None), begin))
+        self.log.span().map_or(Stage::Snapshot(None), begin)
+    }
+
+    fn end_pass(&mut self, now: Duration) -> Stage {
+        (self.pass, self.files.is_unchecked) = (None, self.has_failed);
+        if self.has_failed {
+            return Stage::Waiting(now + self.interval.min(FIRST_AFTER));
+        }
+        (self.files.passes, self.files.bytes) = (self.files.passes + 1, self.bytes);
+        Stage::Waiting(now.saturating_add(self.interval))
+    }
+
+    /// Returns the value of `result`, or notes that a file cannot be checked. The pass continues
+    /// with the next file.
+    fn or_failure<T>(&mut self, result: io::Result<T>) -> Option<T> {
+        if let Err(error) = &result
+            && !std::mem::replace(&mut self.has_failed, true)
+        {
+            self.files.is_unchecked = true;
+            tracing::warn!(%error, "cannot check a file for damage");
+        }
+        result.ok()
     }
 
     fn check_log(
@@ -131,10 +164,10 @@ impl Scrubber {
         mut check: SegmentCheck,
         end: (SegmentNumber, u64),
         window: u64,
-    ) -> io::Result<Stage> {
+    ) -> Stage {
         let from @ (segment, at) = (check.segment, check.at);
         if from >= end {
-            return Ok(Stage::LogRest(end.0, end.1));
+            return Stage::LogRest(end.0, end.1);
         }
         let mut advance = || {
             let file = self.segment_path(segment).open(Mode::Read)?;
@@ -146,19 +179,19 @@ impl Scrubber {
         match advance() {
             // A record can be longer than a read.
             Ok(()) if (check.segment, check.at) == from => {
-                return Ok(Stage::Log(check, end, window * 2));
+                return Stage::Log(check, end, window * 2);
             }
-            Ok(()) => return Ok(Stage::Log(check, end, WINDOW_LEN)),
+            Ok(()) => return Stage::Log(check, end, WINDOW_LEN),
             // The end marker is left out, since the writer replaces it.
             Err(_) if (check.segment, check.at) == end => {}
-            Err(error) => self.on_log_error(segment, error)?,
+            Err(error) => self.on_log_error(segment, error),
         }
-        Ok(Stage::Log(SegmentCheck::new(segment.next()), end, WINDOW_LEN))
+        Stage::Log(SegmentCheck::new(segment.next()), end, WINDOW_LEN)
     }
 
     /// Looks for bad sectors in the unused part of a segment. A start reads that too, since it does
     /// not know where the records end, and would give up the whole log for one.
-    fn check_log_rest(&mut self, segment: SegmentNumber, at: u64) -> io::Result<Stage> {
+    fn check_log_rest(&mut self, segment: SegmentNumber, at: u64) -> Stage {
         let read = self.segment_path(segment).open(Mode::Read).and_then(|file| {
             file.read_uncached(at, file.stat()?.len.saturating_sub(at).min(WINDOW_LEN))
         });
@@ -166,29 +199,30 @@ impl Scrubber {
             // A file that is reused is full of old records. Zeros were never written.
             Ok(bytes) if bytes.iter().any(|byte| *byte != 0) => {
                 self.bytes += bytes.len() as u64;
-                return Ok(Stage::LogRest(segment, at + bytes.len() as u64));
+                return Stage::LogRest(segment, at + bytes.len() as u64);
             }
             Ok(_) => {}
-            Err(error) => self.on_log_error(segment, error)?,
+            Err(error) => self.on_log_error(segment, error),
         }
-        Ok(Stage::Snapshot(None))
+        Stage::Snapshot(None)
     }
 
     fn segment_path(&self, segment: SegmentNumber) -> DiskPath {
         files::file_path(&self.dir.join(LOG_DIR), segment.0, SEGMENT)
     }
 
-    /// Notes the damage of a segment. Returns an error that is none.
-    fn on_log_error(&self, segment: SegmentNumber, error: io::Error) -> io::Result<()> {
+    /// Notes the damage of a segment, or that it cannot be checked.
+    fn on_log_error(&mut self, segment: SegmentNumber, error: io::Error) {
         if !is_damage(&error) {
             // The segment may be purged, or the writer may be about to restore its name.
-            return if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) };
-        }
-        if self.log.damage().is_none_or(|known| known.0 < segment) && self.log.note_damage(segment)
+            if error.kind() != io::ErrorKind::NotFound {
+                self.or_failure::<()>(Err(error));
+            }
+        } else if self.log.damage().is_none_or(|known| known.0 < segment)
+            && self.log.note_damage(segment)
         {
             self.findings.note(&error);
         }
-        Ok(())
     }
 
     fn check_snapshot(&mut self, check: Option<(u64, Box<SnapshotCheck>)>) -> io::Result<Stage> {
@@ -224,28 +258,27 @@ impl Scrubber {
         Ok(Stage::History(None))
     }
 
-    fn check_history(&mut self, check: Option<PageCheck>) -> io::Result<Option<Stage>> {
-        let Some(history) = &self.history else { return Ok(None) };
-        let Some(mut check) = check.or_else(|| history.begin_check()) else { return Ok(None) };
-        let Some(len) = check.advance()? else {
+    /// Checks the next pages. Returns `None` at the end.
+    fn check_history(&mut self, check: Option<PageCheck>) -> Option<Stage> {
+        let history = self.history.clone()?;
+        let mut check = check.or_else(|| history.begin_check())?;
+        let Some(len) = self.or_failure(check.advance()).flatten() else {
             history.end_check(check);
-            return Ok(None);
+            return None;
         };
         self.bytes += len;
-        Ok(Some(Stage::History(Some(check))))
+        Some(Stage::History(Some(check)))
     }
 
     fn publish(&mut self, now: Duration) {
         let (known, log, files) = (*self.findings.get(), self.log.damage(), &mut self.files);
         files.is_damaged = log.is_some() || known.is_snapshot_damaged;
         files.damaged_upto = log.and_then(|(_, last)| last);
-        files.is_stalled =
-            !known.lacks_room && known.building_at.is_some_and(|at| now >= at + STALLED_AFTER);
         (files.lacks_room, files.found) = (known.lacks_room, known.found);
         if std::mem::replace(&mut self.reported, *files) != *files {
             (self.report)(RepairEvent::Files(*files));
         }
-        if known.is_snapshot_damaged && known.building_at.is_none() && now >= self.rewrite_at {
+        if known.is_snapshot_damaged && !known.is_building && now >= self.rewrite_at {
             self.rewrite_at = now + 2 * REPORT_EVERY;
             (self.report)(RepairEvent::RewriteSnapshot);
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use cronclave_consensus::codec::log::{SegmentFiles, SegmentNumber};
 
 use super::files::{self, SEGMENT};
-use super::fs::{DiskPath, File, Mode};
+use super::fs::{DiskPath, File, Mode, waiting_for_descriptors};
 
 /// The segments of a log. Those that the writer holds open are read through its files, which work
 /// even if another program has deleted their names.
@@ -38,7 +38,8 @@ impl SegmentFiles for OpenSegments {
     fn read(&self, segment: SegmentNumber, at: u64, out: &mut [u8]) -> io::Result<()> {
         let path = files::file_path(&self.dir, segment.0, SEGMENT);
         let held = self.held().get(&segment).and_then(Weak::upgrade);
-        let file = held.map_or_else(|| path.open(Mode::Read).map(Arc::new), Ok);
+        let file = held
+            .map_or_else(|| waiting_for_descriptors(|| path.open(Mode::Read)).map(Arc::new), Ok);
         file.and_then(|file| file.read_exact_at(out, at))
     }
 }

@@ -19,10 +19,12 @@ use cronclave_core::codec::snapshot::{
 };
 use cronclave_core::consensus::SnapshotSource;
 use cronclave_core::id::{ClusterId, LogIndex};
+use cronclave_core::node::repair_io::StorageWork;
 
 use super::files::{TEMPORARY, create_file, file_path, is_damage, list, remove_if_there};
-use super::findings::{Findings, locked};
+use super::findings::{Findings, Reporter, locked};
 use super::fs::{DiskPath, File, Lock, Mode, Stream};
+use super::heartbeat::Heartbeat;
 
 /// Extension of snapshots.
 pub(super) const SNAPSHOT: &str = "snap";
@@ -56,6 +58,7 @@ pub(super) struct Place {
     pub(super) dir: DiskPath,
     pub(super) origin: Origin,
     pub(super) findings: Arc<Findings>,
+    pub(super) heartbeat: Heartbeat,
     /// Held as long as something may be written.
     _lock: Lock,
 }
@@ -101,7 +104,7 @@ impl SnapshotFiles {
     /// Returns the snapshot files in `dir`, with the `origin` that is written into new ones. `lock`
     /// is held as long as something may be written.
     pub(super) fn new(dir: DiskPath, origin: Origin, findings: Arc<Findings>, lock: Lock) -> Self {
-        Self::at(Place { dir, origin, findings, _lock: lock })
+        Self::at(Place { dir, origin, findings, heartbeat: Heartbeat::default(), _lock: lock })
     }
 
     pub(super) fn at(place: Place) -> Self {
@@ -110,6 +113,19 @@ impl SnapshotFiles {
 
     pub(super) fn place(&self) -> &Place {
         &self.place
+    }
+
+    /// Returns these files, whose long tasks report their progress to `report`.
+    #[doc(hidden)]
+    pub fn reporting_to(mut self, report: Reporter) -> Self {
+        self.place.heartbeat = Heartbeat::new(StorageWork::Snapshots, &self.place.dir, report);
+        self
+    }
+
+    /// Notes whether the history of an installed snapshot waits for room.
+    #[doc(hidden)]
+    pub fn note_room(&self, is_short: bool) {
+        self.place.findings.get().lacks_room = is_short;
     }
 
     /// Sets the cluster of the node.
@@ -195,6 +211,7 @@ impl SnapshotFiles {
         let incoming = self.incoming.take_if(|known| known.file == file);
         let missing = || io::Error::other("the snapshot to install was not received");
         let incoming = incoming.ok_or_else(|| path.error(missing()))?;
+        assert_eq!(incoming.out.len, file.len, "only a complete snapshot replaces the old one");
         incoming.out.handle.sync_all()?;
         self.place.name(&path, file)
     }

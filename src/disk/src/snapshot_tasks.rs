@@ -50,9 +50,10 @@ impl SnapshotFiles {
     /// Does the part of `task` that needs no history. An error is final.
     #[doc(hidden)]
     pub fn perform(&mut self, task: SnapshotTask) -> io::Result<Performed> {
+        let _observing = self.place().heartbeat.begin_task();
         let done = match task {
             SnapshotTask::Build(source) => {
-                self.place().note_progress();
+                self.place().findings.get().is_building = true;
                 return Ok(Performed::ToBuild(source));
             }
             SnapshotTask::Read { file, offset, len } => {
@@ -113,10 +114,6 @@ impl SnapshotFiles {
 }
 
 impl Place {
-    fn note_progress(&self) {
-        self.findings.get().building_at = Some(self.dir.fs().now());
-    }
-
     /// Builds a snapshot, with a copy of the history if it needs one. An error of `go_on` ends it.
     pub(super) fn build_with(
         &self,
@@ -125,20 +122,17 @@ impl Place {
         history: &dyn History,
         go_on: &dyn Fn() -> io::Result<()>,
     ) -> io::Result<SnapshotDone> {
-        let mut is_omitted = false;
+        let (_observing, mut is_omitted) = (self.heartbeat.begin_task(), false);
         let mut export = |put: PutBlock<'_>| match source.needs_history() {
             true => history.export(source.index, put),
             false => history
                 .export_if_small(source.index, put)
                 .inspect(|upto| is_omitted = upto.is_none()),
         };
-        let built = self.build(id.0, source, &mut export, &|| {
-            self.note_progress();
-            go_on()
-        });
+        let built = self.build(id.0, source, &mut export, go_on);
         self.findings.get().lacks_room = built.as_ref().is_err_and(is_full);
         let file = built?;
-        self.findings.get().building_at = None;
+        self.findings.get().is_building = false;
         Ok(if is_omitted {
             SnapshotDone::BuiltWithoutHistory(file)
         } else {

@@ -12,9 +12,9 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::{Arc, Mutex};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ use cronclave_core::consensus::{SnapshotDone, SnapshotSource, SnapshotTask, Task
 use cronclave_core::id::ClusterId;
 
 use super::files::is_full;
+use super::findings::locked;
+use super::fs::waiting_for_descriptors;
 use super::snapshot_files::{Place, SnapshotFiles};
 use super::snapshot_tasks::{History, Performed};
 
@@ -98,7 +100,8 @@ impl Snapshots {
             stop: Arc::clone(&stop),
             builds: Vec::new(),
         };
-        let thread = Builder::new().name("cronclave-snapshots".into()).spawn(|| worker.run())?;
+        let run = || waiting_for_descriptors(|| worker.run());
+        let thread = Builder::new().name("cronclave-snapshots".into()).spawn(run)?;
         Ok(Self { sender, thread, stop })
     }
 
@@ -147,6 +150,16 @@ struct Worker {
     builds: Vec<JoinHandle<()>>,
 }
 
+impl Drop for Worker {
+    fn drop(&mut self) {
+        // Without this, the node would only see a task that never ends.
+        if std::thread::panicking() {
+            let reason = "the thread for snapshots has failed".to_owned();
+            (self.report)(SnapshotEvent::Failed { reason });
+        }
+    }
+}
+
 impl Worker {
     fn run(mut self) {
         while let Ok(command) = self.receiver.recv() {
@@ -163,13 +176,13 @@ impl Worker {
             }
         }
         self.stop.store(true, Ordering::Relaxed);
-        for build in self.builds {
+        for build in self.builds.drain(..) {
             // A build that panicked has already reported it.
             drop(build.join());
         }
     }
 
-    fn build(&mut self, id: TaskId, source: SnapshotSource) -> io::Result<()> {
+    fn build(&mut self, id: TaskId, source: SnapshotSource) {
         self.builds.retain(|build| !build.is_finished());
         let build = Build {
             id,
@@ -179,16 +192,28 @@ impl Worker {
             stop: Arc::clone(&self.stop),
             outcome: Outcome { report: Arc::clone(&self.report), event: None },
         };
-        let thread = Builder::new().name("cronclave-build".into());
-        self.builds.push(thread.spawn(|| build.run())?);
-        Ok(())
+        let waiting = Arc::new(Mutex::new(Some(build)));
+        let run = move || {
+            let build = locked(&waiting).take();
+            waiting_for_descriptors(|| build.map(Build::run));
+        };
+        match Builder::new().name("cronclave-build".into()).spawn(run.clone()) {
+            Ok(thread) => self.builds.push(thread),
+            Err(error) => {
+                tracing::warn!(%error, "cannot start a thread for a snapshot: other tasks wait");
+                run();
+            }
+        }
     }
 
     fn perform(&mut self, id: TaskId, task: SnapshotTask) -> io::Result<()> {
         let done = match self.files.perform(task)? {
             Performed::Done(None) => return Ok(()),
             Performed::Done(Some(done)) => done,
-            Performed::ToBuild(source) => return self.build(id, source),
+            Performed::ToBuild(source) => {
+                self.build(id, source);
+                return Ok(());
+            }
             Performed::Named(file) if self.replace_history(file)? => SnapshotDone::Installed,
             Performed::Named(_) => return Ok(()),
         };
@@ -202,7 +227,9 @@ impl Worker {
     /// Returns false if the thread has to stop before that: the next start does it then.
     fn replace_history(&self, file: SnapshotFile) -> io::Result<bool> {
         loop {
-            match self.history.replace(self.files.place().history(file)?) {
+            let replaced = self.history.replace(self.files.place().history(file)?);
+            self.files.note_room(replaced.as_ref().is_err_and(is_full));
+            match replaced {
                 Ok(()) => return Ok(true),
                 Err(_) if self.stop.load(Ordering::Relaxed) => return Ok(false),
                 Err(error) if is_full(&error) => {

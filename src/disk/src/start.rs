@@ -76,7 +76,8 @@ impl Started {
     ) -> Result<Worker, ArchiveError> {
         let snapshots = self.data.snapshots().place().clone();
         let files = HistoryFiles::new(self.data.dir(), limits, self.log.reader(), snapshots);
-        Worker::repairing(files, &self.recovered, report, repairs)
+        let worker = Worker::repairing(files, &self.recovered, report, Arc::clone(&repairs))?;
+        Ok(worker.reporting_to(self.data.dir(), repairs))
     }
 
     /// Returns a scrubber that pauses for `interval` between its passes.

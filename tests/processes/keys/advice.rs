@@ -21,7 +21,7 @@ const ELSEWHERE: [(&str, &str); 7] = [
     ("keys/disasters.rs", "cluster_set_back times_unknown too_few_servers"),
     ("keys/years.rs", "certificate_ends"),
     ("confined.rs", "jobs_unconfined secrets_old_key teams_share_key"),
-    ("damage.rs", "history_lost servers_differ storage_damaged"),
+    ("damage.rs", "history_lost servers_differ storage_damaged storage_unchecked"),
     ("half-broken", "disk_stalled peer_port_blocked"),
 ];
 

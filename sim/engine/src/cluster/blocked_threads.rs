@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, channel};
 
 use cronclave_core::node::io::Input;
+use cronclave_core::node::repair_io::{RepairEvent, StorageWork};
 use cronclave_disk::fs::MemoryFs;
 
 use super::Sim;
@@ -34,6 +35,11 @@ impl Blocked {
         self.threads.contains(&thread)
     }
 
+    /// Returns whether any thread waits.
+    pub(super) fn has_any(&self) -> bool {
+        !self.threads.is_empty()
+    }
+
     /// Notes that `thread` waits.
     pub(super) fn add(&mut self, thread: Thread) {
         self.threads.insert(thread);
@@ -54,10 +60,22 @@ impl Blocked {
     pub(super) fn receive(&mut self, reports: &Reports) -> Vec<Input> {
         let mut sent = Vec::new();
         for (input, is_held) in reports.0.try_iter() {
-            if is_held { &mut self.held } else { &mut sent }.push(input);
+            match (&input, is_held) {
+                (_, true) => self.held.push(input),
+                // Work that has taken no time is not worth a turn of the node.
+                (Input::Repair(RepairEvent::Ended(work)), false)
+                    if take_begin(&mut sent, *work) => {}
+                (_, false) => sent.push(input),
+            }
         }
         sent
     }
+}
+
+/// Removes the report that `work` has begun from `inputs`. Returns whether it was there.
+fn take_begin(inputs: &mut Vec<Input>, work: StorageWork) -> bool {
+    let is_begin = |it: &Input| matches!(it, Input::Repair(RepairEvent::Began(of)) if *of == work);
+    inputs.iter().rposition(is_begin).map(|place| inputs.remove(place)).is_some()
 }
 
 /// The reports of the threads, each with whether its thread had blocked before.

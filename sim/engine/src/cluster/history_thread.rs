@@ -115,6 +115,11 @@ impl Archive {
         })
     }
 
+    /// Returns whether the scrubber is in the middle of a pass.
+    pub(super) fn is_checking(&self) -> bool {
+        self.scrubber.as_ref().is_some_and(|it| it.0.is_checking())
+    }
+
     /// Returns whether all tasks are done.
     pub(crate) fn is_idle(&self) -> bool {
         self.queue.is_empty() && !self.is_full
@@ -291,16 +296,20 @@ impl Sim {
                 Some(Ok(view)) => self.build(index, id, source, view),
                 Some(Err(error)) => self.disk_failed(index, &error),
             },
-            Awaited::Replaced(id, file, ref done) => match done.try_recv() {
-                Err(_) => return Some(awaited),
-                Ok(Ok(())) => self.installed(index, id, file.index),
-                Ok(Err(HistoryError::Io(error)))
-                    if is_full(&error) || error.kind() == ErrorKind::ResourceBusy =>
-                {
-                    self.retry(index, Task::Replace { id, file })
+            Awaited::Replaced(id, file, ref done) => {
+                let Ok(done) = done.try_recv() else { return Some(awaited) };
+                let lacks_room = matches!(&done, Err(HistoryError::Io(error)) if is_full(error));
+                self.machines[index].host.iter().for_each(|it| it.snapshots.note_room(lacks_room));
+                match done {
+                    Ok(()) => self.installed(index, id, file.index),
+                    Err(HistoryError::Io(error))
+                        if lacks_room || error.kind() == ErrorKind::ResourceBusy =>
+                    {
+                        self.retry(index, Task::Replace { id, file })
+                    }
+                    Err(error) => self.disk_failed(index, &error),
                 }
-                Ok(Err(error)) => self.disk_failed(index, &error),
-            },
+            }
         }
         None
     }

@@ -31,11 +31,14 @@ const LAG: Duration = Duration::from_secs(4);
 /// The operator watches this long after a machine or a link has changed.
 const WATCH: Duration = Duration::from_secs(90);
 
+/// A server that has had no room for a snapshot refuses the next one within this time, or has room.
+const REFUSED_FOR: Duration = Duration::from_secs(12);
+
 /// A clock that is off by this much has to be reported.
 const CLOCK_OFF: Duration = Duration::from_secs(10);
 
 /// The problems that a cluster has only if something is wrong with its machines or links.
-const OF_FAULTS: [&str; 17] = [
+const OF_FAULTS: [&str; 18] = [
     "clock_off",
     "disk_full",
     "disk_stalled",
@@ -53,6 +56,7 @@ const OF_FAULTS: [&str; 17] = [
     "server_without_vote",
     "servers_differ",
     "stopping",
+    "storage_unchecked",
 ];
 
 /// The reports that the operator has read, and the errors in them.
@@ -176,8 +180,10 @@ impl Sim {
         if status.leader.as_ref() != Some(name) || status.is_leader != (host == leader) {
             wrong.push(format!("does not name {name} as the leader"));
         }
-        let hanging =
-            self.counted_by(status).into_iter().filter(|it| self.machines[*it].disk_faults.hangs);
+        let hangs = |it: &Machine| {
+            it.disk_faults.hangs || it.host.as_ref().is_some_and(|it| it.archive.blocked.has_any())
+        };
+        let hanging = self.counted_by(status).into_iter().filter(|it| hangs(&self.machines[*it]));
         wrong.extend(hanging.map(|it| format!("counts on {}, whose disk hangs", host_name(it))));
         let state = self.machines[leader].host.as_deref().and_then(|node| node.view().state());
         // Agents have sessions only with servers.
@@ -251,6 +257,12 @@ impl Sim {
         }
         let mut causes = vec![("no_leader", false), ("quorum_lost", false)];
         causes.extend((running < ids.len()).then_some(("server_missing", true)));
+        let has_refused = |it: &Machine| {
+            let is_linked =
+                self.host_with_id(it.config.id()).is_some_and(|it| self.is_linked(it, host));
+            is_linked && it.refused_snapshot_at.is_some_and(|at| self.now < at + REFUSED_FOR)
+        };
+        causes.extend(voters().any(has_refused).then_some(("disk_full", true)));
         let is_off = |it: &&Machine| it.clock.off(self.now) > CLOCK_OFF;
         if self.net.loss() == 0 && self.are_linked(voters().map(|it| it.config.id())) {
             let is_one = voters().filter(is_off).count() == 1 && running == ids.len();

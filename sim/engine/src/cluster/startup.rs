@@ -249,7 +249,13 @@ impl Sim {
         let machine = &mut self.machines[index];
         let Some(host) = &mut machine.host else { return };
         machine.fs.set_now(self.now.saturating_since(Mono::ZERO));
-        if machine.disk_faults.hangs || machine.disk_faults.is_full || host.writer.has_failed {
+        if machine.disk_faults.hangs || host.writer.has_failed {
+            return;
+        }
+        if machine.disk_faults.is_full {
+            if host.archive.is_checking() {
+                self.scrub(index, self.now + LINKS_EVERY);
+            }
             return;
         }
         match host.save_facts() {

@@ -85,7 +85,7 @@ fn period(options: &Options, draws: &mut RandomStream) -> Vec<(Vec<Action>, Dura
             )]
         }
         0 | 1 => vec![(while_down(it, Part::History, draws), moment)],
-        2 => {
+        2 | 3 => {
             let kb = draws.index(200) as u32;
             let faults = [Disk::HangIn(derived), Disk::Free(kb), Disk::FreeIn(derived, kb)];
             let fault = faults[draws.index(faults.len())];

@@ -86,6 +86,7 @@ scenarios! {
     full_two_of_three,
     history_at_its_limits,
     history_without_room_at_its_limit,
+    volumes_that_hang_or_fill_up,
     job_replaced_before_its_retry,
     jobs_of_all_kinds,
     joint_quorum_with_a_slow_disk,

@@ -30,7 +30,8 @@ pub(super) fn start(
     tracing::info!(rows, ?upto, "opened the execution history");
     let archive = Archive::run(worker).map_err(no_thread("the execution history"))?;
     let (history, report) = (Arc::new(archive.snapshots()), Arc::new(sender(snapshot_events)));
-    let snapshots = Snapshots::start(started.data.snapshots(), history, report);
+    let files = started.data.snapshots().reporting_to(reporter(inputs));
+    let snapshots = Snapshots::start(files, history, report);
     Ok(ServerStorage { archive, snapshots: snapshots.map_err(no_thread("snapshots"))? })
 }
 

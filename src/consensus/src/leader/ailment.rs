@@ -24,7 +24,7 @@ pub enum Ailment {
     CutOff,
     /// The server has no room for its execution history or its snapshot.
     NoRoom,
-    /// Its execution history or its snapshot makes no progress.
+    /// Its log can be written, but other work on its files makes no progress.
     StorageStalled,
     /// The server has damaged data that is not repaired yet.
     Damaged,
@@ -63,7 +63,7 @@ impl fmt::Display for Ailment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Damaged => "has damaged data",
-            Self::StorageStalled => "cannot write its execution history or its snapshot",
+            Self::StorageStalled => "has a volume that does not respond",
             Self::DiskFull | Self::NoRoom => "has a full disk",
             Self::DiskStalled => "has a disk that does not respond",
             Self::InDoubt => "cannot vote yet",

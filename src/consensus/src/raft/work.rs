@@ -48,7 +48,21 @@ pub struct WorkDone {
     id: u64,
 }
 
+impl WorkDone {
+    /// Returns the [`Work::id`] of the work.
+    #[doc(hidden)]
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+}
+
 impl Work {
+    /// Returns a number that no other work of its engine has.
+    #[doc(hidden)]
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
     /// Does the work. This can take seconds, so it must not run on the engine's thread.
     pub fn perform(self) -> WorkDone {
         (self.action)();

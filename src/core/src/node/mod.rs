@@ -256,7 +256,7 @@ impl Node {
     pub fn set_policy(&mut self, mut policy: Policy) {
         self.repair.set_interval(policy.repairs);
         self.peers.update_me(|me| {
-            me.storage = self.repair.health(false);
+            me.storage = self.repair.health(false, false);
             me.level = policy.level;
             if !me.server {
                 me.order_term = self.agent.order_term();
@@ -322,7 +322,7 @@ impl Node {
     /// Returns the next output, in order. Call it until it returns `None` after every
     /// [`Node::run`].
     pub fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        self.outputs.pop_front().inspect(|it| self.storage.note_output(self.now.mono, it))
     }
 
     /// Returns when [`Node::run`] has to be called again if no input comes before, and the reason.

@@ -87,7 +87,8 @@ pub enum RepairTask {
     Digest(Arc<State>, LogIndex),
     /// Treat the whole history as a gap, since a majority has another one.
     DistrustHistory,
-    /// A leader has admitted this server, so data that it has set aside may be deleted.
+    /// A leader has admitted this server, and the other servers lack no data. So data that it has
+    /// set aside may be deleted.
     Admitted,
 }
 
@@ -109,6 +110,26 @@ pub enum RepairEvent {
     SnapshotFetched,
     /// The answer to [`RepairTask::Digest`].
     Digests(Digests),
+    /// A thread is about to do work whose end the node would not see otherwise.
+    Began(StorageWork),
+    /// Long work has finished more file operations.
+    Progress(StorageWork),
+    /// The work that had begun is over.
+    Ended(StorageWork),
+}
+
+/// A kind of work of the storage, which the node times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StorageWork {
+    /// Work on the execution history.
+    History,
+    /// The replacement of a damaged history.
+    HistoryRepair,
+    /// Work on snapshot files.
+    Snapshots,
+    /// A check of all files for damage.
+    Check,
 }
 
 /// The condition of the files of a node.
@@ -119,7 +140,7 @@ pub struct FileReport {
     pub is_damaged: bool,
     /// The entry whose purge frees the damaged segments.
     pub damaged_upto: Option<LogIndex>,
-    /// Whether a snapshot makes no progress.
+    /// Whether the driver has noticed a stall. The node also times the work itself.
     pub is_stalled: bool,
     /// Whether a snapshot has found no room.
     pub lacks_room: bool,
@@ -129,6 +150,8 @@ pub struct FileReport {
     pub bytes: u64,
     /// How often damage was found since the start.
     pub found: u64,
+    /// Whether the last check could not read all files, for another reason than damage.
+    pub is_unchecked: bool,
 }
 
 /// The condition of a node's storage, as its Hello reports it.
@@ -138,7 +161,7 @@ pub struct StorageHealth {
     /// Whether it has damage that is not repaired yet.
     #[serde(default)]
     pub is_damaged: bool,
-    /// Whether its history or its snapshot makes no progress.
+    /// Whether some work beside the writes of its log makes no progress.
     #[serde(default)]
     pub is_stalled: bool,
     /// Whether it waits for a snapshot, without which its Raft does not run.
@@ -153,6 +176,9 @@ pub struct StorageHealth {
     /// Whether its data differs from that of another server, and no majority says which is right.
     #[serde(default)]
     pub differs: bool,
+    /// Whether its last check for damage could not read all files.
+    #[serde(default)]
+    pub is_unchecked: bool,
 }
 
 /// Counters of a node since its start.

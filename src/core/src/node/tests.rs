@@ -34,6 +34,7 @@ use crate::node::request::{Consistency, REQUEST_TIMEOUT, Reply, Request, Request
 use crate::state::command_result::Applied;
 use crate::time::Wall;
 
+mod disks;
 mod outputs;
 mod peers;
 mod results;
@@ -71,6 +72,8 @@ struct Bench {
     /// The attempts to connect, and the datagrams, that no test has looked at yet.
     dials: Vec<(io::DialId, String)>,
     datagrams: Vec<Bytes>,
+    /// The tasks of repairs, if this driver has asked for them.
+    repairs: Option<Vec<repair_io::RepairTask>>,
     has_stopped: bool,
     /// The output with which the node has ended in order to start again.
     moved: Option<Output>,
@@ -157,6 +160,7 @@ impl Bench {
             closed: Vec::new(),
             dials: Vec::new(),
             datagrams: Vec::new(),
+            repairs: None,
             has_stopped: false,
             moved: None,
         }
@@ -243,7 +247,7 @@ impl Bench {
             | Output::Renew(..)
             | Output::GiveUp(..)
             | Output::Release(_) => {}
-            Output::Repair(task) => panic!("this driver has not asked for repairs: {task:?}"),
+            Output::Repair(task) => self.repairs.as_mut().expect("it asked for repairs").push(task),
             Output::Rehome { .. } | Output::Reincarnate { .. } | Output::Restart => {
                 self.moved = Some(output)
             }

@@ -93,6 +93,7 @@ impl Node {
 
     fn on_input(&mut self, input: Input) {
         let now = self.now.mono;
+        self.storage.note_input(now, &input);
         match input {
             Input::Timeout => {}
             Input::Connected { session, dial, remote, identity } => {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::interface::{OpenFile, Stat};
+use super::observer;
 
 /// Adds `path` to an error of the system, which does not contain it.
 pub(crate) fn at(path: &Path, error: io::Error) -> io::Error {
@@ -22,7 +23,7 @@ pub struct File {
 
 impl File {
     fn named<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        result.map_err(|error| at(&self.path, error))
+        result.inspect(|_| observer::notify()).map_err(|error| at(&self.path, error))
     }
 
     /// Returns the same file with the path that a rename has given it.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::file::{File, at};
 use super::interface::{FileSystem, Mode, Stat};
+use super::observer;
 
 /// A path in a file system. The errors of its methods name the path.
 #[derive(Clone, Debug)]
@@ -61,7 +62,7 @@ impl DiskPath {
     }
 
     fn named<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        result.map_err(|error| self.error(error))
+        result.inspect(|_| observer::notify()).map_err(|error| self.error(error))
     }
 
     /// Opens the file.

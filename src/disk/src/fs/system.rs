@@ -17,6 +17,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
+use super::descriptors::with_descriptor;
 use super::file::at;
 use super::interface::{FileSystem, Lock, Mode, OpenFile, Stat};
 use super::path::DiskPath;
@@ -49,7 +50,7 @@ impl FileSystem for System {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<OsString>> {
-        fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name())).collect()
+        with_descriptor(dir, || fs::read_dir(dir))?.map(|entry| Ok(entry?.file_name())).collect()
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
@@ -65,11 +66,11 @@ impl FileSystem for System {
     }
 
     fn remove_tree(&self, dir: &Path) -> io::Result<()> {
-        fs::remove_dir_all(dir)
+        with_descriptor(dir, || fs::remove_dir_all(dir))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        File::open(dir)?.sync_all()
+        with_descriptor(dir, || File::open(dir))?.sync_all()
     }
 
     fn free_space(&self, path: &Path) -> io::Result<u64> {
@@ -134,7 +135,8 @@ impl FileSystem for System {
 fn open(path: &Path, mode: Mode) -> io::Result<File> {
     let mut options = File::options();
     options.read(true).write(mode != Mode::Read).create(mode == Mode::Create);
-    options.truncate(false).mode(0o600).open(path)
+    options.truncate(false).mode(0o600);
+    with_descriptor(path, || options.open(path))
 }
 
 fn stat_of(found: &Metadata) -> io::Result<Stat> {

@@ -1,5 +1,8 @@
 //! Cuts the power at every file operation of a start, and of each repair.
 
+mod conditions;
+mod volumes;
+
 use cronclave_core::codec::snapshot::Origin;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -7,10 +7,14 @@ use cronclave_core::history::store::CACHE_LEN;
 use super::super::held_files::HeldFile;
 use super::checked_file::CheckedFile;
 use super::waiting_file::Patience;
-use crate::fs::DiskPath;
+use crate::files::{is_full, remove_if_there};
+use crate::fs::{DiskPath, Mode};
 
 /// Number of bytes that stay free on the disk: the log and the history's own bookkeeping need them.
 pub const RESERVE_LEN: u64 = 8 << 20;
+
+/// Number of files that a repair creates: its marker, a history, and the checksums of that.
+const REPAIR_FILES: usize = 3;
 
 /// Whether something fits on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,12 +31,14 @@ pub struct Space {
     patience: Patience,
     /// The file that takes the space.
     pub(super) file: Option<CheckedFile>,
+    /// Its directory.
+    dir: Option<DiskPath>,
 }
 
 impl Space {
     /// Returns a check that calls `room` with a number of bytes, to find out whether they fit.
     pub fn new(room: impl FnMut(u64) -> io::Result<Room> + Send + 'static) -> Self {
-        Self { room: Box::new(room), patience: Patience::default(), file: None }
+        Self { room: Box::new(room), patience: Patience::default(), file: None, dir: None }
     }
 
     /// Returns a check for the disk that holds the file `path`. That file waits for space as
@@ -43,9 +49,9 @@ impl Space {
         checked: CheckedFile,
         patience: Patience,
     ) -> io::Result<Self> {
-        let mut file = HeldFile::open(path)?;
+        let (dir, mut file) = (Some(path.parent()), HeldFile::open(path)?);
         let check = move |len| file.fail_if_deleted().and_then(|()| room(&file.path, len));
-        Ok(Self { patience, file: Some(checked), ..Self::new(check) })
+        Ok(Self { patience, file: Some(checked), dir, ..Self::new(check) })
     }
 
     /// Returns the setting of whether the file waits for space.
@@ -56,6 +62,20 @@ impl Space {
     /// Checks whether `len` more bytes fit.
     pub(super) fn room(&mut self, len: u64) -> io::Result<Room> {
         (self.room)(len)
+    }
+
+    /// Checks whether the files of a repair can be created. That takes inodes, which can run out
+    /// while there is free space, and only an attempt shows a quota.
+    pub(super) fn room_for_files(&self) -> io::Result<Room> {
+        let Some(dir) = &self.dir else { return Ok(Room::Enough) };
+        let probes =
+            Vec::from_iter((0..REPAIR_FILES).map(|it| dir.join(format!("probe-{it}.tmp"))));
+        let created = probes.iter().try_for_each(|it| it.open(Mode::Create).map(drop));
+        probes.iter().try_for_each(remove_if_there)?;
+        match created {
+            Err(error) if is_full(&error) => Ok(Room::Short(format!("cannot create {error}"))),
+            created => created.map(|()| Room::Enough),
+        }
     }
 }
 

@@ -78,7 +78,7 @@ impl ArchiveSnapshots {
     pub fn view(&self, upto: LogIndex) -> Result<PendingView, ArchiveStopped> {
         let (reply, answer) = sync_channel(1);
         self.queue.push(Command::View { upto, reply })?;
-        Ok(PendingView(answer))
+        Ok(PendingView { answer, _awaited: Arc::clone(&self.queue.awaited) })
     }
 
     /// Replaces the history by the blocks of a history up to `upto`, completely or not at all, and
@@ -94,6 +94,7 @@ impl ArchiveSnapshots {
         len: u64,
         blocks: impl Iterator<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<(), HistoryError> {
+        let _awaited = Arc::clone(&self.queue.awaited);
         self.begin_replace(upto, len, blocks)?.recv().map_err(|_| stopped())?
     }
 
@@ -171,13 +172,16 @@ fn io_error(error: HistoryError) -> io::Error {
 
 /// A view that was requested.
 #[derive(Debug)]
-pub struct PendingView(Receiver<Result<View, HistoryError>>);
+pub struct PendingView {
+    answer: Receiver<Result<View, HistoryError>>,
+    _awaited: Arc<()>,
+}
 
 impl PendingView {
     /// Returns the view if it is ready.
     #[doc(hidden)]
     pub fn poll(&self) -> Option<Result<View, HistoryError>> {
-        self.0.try_recv().ok()
+        self.answer.try_recv().ok()
     }
 
     /// Waits for the view. Its content is synced.
@@ -185,7 +189,7 @@ impl PendingView {
     /// # Errors
     /// If the thread ends first.
     pub fn wait(self) -> Result<View, HistoryError> {
-        self.0.recv().map_err(|_| stopped())?
+        self.answer.recv().map_err(|_| stopped())?
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::SyncSender;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -80,6 +80,8 @@ pub(super) struct Queue {
     changed: Condvar,
     /// Whether the store may change to its newest format.
     pub(super) may_migrate: AtomicBool,
+    /// A clone exists while a task with snapshots waits for the thread.
+    pub(super) awaited: Arc<()>,
     /// The file of the store, if its worker repairs it.
     pub(super) file: Mutex<Option<CheckedFile>>,
 }

@@ -17,6 +17,7 @@ use super::handle::ArchiveSnapshots;
 use super::queue::{ArchiveStopped, Next, Pause};
 use super::waiting_file::Patience;
 use super::worker::{Progress, Worker};
+use crate::fs::waiting_for_descriptors;
 
 /// Pause after a transaction, in which the changes for the next one gather. A transaction copies
 /// each page that it changes, so a large one costs less for each change. A read ends the pause.
@@ -62,7 +63,7 @@ impl Archive {
 
         let (handle, gauge) = (worker.handle(), Arc::clone(&bytes));
         let thread = Builder::new().name("cronclave-archive".into()).spawn(move || {
-            if let Err(error) = run(&mut worker, &gauge) {
+            if let Err(error) = waiting_for_descriptors(|| run(&mut worker, &gauge)) {
                 worker.fail(error.to_string());
             }
         })?;

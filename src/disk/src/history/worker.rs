@@ -12,7 +12,7 @@ use cronclave_core::history::change::Change;
 use cronclave_core::history::query::Query;
 use cronclave_core::history::store::{HistoryError, Store, View};
 use cronclave_core::id::{LogIndex, RequestId};
-use cronclave_core::node::repair_io::RepairTask;
+use cronclave_core::node::repair_io::{RepairEvent, RepairTask, StorageWork};
 
 use self::repairs::Repairs;
 use super::ArchiveEvent;
@@ -20,6 +20,9 @@ use super::free_space::{Room, Space};
 use super::handle::ArchiveSnapshots;
 use super::queue::{Blocks, Command, Queue, READS_MAX};
 use super::transfers::{Journal, len_of};
+use crate::findings::Reporter;
+use crate::fs::DiskPath;
+use crate::heartbeat::{Announced, Heartbeat};
 
 /// Idle time after which applied changes are synced.
 const COMMIT_AFTER: Duration = Duration::from_secs(1);
@@ -72,6 +75,9 @@ pub struct Worker {
     committed: Option<Duration>,
     /// Whether the disk had enough space at the last check.
     has_room: bool,
+    heartbeat: Heartbeat,
+    /// Set from when damage is found until the store is replaced.
+    repairing: Option<Announced>,
 }
 
 impl Worker {
@@ -88,7 +94,23 @@ impl Worker {
             committed,
             has_room: true,
             repairs: None,
+            heartbeat: Heartbeat::default(),
+            repairing: None,
         }
+    }
+
+    /// Returns this worker, which reports its work on the data directory `dir` to `report`.
+    pub(crate) fn reporting_to(mut self, dir: &DiskPath, report: Reporter) -> Self {
+        let awaited = Arc::downgrade(&self.queue.awaited);
+        let report = move |event| {
+            // A snapshot that waits for the history makes progress as long as that does.
+            if matches!(event, RepairEvent::Progress(_)) && awaited.strong_count() > 1 {
+                report(RepairEvent::Progress(StorageWork::Snapshots));
+            }
+            report(event);
+        };
+        self.heartbeat = Heartbeat::new(StorageWork::History, dir, Arc::new(report));
+        self
     }
 
     /// Returns a sender of commands.
@@ -111,13 +133,30 @@ impl Worker {
 
     /// Carries out the next command, or repairs the store. An error is final.
     pub fn step(&mut self) -> Result<Progress, HistoryError> {
-        if !self.repair_if_damaged()? {
+        let _observing = self.heartbeat.resume();
+        let progress = self.do_next();
+        if let Ok(Progress::Idle | Progress::Full) = progress {
+            self.heartbeat.rest();
+        }
+        progress
+    }
+
+    fn do_next(&mut self) -> Result<Progress, HistoryError> {
+        if self.repairing.is_none() && self.damage().is_some() {
+            self.repairing = self.heartbeat.announce(StorageWork::HistoryRepair);
+        }
+        if !self.repair_if_possible()? {
             return Ok(Progress::Full);
         }
         self.announce_gap();
+        // Only now, so that the server does not look healthy between the repair and its gap.
+        self.repairing = None;
         let Some(mut command) = self.held.take().or_else(|| self.queue.pop()) else {
             return Ok(Progress::Idle);
         };
+        // The node sees the end of a read by its answer. Changes are answered before a sync.
+        let is_read = matches!(command, Command::Read { .. } | Command::Refuse { .. });
+        let _announced = (!is_read).then(|| self.heartbeat.announce(StorageWork::History));
         let done = self.carry_out(&mut command);
         if matches!(done, Ok(Progress::Full) | Err(_)) {
             // Each command can be repeated: changes that the store has are skipped.
@@ -126,6 +165,18 @@ impl Worker {
             repairs.in_a_row = 0;
         }
         done.or_else(|error| self.survive(error).map(|()| Progress::Done))
+    }
+
+    /// Repairs the store if it is damaged. Returns false if that has to wait for room.
+    fn repair_if_possible(&mut self) -> Result<bool, HistoryError> {
+        if self.damage().is_none() {
+            return Ok(true);
+        }
+        if let Room::Short(reason) = self.space.room_for_files()? {
+            self.report_room(&Room::Short(reason));
+            return Ok(false);
+        }
+        self.repair_if_damaged()
     }
 
     fn carry_out(&mut self, command: &mut Command) -> Result<Progress, HistoryError> {
@@ -178,6 +229,8 @@ impl Worker {
 
     /// Does the work that no command asks for. `now` is the time on a monotonic clock.
     pub fn on_idle(&mut self, now: Duration) -> Result<(), HistoryError> {
+        let _announced = self.heartbeat.announce(StorageWork::History);
+        let _observing = self.heartbeat.begin_task();
         self.catch_up(now).or_else(|error| self.survive(error))
     }
 
@@ -223,9 +276,14 @@ impl Worker {
     fn look_for_room(&mut self, len: u64) -> Result<Room, HistoryError> {
         let needed = len.saturating_mul(WRITTEN_PER_BYTE).saturating_add(WRITTEN_PER_GROUP);
         let room = self.space.room(needed).map_err(HistoryError::Io)?;
-        let has_room = room == Room::Enough;
+        self.report_room(&room);
+        Ok(room)
+    }
+
+    fn report_room(&mut self, room: &Room) {
+        let has_room = *room == Room::Enough;
         if std::mem::replace(&mut self.has_room, has_room) != has_room {
-            match &room {
+            match room {
                 Room::Enough => {
                     tracing::info!("the disk has space for the execution history again");
                 }
@@ -235,7 +293,6 @@ impl Worker {
             }
             (self.report)(ArchiveEvent::Room(room.clone()));
         }
-        Ok(room)
     }
 
     /// Reads executions. A final error goes to the caller as well.
@@ -285,6 +342,8 @@ impl Worker {
     fn view(&mut self, upto: LogIndex) -> Result<View, HistoryError> {
         self.store.apply(upto, &[])?;
         self.commit()?;
+        let is_synced = self.store.durable() >= Some(upto);
+        assert!(is_synced, "the history is synced before a snapshot lets the log be purged");
         self.store.view()
     }
 

@@ -73,6 +73,7 @@ pub const NAMES: [&str; 44] = [
     "servers_differ",
     "stopping",
     "storage_damaged",
+    "storage_unchecked",
     "teams_share_key",
     "times_unknown",
     "timezone_rules_old",

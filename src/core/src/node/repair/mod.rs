@@ -18,6 +18,7 @@ use std::time::Duration;
 use self::compare::{Comparison, Verdict};
 use self::fetch::Fetch;
 use super::peers::Peers;
+use super::peers::message::Hello;
 use super::repair_io::{
     FileReport, Offer, RepairCounts, RepairEvent, RepairMessage, RepairTask, StorageHealth, Wanted,
 };
@@ -67,11 +68,15 @@ impl Repair {
     }
 
     /// Returns what the node says of its storage; `None` if it takes no part in repairs.
-    pub(super) fn health(&self, is_history_stalled: bool) -> Option<StorageHealth> {
+    pub(super) fn health(&self, is_stalled: bool, is_repairing: bool) -> Option<StorageHealth> {
         let StorageHealth { lacks_snapshot, has_gap, is_gap_final, .. } = self.health;
         self.interval.map(|_| StorageHealth {
-            is_damaged: self.files.is_damaged || lacks_snapshot || (has_gap && !is_gap_final),
-            is_stalled: self.files.is_stalled || is_history_stalled,
+            is_damaged: self.files.is_damaged
+                || is_repairing
+                || lacks_snapshot
+                || (has_gap && !is_gap_final),
+            is_stalled: self.files.is_stalled || is_stalled,
+            is_unchecked: self.files.is_unchecked,
             ..self.health
         })
     }
@@ -93,7 +98,8 @@ impl Repair {
         if self.interval.is_none() {
             return;
         }
-        if replica.raft().leader.is_some() && !std::mem::replace(&mut self.is_admitted, true) {
+        if !self.is_admitted && has_whole_cluster(peers, replica) {
+            self.is_admitted = true;
             self.task(RepairTask::Admitted);
         }
         self.run_fetch(now, peers, replica);
@@ -120,6 +126,8 @@ impl Repair {
                 self.files = files;
                 self.effects.push_back(RepairEffect::DiscardEntries(files.damaged_upto));
             }
+            // The part `storage` times the work.
+            RepairEvent::Began(_) | RepairEvent::Progress(_) | RepairEvent::Ended(_) => {}
             RepairEvent::HistoryGap(has_gap) => self.on_new_gap(has_gap),
             RepairEvent::Wants(number, wanted) => self.on_wanted(now, number, wanted),
             RepairEvent::Served(peer, number, offer) => {
@@ -202,4 +210,14 @@ impl Repair {
     fn send(&mut self, to: NodeId, message: RepairMessage) {
         self.effects.push_back(RepairEffect::Send(to, message));
     }
+}
+
+/// Returns whether this server has a leader, and neither that nor another server lacks any data.
+/// Until then, what this server has set aside may be the last copy of some records.
+fn has_whole_cluster(peers: &Peers, replica: &Replica) -> bool {
+    let is_whole =
+        |it: &Hello| it.storage.is_none_or(|it| !(it.is_damaged || it.has_gap || it.differs));
+    let hellos = peers.linked().map(|(_, peer)| &peer.hello);
+    replica.raft().leader.and_then(|id| peers.hello_of(id)).is_some_and(is_whole)
+        && hellos.filter(|it| it.server && peers.is_in_our_cluster(it.id)).all(is_whole)
 }

@@ -24,7 +24,6 @@ use crate::id::{LogIndex, RequestId};
 use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, RunResult};
 use crate::node::io::{Event, Output};
 use crate::planted::stress::{Limit, limit};
-use crate::time::Mono;
 
 /// Maximum number of bytes of changes on their way to the store before a leader waits for it.
 pub(crate) const BACKLOG_MAX: u64 = 64 << 20;
@@ -37,9 +36,6 @@ const UNPACED_PART: u64 = 32;
 
 /// Time for a claim when they fill all of it. So the rate follows a store down to 100 a second.
 const CLAIM_TIME_MAX: Duration = Duration::from_millis(10);
-
-/// A store is stalled if it has applied none of the waiting changes for this long.
-const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// The changes on their way to the store of the execution history. See the [module](self).
 #[derive(Debug, Default)]
@@ -61,8 +57,6 @@ pub(crate) struct HistoryQueue {
     pace: Pace,
     /// The pace that was reported last.
     reported_pace: Pace,
-    /// Since when changes wait without any progress of the store.
-    waits_since: Option<Mono>,
 }
 
 /// Whether the store keeps up with the cluster.
@@ -126,7 +120,6 @@ impl HistoryQueue {
 
     /// The store has applied all changes up to and including `upto`.
     pub(crate) fn on_kept(&mut self, upto: LogIndex) {
-        self.waits_since = None;
         while let Some((index, bytes, records)) = self.out.front().copied()
             && index <= upto
         {
@@ -134,11 +127,6 @@ impl HistoryQueue {
             self.bytes -= bytes;
             self.records -= records;
         }
-    }
-
-    /// Returns whether the store makes no progress. To be called in each turn.
-    pub(super) fn is_stalled(&mut self, now: Mono) -> bool {
-        !self.out.is_empty() && now >= *self.waits_since.get_or_insert(now) + STALLED_AFTER
     }
 
     /// Returns how long a leader has to wait after each claim, so that the store keeps up.

@@ -18,7 +18,9 @@
 mod facts;
 mod history;
 mod open_work;
+mod outstanding;
 mod queue;
+mod refused_snapshot;
 pub mod rescue;
 mod watchdog;
 
@@ -31,15 +33,17 @@ pub use self::facts::{end_in, order_in};
 #[cfg(test)]
 pub(super) use self::history::BACKLOG_MAX;
 pub(super) use self::history::{HistoryQueue, weight_of};
+use self::outstanding::Outstanding;
 pub(super) use self::queue::After;
 use self::queue::WriteQueue;
+use self::refused_snapshot::RefusedSnapshot;
 use self::watchdog::Watchdog;
 use crate::codec::record::{Record, Recovered};
 use crate::codec::{DecodeError, encode};
 use crate::dispatch::agent::{self, Agent};
 use crate::id::{ClusterId, LogIndex, NodeId, WriteId};
 use crate::membership::formation::Pledge;
-use crate::node::io::Output;
+use crate::node::io::{Input, Output};
 use crate::time::Mono;
 
 /// The disk of a node. See the [module](self).
@@ -52,9 +56,11 @@ pub(super) struct Storage {
     full: Option<String>,
     /// Why the execution history needs more room, while the disk is nearly full.
     history_short: Option<String>,
-    /// Whether a snapshot waits for room.
+    /// Whether a snapshot of this server or of its leader waits for room.
     is_snapshot_short: bool,
+    refused: RefusedSnapshot,
     watchdog: Watchdog,
+    outstanding: Outstanding,
 }
 
 impl Storage {
@@ -74,7 +80,9 @@ impl Storage {
                 full: None,
                 history_short: None,
                 is_snapshot_short: false,
+                refused: RefusedSnapshot::default(),
                 watchdog: Watchdog::default(),
+                outstanding: Outstanding::default(),
             },
             agent,
         ))
@@ -231,9 +239,21 @@ impl Storage {
         self.watchdog.watch(now, &self.queue, self.full.is_some())
     }
 
-    /// Returns when [`Storage::watch_disk`] has to be called.
+    /// Returns when [`Storage::watch_disk`] and [`Storage::watch_work`] have to be called.
     pub(super) fn poll_timeout(&self) -> Option<Mono> {
-        self.watchdog.poll_timeout()
+        self.watchdog.poll_timeout().into_iter().chain(self.outstanding.poll_timeout()).min()
+    }
+
+    /// Notes an output that the driver has taken, which may be a task for the storage.
+    pub(super) fn note_output(&mut self, now: Mono, output: &Output) {
+        self.outstanding.on_output(now, output);
+        self.refused.on_output(output);
+    }
+
+    /// Notes an input, which may be an answer of the storage.
+    pub(super) fn note_input(&mut self, now: Mono, input: &Input) {
+        self.outstanding.on_input(now, input);
+        self.refused.on_input(now, input);
     }
 
     /// Returns how many bytes of facts were written since the last call. The size of Raft's log has
@@ -275,13 +295,16 @@ impl Storage {
             .or(self.is_snapshot_short.then_some("a snapshot does not fit"))
     }
 
-    pub(super) fn on_snapshot_room(&mut self, is_short: bool) {
-        self.is_snapshot_short = is_short;
+    /// Returns whether work beside the writes of the log makes no progress, although it has room.
+    /// `lacks_room` says whether a snapshot that is being built or installed waits for that.
+    pub(super) fn watch_work(&mut self, now: Mono, applied: LogIndex, lacks_room: bool) -> bool {
+        self.is_snapshot_short = self.refused.lasts(now, applied) || lacks_room;
+        self.outstanding.watch(now, self.history_short.is_some(), lacks_room)
     }
 
-    /// Returns whether the history makes no progress, although it has room.
-    pub(super) fn watch_history(&mut self, now: Mono) -> bool {
-        self.history.is_stalled(now) && self.history_short.is_none()
+    /// Returns whether a damaged history is being replaced.
+    pub(super) fn is_repairing(&self) -> bool {
+        self.outstanding.is_repairing()
     }
 
     /// Returns how long a leader has to wait after each claim, so that the execution history keeps

@@ -4,7 +4,7 @@ use super::queue::WriteQueue;
 use crate::node::ailment::HEALTHY_WITHIN;
 use crate::time::Mono;
 
-/// Times the writes of the log.
+/// Times the writes of the log. All other work is [timed](super::outstanding) more patiently.
 #[derive(Debug, Default)]
 pub(super) struct Watchdog {
     /// The last write, and when it began.

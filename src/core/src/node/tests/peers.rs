@@ -9,7 +9,12 @@ use crate::node::request::MemberStatus;
 impl Bench {
     /// Connects a peer, which sends its Hello. By default it is a newly installed server; `change`
     /// can change that.
-    fn meet(&mut self, session: u64, name: &str, change: impl FnOnce(&mut Hello)) -> SessionId {
+    pub(super) fn meet(
+        &mut self,
+        session: u64,
+        name: &str,
+        change: impl FnOnce(&mut Hello),
+    ) -> SessionId {
         let name = NodeName::new(name).unwrap();
         let mut hello = Hello {
             id: NodeId::derive(&name, Incarnation(1)),
@@ -38,7 +43,7 @@ impl Bench {
         self.input(Input::Frame { session, payload });
     }
 
-    fn part(&mut self, session: SessionId) {
+    pub(super) fn part(&mut self, session: SessionId) {
         self.input(Input::Disconnected { session, reason: String::new() });
     }
 

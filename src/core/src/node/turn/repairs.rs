@@ -16,8 +16,9 @@ impl Node {
     pub(super) fn run_repair(&mut self) {
         let now = self.now.mono;
         self.repair.run(now, &self.peers, &self.replica);
-        self.storage.on_snapshot_room(self.repair.counts().files.lacks_room);
-        let health = self.repair.health(self.storage.watch_history(now));
+        let lacks_room = self.repair.counts().files.lacks_room;
+        let is_stalled = self.storage.watch_work(now, self.replica.applied(), lacks_room);
+        let health = self.repair.health(is_stalled, self.storage.is_repairing());
         let (me, is_short) = (self.peers.me(), self.storage.shortage_beside_log().is_some());
         if (me.storage, me.short_of_room) != (health, is_short) {
             self.peers.update_me(|me| (me.storage, me.short_of_room) = (health, is_short));

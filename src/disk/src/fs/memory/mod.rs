@@ -77,6 +77,12 @@ impl MemoryFs {
         Ok(())
     }
 
+    /// Makes the mount point `dir` an ordinary directory, with the same files.
+    #[cfg(test)]
+    pub(crate) fn unmount(&self, dir: &Path) {
+        self.state().volumes.remove(dir);
+    }
+
     /// Returns whether an operation has met the hanging volume since [`MemoryFs::take_blocked`].
     /// It has taken effect, but its caller would still wait. So the owner has to hold back all that
     /// this thread reports from there on, and give it no more work, until the volume responds.
@@ -161,7 +167,7 @@ impl FileSystem for MemoryFs {
 
     fn stat(&self, path: &Path) -> io::Result<Stat> {
         let state = self.state();
-        Ok(state.stat(state.names.find(path)?))
+        Ok(state.stat(state.names.find(path)?, path))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<OsString>> {
@@ -304,7 +310,7 @@ impl OpenFile for MemoryFile {
     }
 
     fn stat(&self) -> io::Result<Stat> {
-        Ok(self.state()?.stat(self.inode))
+        Ok(self.state()?.stat(self.inode, &self.path))
     }
 
     fn forget_cached(&self, _at: u64, _len: u64) -> io::Result<()> {

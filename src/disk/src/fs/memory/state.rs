@@ -90,12 +90,14 @@ impl State {
         self.files.get_mut(&inode).ok_or_else(|| ErrorKind::IsADirectory.into())
     }
 
-    pub(super) fn stat(&self, inode: Inode) -> Stat {
+    pub(super) fn stat(&self, inode: Inode, path: &Path) -> Stat {
         let file = self.files.get(&inode);
         let [len, allocated] =
             [Content::len, Content::allocated].map(|of| file.map_or(0, of) as u64);
         let modified = Duration::from_micros(inode);
-        Stat { len, allocated, is_dir: file.is_none(), id: (0, inode), modified }
+        let volume = self.volumes.iter().position(|dir| path.starts_with(dir));
+        let device = volume.map_or(0, |it| it as u64 + 1);
+        Stat { len, allocated, is_dir: file.is_none(), id: (device, inode), modified }
     }
 
     /// Returns the bytes that the files of a volume take, or without one those of all files.

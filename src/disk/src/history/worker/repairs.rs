@@ -319,7 +319,7 @@ impl Worker {
             {
                 Source::Snapshot(SnapshotFiles::at(files.snapshots.clone()), file, 0)
             }
-            (Wanted::Snapshot(_), ..) if known.building_at.is_none() => {
+            (Wanted::Snapshot(_), ..) if !known.is_building => {
                 report(RepairEvent::RewriteSnapshot);
                 return Ok(Offer::Later);
             }

@@ -24,8 +24,17 @@ impl Found {
             self.add(("storage_damaged", Severity::Warning), text, Ailment::Damaged.remedy());
         }
         if let Some(nodes) = nodes(|it| it.is_stalled) {
-            let text = format!("writing the history or a snapshot makes no progress on {nodes}");
+            let text =
+                format!("reading or writing the data directory makes no progress on {nodes}");
             self.add(("disk_stalled", Severity::Critical), text, Ailment::StorageStalled.remedy());
+        }
+        if let Some(nodes) = nodes(|it| it.is_unchecked) {
+            self.add(
+                ("storage_unchecked", Severity::Warning),
+                format!("some files on {nodes} cannot be read, so damage would go unnoticed"),
+                "its log names the file and the error: correct the permissions or the mount before \
+                 the node restarts",
+            );
         }
         if let Some(nodes) = nodes(|it| it.has_gap && it.is_gap_final) {
             self.add(
