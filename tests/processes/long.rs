@@ -1,7 +1,7 @@
 //! Tests that keep the processor busy: kills by the hundred, large changes and large outputs.
 //! `make test-long` and the gate run them. `cargo test` has those with kills in a short form.
 
-use crate::{apply, fleet, outputs, snapshots, sudden, zone_rules};
+use crate::{apply, fleet, narrow_link, outputs, snapshots, sudden, zone_rules};
 
 #[test]
 #[ignore = "long: make test-long"]
@@ -49,4 +49,10 @@ fn a_hundred_jobs_share_the_slots_of_five_nodes_through_kills_of_the_leader() {
 #[ignore = "long: make test-long"]
 fn new_time_zone_rules_reach_many_jobs_in_steps_under_the_next_leader() {
     zone_rules::move_many_jobs(4_200);
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_repair_ends_over_a_narrow_link_that_breaks_twice_while_jobs_run() {
+    narrow_link::repair_a_history();
 }

@@ -29,6 +29,7 @@ mod load;
 mod long;
 mod lost_files;
 mod manual;
+mod narrow_link;
 mod nodes;
 mod notify;
 mod on_call;

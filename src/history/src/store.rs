@@ -34,7 +34,9 @@ mod audit_log;
 mod by_time;
 mod error;
 mod gap;
+mod inventory;
 mod maintenance;
+mod merge;
 mod number_tuple;
 mod page;
 mod records;
@@ -43,6 +45,7 @@ mod rerun_index;
 mod salvage;
 mod scheduled;
 mod step_index;
+mod strays;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -59,8 +62,10 @@ pub use self::writer::DROPS_MAX;
 #[doc(hidden)]
 pub use self::{
     gap::Gap,
+    inventory::Inventory,
+    merge::Import,
     repair::{Summary, verify},
-    transfer::{Export, Import},
+    transfer::Export,
 };
 pub use crate::history::retention::{DEEDS_LEN_MAX, DEEDS_MAX, DEEDS_PAGE_MAX};
 
@@ -97,6 +102,8 @@ pub struct Store {
     new_period_len: Option<u64>,
     /// Whether the file has to shrink.
     is_oversized: bool,
+    /// Whether a repair has changed records since the last sync.
+    is_edited: bool,
 }
 
 impl Store {
@@ -116,8 +123,16 @@ impl Store {
         };
         let durable = meta.upto;
         let layout = Layout::read(&db.begin_read()?.open_table(META)?)?;
-        let mut store =
-            Self { db, limits, durable, meta, layout, new_period_len: None, is_oversized: false };
+        let mut store = Self {
+            db,
+            limits,
+            durable,
+            meta,
+            layout,
+            new_period_len: None,
+            is_oversized: false,
+            is_edited: false,
+        };
         store.check_size(file_len);
         Ok(store)
     }
@@ -191,7 +206,7 @@ impl Store {
     /// # Errors
     /// If the backend fails or the store is damaged. The store must be opened again.
     pub fn commit(&mut self) -> Result<Option<LogIndex>, HistoryError> {
-        if self.durable == self.meta.upto {
+        if self.durable == self.meta.upto && !self.is_edited {
             return Ok(self.durable);
         }
         self.sync(self.db.begin_write()?, self.meta.clone())?;
@@ -209,7 +224,7 @@ impl Store {
         work(&mut writer)?;
         let meta = writer.finish()?;
         txn.commit()?;
-        self.meta = meta;
+        (self.meta, self.is_edited) = (meta, true);
         Ok(())
     }
 
@@ -219,7 +234,7 @@ impl Store {
         txn.set_quick_repair(true);
         tables::write_meta(&txn, &meta)?;
         txn.commit()?;
-        (self.durable, self.meta) = (meta.upto, meta);
+        (self.durable, self.meta, self.is_edited) = (meta.upto, meta, false);
         Ok(())
     }
 }

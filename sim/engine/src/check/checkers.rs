@@ -2,6 +2,7 @@
 
 mod clocks;
 mod committed;
+mod histories;
 mod logs;
 mod recorded;
 pub(crate) mod run_records;
@@ -229,7 +230,7 @@ impl Checkers {
                 self.halts.on_halt(&mut self.judge, host, reason, is_excused);
             }
             Observation::History { host, upto, rows, bytes } => {
-                if self.has_log() && self.commits.has(upto) {
+                if self.has_log() && self.commits.has(upto) && !self.retention.may_differ {
                     self.retention.on_history(
                         &mut self.judge,
                         &self.model.history,
@@ -523,7 +524,8 @@ impl Checkers {
         if let Some(node) = node.filter(|_| self.has_log()) {
             self.teams.on_launch(&mut self.judge, spec, node.name.as_str());
             self.step_runs.on_launch(&mut self.judge, spec);
-            self.step_runs.check_repair(&mut self.judge, spec.execution, &self.setup);
+            let has_all = self.known_limits() == Default::default();
+            self.step_runs.check_repair(&mut self.judge, spec.execution, &self.setup, has_all);
             self.verdicts.on_launch(&mut self.judge, spec);
         }
     }

@@ -36,6 +36,10 @@ exemptions! {
     OwnVoteForgotten in "internals/identity":
         "A restored data directory lacks entries that the node had acknowledged, and votes that \
          it had given.",
+    HistoryLimitsDiffer in "guides/recovery":
+        "Each server deletes records by its own limits.",
+    HistoryLost in "guides/recovery":
+        "If no server has some part of the history, jobs continue",
     RejoinAfterLoss in "guides/recovery":
         "If an agent, or a server with peers, has lost data that it had acknowledged, it can no \
          longer act under its old identity. It moves its remaining data to a directory \

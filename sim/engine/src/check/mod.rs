@@ -58,7 +58,8 @@
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
 //! `protocol`, `voter changes`, `member requests`, `resumption`,
 //! `spins`, `levels`, `workload`, `failover`, `promptness`, `reports`, `history queries`, `copies`,
-//! `dialling out`, `cluster clock`, `failed syncs`, `slow commits`, `wasted traffic` and `stops`.
+//! `dialling out`, `cluster clock`, `failed syncs`, `slow commits`, `wasted traffic`, `stops` and
+//! `last copies`.
 
 mod applied_entry;
 mod checkers;

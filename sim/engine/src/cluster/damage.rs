@@ -14,15 +14,16 @@ use cronclave_disk::history::Depth;
 use super::Sim;
 use super::log_events::last_entry;
 use super::machine::{DATA_DIR, Machine, host_name};
+use crate::check::exemptions::Exemption;
 use crate::check::observations::Loss;
-use crate::plan::{Action, Disk, Files, Flaw, Keep, Part, Place, Plan};
+use crate::plan::{Action, Disk, Files, Flaw, Keep, Part, Place, Plan, Setting};
 use crate::story::What;
 
 /// The faults that the files of a machine have had.
 #[derive(Debug, Default)]
 pub(super) struct HarmDone {
     /// Whether a file may still be damaged, and whether one ever was.
-    is_any: bool,
+    pub(super) is_any: bool,
     pub(super) was_any: bool,
     /// Whether the damage may have hit what the node has promised, so that it may need a new id.
     pub(super) is_promised: bool,
@@ -34,12 +35,19 @@ pub(super) struct HarmDone {
     pub(super) may_lack_last_second: bool,
 }
 
-/// Returns how often the nodes of `plan` check their files: often if it has damage or a hanging
-/// volume, and otherwise a few times, to show that they find none.
+/// Returns how often the nodes of `plan` check their files: often if it has damage, a hanging
+/// volume or new limits of a history, and otherwise a few times, to show that they find none.
 pub(super) fn scrub_interval(plan: &Plan) -> Duration {
-    let has_fault =
-        |it: &Action| matches!(it, Action::Damage(..) | Action::Disk(_, Disk::HangIn(_)));
-    match plan.steps.iter().any(|step| has_fault(&step.action)) {
+    use Setting::{HistoryAge, HistoryBytes, HistoryRows};
+    let is_reason = |it: &Action| {
+        matches!(
+            it,
+            Action::Damage(..)
+                | Action::Disk(_, Disk::HangIn(_))
+                | Action::Config(_, HistoryRows(_) | HistoryBytes(_) | HistoryAge(_))
+        )
+    };
+    match plan.steps.iter().any(|step| is_reason(&step.action)) {
         true => Duration::from_secs(2),
         false => plan.end / 2,
     }
@@ -172,11 +180,14 @@ impl Sim {
             let recovered = machine.read_disk();
             self.show_disk(host, recovered.as_ref(), Loss::Disk);
         }
+        if part == Part::History {
+            self.note_last_copies();
+        }
         self.trace_event(host, || What::Event(format!("{} is damaged at byte {at}", path.name())));
     }
 
     /// Checks that a node has found no damage, and no difference from another server, unless the
-    /// plan has given it a reason.
+    /// plan has given it a reason: its own files were touched, or the servers have lost their log.
     pub(super) fn check_false_alarms(&mut self, host: usize) {
         let Some(node) = self.machines[host].host.as_ref().and_then(|it| it.node.as_deref()) else {
             return;
@@ -190,7 +201,9 @@ impl Sim {
                 &format!("{name} finds damage in files that nobody has touched"),
             );
         } else if counts.differences > 0
-            && !self.machines.iter().any(|it| it.lost_disks > 0 || it.disk_faults.is_corrupt)
+            && (self.checkers.has_log() || !self.machines.iter().any(is_touched))
+            && self.machines[host].lost_disks == 0
+            && !self.machines[host].disk_faults.is_corrupt
         {
             self.violated("repairs", &format!("{name} has other digests than another server"));
         }
@@ -199,7 +212,10 @@ impl Sim {
     /// Returns the damage that `log verify` still finds on a machine that was damaged.
     pub(super) fn unrepaired(&mut self, host: usize) -> Option<String> {
         let machine = &mut self.machines[host];
-        if machine.store().is_some_and(|it| !it.gap().is_empty()) {
+        let is_final = machine.host.as_ref().is_some_and(|it| it.archive.accepts_gap);
+        if machine.store().is_some_and(|it| !it.gap().is_empty())
+            && !Exemption::HistoryLost.allows(is_final && self.end_checks.last_copies.may_have_gap)
+        {
             return Some(format!("the history of {} has a gap", host_name(host)));
         }
         if !machine.harm.is_any {

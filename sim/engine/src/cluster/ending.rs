@@ -14,6 +14,7 @@ use cronclave_core::state::State;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
+use super::last_copies::LastCopies;
 use super::protocol::is_majority;
 use super::{Event, Sim};
 use crate::check::exemptions::Exemption;
@@ -47,6 +48,7 @@ pub(super) struct EndChecks {
     was_blocked: bool,
     states: BTreeMap<usize, State>,
     histories: BTreeMap<usize, Rows>,
+    pub(super) last_copies: LastCopies,
 }
 
 impl Sim {
@@ -86,6 +88,9 @@ impl Sim {
             self.judge_workload();
             if let Some(host) = self.members().pop().filter(|_| self.is_watched) {
                 self.check_history_queries(host);
+            }
+            if self.is_watched {
+                self.members().into_iter().for_each(|host| self.check_last_copies(host));
             }
             self.begin_disaster();
         }
@@ -318,6 +323,9 @@ impl Sim {
             lost.map(|(index, machine)| (index, machine.lost_disks)).collect();
         let servers = self.options.servers;
         let lost_servers = lost_disks.keys().filter(|&&host| host < servers).count();
+        if self.checkers.may_histories_differ() {
+            self.end_checks.histories.clear();
+        }
         FinalState {
             at: self.since_begin(),
             wall: self.wall(),

@@ -47,7 +47,7 @@ fn read(store: &Store, job: &JobName, select: Select) -> Page {
 }
 
 /// Reads all records as a backup does, page by page.
-fn all_rows(store: &Store) -> Rows {
+pub(super) fn all_rows(store: &Store) -> Rows {
     let mut all = Rows::new();
     while all.len() <= ROWS_MAX {
         let job = all.last().map_or_else(JobName::least, |execution| execution.job.clone());

@@ -89,6 +89,8 @@ pub(crate) struct Archive {
     has_commit: bool,
     /// Whether the worker waits for space.
     is_full: bool,
+    /// Whether the node has found no server that could fill the gap in its history.
+    pub(super) accepts_gap: bool,
 }
 
 impl Archive {
@@ -169,6 +171,9 @@ impl Machine {
 impl Sim {
     pub(super) fn push_archive(&mut self, index: usize, task: Task) {
         if let Some(host) = &mut self.machines[index].host {
+            if let Task::Repair(RepairTask::AcceptGap(accepts)) = task {
+                host.archive.accepts_gap = accepts;
+            }
             host.archive.queue.push_back(task);
         }
         self.archive_on(index);

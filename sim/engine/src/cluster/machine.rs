@@ -11,6 +11,7 @@ use cronclave_core::codec::log::{Owner, Recovery};
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::consensus::LogBounds;
 use cronclave_core::dispatch::leader::Patience;
+use cronclave_core::history::retention::Limits;
 use cronclave_core::id::{Boot, ExecutionId, Incarnation, NodeName};
 use cronclave_core::jobs::execution::RunResult;
 use cronclave_core::membership::Profile;
@@ -79,6 +80,8 @@ pub(crate) struct Machine {
     pub(crate) refused_snapshot_at: Option<Mono>,
     /// The number of its slots.
     pub(crate) max_runs: Option<u32>,
+    /// The limits of its execution history.
+    pub(super) history: Limits,
     /// Number of the last write to the log, over all nodes and disks.
     pub(crate) write_last: u64,
     /// How often the disk was lost or set back.
@@ -218,6 +221,7 @@ impl Machine {
             has_all_starts: false,
             refused_snapshot_at: None,
             max_runs: options.max_runs_of(host),
+            history: options.history,
             write_last: 0,
             lost_disks: 0,
             has_left: false,
@@ -247,6 +251,9 @@ impl Machine {
                 Setting::Level(level) => self.level = Level(level),
                 Setting::UpgradeHold(holds) => self.holds_level = holds,
                 Setting::MaxRuns(max) => self.max_runs = Some(max).filter(|max| *max > 0),
+                Setting::HistoryRows(rows) => self.history.rows_per_job = rows.into(),
+                Setting::HistoryBytes(bytes) => self.history.bytes = bytes.into(),
+                Setting::HistoryAge(secs) => self.history.age = Duration::from_secs(secs.into()),
             }
         }
     }

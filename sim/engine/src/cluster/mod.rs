@@ -16,6 +16,7 @@
 //! | `bandwidth`, `send_queue` | the time that frames take on narrow links |
 //! | `blocked_threads` | the threads that wait for a hanging volume |
 //! | `startup`, `damage`, `addresses` | the start of a node; damaged files; changes of addresses |
+//! | `last_copies` | the checker of the records that survive damage |
 //! | `tunnels` | the way of agents that only dial out |
 //! | `job_processes` | processes of jobs, which outlive their node |
 //! | `leases`, `survivors` | processes that their leases end, and those that nothing ends |
@@ -66,6 +67,7 @@ mod history_queries;
 mod history_thread;
 mod interactive;
 mod job_processes;
+mod last_copies;
 mod leases;
 mod log_events;
 mod log_writer;

@@ -192,7 +192,12 @@ impl Sim {
         let started = opened.map_err(|error| error.to_string())?;
         self.take_identity(host, &started);
         let machine = &self.machines[host];
-        let limits = machine.config.is_server().then_some(self.options.history);
+        let limits = machine.config.is_server().then_some(machine.history);
+        if Exemption::HistoryLimitsDiffer
+            .allows(limits.is_some_and(|it| it != self.options.history))
+        {
+            self.checkers.let_histories_differ();
+        }
         let archive = machine
             .while_starting(|| Archive::open(&started, &machine.fs, limits, self.scrub_interval))?;
         // Without space, the next start fills it.

@@ -124,6 +124,12 @@ pub enum Setting {
     UpgradeHold(bool),
     /// The number of its slots; 0 for no limit.
     MaxRuns(u32),
+    /// The most records of a job in its execution history.
+    HistoryRows(u32),
+    /// The most bytes of that history.
+    HistoryBytes(u32),
+    /// The greatest age of a record, in seconds.
+    HistoryAge(u32),
 }
 
 words! {

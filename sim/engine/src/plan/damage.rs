@@ -1,15 +1,26 @@
 //! Adds faults of single files to generated plans: damage, a part that hangs, a disk that fills,
-//! and power failures in the middle of a piece of work. They have random numbers of their own.
+//! and power failures in the middle of a piece of work. Other plans lose all histories but one, or
+//! change their limits. They have random numbers of their own.
 
 use std::time::Duration;
 
+use cronclave_core::planted::stress::Limit;
 use cronclave_core::state::level::Level;
 
-use super::{Action, Disk, Flaw, Keep, Options, Part, Plan, Range, Step, Target};
+use super::{Action, Disk, Flaw, Keep, Options, Part, Plan, Range, Setting, Step, Target};
 use crate::random::RandomStream;
 
 /// The share of the suitable plans that end with a period of damage.
 const DAMAGE_PPM: u32 = 200_000;
+
+/// The share of the other ones that end with a period in which the histories come to differ.
+const HISTORIES_PPM: u32 = 300_000;
+
+/// The time in which servers compare their digests at least twice.
+const COMPARED: Duration = Duration::from_secs(25);
+
+/// Groups of steps, each with the pause after it.
+type Period = Vec<(Vec<Action>, Duration)>;
 
 /// The time in which a simulated server finds and repairs damage.
 const REPAIRED: Duration = Duration::from_secs(8);
@@ -21,10 +32,10 @@ pub(super) fn add_damage(plan: &mut Plan) {
     let healed = plan.steps.iter().rfind(|step| step.action == Action::HealAll).map(|it| it.at);
     if let Some(healed) = healed
         && is_suitable(plan, healed)
-        && draws.chance(DAMAGE_PPM)
+        && let Some(period) = any_period(&mut plan.options, draws)
     {
         let mut at = healed + Duration::from_secs(4) * plan.options.slowness();
-        for (actions, pause) in period(&plan.options, draws) {
+        for (actions, pause) in period {
             plan.steps.extend(actions.into_iter().map(|action| Step { at, action }));
             at += pause;
         }
@@ -63,8 +74,57 @@ fn is_suitable(plan: &Plan, healed: Duration) -> bool {
         && plan.steps.iter().all(|step| step.at <= healed && !shrinks(&step.action))
 }
 
-/// Draws groups of steps, each with the pause after it.
-fn period(options: &Options, draws: &mut RandomStream) -> Vec<(Vec<Action>, Duration)> {
+fn any_period(options: &mut Options, draws: &mut RandomStream) -> Option<Period> {
+    if draws.chance(DAMAGE_PPM) {
+        return Some(period(options, draws));
+    }
+    (options.servers >= 3 && draws.chance(HISTORIES_PPM)).then(|| match draws.index(3) {
+        0 => rolling_change(options, draws),
+        _ => last_copy(options, draws),
+    })
+}
+
+/// Restarts one server after the other with another limit of the history.
+fn rolling_change(options: &Options, draws: &mut RandomStream) -> Period {
+    let number = 1 + draws.index(30) as u32;
+    let setting = [
+        Setting::HistoryRows(number.div_ceil(4)),
+        Setting::HistoryBytes(number * 2_000),
+        Setting::HistoryAge(number),
+    ][draws.index(3)];
+    let restarts = (0..options.servers).map(Target::Host).map(|it| {
+        let actions = vec![Action::Config(it, setting), Action::Kill(it), Action::Restart(it)];
+        (actions, draws.span(Range::micros(1_000_000, 4_000_000)) * options.slowness())
+    });
+    restarts.chain([(Vec::new(), COMPARED)]).collect()
+}
+
+/// Stops a server, and later damages the histories of all others. Snapshots have no copy of them.
+fn last_copy(options: &mut Options, draws: &mut RandomStream) -> Period {
+    if cfg!(feature = "planted-faults") && options.stock == 0 && options.job_bytes == 0 {
+        options.stress.limits.insert(Limit::CopiedBytes, 1);
+        options.snapshot_kb = 8;
+    }
+    let last = draws.index(options.servers);
+    let others = || (0..options.servers).filter(|it| *it != last).map(Target::Host);
+    let mut damage = Vec::from_iter(others().map(Action::Kill));
+    for it in others() {
+        // Each step hits one of two files.
+        let flaw = [Flaw::Missing, Flaw::ALL[draws.index(Flaw::ALL.len())]][draws.index(2)];
+        damage.extend([(); 2].map(|()| Action::Damage(it, Part::History, flaw)));
+    }
+    damage.extend(others().map(Action::Restart));
+    let mut pause = || draws.span(Range::micros(1_000, 10_000_000)) * options.slowness();
+    let last = Target::Host(last);
+    vec![
+        (vec![Action::Kill(last)], pause()),
+        (damage, pause()),
+        (vec![Action::Restart(last)], pause()),
+    ]
+}
+
+/// Draws a period of damage.
+fn period(options: &Options, draws: &mut RandomStream) -> Period {
     let servers = options.servers;
     let first = draws.index(servers);
     let server = |place: usize| Target::Host((first + place) % servers);

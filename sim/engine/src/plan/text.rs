@@ -328,6 +328,9 @@ impl fmt::Display for Setting {
             Self::Level(level) => write!(f, "level={level}"),
             Self::UpgradeHold(holds) => write!(f, "upgrade-hold={holds}"),
             Self::MaxRuns(max) => write!(f, "max-runs={max}"),
+            Self::HistoryRows(rows) => write!(f, "history-rows={rows}"),
+            Self::HistoryBytes(bytes) => write!(f, "history-bytes={bytes}"),
+            Self::HistoryAge(secs) => write!(f, "history-age={secs}"),
         }
     }
 }
@@ -347,9 +350,12 @@ impl FromStr for Setting {
             Some(("level", level)) => Ok(Self::Level(number(level)?)),
             Some(("upgrade-hold", holds)) => Ok(Self::UpgradeHold(number(holds)?)),
             Some(("max-runs", max)) => Ok(Self::MaxRuns(number(max)?)),
+            Some(("history-rows", rows)) => Ok(Self::HistoryRows(number(rows)?)),
+            Some(("history-bytes", bytes)) => Ok(Self::HistoryBytes(number(bytes)?)),
+            Some(("history-age", secs)) => Ok(Self::HistoryAge(number(secs)?)),
             _ => Err(format!(
-                "{text:?}: raft-multiplier=N, snapshot-kb=N, level=N, max-runs=N or \
-                 upgrade-hold=true"
+                "{text:?}: raft-multiplier=N, snapshot-kb=N, level=N, max-runs=N, \
+                 history-rows=N, history-bytes=N, history-age=N or upgrade-hold=true"
             )),
         }
     }

@@ -91,6 +91,8 @@ scenarios! {
     jobs_of_all_kinds,
     joint_quorum_with_a_slow_disk,
     large_history_from_a_peer,
+    last_history_is_behind,
+    history_limit_lowered,
     late_orders_of_a_deposed_leader,
     late_runs_after_an_outage,
     leader_counts_on_a_cut_log,

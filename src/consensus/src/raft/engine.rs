@@ -150,6 +150,8 @@ pub(crate) struct Upkeep {
     pub(super) next_rewrite: Mono,
     /// Whether the driver has asked for a new snapshot.
     pub(super) wants_rewrite: bool,
+    /// Whether a snapshot would interrupt a repair of the history.
+    pub(super) is_postponed: bool,
     /// The last entry in files that the driver has found damaged.
     pub(super) damaged_upto: Option<LogIndex>,
     /// Until this time snapshots contain the history, because a follower has needed one.

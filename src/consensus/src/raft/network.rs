@@ -67,6 +67,8 @@ struct Inner {
     suspect: Option<SnapshotFile>,
     /// The last snapshot without the history.
     withheld: Option<SnapshotFile>,
+    /// The only followers that may get a snapshot, if not all may.
+    receivers: Option<BTreeSet<NodeId>>,
     /// Whether a connected follower needs a snapshot.
     is_snapshot_wanted: bool,
     /// The last entry for which a purge was requested, and how urgent that is.
@@ -130,6 +132,7 @@ impl Net {
             tasks: VecDeque::new(),
             suspect: None,
             withheld: None,
+            receivers: None,
             is_snapshot_wanted: false,
             purge: None,
             matched: BTreeMap::new(),
@@ -268,6 +271,10 @@ impl Net {
         std::mem::take(&mut lock(&self.inner).is_snapshot_wanted)
     }
 
+    pub(crate) fn restrict_snapshots(&self, receivers: Option<BTreeSet<NodeId>>) {
+        lock(&self.inner).receivers = receivers;
+    }
+
     /// Starts a snapshot transfer by sending the message that `make` returns. News of the transfer
     /// goes to `progress`.
     pub(crate) fn begin_transfer(
@@ -282,6 +289,9 @@ impl Net {
         let Some(&session) = inner.sessions.get(&peer) else {
             return Err(no_session());
         };
+        if inner.receivers.as_ref().is_some_and(|it| !it.contains(&peer)) {
+            return Err(Unreachable::from_string("the snapshot would replace a better history"));
+        }
         inner.is_snapshot_wanted = true;
         if is_withheld {
             // openraft waits a little after this error, and then sends the newest snapshot.

@@ -3,9 +3,11 @@
 //! A new snapshot replaces a damaged one, and makes damaged entries unnecessary. These are then
 //! purged, and a follower that still needs them gets the snapshot.
 
+use std::collections::BTreeSet;
+
 use super::engine::Engine;
 use super::machine::Machine;
-use crate::id::LogIndex;
+use crate::id::{LogIndex, NodeId};
 
 impl<M: Machine> Engine<M> {
     /// Has the entries up to `last` purged as soon as they are applied, because their files are
@@ -19,6 +21,18 @@ impl<M: Machine> Engine<M> {
     #[doc(hidden)]
     pub fn rewrite_snapshot(&mut self) {
         (self.upkeep.wants_rewrite, self.idle_at) = (true, None);
+    }
+
+    /// Lets the log grow to half its limit before the next regular snapshot, or no longer.
+    #[doc(hidden)]
+    pub fn postpone_snapshots(&mut self, is_postponed: bool) {
+        (self.upkeep.is_postponed, self.idle_at) = (is_postponed, None);
+    }
+
+    /// Begins to send snapshots only to these followers; with `None`, to all.
+    #[doc(hidden)]
+    pub fn restrict_snapshots(&mut self, receivers: Option<BTreeSet<NodeId>>) {
+        self.net.restrict_snapshots(receivers);
     }
 
     /// Returns the last entry that has to be purged because of damage.

@@ -221,6 +221,7 @@ impl<M: Machine> Engine<M> {
         // The log grows by at least the size of the last snapshot, so that a large state is not
         // written again for a few entries.
         let bound = self.config.log.snapshot_after_bytes.max(current.map_or(0, |file| file.len));
+        let bound = if self.upkeep.is_postponed { u64::MAX } else { bound };
         // A snapshot larger than that must not let the log grow up to its size limit.
         let bound = bound.min(self.config.log.bytes_max / 2);
         let members = &self.status.members;

@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cronclave_history::store::{Gap, Summary};
+use cronclave_history::store::{Gap, Inventory, Summary};
 use serde::{Deserialize, Serialize};
 
+use crate::codec::snapshot::SnapshotFile;
 use crate::id::{LogIndex, NodeId};
 use crate::state::State;
 
@@ -23,6 +24,10 @@ pub enum Wanted {
     More,
     /// No more chunks. This is not answered.
     Nothing,
+    /// The next chunk of a history, without what the receiver has. From level 12 on.
+    MoreExcept(Inventory),
+    /// This snapshot from this offset on, or else one that covers the entry. From level 12 on.
+    SnapshotRest(LogIndex, SnapshotFile, u64),
 }
 
 /// A part of a history or of a snapshot file.
@@ -45,6 +50,8 @@ pub enum Offer {
     Later,
     /// The server lacks the same data.
     Useless,
+    /// The next bytes of a chunk, whose last ones follow as a `Chunk`. From level 12 on.
+    Part(Bytes),
 }
 
 /// Digests of the data of a server after one entry.
@@ -77,7 +84,7 @@ pub enum RepairTask {
     Fetch(u64),
     /// Store the next chunk of that transfer. Answered in the same way.
     Take(u64, Chunk),
-    /// Drop what was fetched.
+    /// End the transfer. The next one continues it.
     Abort,
     /// Answer the request of another server, with [`RepairEvent::Served`].
     Serve(NodeId, u64, Wanted),
@@ -90,6 +97,8 @@ pub enum RepairTask {
     /// A leader has admitted this server, and the other servers lack no data. So data that it has
     /// set aside may be deleted.
     Admitted,
+    /// Assign the records in the gap to the jobs of this state, the one after this entry.
+    AssignStrays(Arc<State>, LogIndex),
 }
 
 /// A report of the storage.
@@ -110,6 +119,8 @@ pub enum RepairEvent {
     SnapshotFetched,
     /// The answer to [`RepairTask::Digest`].
     Digests(Digests),
+    /// The transfer with this number has brought all that the other history has.
+    Merged(u64),
     /// A thread is about to do work whose end the node would not see otherwise.
     Began(StorageWork),
     /// Long work has finished more file operations.

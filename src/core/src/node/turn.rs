@@ -338,6 +338,10 @@ impl Node {
                 return false;
             }
         }
+        // Only now: the status names the last applied entry before its effects are carried out.
+        if let Some(applied) = self.replica.raft().applied {
+            self.storage.history_mut().reach(applied);
+        }
         acted
     }
 
@@ -374,7 +378,8 @@ impl Node {
                 // first: the log up to there may be purged afterwards, and could no longer restore
                 // them.
                 if let SnapshotTask::Build(source) = &task {
-                    self.outputs.extend(self.storage.history_mut().cover(source.index));
+                    self.storage.history_mut().reach(source.index);
+                    self.outputs.extend(self.storage.history_mut().cover());
                 }
                 self.outputs.push_back(Output::Snapshot { id, task });
             }
@@ -422,7 +427,7 @@ impl Node {
         // `tick` marks the first entry of such a period. `before` is the time of the previous
         // entry.
         if let Some((before, state)) = outcome.tick {
-            self.begin_comparison(index, before, state);
+            self.begin_comparison(before, state);
         }
         // Without an id no client waits: the entry is the leader's own, or could not be decoded.
         let Some(id) = outcome.id else {
@@ -451,7 +456,7 @@ impl Node {
             // Writes to an idle log now and then, because only a write shows a stalled disk.
             self.storage.probe_if_idle(now);
         }
-        self.outputs.extend(self.storage.flush(self.replica.applied(), &self.agent));
+        self.outputs.extend(self.storage.flush(&self.agent));
         // A server that lacks its snapshot fetches one and then restarts to boot Raft from it, so
         // it must not get runs either.
         let is_stalled = self.storage.watch_disk(now) || self.replica.lacks_snapshot();
@@ -585,8 +590,7 @@ impl Node {
             }
             LeadEffect::ReadIndex(id) => self.replica.with(|engine| engine.read_index(id)),
             LeadEffect::ReadHistory(id, query) => {
-                let applied = self.replica.applied();
-                self.outputs.extend(self.storage.history_mut().read(applied, id, query));
+                self.outputs.extend(self.storage.history_mut().read(id, query));
             }
             LeadEffect::Transfer(to) => self.replica.transfer(to),
             LeadEffect::Change(step) => self.replica.change_voters(step),
@@ -673,8 +677,7 @@ impl Node {
                 self.reply(id, reply);
             }
             ClientsEffect::ReadHistory { id, query } => {
-                let applied = self.replica.applied();
-                self.outputs.extend(self.storage.history_mut().read(applied, id, query));
+                self.outputs.extend(self.storage.history_mut().read(id, query));
             }
             ClientsEffect::Stay => self.lifecycle.stay(),
         }

@@ -1,7 +1,8 @@
 //! Opens the history, and replaces a damaged one from the server's own files: [`HistoryFiles`].
 //!
-//! A new history is built beside the old one, from the best source: the copy in the snapshot, the
-//! whole log, or what can still be read. Only the last leaves a gap, for other servers to fill.
+//! A new history is built beside the old one, if the copy in the snapshot or the log has all of it.
+//! Otherwise what can still be read of the old one is merged with that copy. This leaves a gap, for
+//! other servers to fill.
 
 use std::io;
 use std::panic::catch_unwind;
@@ -28,6 +29,15 @@ use crate::replaced_data::{damaged_history, remove_damaged};
 use crate::snapshot_files::Place;
 
 pub(super) type Opened = (Store, Space);
+
+/// Opens a damaged history for reading.
+type OpenOld<'a> = &'a dyn Fn() -> io::Result<Overlay>;
+
+/// Returns `opened`, unless a read of its file has met damage.
+fn unless_damaged(opened: Opened) -> Result<Opened, HistoryError> {
+    let damage = opened.1.file.as_ref().and_then(CheckedFile::damage);
+    damage.map_or(Ok(opened), |reason| Err(HistoryError::Damaged(reason)))
+}
 
 pub(super) fn path_in(data_dir: &DiskPath) -> DiskPath {
     data_dir.join(HISTORY_DIR).join(HISTORY_FILE)
@@ -115,13 +125,12 @@ impl HistoryFiles {
             true => Err(HistoryError::Damaged("its last repair was not finished".to_owned())),
             false => self.open_own(&self.path),
         };
-        let mut opened = match opened {
-            Ok(opened) if opened.0.upto() >= needed => return Ok(opened),
+        let opened = opened.and_then(|opened| match opened.0.upto() >= needed {
+            true => self.salvage_late(opened),
             // It was lost or set back, or the node died while it installed a snapshot.
-            Ok(older) => match self.rebuild(needed, term)? {
-                Some(new) => self.install(new)?,
-                None => older,
-            },
+            false => self.catch_up(opened, needed, term),
+        });
+        let mut opened = match opened {
             Err(HistoryError::Damaged(reason)) => {
                 self.mark(&reason)?;
                 let new = if needed.is_none() && log.purged.is_some() {
@@ -130,9 +139,9 @@ impl HistoryFiles {
                     self.rebuild(needed, term)?
                 };
                 let old = || inspect::overlay(&self.path.open(Mode::Read)?, &self.path);
-                self.install(new.map_or_else(|| self.salvage(&old), Ok)?)?
+                self.install(new.map_or_else(|| self.salvage(&old, needed), Ok)?)?
             }
-            Err(error) => return Err(error),
+            opened => opened?,
         };
         if let Some(needed) = needed
             && opened.0.upto() < Some(needed)
@@ -143,6 +152,29 @@ impl HistoryFiles {
             opened.0.distrust(needed)?;
         }
         Ok(opened)
+    }
+
+    /// Brings an intact history to the entry `upto`, as far as snapshot and log allow.
+    fn catch_up(
+        &self,
+        mut older: Opened,
+        upto: Option<LogIndex>,
+        term: Option<Term>,
+    ) -> Result<Opened, HistoryError> {
+        if let Some(new) = self.rebuild(upto, term)? {
+            return self.install(new);
+        }
+        self.merge_snapshot(&mut older.0, upto)?;
+        unless_damaged(older)
+    }
+
+    /// Adds what the damaged history has of the gap. There may have been no room for it earlier.
+    fn salvage_late(&self, mut opened: Opened) -> Result<Opened, HistoryError> {
+        let old = damaged_history(&self.dir);
+        if !opened.0.gap().is_empty() && old.exists() && self.fits(old.stat()?.allocated)? {
+            self.salvage_into(&mut opened.0, &|| Overlay::new(old.open(Mode::Read)?))?;
+        }
+        unless_damaged(opened)
     }
 
     /// Notes that the history is damaged.
@@ -164,7 +196,9 @@ impl HistoryFiles {
         // Without another server, no leader can have replaced an entry.
         let has_log = durable <= self.log.committed() || !self.has_peers();
         let new = if has_log { self.rebuild(durable, None)? } else { None };
-        let mut new = new.map_or_else(|| self.salvage(&|| Overlay::new(old.clone())), Ok)?;
+        let old = || Overlay::new(old.clone());
+        let logged = if has_log { durable } else { None };
+        let mut new = new.map_or_else(|| self.salvage(&old, logged), Ok)?;
         if let Some(durable) = durable
             && new.upto() < Some(durable)
         {
@@ -173,11 +207,14 @@ impl HistoryFiles {
         self.install(new)
     }
 
+    /// Returns whether the disk has room for `len` more bytes of history.
+    fn fits(&self, len: u64) -> io::Result<bool> {
+        Ok(self.path.free_space()? >= len.saturating_add(RESERVE_LEN))
+    }
+
     /// Returns whether a second history has to be left to the peers, for lack of room.
     fn is_too_large(&self) -> io::Result<bool> {
-        let fits = || {
-            Ok::<_, io::Error>(self.path.free_space()? >= self.path.stat()?.allocated + RESERVE_LEN)
-        };
+        let fits = || self.fits(self.path.stat()?.allocated);
         if !fits()? {
             remove_damaged(&self.dir)?;
         }
@@ -200,8 +237,9 @@ impl HistoryFiles {
             let mut new = self.create_new()?;
             let is_right = match source {
                 Some(file) => {
-                    replay::from_snapshot(&mut new, &self.snapshots.path(file), &self.log, upto)
-                        .map(|()| true)
+                    let path = self.snapshots.path(file);
+                    replay::from_snapshot(&mut new, &path, &self.log, Some(upto))
+                        .map(|()| new.gap().is_empty())
                 }
                 None => replay::apply(&mut new, State::default(), &self.log, 0, upto)
                     .map(|last| term.is_none_or(|term| term == last)),
@@ -221,30 +259,58 @@ impl HistoryFiles {
         Ok(self.discard_new().map(|()| None)?)
     }
 
-    fn salvage(&self, old: &dyn Fn() -> io::Result<Overlay>) -> Result<Store, HistoryError> {
+    /// Returns a new history with what can be read of the old one and of the copy in the snapshot.
+    /// The log counts up to the entry `upto`.
+    fn salvage(&self, old: OpenOld<'_>, upto: Option<LogIndex>) -> Result<Store, HistoryError> {
         let mut new = self.create_new()?;
-        if !self.is_too_large()? {
-            new.salvage(&|| {
-                let old = Store::open(old()?, self.limits)?;
-                Ok(self.check_owner(&old).map(|()| old)?)
-            })?;
+        if self.is_too_large()? {
+            tracing::warn!(
+                kept = %damaged_history(&self.dir).display(),
+                "no room to copy the damaged execution history: if no other server has it, keep \
+                 this file, make as much room as it takes, and restart"
+            );
+        } else {
+            self.salvage_into(&mut new, old)?;
         }
-        Ok(new)
+        self.merge_snapshot(&mut new, upto).map(|()| new)
+    }
+
+    fn salvage_into(&self, store: &mut Store, old: OpenOld<'_>) -> Result<(), HistoryError> {
+        store.salvage(&|| {
+            let old = Store::open(old()?, self.limits)?;
+            Ok(self.check_owner(&old).map(|()| old)?)
+        })
+    }
+
+    /// Merges the copy in the snapshot into `store`, if there is one that can be read and fits.
+    fn merge_snapshot(
+        &self,
+        store: &mut Store,
+        upto: Option<LogIndex>,
+    ) -> Result<(), HistoryError> {
+        let Some(file) = self.snapshots.findings.get().snapshot else { return Ok(()) };
+        if !self.fits(file.len.saturating_mul(2))? && self.has_peers() {
+            return Ok(());
+        }
+        match replay::from_snapshot(store, &self.snapshots.path(file), &self.log, upto) {
+            Err(HistoryError::Damaged(_) | HistoryError::Block(_)) => Ok(()),
+            merged => merged,
+        }
     }
 
     /// Creates an empty history beside the one in use.
-    pub(super) fn create_new(&self) -> Result<Store, HistoryError> {
+    fn create_new(&self) -> Result<Store, HistoryError> {
         self.discard_new()?;
         Ok(self.open_own(&self.new_path())?.0)
     }
 
-    pub(super) fn discard_new(&self) -> io::Result<()> {
+    fn discard_new(&self) -> io::Result<()> {
         let files = [self.new_path(), self.new_path().with_extension(SUMS)];
         files.iter().try_for_each(remove_if_there)
     }
 
     /// Makes `new` the history in use. A damaged one is kept for the operator.
-    pub(super) fn install(&self, mut new: Store) -> Result<Opened, HistoryError> {
+    fn install(&self, mut new: Store) -> Result<Opened, HistoryError> {
         new.commit()?;
         drop(new);
         if self.marker().exists() {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `history/history.redb` | the ended executions, see [`Store`] |
 //! | `history/history.sums` | the checksums of its pages |
-//! | `history/new.*` | a history that is being rebuilt or fetched |
+//! | `history/new.*` | a history that is being rebuilt |
 //! | `history/damaged` | exists from when damage is found until it is repaired |
 //!
 //! [`open`] opens the file in the data directory, which is already locked. [`Archive::start`]
@@ -41,6 +41,8 @@ mod transfers;
 mod waiting_file;
 mod worker;
 
+#[cfg(test)]
+mod repair_tests;
 #[cfg(test)]
 mod tests;
 

@@ -142,6 +142,15 @@ impl Queue {
         Ok(())
     }
 
+    /// Makes `commands`, which were taken earlier, the next ones.
+    pub(super) fn put_back(&self, commands: impl DoubleEndedIterator<Item = Command>) {
+        let mut inner = self.lock();
+        for command in commands.rev() {
+            inner.reads += usize::from(matches!(command, Command::Read { .. }));
+            inner.commands.push_front(command);
+        }
+    }
+
     /// Takes the next command.
     pub(super) fn pop(&self) -> Option<Command> {
         let mut inner = self.lock();

@@ -8,6 +8,7 @@ use cronclave_core::decoding::decode_entry;
 use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_core::id::{LogIndex, Term};
 use cronclave_core::state::State;
+use cronclave_history::store::Import;
 
 use crate::files::damage;
 use crate::fs::DiskPath;
@@ -16,12 +17,13 @@ use crate::snapshot_files::{self, Keep};
 /// The changes of about this many bytes of entries are applied and synced together.
 const GROUP_LEN: usize = 4 << 20;
 
-/// Fills the new `store` up to the entry `upto` at least, from the history in the snapshot `path`.
+/// Merges the history in the snapshot `path` into `store`. If that is newer, the log then takes it
+/// to the entry `upto`.
 pub(super) fn from_snapshot(
     store: &mut Store,
     path: &DiskPath,
     log: &LogReader,
-    upto: LogIndex,
+    upto: Option<LogIndex>,
 ) -> Result<(), HistoryError> {
     let read = || -> io::Result<_> {
         let file = snapshot_files::read(path, Keep::NoState)?.map_err(damage)?.file;
@@ -32,8 +34,14 @@ pub(super) fn from_snapshot(
         ))
     };
     let (index, blocks, mut state) = read().map_err(damage)?;
-    store.replace(blocks.upto().ok_or_else(|| damage("the snapshot has no history"))?, blocks)?;
-    if store.upto() < Some(upto) {
+    let copied = blocks.upto().ok_or_else(|| damage("the snapshot has no history"))?;
+    if store.upto() >= Some(copied) {
+        let (import, has_gap) = (&mut Import::default(), !store.gap().is_empty());
+        let mut wanted = blocks.take_while(|_| has_gap);
+        return wanted.try_for_each(|block| store.import(import, copied, &block?).map(drop));
+    }
+    store.replace(copied, blocks)?;
+    if let Some(upto) = upto.filter(|it| *it > copied) {
         apply(store, State::read_pieces(&mut state).map_err(damage)?, log, index.0 + 1, upto)?;
     }
     Ok(())

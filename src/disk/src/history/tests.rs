@@ -28,7 +28,7 @@ fn name() -> JobName {
     JobName::new("a").unwrap()
 }
 
-fn put(claim: u64) -> (LogIndex, Change) {
+pub(super) fn put(claim: u64) -> (LogIndex, Change) {
     let id = ExecutionId { claim: LogIndex(claim), slot: 0 };
     let at = Wall::from_secs(i64::try_from(claim).unwrap());
     let execution = Execution {
@@ -56,7 +56,7 @@ fn put(claim: u64) -> (LogIndex, Change) {
     (LogIndex(claim), Change::Put(Arc::new(execution)))
 }
 
-fn newest_first() -> Query {
+pub(super) fn newest_first() -> Query {
     let (sort, order) = (Sort::Id, Order::Descending);
     let select = Select::Part { sort, order, skip: 0, limit: 100, output_len_max: 100 };
     Query { job: name(), open: Vec::new(), select }

@@ -1,12 +1,13 @@
-//! The two ends of a transfer for a repair: [`Source`] and [`Target`].
+//! The two ends of a transfer for a repair: [`Source`], and [`Merge`] or [`NewSnapshot`].
 
+use std::collections::VecDeque;
 use std::io;
 
 use cronclave_core::codec::snapshot::{Header, SnapshotFile};
 use cronclave_core::history::change::Change;
 use cronclave_core::id::LogIndex;
-use cronclave_core::node::repair_io::Chunk;
-use cronclave_history::store::{Export, HistoryError, Import, ROW_OVERHEAD, Store, View};
+use cronclave_core::node::repair_io::{Chunk, Wanted};
+use cronclave_history::store::{Export, HistoryError, Import, Inventory, ROW_OVERHEAD, View};
 
 use crate::files::damage;
 use crate::snapshot_files::SnapshotFiles;
@@ -16,7 +17,8 @@ const CHUNK_LEN: usize = 128 << 10;
 
 /// The data that another server is fetching.
 pub(super) enum Source {
-    History(Box<View>, Export),
+    /// A history, with the last inventory of the receiver. Version 0.7.0 sends none.
+    History(Box<(View, Export)>, Option<Inventory>),
     /// A snapshot, and the offset of the next chunk.
     Snapshot(SnapshotFiles, SnapshotFile, u64),
 }
@@ -24,8 +26,12 @@ pub(super) enum Source {
 impl Source {
     pub(super) fn next_chunk(&mut self) -> Result<Chunk, HistoryError> {
         match self {
-            Self::History(view, export) => {
-                let bytes = view.next_block(export)?;
+            Self::History(history, inventory) => {
+                let (view, export) = &mut **history;
+                let bytes = match inventory {
+                    Some(inventory) => view.next_differences(export, inventory)?,
+                    None => view.next_block(export)?,
+                };
                 Ok(Chunk {
                     upto: view.upto().unwrap_or_default(),
                     bytes,
@@ -41,20 +47,15 @@ impl Source {
     }
 }
 
-/// The data that this server is fetching.
-pub(super) enum Target {
-    History(Box<NewHistory>),
-    Snapshot(Box<NewSnapshot>),
-}
-
-/// The history of another server, as far as it has arrived.
-pub(super) struct NewHistory {
-    /// `None` until the first chunk.
-    pub(super) store: Option<Store>,
+/// The history of another server, as far as it is merged into that of this server.
+#[derive(Default)]
+pub(super) struct Merge {
     pub(super) import: Import,
-    /// The entry that this server had applied when it asked, and the changes since then.
-    pub(super) asked_at: LogIndex,
-    pub(super) since: Journal,
+    /// The changes that wait meanwhile, each group with its last entry: two histories can be
+    /// compared only at the same entry.
+    pub(super) waiting: VecDeque<(LogIndex, Vec<(LogIndex, Change)>)>,
+    /// Their approximate size.
+    pub(super) waiting_len: u64,
 }
 
 /// The snapshot of another server, as far as it has arrived.
@@ -66,19 +67,28 @@ pub(super) struct NewSnapshot {
 }
 
 impl NewSnapshot {
-    /// Writes a chunk. After the last one, checks the file and gives it its name.
+    /// Returns the first request of a transfer.
+    pub(super) fn wanted(&self) -> Wanted {
+        let rest = |(file, at)| Wanted::SnapshotRest(self.least, file, at);
+        self.received.map_or(Wanted::Snapshot(self.least), rest)
+    }
+
+    /// Writes a chunk. After the last one, checks the file and gives it its name. After an error,
+    /// the next transfer begins anew.
     pub(super) fn take(&mut self, Chunk { bytes, is_last, .. }: &Chunk) -> io::Result<()> {
-        let first = || Header::decode(bytes).map(|it| (it.file(), 0)).map_err(damage);
-        let (file, at) = self.received.map_or_else(first, Ok)?;
+        // A sender that has another file than the requested one begins with its header.
+        let (first, received) = (Header::decode(bytes), self.received.take());
+        let first = first.map(|it| (it.file(), 0));
+        let (file, at) = first.or_else(|error| received.ok_or_else(|| damage(error)))?;
         if file.index < self.least || at >= file.len {
             return Err(damage("it is not the requested snapshot"));
         }
-        self.received = Some((file, at + bytes.len() as u64));
         self.files.receive(file, at, bytes)?;
         if *is_last {
             self.files.verify(file).map(drop).map_err(damage)?;
-            self.files.install(file)?;
+            return self.files.install(file);
         }
+        self.received = Some((file, at + bytes.len() as u64));
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! Carries out the commands to the history, one at a time and without waiting: [`Worker`].
 
+mod fetching;
 mod repairs;
 
 use std::collections::BTreeSet;
@@ -151,9 +152,10 @@ impl Worker {
         self.announce_gap();
         // Only now, so that the server does not look healthy between the repair and its gap.
         self.repairing = None;
-        let Some(mut command) = self.held.take().or_else(|| self.queue.pop()) else {
+        let Some(command) = self.held.take().or_else(|| self.queue.pop()) else {
             return Ok(Progress::Idle);
         };
+        let Some(mut command) = self.unless_merging(command) else { return Ok(Progress::Done) };
         // The node sees the end of a read by its answer. Changes are answered before a sync.
         let is_read = matches!(command, Command::Read { .. } | Command::Refuse { .. });
         let _announced = (!is_read).then(|| self.heartbeat.announce(StorageWork::History));
@@ -219,10 +221,10 @@ impl Worker {
         upto: LogIndex,
         changes: &[(LogIndex, Change)],
     ) -> Result<(), HistoryError> {
+        // A merge has applied some of the changes that waited for it.
+        let changes = &changes[changes.partition_point(|it| Some(it.0) <= self.store.upto())..];
         self.store.apply(upto, changes)?;
-        if self.repairs.as_mut().is_none_or(|it| it.keeps(changes)) {
-            (self.report)(ArchiveEvent::Kept { upto });
-        }
+        (self.report)(ArchiveEvent::Kept { upto });
         self.uncommitted.add(changes);
         if self.uncommitted.len >= COMMIT_LEN { self.commit() } else { Ok(()) }
     }
@@ -249,6 +251,7 @@ impl Worker {
             self.store.allow_migration();
         }
         if self.store.needs_maintenance()
+            && !self.is_merging()
             && self.space.room(MAINTENANCE_LEN).map_err(HistoryError::Io)? == Room::Enough
         {
             self.store.maintain()?;
@@ -274,8 +277,7 @@ impl Worker {
 
     /// Checks whether `len` bytes of changes fit on the disk. Reports it when that changes.
     fn look_for_room(&mut self, len: u64) -> Result<Room, HistoryError> {
-        let needed = len.saturating_mul(WRITTEN_PER_BYTE).saturating_add(WRITTEN_PER_GROUP);
-        let room = self.space.room(needed).map_err(HistoryError::Io)?;
+        let room = self.space.room(written_for(len)).map_err(HistoryError::Io)?;
         self.report_room(&room);
         Ok(room)
     }
@@ -353,14 +355,12 @@ impl Worker {
         blocks: &mut Blocks,
         len: u64,
     ) -> Result<(), HistoryError> {
-        let needed = len.saturating_mul(WRITTEN_PER_BYTE).saturating_add(WRITTEN_PER_GROUP);
-        if let Room::Short(reason) = self.space.room(needed).map_err(HistoryError::Io)? {
+        if let Room::Short(reason) = self.space.room(written_for(len)).map_err(HistoryError::Io)? {
             if self.skip_copy(upto, len)? {
                 return Ok(());
             }
             return Err(HistoryError::Io(io::Error::new(ErrorKind::StorageFull, reason)));
         }
-        self.abort_fetch()?;
         self.store.replace(upto, &mut blocks.0)?;
         self.uncommitted = Journal::default();
         Ok(())
@@ -377,7 +377,7 @@ impl Worker {
             Command::Apply { changes, .. } => &changes[..],
             Command::View { .. }
             | Command::Conclude(_)
-            | Command::Repair(RepairTask::DistrustHistory) => &[],
+            | Command::Repair(RepairTask::DistrustHistory | RepairTask::AssignStrays(..)) => &[],
             Command::Read { .. }
             | Command::Refuse { .. }
             | Command::Replace { .. }
@@ -405,6 +405,11 @@ impl Drop for Worker {
             self.fail("the thread of the execution history has failed".into());
         }
     }
+}
+
+/// Returns the most bytes that the database writes for `len` bytes of changes.
+fn written_for(len: u64) -> u64 {
+    len.saturating_mul(WRITTEN_PER_BYTE).saturating_add(WRITTEN_PER_GROUP)
 }
 
 /// Whether the archive cannot continue after this error of replacing the history.

@@ -118,6 +118,13 @@ impl<'t> AuditTables<'t> {
         }
     }
 
+    /// Deletes the entry with this id, if there is one. The oldest change is measured anew.
+    pub(super) fn delete(&mut self, id: ExecutionId, meta: &mut Meta) -> Result<(), HistoryError> {
+        meta.oldest_change = OldestChange::default();
+        let len = self.entries.get(key_of(id))?.map(|value| value.value().len() as u64);
+        len.map_or(Ok(()), |len| self.remove(key_of(id), len, meta))
+    }
+
     /// Deletes an entry that has `len` bytes.
     fn remove(&mut self, key: AuditKey, len: u64, meta: &mut Meta) -> Result<(), HistoryError> {
         let entry = self.entries.remove(key)?.map(|value| decode(value.value())).transpose()?;
@@ -214,7 +221,7 @@ fn checked(bytes: &[u8]) -> Result<&[u8], HistoryError> {
     Ok(bytes)
 }
 
-fn decode_checked(bytes: &[u8]) -> Result<AuditEntry, HistoryError> {
+pub(super) fn decode_checked(bytes: &[u8]) -> Result<AuditEntry, HistoryError> {
     codec::decode("deed", bytes).map_err(|error| damaged(&error.to_string()))
 }
 

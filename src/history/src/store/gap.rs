@@ -31,6 +31,11 @@ impl Gap {
         next.is_some_and(|it| it.0 <= index)
     }
 
+    /// Returns the last entry of the gap.
+    pub(super) fn last(&self) -> Option<LogIndex> {
+        self.ranges.last().map(|it| LogIndex(it.1))
+    }
+
     pub(super) fn add(&mut self, mut first: u64, mut last: u64) {
         let is_crowded = self.ranges.len() >= RANGES_MAX;
         self.ranges.retain(|it| {

@@ -1,4 +1,4 @@
-//! Checks a store, compares it with others, and closes its [`Gap`].
+//! Checks a store, compares it with others, and keeps track of its [`Gap`].
 
 use crc32c::{crc32c, crc32c_append};
 use redb::{Database, StorageBackend};
@@ -22,7 +22,7 @@ pub fn verify(backend: impl StorageBackend) -> Result<(), HistoryError> {
 }
 
 /// A digest of a history. Servers delete records by their own limits, so it covers only those that
-/// were created while all had the same.
+/// were created while all had the same, and whose deletion does not depend on older ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Summary {
@@ -42,7 +42,11 @@ impl View {
         let (Some((limits, since)), true) = (self.meta.limited, self.meta.gap.is_empty()) else {
             return Ok(None);
         };
-        let (after, mut digest) = (after.max(since), 0);
+        let (mut after, mut digest) = (after.max(since), 0);
+        // Servers that have had the same limits from the beginning have deleted the same records.
+        if after > LogIndex::default() {
+            after = after.max(self.meta.unsettled);
+        }
         self.each_row(&mut |execution| {
             if execution.run().claim.min(execution.id.claim) > after {
                 digest = crc32c_append(digest, &encode(execution));
@@ -102,28 +106,5 @@ impl Store {
             (meta.gap, meta.gap_at) = Default::default();
             meta.limited = meta.limited.map(|it| (it.0, meta.upto.unwrap_or_default()));
         }
-    }
-
-    /// Fills the gap from `other`, which has applied the same entries. The gap that both have
-    /// remains.
-    pub fn fill_gap(&mut self, other: &View) -> Result<(), HistoryError> {
-        let gap = self.meta.gap.clone();
-        if gap.is_empty() {
-            return Ok(());
-        }
-        let (Some(upto), true) = (self.upto(), self.upto() == other.upto()) else {
-            return Err(HistoryError::Block("it belongs to another log entry".to_owned()));
-        };
-        self.edit(&mut |writer| {
-            other.rows_after(None, &mut |execution| match gap.contains(execution.id.claim) {
-                true => writer.restore(execution).map(|()| true),
-                false => Ok(true),
-            })?;
-            audit_log::each(&other.txn, &mut |entry| match gap.contains(entry.id.claim) {
-                true => writer.restore_audit_entry(entry),
-                false => Ok(()),
-            })
-        })?;
-        self.set_gap(upto, gap.common(&other.meta.gap))
     }
 }

@@ -16,6 +16,7 @@ use super::records::Records;
 use super::tables::{BareRow, ENDS, Meta, RowKey};
 use super::transfer::View;
 use super::writer::Writer;
+use crate::id::LogIndex;
 use crate::model::execution::Execution;
 
 /// After this many failed reads in a row, records are skipped in growing numbers. Each failure
@@ -28,6 +29,8 @@ type Open<'a> = &'a dyn Fn() -> Result<Store, HistoryError>;
 struct Source<'a> {
     open: Open<'a>,
     opened: Option<(View, Store)>,
+    /// The gap of the store that gets the records; `None` if that is new.
+    wanted: Option<Gap>,
 }
 
 impl Source<'_> {
@@ -77,17 +80,21 @@ impl Source<'_> {
     }
 
     fn copy_records(&mut self, old: &mut Meta, to: &mut Writer<'_>) -> Result<(), HistoryError> {
-        let keys = self.keys(old.rows);
+        let mut keys = self.keys(old.rows);
         if keys.len() as u64 != old.rows {
             old.gap = Gap::upto(old.upto.unwrap_or_default());
         }
+        keys.retain(|key| self.is_wanted(LogIndex(key.1)));
         let mut failures = 0;
         for key in keys {
             let is_tried = failures % (1 + failures / FAILURES_MAX).next_power_of_two() == 0;
             match if is_tried { self.record(key) } else { None } {
                 Some(execution) => {
                     failures = 0;
-                    to.put(&execution)?;
+                    match self.wanted {
+                        Some(_) => to.restore(&execution)?,
+                        None => to.put(&execution)?,
+                    }
                 }
                 None => {
                     failures += 1;
@@ -117,7 +124,12 @@ impl Source<'_> {
             let end = last.last().map(|it| it.id.claim).or(old.upto).unwrap_or_default();
             old.gap.add(first.last().map_or(0, |it| it.id.claim.0), end.0);
         }
-        first.iter().chain(last.iter().rev()).try_for_each(|entry| to.restore_audit_entry(entry))
+        let found = first.iter().chain(last.iter().rev());
+        found.filter(|it| self.is_wanted(it.id.claim)).try_for_each(|it| to.restore_audit_entry(it))
+    }
+
+    fn is_wanted(&self, index: LogIndex) -> bool {
+        self.wanted.as_ref().is_none_or(|gap| gap.contains(index))
     }
 }
 
@@ -135,22 +147,32 @@ fn collect<T>(
 
 impl Store {
     /// Fills this new store from the damaged one that `open` returns, and notes the gap. It stays
-    /// empty if that cannot be opened at all.
+    /// empty if that cannot be opened at all. A store that has taken the place of the damaged one
+    /// earlier gets what that has of its gap, which stays as it is.
     ///
     /// # Errors
     /// If this store cannot be written.
     #[doc(hidden)]
     pub fn salvage(&mut self, open: Open<'_>) -> Result<(), HistoryError> {
-        let mut source = Source { open, opened: None };
+        let wanted = self.upto().map(|_| self.meta.gap.clone());
+        let mut source = Source { open, opened: None, wanted };
         let Some(mut old @ Meta { upto: Some(upto), .. }) = source.read(|it| Ok(it.meta.clone()))
         else {
             return Ok(());
         };
+        // A store that is ahead has other names for renamed jobs, and one from before the gap is
+        // left from earlier damage.
+        if self.upto().is_some() && !(self.meta.gap.last()..=self.upto()).contains(&Some(upto)) {
+            return Ok(());
+        }
         self.edit(&mut |writer| {
             source.copy_records(&mut old, writer)?;
             source.copy_audit_log(&mut old, writer)
         })?;
         self.meta.newest = self.meta.newest.max(old.newest);
-        self.set_gap(upto, old.gap)
+        match source.wanted {
+            Some(_) => self.commit().map(drop),
+            None => self.set_gap(upto, old.gap),
+        }
     }
 }

@@ -83,6 +83,10 @@ pub(super) struct Meta {
     /// A hash of the limits, and the entry after which only they have deleted records.
     #[serde(default, rename = "limited@2")]
     pub(super) limited: Option<(u32, LogIndex)>,
+    /// Servers that once had different records may have deleted different ones of those that
+    /// entries up to this one have created.
+    #[serde(default, rename = "unsettled@2")]
+    pub(super) unsettled: LogIndex,
 }
 
 /// The entries of the audit log that one log entry has made.
@@ -106,6 +110,7 @@ impl Default for Meta {
             gap_at,
             owner,
             limited,
+            unsettled: LogIndex::default(),
             upto: None,
             job_next: 0,
             rows: 0,
@@ -268,6 +273,11 @@ impl BareRow {
         let output_len = u32::from_le_bytes(array(bytes, OUTPUT_LEN_AT)) as usize;
         let output_crc = u32::from_le_bytes(array(bytes, OUTPUT_CRC_AT));
         Ok(Self { execution, output_len, output_crc })
+    }
+
+    /// Returns a checksum of the record and its output.
+    pub(super) fn checksum(&self) -> u32 {
+        u32::from_le_bytes(array(&self.encode(), 0))
     }
 
     pub(super) fn weight(&self) -> u64 {

@@ -2,6 +2,7 @@
 
 mod crash;
 mod maintenance;
+mod merge;
 mod model;
 mod pages;
 mod retention;

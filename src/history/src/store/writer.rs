@@ -18,10 +18,11 @@ use super::tables::{
     BareRow, ENDS, EndKey, JOBS, JobRecord, Meta, ROW_OVERHEAD, RowKey, encode_row, end_key,
     end_of, key_of, weight, write_meta,
 };
+use super::transfer::Section;
 use crate::history::audit_entry::AuditEntry;
 use crate::history::change::Change;
 use crate::history::retention::Limits;
-use crate::id::{JobName, LogIndex};
+use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::model::execution::Execution;
 use crate::time::Wall;
 
@@ -107,6 +108,22 @@ impl<'t> Writer<'t> {
         }
         let job = self.put_for(execution)?;
         self.drop_excess(execution, job)
+    }
+
+    /// Deletes one record or audit entry, if it is there.
+    pub(super) fn remove(
+        &mut self,
+        section: &Section,
+        id: ExecutionId,
+    ) -> Result<(), HistoryError> {
+        let Section::Job(name) = section else { return self.audit_log.delete(id, &mut self.meta) };
+        self.sweep()?;
+        if let Some(job) = self.job(name)?
+            && let Some(row) = self.take(key_of(job, id))?
+        {
+            self.discount(name, 1, row.weight())?;
+        }
+        Ok(())
     }
 
     /// Adds a record, or replaces the one with its id. It deletes nothing else.
@@ -249,14 +266,23 @@ impl<'t> Writer<'t> {
             let key = if excess > 0 {
                 self.oldest_run(job)?
             } else if reruns > self.limits.rows_per_job {
-                self.reruns.earliest(key_of(job, added.id))?
+                let earliest = self.reruns.earliest(key_of(job, added.id))?;
+                earliest.inspect(|key| self.unsettle(LogIndex(key.1)))
             } else {
                 None
             };
             let Some(key) = key else { return Ok(dropped) };
             self.drop_run(key)?;
         }
+        // Any record of the job may be over the limit still.
+        self.unsettle(self.meta.upto.unwrap_or_default());
         Ok(most)
+    }
+
+    /// Notes that the deletion of a record of the entry `index` has depended on older records, in
+    /// which servers can differ. Deleting the first records of a job over its limit does not.
+    fn unsettle(&mut self, index: LogIndex) {
+        self.meta.unsettled = self.meta.unsettled.max(index);
     }
 
     /// Returns the first record of a job that does not belong to a step.

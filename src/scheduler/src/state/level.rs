@@ -277,6 +277,11 @@ impl Level {
     #[doc(hidden)]
     pub const BACKUP_AGE: Self = Self(12);
 
+    /// The first level whose servers merge a received history into their own, and send only what
+    /// another server lacks.
+    #[doc(hidden)]
+    pub const MERGED_HISTORIES: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

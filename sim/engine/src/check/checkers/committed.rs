@@ -78,6 +78,7 @@ impl Checkers {
     /// Follows the history after an entry, and runs the checkers of single commands.
     fn check_command(&mut self, before: &State, made: AppliedEntry<'_>, entry: &Stamped) {
         let (AppliedEntry { index, state, changes, .. }, early_max) = (made, self.early_max());
+        let known_limits = self.known_limits();
         let (judge, coverage) = (&mut self.judge, &mut self.situations.coverage);
         for bound in self.model.history.apply(self.setup.history, index, changes) {
             coverage.note(match bound {
@@ -87,9 +88,9 @@ impl Checkers {
             });
         }
         self.step_runs.on_entry(judge, (&self.model.actual, &made), entry);
-        let rerun = (&entry.command, self.setup.history);
+        let rerun = (&entry.command, known_limits);
         self.step_runs.check_reruns(judge, (&self.model.actual, &made), rerun);
-        self.step_runs.check_links(judge, &self.model.actual, self.setup.history);
+        self.step_runs.check_links(judge, &self.model.actual, known_limits);
         self.fleet.on_entry(judge, (&self.model, &made), early_max);
         self.transactions.on_entry(judge, (before, &made), entry);
         self.requests.on_entry(judge, (&self.model.actual, &made), entry);

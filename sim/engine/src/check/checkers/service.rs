@@ -80,7 +80,7 @@ impl Checkers {
 
     /// A client with `state` has planned a rerun of all jobs from `since` on.
     pub(crate) fn on_rerun_plan(&mut self, (state, since): (&State, Wall), plan: &RerunPlan) {
-        if self.has_log() && self.setup.history == Default::default() {
+        if self.has_log() && self.known_limits() == Default::default() {
             self.step_runs.check_rerun_plan(&mut self.judge, (state, since), plan);
         }
     }

@@ -24,6 +24,8 @@ use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]
 pub(crate) struct ExecutionLists {
+    /// Whether the records of a server are unknown from now on.
+    pub(crate) is_off: bool,
     count: Count,
     asked: BTreeMap<OpId, Question>,
     /// Answers that wait, because the entry that they show may not be known to be committed.
@@ -55,6 +57,7 @@ enum Shown {
 impl ExecutionLists {
     pub(crate) fn new() -> Self {
         Self {
+            is_off: false,
             count: Count::new("lists of executions"),
             asked: BTreeMap::new(),
             answered: Vec::new(),
@@ -95,7 +98,9 @@ impl ExecutionLists {
             | Answer::Lost
             | Answer::Silence => return,
         };
-        self.answered.push((at, op, question, shown));
+        if !self.is_off {
+            self.answered.push((at, op, question, shown));
+        }
     }
 
     /// The entry at `index` was applied to the reference model.

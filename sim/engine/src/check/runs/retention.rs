@@ -10,11 +10,13 @@ use crate::check::violations::{Count, Judge, Verdict};
 #[derive(Debug)]
 pub(crate) struct Retention {
     count: Count,
+    /// Whether log and limits no longer determine the histories: they have gaps, or other limits.
+    pub(crate) may_differ: bool,
 }
 
 impl Retention {
     pub(crate) fn new() -> Self {
-        Self { count: Count::new("retention") }
+        Self { count: Count::new("retention"), may_differ: false }
     }
 
     /// The history on `host` includes the entry `upto`, and has this many records and bytes.

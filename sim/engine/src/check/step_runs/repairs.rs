@@ -220,11 +220,12 @@ impl StepRuns {
         judge: &mut Judge,
         id: ExecutionId,
         setup: &Setup,
+        has_all_records: bool,
     ) -> Option<()> {
         let (piece, first) = self.repairs.attempts.get(&id)?;
         self.repairs.pieces.get_mut(piece)?.get_mut(first)?.has_started = true;
         let own = self.repairs.pieces.get(piece)?.get(&id)?;
-        if !setup.is_careful || setup.history != Default::default() {
+        if !setup.is_careful || !has_all_records {
             return None;
         }
         let wrong = self.repairs.wrong_start(piece, own, setup)?;

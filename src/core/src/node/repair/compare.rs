@@ -23,6 +23,8 @@ pub(super) struct Comparison {
     own: Option<Digests>,
     /// The digests of each other server, and whether they were counted.
     others: BTreeMap<NodeId, (Digests, bool)>,
+    /// The voters that had another state, and another history, without a majority for either side.
+    disputed: [BTreeSet<NodeId>; 2],
     pub(super) comparisons: u64,
     pub(super) differences: u64,
 }
@@ -41,23 +43,41 @@ impl Comparison {
         self.others.values().filter_map(|it| Some(it.0.history?.after)).max().unwrap_or_default()
     }
 
+    /// Returns whether the last comparison has left a dispute that still stands. One ends when the
+    /// other server is no voter any more. One about the history also ends when either side
+    /// `is_repaired`. An idle or single server makes no further comparison that could end it.
+    pub(super) fn is_disputed(
+        &mut self,
+        me: NodeId,
+        voters: &BTreeSet<NodeId>,
+        is_repaired: &dyn Fn(NodeId) -> bool,
+    ) -> bool {
+        let [states, histories] = &mut self.disputed;
+        states.retain(|id| voters.contains(id));
+        histories.retain(|id| voters.contains(id) && !is_repaired(*id) && !is_repaired(me));
+        !states.is_empty() || !histories.is_empty()
+    }
+
     /// Returns the verdicts on the state and on the history; `None` with nothing to compare.
     pub(super) fn judge(&mut self, me: NodeId, voters: &BTreeSet<NodeId>) -> Option<[Verdict; 2]> {
         self.others.retain(|id, _| voters.contains(id));
         let own = self.own?;
         let (mut states, mut histories) = (Vec::new(), Vec::new());
         let scope = |it: &Digests| it.history.map(|it| (it.limits, it.after));
-        for (other, is_counted) in self.others.values_mut().filter(|it| it.0.index == own.index) {
+        let mut differing = [BTreeSet::new(), BTreeSet::new()];
+        for (id, (other, is_counted)) in
+            self.others.iter_mut().filter(|it| it.1.0.index == own.index)
+        {
             let is_comparable = scope(other) == scope(&own);
+            let differs = [other.state != own.state, is_comparable && other.history != own.history];
+            differing.iter_mut().zip(differs).for_each(|(ids, it)| ids.extend(it.then_some(*id)));
             states.push(other.state);
             if is_comparable {
                 histories.extend(other.history.map(|it| it.digest));
             }
             if !std::mem::replace(is_counted, true) {
                 self.comparisons += 1;
-                self.differences += u64::from(
-                    other.state != own.state || (is_comparable && other.history != own.history),
-                );
+                self.differences += u64::from(differs.contains(&true));
             }
         }
         let verdict = |own: u32, others: &[u32]| {
@@ -84,7 +104,14 @@ impl Comparison {
             // A late digest must not condemn the data that replaces this.
             self.own = None;
         }
-        (!states.is_empty()).then_some(verdicts)
+        if states.is_empty() {
+            return None;
+        }
+        for (ids, verdict) in differing.iter_mut().zip(verdicts) {
+            ids.retain(|_| verdict == Verdict::Disputed);
+        }
+        self.disputed = differing;
+        Some(verdicts)
     }
 }
 
@@ -111,5 +138,17 @@ mod tests {
             let found = comparison.judge(NodeId(1), &(1..=voters).map(NodeId).collect());
             assert_eq!(found.map(|it| it[0]), verdict, "{voters} {others:?}");
         }
+    }
+
+    #[test]
+    fn a_dispute_ends_without_another_comparison() {
+        let (me, voters) = (NodeId(1), |ids: [u64; 2]| ids.map(NodeId).into());
+        let mut comparison = Comparison::default();
+        comparison.on_own(Digests { index: LogIndex(9), state: 7, history: None });
+        comparison.on_other(NodeId(2), Digests { index: LogIndex(9), state: 8, history: None });
+        comparison.judge(me, &voters([1, 2]));
+        assert!(comparison.is_disputed(me, &voters([1, 2]), &|_| false));
+        assert!(comparison.is_disputed(me, &voters([1, 2]), &|_| true), "no gap repairs a state");
+        assert!(!comparison.is_disputed(me, &voters([1, 3]), &|_| false), "it is replaced");
     }
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a log segment or the snapshot, while the node runs | a new snapshot from memory |
 //! | the snapshot that the log needs, at a start | [fetched](fetch); then the node starts again |
-//! | a gap in the history | fetched, or merged from several servers, or reported as lost |
+//! | a gap in the history | what other servers have is merged; the rest is reported as lost |
 //! | a history that [differs](compare) from that of a majority | fetched |
 //! | a state that differs from that of a majority | the node rejoins under a new id |
 
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::compare::{Comparison, Verdict};
-use self::fetch::Fetch;
+use self::fetch::{Fetch, SnapshotRules};
 use super::peers::Peers;
 use super::peers::message::Hello;
 use super::repair_io::{
@@ -34,6 +34,7 @@ pub(super) enum RepairEffect {
     Send(NodeId, RepairMessage),
     DiscardEntries(Option<LogIndex>),
     RewriteSnapshot,
+    Snapshots(SnapshotRules),
     /// Start again with the same id.
     Restart,
     /// Start again with a new id, for this reason.
@@ -103,6 +104,16 @@ impl Repair {
             self.task(RepairTask::Admitted);
         }
         self.run_fetch(now, peers, replica);
+        let is_repaired = |id: NodeId| {
+            let health = if id == peers.id() {
+                Some(self.health)
+            } else {
+                peers.hello_of(id).and_then(|it| it.storage)
+            };
+            health.is_some_and(|it| it.has_gap)
+        };
+        self.health.differs =
+            self.comparison.is_disputed(peers.id(), &replica.raft().voters, &is_repaired);
     }
 
     /// Returns the task to calculate digests, if `state` is the first of an interval. `before` is
@@ -129,10 +140,9 @@ impl Repair {
             // The part `storage` times the work.
             RepairEvent::Began(_) | RepairEvent::Progress(_) | RepairEvent::Ended(_) => {}
             RepairEvent::HistoryGap(has_gap) => self.on_new_gap(has_gap),
-            RepairEvent::Wants(number, wanted) => self.on_wanted(now, number, wanted),
-            RepairEvent::Served(peer, number, offer) => {
-                self.send(peer, RepairMessage::Answer(number, offer))
-            }
+            RepairEvent::Wants(number, wanted) => self.on_wanted(now, number, wanted, peers),
+            RepairEvent::Served(peer, number, offer) => self.answer(peer, number, offer, peers),
+            RepairEvent::Merged(number) => self.on_merged(number),
             RepairEvent::RewriteSnapshot => self.effects.push_back(RepairEffect::RewriteSnapshot),
             RepairEvent::SnapshotFetched => self.effects.push_back(RepairEffect::Restart),
             RepairEvent::Digests(digests) => {
@@ -162,9 +172,12 @@ impl Repair {
             return;
         }
         match message {
-            RepairMessage::Ask(number, Wanted::History(least, _) | Wanted::Snapshot(least))
-                if replica.raft().applied < Some(least) =>
-            {
+            RepairMessage::Ask(
+                number,
+                Wanted::History(least, _)
+                | Wanted::Snapshot(least)
+                | Wanted::SnapshotRest(least, ..),
+            ) if replica.raft().applied < Some(least) => {
                 self.send(from, RepairMessage::Answer(number, Offer::Later));
             }
             RepairMessage::Ask(number, wanted) => {
@@ -192,7 +205,6 @@ impl Repair {
         let Some(verdicts) = self.comparison.judge(peers.id(), &replica.raft().voters) else {
             return;
         };
-        self.health.differs = verdicts.contains(&Verdict::Disputed);
         match verdicts {
             // Snapshot and log may both be the cause, and the majority has all that is committed.
             [Verdict::Wrong, _] => self

@@ -12,6 +12,7 @@
 //! - Changes are output in the order of the log, each once in the life of a process.
 //! - The changes that are output before a snapshot or a read cover every entry that is applied by
 //!   then.
+//! - No output covers an entry whose changes are not queued yet: the store would skip them.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -52,6 +53,8 @@ pub(crate) struct HistoryQueue {
     bytes: u64,
     /// Total size of `fresh`.
     fresh_bytes: u64,
+    /// The changes of all entries up to this one have been queued.
+    reached: Option<LogIndex>,
     /// The last log entry that was covered by an output.
     upto: Option<LogIndex>,
     pace: Pace,
@@ -70,6 +73,8 @@ enum Pace {
 impl HistoryQueue {
     /// Queues the history changes of an applied entry.
     pub(crate) fn push(&mut self, index: LogIndex, changes: Vec<Change>) {
+        debug_assert!(self.upto < Some(index), "no output has covered entry {index} yet");
+        self.reach(index);
         for change in changes {
             let weight = weight(&change);
             self.bytes += weight;
@@ -78,32 +83,34 @@ impl HistoryQueue {
         }
     }
 
-    /// Returns the changes that were collected since the last output, if there are any. `applied`
-    /// is the last entry that is applied.
-    pub(crate) fn hand_out(&mut self, applied: LogIndex) -> Option<Output> {
-        self.take(applied, Must::Carry)
+    /// Notes that the changes of all entries up to `index` have been queued.
+    pub(crate) fn reach(&mut self, index: LogIndex) {
+        self.reached = self.reached.max(Some(index));
     }
 
-    /// Returns the collected changes, so that the store covers the entry `index` before the next
-    /// output. The engine must have reported everything that was applied up to that entry.
-    pub(crate) fn cover(&mut self, index: LogIndex) -> Option<Output> {
-        self.take(index, Must::Know)
+    /// Returns the changes that were collected since the last output, if there are any.
+    pub(crate) fn hand_out(&mut self) -> Option<Output> {
+        self.take(Must::Carry)
+    }
+
+    /// Returns the collected changes, so that the store covers the entry that was reached last.
+    pub(crate) fn cover(&mut self) -> Option<Output> {
+        self.take(Must::Know)
     }
 
     /// Returns the outputs by which the store is read, as of the last applied entry.
     pub(crate) fn read(
         &mut self,
-        applied: LogIndex,
         id: RequestId,
         query: Query,
     ) -> impl Iterator<Item = Output> + use<> {
-        self.hand_out(applied).into_iter().chain([Output::ReadHistory { id, query }])
+        self.hand_out().into_iter().chain([Output::ReadHistory { id, query }])
     }
 
-    /// Returns the changes to output, up to and including the entry `applied`. `None` if there are
-    /// no changes, unless the store `must` know that the log has reached that entry.
-    fn take(&mut self, applied: LogIndex, must: Must) -> Option<Output> {
-        let upto = self.fresh.last().map_or(applied, |(index, _)| applied.max(*index));
+    /// Returns the changes to output. `None` if there are none, unless the store `must` know how
+    /// far the log has come.
+    fn take(&mut self, must: Must) -> Option<Output> {
+        let upto = self.reached?;
         let is_news = match must {
             Must::Know => self.upto < Some(upto),
             Must::Carry => false,
@@ -227,19 +234,22 @@ mod tests {
     #[test]
     fn a_read_sees_what_was_applied_and_a_snapshot_is_always_announced() {
         let mut queue = HistoryQueue::default();
-        assert!(queue.hand_out(LogIndex(1)).is_none(), "nothing has changed");
+        queue.reach(LogIndex(1));
+        assert!(queue.hand_out().is_none(), "nothing has changed");
         for (index, changes) in [forget(2), forget(3)] {
             queue.push(index, changes);
         }
         let (job, open) = (JobName::new("a").unwrap(), Vec::new());
         let query = Query { job, open, select: Select::Ended { after: None } };
-        let outputs: Vec<Output> = queue.read(LogIndex(4), RequestId(7), query).collect();
+        queue.reach(LogIndex(4));
+        let outputs: Vec<Output> = queue.read(RequestId(7), query).collect();
         let [history, Output::ReadHistory { id: RequestId(7), .. }] = outputs.as_slice() else {
             panic!("{outputs:?}")
         };
         assert_eq!(covers(history), (4, 2));
-        assert_eq!(queue.cover(LogIndex(5)).as_ref().map(covers), Some((5, 0)));
-        assert!(queue.cover(LogIndex(5)).is_none(), "the store knows it");
+        queue.reach(LogIndex(5));
+        assert_eq!(queue.cover().as_ref().map(covers), Some((5, 0)));
+        assert!(queue.cover().is_none(), "the store knows it");
     }
 
     #[test]

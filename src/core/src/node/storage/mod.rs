@@ -41,7 +41,7 @@ use self::watchdog::Watchdog;
 use crate::codec::record::{Record, Recovered};
 use crate::codec::{DecodeError, encode};
 use crate::dispatch::agent::{self, Agent};
-use crate::id::{ClusterId, LogIndex, NodeId, WriteId};
+use crate::id::{ClusterId, NodeId, WriteId};
 use crate::membership::formation::Pledge;
 use crate::node::io::{Input, Output};
 use crate::time::Mono;
@@ -217,10 +217,10 @@ impl Storage {
         self.queue.is_idle()
     }
 
-    /// Returns the outputs of a turn: the changes of the execution history up to the entry
-    /// `applied`, and the next group of records.
-    pub(super) fn flush(&mut self, applied: LogIndex, agent: &Agent) -> Vec<Output> {
-        let history = self.history.hand_out(applied);
+    /// Returns the outputs of a turn: the changes of the execution history, and the next group of
+    /// records.
+    pub(super) fn flush(&mut self, agent: &Agent) -> Vec<Output> {
+        let history = self.history.hand_out();
         if self.queue.wants_checkpoint(agent.results_len()) {
             self.queue.push_checkpoint(self.facts.checkpoint(agent));
         }
@@ -340,7 +340,7 @@ mod tests {
     fn write(storage: &mut Storage, agent: &Agent, disk: &mut MemoryDisk) -> Vec<After> {
         let mut after = Vec::new();
         loop {
-            let outputs = storage.flush(LogIndex(0), agent);
+            let outputs = storage.flush(agent);
             let [Output::Persist { write, records }] = outputs.as_slice() else { return after };
             disk.write(records, None).unwrap();
             disk.finish();
@@ -355,7 +355,7 @@ mod tests {
         let met = Met { boot: Boot(3), nonce: 7, addr: "b:6868".to_owned() };
         storage.keep_cluster(ClusterId(5));
         storage.keep_met(NodeId(2), met.clone());
-        let execution = ExecutionId { claim: LogIndex(7), slot: 0 };
+        let execution = ExecutionId { claim: crate::id::LogIndex(7), slot: 0 };
         storage.keep_run(agent::Fact::Starting {
             job: None,
             term: Term(1),

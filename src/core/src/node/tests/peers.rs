@@ -4,7 +4,9 @@ use super::*;
 use crate::codec::{decode, encode};
 use crate::consensus::{PeerLogState, Trust};
 use crate::node::message::{Envelope, Hello, Message};
+use crate::node::repair_io::{RepairMessage, Wanted};
 use crate::node::request::MemberStatus;
+use crate::node::storage::After;
 
 impl Bench {
     /// Connects a peer, which sends its Hello. By default it is a newly installed server; `change`
@@ -179,4 +181,46 @@ fn a_run_waits_for_a_node_that_is_about_to_take_orders() {
     assert_eq!(bench.error(id), None, "it has not made the cluster durable yet");
     bench.await_reply(id);
     assert!(refused(&mut bench, id), "it never does");
+}
+
+/// The engine reports its last applied entry before the node has taken the effects of the entries.
+#[test]
+fn the_end_of_a_served_session_does_not_overtake_changes_of_the_history() {
+    let mut bench = Bench::start();
+    let session = bench.meet(1, "s1", |_| ());
+    let peer = NodeId::derive(&NodeName::new("s1").unwrap(), Incarnation(1));
+    let Bench { node, now, .. } = &mut bench;
+    node.repair.set_interval(Some(Duration::ZERO));
+    let ask = RepairMessage::Ask(1, Wanted::More);
+    node.repair.on_message(now.mono, peer, ask, &node.peers, &node.replica);
+    assert!(node.repair.poll_effect().is_some(), "the peer is served");
+
+    let (before, by) = (node.replica.applied(), Arc::default());
+    let request = Request::WriteBy(by, Write::PutJob(spec("a")));
+    node.push(*now, Input::Request { id: RequestId(1), request });
+    node.run(*now);
+    let mut outputs = std::iter::from_fn(|| node.poll_output());
+    let Some(Output::Persist { write, .. }) =
+        outputs.find(|it| matches!(it, Output::Persist { .. }))
+    else {
+        panic!("nothing is written")
+    };
+    for after in node.storage.on_persisted(write) {
+        if let After::Engine(write) = after {
+            node.replica.with(|engine| engine.on_persisted(write));
+        }
+    }
+    node.replica.run(now.mono);
+    assert!(node.replica.applied() > before);
+
+    node.push(*now, Input::Disconnected { session, reason: String::new() });
+    node.run(*now);
+    let (mut covered, mut count) = (before, 0);
+    while let Some(output) = node.poll_output() {
+        if let Output::History { upto, changes } = output {
+            assert!(changes.iter().all(|it| it.0 > covered), "the store skips {changes:?}");
+            (covered, count) = (upto, count + changes.len());
+        }
+    }
+    assert_eq!(count, 1, "the audit entry of the job");
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::id::LogIndex;
 use crate::node::Node;
 use crate::node::io::Output;
 use crate::node::peers::message::Message;
@@ -31,10 +30,10 @@ impl Node {
         match effect {
             RepairEffect::Task(task) => {
                 // The store hears only of entries with changes, but a transfer names any entry.
-                if let (RepairTask::Serve(..) | RepairTask::Take(..), Some(applied)) =
-                    (&task, self.replica.raft().applied)
+                if let RepairTask::Serve(..) | RepairTask::Take(..) | RepairTask::AssignStrays(..) =
+                    task
                 {
-                    self.outputs.extend(self.storage.history_mut().cover(applied));
+                    self.outputs.extend(self.storage.history_mut().cover());
                 }
                 self.outputs.push_back(Output::Repair(task));
             }
@@ -46,6 +45,10 @@ impl Node {
             }
             RepairEffect::DiscardEntries(last) => self.replica.with(|it| it.discard_entries(last)),
             RepairEffect::RewriteSnapshot => self.replica.with(|it| it.rewrite_snapshot()),
+            RepairEffect::Snapshots(rules) => self.replica.with(|it| {
+                it.postpone_snapshots(rules.is_postponed);
+                it.restrict_snapshots(rules.receivers);
+            }),
             RepairEffect::Restart => self.lifecycle.end_for_repair(Output::Restart, &self.agent),
             RepairEffect::Rejoin(reason) => {
                 let Some(cluster) = self.storage.cluster() else { return };
@@ -56,13 +59,13 @@ impl Node {
         }
     }
 
-    /// Has digests calculated if they are due. The history has to be exactly at the entry `index`
-    /// then, so this comes before the changes of the next one.
-    pub(super) fn begin_comparison(&mut self, index: LogIndex, before: Wall, state: Arc<State>) {
+    /// Has digests calculated if they are due. The history has to be exactly at the entry of
+    /// `state` then, so this comes before the changes of the next one.
+    pub(super) fn begin_comparison(&mut self, before: Wall, state: Arc<State>) {
         if self.replica.raft().members.len() > 1
             && let Some(task) = self.repair.digest_task(before, state)
         {
-            self.outputs.extend(self.storage.history_mut().hand_out(index));
+            self.outputs.extend(self.storage.history_mut().hand_out());
             self.outputs.push_back(Output::Repair(task));
         }
     }

@@ -5,25 +5,20 @@ use std::sync::Arc;
 
 use cronclave_consensus::raft::stored_log::index_in;
 use cronclave_core::codec::record::Recovered;
-use cronclave_core::history::change::Change;
 use cronclave_core::id::{LogIndex, NodeId};
-use cronclave_core::node::repair_io::{Chunk, Digests, Offer, RepairEvent, RepairTask, Wanted};
+use cronclave_core::node::repair_io::{Digests, Offer, RepairEvent, RepairTask, Wanted};
 use cronclave_core::state::State;
 use cronclave_history::store::{Gap, HistoryError};
 
 use super::Worker;
-use crate::files::{damage, is_full};
 use crate::findings::{Reporter, locked};
 use crate::history::checked_file::PageCheck;
 use crate::history::files::{HistoryFiles, Opened};
 use crate::history::free_space::Room;
-use crate::history::transfers::{Journal, NewHistory, NewSnapshot, Source, Target};
+use crate::history::transfers::{Merge, NewSnapshot, Source};
 use crate::history::{ArchiveError, ArchiveEvent};
-use crate::replaced_data::{make_room, remove_damaged};
+use crate::replaced_data::make_room;
 use crate::snapshot_files::SnapshotFiles;
-
-/// With more changes during a transfer, the node has to hold further ones back.
-const JOURNAL_LEN_MAX: u64 = 64 << 20;
 
 /// If a command still fails after this many repairs, the cause is not the file.
 const IN_A_ROW_MAX: u32 = 3;
@@ -36,30 +31,22 @@ const ATTEMPTS_PER_SNAPSHOT: u64 = 7;
 
 /// The state of the repairs.
 pub(super) struct Repairs {
-    files: HistoryFiles,
+    pub(super) files: HistoryFiles,
     report: Reporter,
-    /// The entry that a missing snapshot has to cover.
-    lacks_snapshot: Option<LogIndex>,
+    /// The snapshot that this server lacks.
+    pub(super) snapshot: Option<NewSnapshot>,
     /// The gap of which the node knows.
     announced: Gap,
     pub(super) accepts_gap: bool,
     /// The number of repairs since a command has succeeded.
     pub(super) in_a_row: u32,
-    /// The transfers to other servers and from one, with their numbers.
+    /// The transfers to other servers, with their numbers.
     sources: BTreeMap<NodeId, (u64, Source)>,
-    target: Option<(u64, Target)>,
+    /// The number of the transfer from another server, and its state if it is that of a history.
+    pub(super) fetching: Option<u64>,
+    pub(super) merge: Option<Merge>,
     /// A clone exists while digests are being calculated.
     digesting: Arc<()>,
-}
-
-impl Repairs {
-    /// Keeps applied changes for the history that is being fetched. Returns whether there is room
-    /// for more.
-    pub(super) fn keeps(&mut self, changes: &[(LogIndex, Change)]) -> bool {
-        let Some((_, Target::History(new))) = &mut self.target else { return true };
-        new.since.add(changes);
-        new.since.len <= JOURNAL_LEN_MAX
-    }
 }
 
 impl Worker {
@@ -76,22 +63,28 @@ impl Worker {
         locked(&worker.queue.file).clone_from(&worker.space.file);
         let lacks_snapshot =
             if log.snapshot.is_none() { index_in(log.purged.as_ref()) } else { None };
-        let (announced, accepts_gap, in_a_row, sources, target, digesting) = Default::default();
+        let snapshot = lacks_snapshot.map(|least| NewSnapshot {
+            files: SnapshotFiles::at(files.snapshots.clone()),
+            least,
+            received: None,
+        });
+        let (announced, accepts_gap, in_a_row, sources, digesting) = Default::default();
         worker.repairs = Some(Repairs {
             files,
             report,
-            lacks_snapshot,
+            snapshot,
             announced,
             accepts_gap,
             in_a_row,
             sources,
-            target,
+            fetching: None,
+            merge: None,
             digesting,
         });
         Ok(worker)
     }
 
-    fn emit(&self, event: RepairEvent) {
+    pub(super) fn emit(&self, event: RepairEvent) {
         if let Some(repairs) = &self.repairs {
             (repairs.report)(event);
         }
@@ -116,7 +109,7 @@ impl Worker {
         if self.look_for_room(0)? != Room::Enough {
             return Ok(false);
         }
-        self.abort_fetch()?;
+        self.end_fetch();
         let Some(repairs) = &mut self.repairs else { return Ok(true) };
         repairs.in_a_row += 1;
         repairs.files.mark(&reason)?;
@@ -149,26 +142,25 @@ impl Worker {
         self.space.file.as_ref().map_or(Ok(()), |file| check.conclude(file))
     }
 
-    /// Continues with an empty history at `upto`, if the disk has no room for both the history and
-    /// its copy of `len` bytes in the snapshot. A new snapshot frees that room, and the history is
-    /// then fetched without a copy. Returns whether it does so.
+    /// Continues at `upto` with a gap, if the disk has no room for both the history and its copy of
+    /// `len` bytes in the snapshot. What is missing is then fetched, and a new snapshot frees the
+    /// room of the copy. Returns whether it does so.
     pub(super) fn skip_copy(&mut self, upto: LogIndex, len: u64) -> Result<bool, HistoryError> {
-        self.abort_fetch()?;
-        let Some(Repairs { files, .. }) = &self.repairs else { return Ok(false) };
-        if len < SKIPPED_LEN_MIN || self.space.room(0)? != Room::Enough {
+        if self.repairs.is_none() || len < SKIPPED_LEN_MIN || self.space.room(0)? != Room::Enough {
             return Ok(false);
         }
-        let mut new = files.create_new()?;
-        new.distrust(upto)?;
-        self.switch_to(files.install(new)?).map(|()| true)
+        if self.store.upto() < Some(upto) {
+            self.store.distrust(upto)?;
+        }
+        self.commit().map(|()| true)
     }
 
     pub(super) fn perform(&mut self, task: &RepairTask) -> Result<(), HistoryError> {
         let Some(repairs) = &mut self.repairs else { return Ok(()) };
         match task {
-            RepairTask::Fetch(number) => self.begin_fetch(*number)?,
+            RepairTask::Fetch(number) => self.begin_fetch(*number),
             RepairTask::Take(number, chunk) => self.take(*number, chunk)?,
-            RepairTask::Abort => self.abort_fetch()?,
+            RepairTask::Abort => self.end_fetch(),
             RepairTask::Serve(peer, _, Wanted::Nothing) => drop(repairs.sources.remove(peer)),
             RepairTask::Serve(peer, number, wanted) => {
                 let offer = self.serve(*peer, *number, wanted)?;
@@ -184,6 +176,7 @@ impl Worker {
                     .note(&"the execution history differs from that of a majority");
                 self.store.distrust(self.store.upto().unwrap_or_default())?;
             }
+            RepairTask::AssignStrays(state, index) => self.assign_strays(state, *index)?,
             RepairTask::Admitted => {
                 if let Err(error) = make_room(&repairs.files.dir) {
                     tracing::warn!(%error, "cannot remove the old data of this node");
@@ -193,112 +186,13 @@ impl Worker {
         Ok(())
     }
 
-    fn begin_fetch(&mut self, number: u64) -> Result<(), HistoryError> {
-        let Some(repairs) = &mut self.repairs else { return Ok(()) };
-        let (wanted, target) = match (repairs.lacks_snapshot, self.store.upto()) {
-            (Some(least), _) => {
-                let files = SnapshotFiles::at(repairs.files.snapshots.clone());
-                (
-                    Wanted::Snapshot(least),
-                    Some(Target::Snapshot(Box::new(NewSnapshot { files, least, received: None }))),
-                )
-            }
-            (None, Some(asked_at)) if !self.store.gap().is_empty() => {
-                let new = NewHistory {
-                    store: None,
-                    import: Default::default(),
-                    asked_at,
-                    since: Journal::default(),
-                };
-                (
-                    Wanted::History(asked_at, self.store.gap().clone()),
-                    Some(Target::History(Box::new(new))),
-                )
-            }
-            (None, _) => (Wanted::Nothing, None),
-        };
-        repairs.files.discard_new()?;
-        repairs.target = target.map(|target| (number, target));
-        self.emit(RepairEvent::Wants(number, wanted));
-        Ok(())
-    }
-
-    pub(super) fn abort_fetch(&mut self) -> Result<(), HistoryError> {
-        let Some(repairs) = &mut self.repairs else { return Ok(()) };
-        let Some((number, _)) = repairs.target.take() else { return Ok(()) };
-        repairs.files.discard_new()?;
-        // Changes beyond the limit of the journal were not confirmed.
-        self.store.upto().into_iter().for_each(|upto| (self.report)(ArchiveEvent::Kept { upto }));
-        self.announce_gap();
-        self.emit(RepairEvent::Wants(number, Wanted::Nothing));
-        Ok(())
-    }
-
-    fn take(&mut self, number: u64, chunk: &Chunk) -> Result<(), HistoryError> {
-        let Some(Repairs { target: Some((known, target)), files, .. }) = &mut self.repairs else {
-            return Ok(());
-        };
-        let taken = match target {
-            _ if *known != number => return Ok(()),
-            Target::Snapshot(new) => match new.take(chunk) {
-                Ok(()) if chunk.is_last => {
-                    self.emit(RepairEvent::SnapshotFetched);
-                    return Ok(());
-                }
-                Err(error) if is_full(&error) => {
-                    remove_damaged(&files.dir).and(Err(error)).map_err(Into::into)
-                }
-                taken => taken.map_err(Into::into),
-            },
-            Target::History(_) => self.take_history(chunk),
-        };
-        match taken {
-            Ok(()) if !chunk.is_last => {
-                self.emit(RepairEvent::Wants(number, Wanted::More));
-                return Ok(());
-            }
-            Ok(()) => tracing::info!("fetched the execution history from another server"),
-            Err(HistoryError::Io(error)) if !is_full(&error) => {
-                return Err(HistoryError::Io(error));
-            }
-            Err(error) => tracing::warn!(%error, "cannot use the data of another server"),
-        }
-        self.abort_fetch()
-    }
-
-    fn take_history(&mut self, chunk: &Chunk) -> Result<(), HistoryError> {
-        let Some(Repairs { target: Some((_, Target::History(new))), files, report, .. }) =
-            &mut self.repairs
-        else {
-            return Ok(());
-        };
-        if chunk.upto < new.asked_at {
-            return Err(damage("it is older than requested").into());
-        }
-        if let Room::Short(reason) = self.space.room(super::WRITTEN_PER_GROUP)? {
-            // The other server has everything, so the copies here can make room.
-            if new.import.is_whole() {
-                remove_damaged(&files.dir)?;
-                report(RepairEvent::RewriteSnapshot);
-            }
-            return Err(HistoryError::Io(std::io::Error::new(
-                std::io::ErrorKind::StorageFull,
-                reason,
-            )));
-        }
-        let mut store = new.store.take().map_or_else(|| files.create_new(), Ok)?;
-        if !store.import(&mut new.import, chunk.upto, &chunk.bytes)? {
-            new.store = Some(store);
+    /// Assigns the records in the gap to the jobs of `state`, the one after the entry `index`.
+    fn assign_strays(&mut self, state: &State, index: LogIndex) -> Result<(), HistoryError> {
+        if !(state.applied()..=Some(index)).contains(&self.store.upto()) {
             return Ok(());
         }
-        store.apply(self.store.upto().unwrap_or_default(), &new.since.changes)?;
-        store.fill_gap(&self.store.view()?)?;
-        // The old file may have lost its name, so no error from here on can be ignored.
-        let installed = files.install(store).and_then(|opened| self.switch_to(opened));
-        installed.map_err(|error| HistoryError::Io(std::io::Error::other(error)))?;
-        // The snapshot may have a copy with the gap.
-        self.emit(RepairEvent::RewriteSnapshot);
-        Ok(())
+        let jobs = state.jobs().map(|job| (job.spec.name.clone(), job.created)).collect();
+        self.store.assign_strays(&jobs)
     }
 
     fn serve(&mut self, peer: NodeId, number: u64, wanted: &Wanted) -> Result<Offer, HistoryError> {
@@ -308,18 +202,26 @@ impl Worker {
         let known = *files.snapshots.findings.get();
         let mut source = match (wanted, sources.remove(&peer), known.snapshot) {
             (Wanted::More, Some((known, source)), _) if known == number => source,
+            (Wanted::MoreExcept(inventory), Some((known, Source::History(history, _))), _)
+                if known == number =>
+            {
+                Source::History(history, Some(inventory.clone()))
+            }
+            (Wanted::SnapshotRest(_, file, at), _, Some(own)) if *file == own => {
+                Source::Snapshot(SnapshotFiles::at(files.snapshots.clone()), own, *at)
+            }
             (Wanted::History(_, gap), ..) if gap.common(self.store.gap()) == *gap => {
                 return Ok(Offer::Useless);
             }
             (Wanted::History(least, _), ..) if self.store.upto() >= Some(*least) => {
-                Source::History(Box::new(self.store.view()?), Default::default())
+                Source::History(Box::new((self.store.view()?, Default::default())), None)
             }
-            (Wanted::Snapshot(least), None, Some(file))
+            (Wanted::Snapshot(least) | Wanted::SnapshotRest(least, ..), None, Some(file))
                 if file.index >= *least && !number.is_multiple_of(ATTEMPTS_PER_SNAPSHOT) =>
             {
                 Source::Snapshot(SnapshotFiles::at(files.snapshots.clone()), file, 0)
             }
-            (Wanted::Snapshot(_), ..) if !known.is_building => {
+            (Wanted::Snapshot(_) | Wanted::SnapshotRest(..), ..) if !known.is_building => {
                 report(RepairEvent::RewriteSnapshot);
                 return Ok(Offer::Later);
             }
@@ -341,7 +243,9 @@ impl Worker {
         if Arc::strong_count(&repairs.digesting) > 1 {
             return Ok(());
         }
-        self.store.apply(index, &[])?;
+        if !self.is_merging() {
+            self.store.apply(index, &[])?;
+        }
         let view = (self.store.upto() == Some(index)).then(|| self.store.view()).transpose()?;
         let (report, history, digesting) =
             (Arc::clone(&repairs.report), self.handle(), Arc::clone(&repairs.digesting));

@@ -98,6 +98,7 @@ impl Writer<'_> {
         let ((end, job, claim, slot), weight) = (first, row.weight());
         let (key, details) = ((job, claim, slot), &row.execution.course);
         self.oldest.next.pop();
+        self.unsettle(row.execution.id.claim);
         // These have indexes of their own, and take other records with them.
         if details.step.is_some() || details.workflow.is_some() || details.is_kept_as_rerun {
             self.sweep_job(job)?;

@@ -40,8 +40,8 @@ impl Found {
             self.add(
                 ("history_lost", Severity::Warning),
                 format!("the execution history on {nodes} has a gap, and no server offers a copy"),
-                "start any absent server. Jobs continue, but past runs may look as if they had not \
-                 run: check that before a rerun",
+                "start any absent server, and upgrade any of version 0.6.0. Jobs continue, but \
+                 past runs may look as if they had not run: check that before a rerun",
             );
         }
         if let Some(nodes) = nodes(|it| it.differs) {
