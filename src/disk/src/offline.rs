@@ -214,9 +214,8 @@ impl Offline {
             return Ok(None);
         };
         let owner = |set| set_aside_parts::owner_of_log(&self.path, set).map_err(DataDirError::Io);
-        let log = match self.node().ok().map(|node| self.recover(node)).transpose()? {
-            Some(Ok(log)) => log,
-            Some(Err(_)) | None => return owner(None),
+        let Some(Ok(log)) = self.node().ok().map(|node| self.recover(node)).transpose()? else {
+            return owner(None);
         };
         if !log.entries.is_empty() || log.snapshot.is_some() {
             return Ok(None);

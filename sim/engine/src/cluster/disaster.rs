@@ -312,7 +312,8 @@ impl Sim {
     }
 
     pub(super) fn check_start_after_recovery(&mut self, host: usize, spec: &LaunchSpec) {
-        let (now, is_recovered, is_old) = (self.wall(), self.is_recovered(), self.has_old_servers());
+        let (now, is_recovered, is_old) =
+            (self.wall(), self.is_recovered(), self.has_old_servers());
         let Some(disaster) = self.disaster.as_mut().filter(|_| !is_old) else { return };
         if is_recovered {
             // The server's state cannot be read during its own turn.

@@ -33,7 +33,7 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 44] = [
+pub const NAMES: [&str; 45] = [
     "agents_of_other_cluster",
     "catching_up",
     "certificate_ends",

@@ -41,7 +41,7 @@ use self::watchdog::Watchdog;
 use crate::codec::record::{Record, Recovered};
 use crate::codec::{DecodeError, encode};
 use crate::dispatch::agent::{self, Agent};
-use crate::id::{ClusterId, NodeId, WriteId};
+use crate::id::{ClusterId, LogIndex, NodeId, WriteId};
 use crate::membership::formation::Pledge;
 use crate::node::io::{Input, Output};
 use crate::time::Mono;
@@ -355,7 +355,7 @@ mod tests {
         let met = Met { boot: Boot(3), nonce: 7, addr: "b:6868".to_owned() };
         storage.keep_cluster(ClusterId(5));
         storage.keep_met(NodeId(2), met.clone());
-        let execution = ExecutionId { claim: crate::id::LogIndex(7), slot: 0 };
+        let execution = ExecutionId { claim: LogIndex(7), slot: 0 };
         storage.keep_run(agent::Fact::Starting {
             job: None,
             term: Term(1),
