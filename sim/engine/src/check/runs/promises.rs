@@ -66,13 +66,11 @@ impl Promises {
             execution.due < pause.from || pause.until.is_some_and(|until| until <= execution.due);
         let has_waited = execution.id.claim < applied.index;
         let is_on_time = execution.trigger == Trigger::Schedule && is_outside && !has_waited;
-        let is_called = execution.caller().is_some()
-            && before.pauses().get(&Scope::Job(execution.job.clone())).is_none();
         let is_allowed = Exemption::Forced.allows(execution.course.is_forced)
             || Exemption::BegunBeforePause
                 .allows(execution.attempt > 1 || execution.course.step.is_some())
             || Exemption::DueOutsidePause.allows(is_on_time)
-            || Exemption::CalledInPause.allows(is_called);
+            || Exemption::CalledInPause.allows(is_called(before, execution));
         self.pauses.check(judge, is_allowed, || {
             format!("entry {} starts {execution:?} during {pause:?}", applied.index)
         });
@@ -102,7 +100,10 @@ impl Promises {
         let mut jobs = before.job(&execution.job).into_iter().chain([&job]);
         if waits_to_begin(before, execution.id) && jobs.any(|it| is_paused(before, &it.spec)) {
             // A later step goes on. `same job` compares a first one with a job without steps.
-            self.pauses.check(judge, retries == 0 || execution.course.step.is_some(), || {
+            let is_allowed = retries == 0
+                || execution.course.step.is_some()
+                || Exemption::CalledInPause.allows(is_called(before, execution));
+            self.pauses.check(judge, is_allowed, || {
                 format!("{execution:?} has not begun, and its retry passes the pause")
             });
             return;
@@ -122,4 +123,9 @@ impl Promises {
     pub(crate) fn verdicts(&self, judge: &Judge) -> [Verdict; 2] {
         [self.pauses.verdict(judge), self.retries.verdict(judge)]
     }
+}
+
+/// Returns whether a workflow has called an execution whose job has no pause of its own.
+fn is_called(state: &State, execution: &Execution) -> bool {
+    execution.caller().is_some() && state.pauses().get(&Scope::Job(execution.job.clone())).is_none()
 }
