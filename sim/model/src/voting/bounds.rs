@@ -18,6 +18,9 @@ pub(super) struct Bounds {
     pub(super) terms: u8,
     /// Greatest number of entries that a crash takes from a log.
     pub(super) lost_entries: u8,
+    /// Whether a cut spares the first entry of each term, as it does in the real log. Otherwise a
+    /// search needs no commands to have entries that can be cut.
+    pub(super) seals_terms: bool,
     /// Greatest number of servers that gain or lose their vote in one change.
     pub(super) moved_voters: u32,
     /// Whether replies can be lost. Requests always can.
@@ -38,6 +41,7 @@ impl Bounds {
         begins_empty: false,
         terms: 2,
         lost_entries: 1,
+        seals_terms: false,
         moved_voters: 1,
         loses_replies: false,
         budget: NONE,

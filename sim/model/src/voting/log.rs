@@ -161,6 +161,14 @@ impl Log {
         self.common(other) == other.len
     }
 
+    /// Returns the length of the shortest prefix that ends in the same term as the whole log.
+    pub(super) fn begin_of_term(&self) -> u8 {
+        let last = self.entries().last().map(|it| it.term());
+        (1..=self.len())
+            .find(|len| Some(self.entries()[*len as usize - 1].term()) == last)
+            .unwrap_or(0)
+    }
+
     pub(super) fn end(&self) -> End {
         (self.entries().last().map_or(0, |it| it.term()), self.len)
     }

@@ -205,7 +205,8 @@ impl Voting {
             steps.extend(lens.map(|len| Step::Crash { id, len }));
         }
         if budget.cuts > 0 {
-            steps.extend((least..=len).map(|len| Step::Cut { id, len }));
+            let sealed = if self.bounds.seals_terms { server.log.begin_of_term() } else { 0 };
+            steps.extend((least.max(sealed)..=len).map(|len| Step::Cut { id, len }));
         }
         if budget.lost_disks > 0 {
             steps.push(Step::LoseDisk(id));

@@ -67,6 +67,15 @@ fn two_elections() {
     check("two elections", bounds, &[is::SETTLED_BY_LEADER]);
 }
 
+const TWO_ELECTIONS_AND_CUTS: Bounds =
+    Bounds { terms: 3, budget: Budget { commands: 1, cuts: 2, ..NONE }, ..PLAIN };
+
+#[test]
+fn two_elections_and_two_cuts() {
+    let bounds = Bounds { seals_terms: true, ..TWO_ELECTIONS_AND_CUTS };
+    check("two elections and two cuts", bounds, &[is::SETTLED_WITHOUT_QUORUM]);
+}
+
 #[test]
 fn first_election() {
     let bounds = Bounds { begins_empty: true, budget: Budget { cuts: 2, ..NONE }, ..PLAIN };
@@ -219,6 +228,14 @@ mod finds {
     fn a_voter_that_votes_like_a_learner() {
         let bounds = Bounds { terms: 3, budget: CHANGE, ..PLAIN };
         assert_found(weakened::ANY_SERVER_IGNORES_ITS_LOG, bounds, NOTHING_LOST);
+    }
+
+    /// The engines leave the seal to the writer of their log, so they fail like the model.
+    #[test]
+    fn a_cut_that_removes_the_first_entry_of_a_term() {
+        let model = || Voting::new(TWO_ELECTIONS_AND_CUTS, REAL);
+        let steps = search("a missing seal", model).expect_violation(NOTHING_LOST).steps;
+        Replay::new(&model()).take_all(&steps).unwrap();
     }
 
     /// The engines leave it to their driver to recognize a copy, so they fail like the model.

@@ -25,6 +25,9 @@
 //! - A vote is sealed before it counts as durable: a mark after it names it as synced. If a vote
 //!   were cut, the server could vote twice in one term, and two leaders could be elected. An entry
 //!   that is cut is fetched again.
+//! - The first entry of each term is sealed too, so a cut never lowers the last term of a log. That
+//!   entry commits those of earlier terms. Without it, the log of a deposed leader could count as
+//!   the longest, and replace committed entries that a majority still has.
 //! - After a failure, the steps can be repeated from any earlier one on: doing a step twice gives
 //!   the same file.
 //! - A segment is removed only after a newer one with the same data is synced, both its name and
@@ -64,7 +67,7 @@ use self::format::{
 use self::index::Frames;
 use self::ledger::{Ledger, OutOfOrder};
 use super::record::{Doubt, Record};
-use crate::id::{ClusterId, LogIndex, NodeId};
+use crate::id::{ClusterId, LogIndex, NodeId, Term};
 
 /// Size limits of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,6 +196,8 @@ pub struct LogWriter {
     /// The lowest segment that has not been removed.
     oldest: SegmentNumber,
     current: Option<Current>,
+    /// The term of the entry that was written last.
+    last_term: Option<Term>,
 }
 
 /// The segment at the end of the log.
@@ -241,6 +246,7 @@ impl LogWriter {
             ledger: Ledger::default(),
             oldest: SegmentNumber(1),
             current: None,
+            last_term: None,
         }
     }
 
@@ -297,6 +303,7 @@ impl LogWriter {
         // The whole batch first, since the writer cannot undo what it has taken.
         self.check(batch)?;
         let Some(first) = batch.first() else { return Ok(self.seal()) };
+        let begins_term = self.note_terms(batch);
         let mut plan = Plan::default();
         // With a mark before the records, and the end marker after them.
         plan.bytes.reserve(batch.iter().map(frame_len).sum::<u64>() as usize + 2 * MARK_LEN);
@@ -316,15 +323,29 @@ impl LogWriter {
         self.sync(&mut plan);
         self.sync_names(&mut plan);
         // Recovery cuts damage that no later mark names as synced. An entry that is cut is fetched
-        // again, but without its vote or its doubt a server could vote wrongly. So these two get a
-        // mark of their own, at the price of a second sync.
+        // again, but without its vote, its doubt or its last term a server could vote wrongly. So
+        // these get a mark of their own, at the price of a second sync.
         let is_sealed = |record: &Record| matches!(record, Record::Vote(_) | Record::Doubt(_));
-        if batch.iter().any(is_sealed) {
+        if begins_term || batch.iter().any(is_sealed) {
             self.put_seal(&mut plan);
         }
         // Last, so that a crash cannot keep the removal and lose the purge that allows it.
         self.remove_unneeded(&mut plan, number);
         Ok(plan.steps)
+    }
+
+    /// Returns whether `batch` has an entry whose term differs from that of the entry before it.
+    fn note_terms(&mut self, batch: &[Record]) -> bool {
+        // A log that continues a snapshot does not know the term at which that ends.
+        let mut is_continued = self.ledger.span.is_some();
+        let mut begins_term = false;
+        for record in batch {
+            is_continued |= matches!(record, Record::Reset { .. } | Record::Purge { .. });
+            if let Record::Entry { term, .. } = record {
+                begins_term |= self.last_term.replace(*term).map_or(is_continued, |it| it != *term);
+            }
+        }
+        begins_term
     }
 
     /// Returns the steps after which the log needs the segments up to `damaged` only for their

@@ -582,6 +582,7 @@ impl Reader {
             ledger: self.ledger,
             oldest: first,
             current: self.current,
+            last_term: recovered.entries.last().map(|entry| entry.1),
         };
         Ok((recovered, writer))
     }

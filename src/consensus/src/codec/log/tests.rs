@@ -72,7 +72,7 @@ fn a_batch_costs_one_write_and_one_sync() {
 }
 
 #[test]
-fn a_vote_is_sealed_before_it_is_durable_and_nothing_else_is() {
+fn a_vote_is_sealed_before_it_is_durable_and_most_entries_are_not() {
     let mut writer = writer(SEGMENT_LEN);
     assert_eq!(kinds(&writer.encode(&[Record::Vote(body("v")), entry(0)]).unwrap()), "cwsdws");
     assert!(writer.is_sealed());
@@ -81,6 +81,24 @@ fn a_vote_is_sealed_before_it_is_durable_and_nothing_else_is() {
     assert!(!writer.is_sealed());
     assert_eq!(kinds(&writer.seal()), "ws");
     assert!(writer.is_sealed());
+}
+
+#[test]
+fn the_first_entry_of_a_term_is_sealed_also_after_a_restart() {
+    let of_term = |index, term| Record::Entry {
+        index: LogIndex(index),
+        term: Term(term),
+        body: body("0123456789"),
+    };
+    let mut first = writer(SEGMENT_LEN);
+    let files = files_of(&mut first, &entries(2));
+    let second = recover_all(&files).unwrap().writer;
+    for mut writer in [first, second] {
+        let mut syncs = |batch: &[Record]| kinds(&writer.encode(batch).unwrap());
+        assert_eq!(syncs(&[of_term(2, 1)]), "ws");
+        assert_eq!(syncs(&[of_term(3, 1), of_term(4, 3), of_term(5, 3)]), "wsws");
+        assert_eq!(syncs(&[of_term(6, 3)]), "ws");
+    }
 }
 
 #[test]
