@@ -12,7 +12,7 @@ x-server: &server
   # s1 builds the image.
   pull_policy: never
   restart: unless-stopped
-  # What runs may end first.
+  # Time for runs to end. CRONCLAVE_STOP_TIMEOUT has to be the same.
   stop_grace_period: 15m
   # A server is healthy while its cluster has a leader.
   healthcheck:
@@ -24,6 +24,7 @@ x-server: &server
     CRONCLAVE_BOOTSTRAP_EXPECT: "3"
     CRONCLAVE_RETRY_JOIN: s1,s2,s3
     CRONCLAVE_HTTP_ADDR: 0.0.0.0:8080
+    CRONCLAVE_STOP_TIMEOUT: 15m
     # `docker compose run --rm --no-deps s1 keygen` prints one.
     CRONCLAVE_ENCRYPT: ${CRONCLAVE_ENCRYPT:-}
     CRONCLAVE_HTTPS: ${CRONCLAVE_HTTPS:-false}
@@ -54,6 +55,7 @@ services:
     healthcheck: { disable: true }
     environment:
       CRONCLAVE_NODE_NAME: worker
+      CRONCLAVE_STOP_TIMEOUT: 15m
       CRONCLAVE_RETRY_JOIN: s1,s2,s3
       CRONCLAVE_JOIN_TOKEN: ${CRONCLAVE_JOIN_TOKEN:-}
     volumes: ["worker:/data"]

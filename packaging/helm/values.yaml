@@ -51,5 +51,5 @@ resources:
   requests: { cpu: 100m, memory: 256Mi }
   limits: { memory: 1Gi }
 
-# How long a pod may take to end what runs on it.
+# How long a pod that stops waits for its runs. They get SIGTERM shortly before.
 terminationGracePeriodSeconds: 900

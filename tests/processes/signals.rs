@@ -113,3 +113,22 @@ fn a_stop_gives_a_job_its_kill_grace_within_the_drain_timeout() {
     assert!(asked.elapsed().as_secs() < 30, "{:?}", asked.elapsed());
     assert_eq!(lines(&file), ["start", "clean"]);
 }
+
+#[test]
+fn a_job_gets_sigterm_before_the_service_manager_kills_its_node() {
+    let mut cluster = Cluster::prepare(1, 0, &["--drain-timeout", "1h"]);
+    // This is how systemd prints a time.
+    cluster.nodes[0].variables.push(("CRONCLAVE_STOP_TIMEOUT", "7s 500ms".into()));
+    cluster.spawn(0);
+    cluster.settle(1, 0);
+    let file = cluster.path("steps");
+    let command = format!(
+        "exec >> {}; trap 'echo clean; exit' TERM; echo start; sleep 600 & wait",
+        file.display()
+    );
+    run(&cluster, &json!({ "shell": "true", "command": command }), "");
+    wait("the run", || lines(&file).pop());
+    cluster.signal(0, Signal::SIGTERM);
+    assert_eq!(cluster.wait_exit(0).code(), Some(0));
+    assert_eq!(lines(&file), ["start", "clean"]);
+}

@@ -182,7 +182,17 @@ systemctl start cronclave
 has_home $home
 echo "ok: an upgrade gives jobs a home of their own, with their files, while a run continues"
 
+drop_in TimeoutStopSec=30s
+systemctl restart cronclave
+eventually is_ready
+shell tidy "trap 'touch /tmp/tidied; exit' TERM; touch /tmp/untidy; sleep 600 & wait" ''
+curl -fsS -o /dev/null -X POST "$api/v1/jobs/tidy/run"
+eventually test -e /tmp/untidy
 systemctl stop cronclave
+[ -e /tmp/tidied ]
+fails systemctl is-failed -q cronclave
+echo "ok: a run that outlasts a stop gets SIGTERM, within the time that a drop-in sets"
+
 drop_in "$(cat /usr/share/doc/cronclave/root.conf)"
 systemctl start cronclave
 has_home /root
@@ -226,8 +236,10 @@ dpkg -i /root/cronclave.deb
 systemctl start cronclave
 until curl -fsS "$api/v1/jobs/eat" > /dev/null; do sleep 0.2; done
 echo "ok: what was stored outlives the package"
+systemctl stop cronclave
+mount --bind $data $data
 apt-get purge -yq cronclave > /dev/null
-[ ! -e /var/lib/cronclave ]
+[ -z "$(ls -A $data)" ]
 [ ! -e $home ]
 [ ! -e /etc/cronclave/cronclave.yml ]
 echo "all is well"

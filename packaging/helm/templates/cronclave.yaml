@@ -11,6 +11,8 @@
 {{- $https := or (eq (toString (dig "https" $secure $settings)) "true") (hasKey $settings "http-cert-file") }}
 {{- range .Values.extraEnv }}{{ if eq .name "CRONCLAVE_HTTP_CERT_FILE" }}{{ $https = true }}{{ end }}{{ end }}
 {{- $scheme := ternary "HTTPS" "HTTP" $https }}
+{{- /* A server that waits for disk space has no certificate yet, so only the port of the metrics answers. */}}
+{{- $liveness := hasKey $settings "metrics-addr" | ternary (printf "http, scheme: %s" $scheme) "metrics" }}
 {{- /* Helm reads each number as a float, which it would print as 1e+06. */}}
 {{- define "cronclave.text" }}{{ kindIs "string" . | ternary . (toJson .) }}{{ end }}
 {{- define "cronclave.key" }}
@@ -26,6 +28,10 @@
   valueFrom: { fieldRef: { fieldPath: status.podIP } }
 - name: CRONCLAVE_BIND_ADDR
   value: $(POD_IP)
+{{- if not (hasKey (default dict .Values.settings) "stop-timeout") }}
+- name: CRONCLAVE_STOP_TIMEOUT
+  value: {{ int64 .Values.terminationGracePeriodSeconds }}s
+{{- end }}
 {{- range $name, $value := .Values.settings }}
 {{- if kindIs "map" $value }}{{ fail (printf "settings.%s is a map: write a value or a list" $name) }}{{ end }}
 {{- $entries := list }}
@@ -195,7 +201,7 @@ spec:
             - { name: peers, containerPort: 6868 }
             - { name: gossip, containerPort: 8946, protocol: UDP }
           readinessProbe: { httpGet: { path: "/health?ready", port: http, scheme: {{ $scheme }} }, periodSeconds: 5 }
-          livenessProbe: { httpGet: { path: /health, port: http, scheme: {{ $scheme }} }, periodSeconds: 10, failureThreshold: 6 }
+          livenessProbe: { httpGet: { path: /health, port: {{ $liveness }} }, periodSeconds: 10, failureThreshold: 6 }
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
       {{- with .Values.extraVolumes }}

@@ -277,8 +277,12 @@ settings! {
     /// How long this node stores outputs of jobs with output: keep.
     output_age: Duration<SECOND> = "168h";
     /// Maximum time for a stop; runs that are still active are ended in time.
-    /// Active runs are asked to end three seconds before. Let systemd or Docker wait as long.
+    /// Active runs are asked to end three seconds before.
     drain_timeout: Timeout = "unlimited";
+    /// Time after which the service manager kills a node that stops.
+    /// A stop after a signal ends five seconds earlier, also if drain-timeout is longer. The
+    /// packaged unit and the Helm chart set it.
+    stop_timeout: Timeout = "unlimited";
     /// Keep runs going while this node restarts, or after it has crashed.
     /// A supervisor process runs them, and the next start takes them over. SIGUSR2 stops the node
     /// for a restart. If false, a restart waits for the runs, and a crash loses them.

@@ -23,6 +23,9 @@ use super::certificate_files;
 /// for writing what is left then.
 const END_TIME: Duration = KILL_GRACE.saturating_add(Duration::from_secs(1));
 
+/// The part of `stop-timeout` that is reserved for the process to exit.
+const EXIT_TIME: Duration = Duration::from_secs(5);
+
 /// Longest time that a process may take to end after a second signal.
 const HURRY_MAX: Duration = Duration::from_secs(5);
 
@@ -102,7 +105,9 @@ impl Signals {
                 None => {
                     stopping = true;
                     let running = executor.running();
-                    let limit = match config.drain_timeout {
+                    let killed_after = config.settings().stop_timeout.get();
+                    let timeout = config.drain_timeout.min(before_kill(killed_after.ok()));
+                    let limit = match timeout {
                         Duration::MAX => "unlimited".to_owned(),
                         limit => format_go_duration(limit),
                     };
@@ -111,7 +116,7 @@ impl Signals {
                         drain_timeout = limit,
                         "stopping: waiting for the runs on this node; a second signal ends them"
                     );
-                    let drain = patience(config.drain_timeout);
+                    let drain = patience(timeout);
                     executor.prepare_stop(drain);
                     Input::Shutdown { drain }
                 }
@@ -162,6 +167,14 @@ pub(super) enum Stop {
     Hurried,
 }
 
+/// Returns how long a stop may take if the service manager kills the process after `stop_timeout`.
+fn before_kill(stop_timeout: Option<Duration>) -> Duration {
+    match stop_timeout {
+        None | Some(Duration::MAX) => Duration::MAX,
+        Some(limit) => limit - EXIT_TIME.min(limit / 2),
+    }
+}
+
 /// Returns how long executions may go on, so that the whole stop takes no longer than
 /// `drain_timeout`. After that time, a service manager would kill the process.
 pub(super) fn patience(drain_timeout: Duration) -> Duration {
@@ -209,5 +222,7 @@ mod tests {
         assert_eq!(patience(secs(10)), secs(7), "the rest is for those that are asked to end");
         assert_eq!(patience(secs(2)), secs(1));
         assert_eq!(patience(Duration::ZERO), Duration::ZERO);
+        assert_eq!(before_kill(Some(Duration::MAX)), Duration::MAX);
+        assert_eq!([900, 4, 0].map(|it| before_kill(Some(secs(it)))), [895, 2, 0].map(secs));
     }
 }
