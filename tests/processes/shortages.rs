@@ -1,4 +1,4 @@
-//! A server whose storage finds no file descriptor, or no thread, continues.
+//! A server that finds no file descriptor, or no thread, continues.
 
 use std::fs;
 use std::io::Write as _;
@@ -56,23 +56,41 @@ fn the_storage_waits_for_file_descriptors() {
     assert_has(&cluster, 0, "job-1");
 }
 
-#[test]
-fn a_snapshot_is_built_without_a_thread_of_its_own() {
+/// Starts a server that cannot start further threads.
+fn start_without_threads() -> Cluster {
     let mut cluster = Cluster::prepare(1, 0, &FLAGS);
     // The limit of threads does not apply to root.
     if nix::unistd::geteuid().is_root() {
         let (id, program) = (61_003, cluster.path("cronclave"));
-        fs::set_permissions(cluster.path(""), fs::Permissions::from_mode(0o755)).unwrap();
-        chown(&cluster.nodes[0].dir, Some(id), Some(id)).unwrap();
+        fs::set_permissions(cluster.path(""), fs::Permissions::from_mode(0o755))
+            .expect("root may do that");
+        chown(&cluster.nodes[0].dir, Some(id), Some(id)).expect("root may do that");
         // The directory of the build may be closed to other accounts.
         let built = env!("CARGO_BIN_EXE_cronclave");
         let copy = |_| Command::new("cp").arg(built).arg(&program).status().map(drop);
-        fs::hard_link(built, &program).or_else(copy).unwrap();
+        fs::hard_link(built, &program).or_else(copy).expect("root may do that");
         (cluster.nodes[0].binary, cluster.nodes[0].account) = (Some(program), Some(id));
     }
     cluster.spawn(0);
     cluster.settle(1, 0);
     set_limit(&cluster, "--nproc=1:");
+    cluster
+}
+
+#[test]
+fn calls_are_answered_without_new_threads_also_after_a_quiet_time() {
+    let cluster = start_without_threads();
+    // Idle threads end after ten seconds.
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    let (other, url) = (crate::cluster::Http::new(), cluster.url(0, "/v1/jobs"));
+    let answer = other.call(reqwest::Method::GET, &url, Vec::new());
+    assert!(!cluster.log(0).contains("panicked"), "{}", cluster.log(0));
+    assert_eq!(answer.map(|it| it.status), Some(200));
+}
+
+#[test]
+fn a_snapshot_is_built_without_a_thread_of_its_own() {
+    let mut cluster = start_without_threads();
     (0..3).for_each(|it| cluster.put_job(0, &job(&format!("job-{it}"), &"x".repeat(40_000))));
     await_log(&mut cluster, "cannot start a thread for a snapshot");
     await_snapshot(&cluster);

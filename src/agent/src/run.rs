@@ -113,6 +113,7 @@ async fn serve(config: AgentConfig, workers: &Handle, busy: &Arc<Busy>) -> Resul
     confinement::hide_arguments();
     greet(&config);
     let limits = process_limits::raise();
+    workers.spawn(cronclave_process::spare_thread::keep());
     workers.spawn(exec::reap_orphans());
     let mut signals = Signals::new()?;
     let (mut known, mut damage) = (Vec::new(), 0);

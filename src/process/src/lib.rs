@@ -10,6 +10,7 @@
 //! | [`unused_signals`] | keeps signals without a meaning from ending the process |
 //! | [`machine_usage`] | load and memory of a node's machine |
 //! | [`process_limits`] | resource limits and thread priority of this process |
+//! | [`spare_thread`] | keeps a thread for blocking work, for times when none can be started |
 //! | [`stderr`] | writes log lines without waiting for their reader |
 //! | [`system`] | what the client commands need of Linux, macOS or Windows |
 //! | [`exit`] | errors that end the process, with their exit codes |
@@ -29,6 +30,8 @@ pub mod machine_usage;
 pub mod orphans;
 #[cfg(target_os = "linux")]
 pub mod process_limits;
+#[cfg(target_os = "linux")]
+pub mod spare_thread;
 pub mod stderr;
 pub mod system;
 #[cfg(target_os = "linux")]

@@ -92,6 +92,7 @@ async fn supervise<F: Fn(&str) + Send + 'static>(
     stderr::divert(Box::new(LogLines(lines)));
     let set_log_level = Box::new(start_log(&setup.log_level, &setup.log_format));
     inherited_state::reset();
+    tokio::spawn(cronclave_process::spare_thread::keep());
     cronclave_net::tls::install();
     Cgroups::preset(setup.cgroups.clone().map(|(dir, unlimited)| (dir.into(), unlimited)));
     let surroundings = Surroundings { listener, log, terminated, set_log_level };
