@@ -253,7 +253,7 @@ pub fn join_host_port(host: &str, port: u16) -> String {
 
 /// Whether the host is loopback, judged by its text only.
 pub fn is_loopback_host(host: &str) -> bool {
-    let host = host.trim_end_matches('.');
+    let host = host.trim_end_matches('.').trim_matches(['[', ']']);
     match host.parse::<IpAddr>() {
         Ok(ip) => ip.is_loopback(),
         Err(_) => host == "localhost" || host.ends_with(".localhost"),
@@ -363,7 +363,7 @@ mod tests {
 
     #[test]
     fn loopback_is_recognized_by_the_text_of_a_host() {
-        for host in ["127.0.0.1", "127.8.0.2", "::1", "localhost", "a.localhost."] {
+        for host in ["127.0.0.1", "127.8.0.2", "::1", "[::1]", "localhost", "a.localhost."] {
             assert!(is_loopback_host(host), "{host}");
         }
         for host in ["10.0.0.1", "db", "localhost.example"] {

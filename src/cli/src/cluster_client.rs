@@ -12,7 +12,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 
-use crate::http_client::{Client, failure, local_url, not_from_api, send, wait_for};
+use crate::http_client::{Client, failure, local_url, not_from_api, wait_for};
 use crate::server_choice::Candidates;
 use crate::stored_login::Login;
 use crate::terminal::{Tone, has_colours, paint};
@@ -83,6 +83,9 @@ pub(crate) enum Format {
     Yaml,
 }
 
+/// The address of a server as it was given, and its client.
+type Server<'a> = (&'a str, &'a Client);
+
 /// An answer of a server.
 pub(super) struct Answer {
     pub(super) status: StatusCode,
@@ -94,17 +97,17 @@ pub(super) struct Answer {
     pub(super) waits: bool,
     /// The first warning in its headers.
     pub(super) warning: Option<String>,
-    /// Scheme, host and port of the server that has answered, for links to its manual.
+    /// Address of the server that has answered, for links to its manual.
     pub(super) origin: String,
 }
 
 impl Answer {
-    async fn read(response: Response) -> Result<Self, reqwest::Error> {
+    async fn read(response: Response, server: &Client) -> Result<Self, reqwest::Error> {
         let status = response.status();
         let [location, run] = ["location", "x-cronclave-run"].map(|name| header(&response, name));
         let warning = header(&response, "x-cronclave-warning");
         let waits = header(&response, "x-cronclave-waits").is_some();
-        let origin = response.url().origin().ascii_serialization();
+        let origin = server.address();
         let text = response.text().await?;
         let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
         Ok(Self { status, body, location, run, waits, warning, origin })
@@ -214,7 +217,7 @@ impl ClusterClient {
         method: &Method,
         path: &[&str],
         query: &[(&str, &str)],
-        attempt: &mut dyn FnMut(&str, RequestBuilder) -> Result<Attempt, ExitError>,
+        attempt: &mut dyn FnMut(Server<'_>, RequestBuilder) -> Result<Attempt, ExitError>,
     ) -> Result<Answer, ExitError> {
         let is_read = method == Method::GET;
         let mut query = query.to_vec();
@@ -223,11 +226,12 @@ impl ClusterClient {
         let mut candidates = Candidates::new(self.servers()?);
         let mut refusal = None;
         while let Some(addr) = candidates.take_best()? {
-            let mut request = Client::new(&addr)?.request(method, path, &query);
+            let server = Client::new(&addr)?;
+            let mut request = server.request(method, path, &query);
             if let Some((name, value)) = &self.header {
                 request = request.header(*name, value);
             }
-            match attempt(&addr, request)? {
+            match attempt((&addr, &server), request)? {
                 Ok(answer) if answer.is_for_another(is_read) => {
                     candidates.has_answer = true;
                     // Each other server without a leader would wait for one just as long.
@@ -300,18 +304,18 @@ impl ClusterClient {
         body: &mut dyn FnMut() -> Result<Option<reqwest::Body>, ExitError>,
         within: Duration,
     ) -> Result<Answer, ExitError> {
-        self.ask_in_turn(method, path, query, &mut |addr, request| {
+        self.ask_in_turn(method, path, query, &mut |(addr, server), request| {
             let mut request = request.timeout(within);
             if let Some(body) = body()? {
                 request = request.header("content-type", "application/json").body(body);
             }
             let answer = async {
                 let fail = |error| Unanswered::new(addr, &error);
-                let response = send(request, self.token.as_deref()).await.map_err(fail)?;
+                let response = server.send(request, self.token.as_deref()).await.map_err(fail)?;
                 if let Some(text) = not_from_api(addr, &response) {
                     return Err(Unanswered { text, was_sent: false });
                 }
-                Answer::read(response).await.map_err(fail)
+                Answer::read(response, server).await.map_err(fail)
             };
             wait_for(async { Ok(answer.await) })
         })
@@ -328,19 +332,20 @@ impl ClusterClient {
         query: &[(&str, &str)],
         take: &mut dyn FnMut(&[u8]) -> io::Result<()>,
     ) -> Result<(), ExitError> {
-        let answer = self.ask_in_turn(&Method::GET, path, query, &mut |addr, request| {
-            wait_for(self.stream(addr, request, take))
+        let answer = self.ask_in_turn(&Method::GET, path, query, &mut |server, request| {
+            wait_for(self.stream(server, request, take))
         });
         answer?.good().map(drop)
     }
 
     async fn stream(
         &self,
-        addr: &str,
+        (addr, server): Server<'_>,
         request: RequestBuilder,
         take: &mut dyn FnMut(&[u8]) -> io::Result<()>,
     ) -> Result<Attempt, ExitError> {
-        let head = tokio::time::timeout(ANSWER_TIMEOUT, send(request, self.token.as_deref()));
+        let head =
+            tokio::time::timeout(ANSWER_TIMEOUT, server.send(request, self.token.as_deref()));
         let mut response = match head.await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => return Ok(Err(Unanswered::new(addr, &error))),
@@ -354,7 +359,9 @@ impl ClusterClient {
         }
         let status = response.status();
         if !status.is_success() {
-            return Ok(Answer::read(response).await.map_err(|error| Unanswered::new(addr, &error)));
+            return Ok(Answer::read(response, server)
+                .await
+                .map_err(|error| Unanswered::new(addr, &error)));
         }
         if let Some(warning) = header(&response, "x-cronclave-warning") {
             crate::complain(&format!("warning: {warning}\n"));
@@ -365,7 +372,7 @@ impl ClusterClient {
                 ExitError::Environment(format!("cannot write the received data: {cause}"))
             })?;
         }
-        let origin = response.url().origin().ascii_serialization();
+        let origin = server.address();
         Ok(Ok(Answer {
             status,
             body: Value::Null,

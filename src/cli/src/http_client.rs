@@ -21,6 +21,7 @@ use crate::addr::is_loopback_host;
 #[cfg(target_os = "linux")]
 use crate::agent::data_dir as data_dir_of_agent;
 use crate::login_authority;
+use crate::server_address::{address, base, below};
 use crate::stored_login::Login;
 
 /// Time limit for a connection.
@@ -41,34 +42,25 @@ pub(super) fn given_token(token: Option<&str>) -> Option<String> {
     Some(given.trim_start_matches('\u{feff}').trim().to_owned()).filter(|it| !it.is_empty())
 }
 
-/// Sends a request with `token`, or else with that of the environment or of the login to its
-/// server. If there is none and a server on this machine requires one, the request is repeated with
-/// that server's own secret: anybody who can read its data directory has full access.
-pub(super) async fn send(
-    request: RequestBuilder,
-    token: Option<&str>,
-) -> Result<Response, reqwest::Error> {
-    let response = send_with_token(request, token).await?;
-    login_authority::follow(response.url(), CONNECT_TIMEOUT).await;
-    Ok(response)
-}
-
+/// Sends a request to `server` with `token`, or else with that of the environment or of the login
+/// to that server. If there is none and a server on this machine requires one, the request is
+/// repeated with that server's own secret: anybody who can read its data directory has full access.
 async fn send_with_token(
+    server: &Url,
     request: RequestBuilder,
     token: Option<&str>,
 ) -> Result<Response, reqwest::Error> {
     let (client, request) = request.build_split();
     let request = request?;
-    let login = if token.is_none() { Login::of(request.url()) } else { None };
+    let login = if token.is_none() { Login::of(server) } else { None };
     if let Some(token) = given_token(token).or(login.map(|login| login.token.clone())) {
         return RequestBuilder::from_parts(client, request).bearer_auth(token).send().await;
     }
-    let Some(first) = request.try_clone().filter(|_| request.url().path() != "/health") else {
+    let is_health = request.url().path() == below(server, &["health"]).path();
+    let Some(first) = (if is_health { None } else { request.try_clone() }) else {
         // A streamed body can be sent only once, and `/health` leaves out its details instead of
         // asking for a token. So another request finds out whether one is needed.
-        let mut url = request.url().clone();
-        url.set_path("/v1/whoami");
-        url.set_query(None);
+        let url = below(server, &["v1", "whoami"]);
         let response = client.get(url.clone()).timeout(CONNECT_TIMEOUT).send().await?;
         let request = RequestBuilder::from_parts(client, request);
         return match local_secret(&url, &response) {
@@ -321,13 +313,27 @@ impl Client {
     }
 
     fn url(&self, path: &[&str], query: &[(&str, &str)]) -> Url {
-        let mut url = self.base.clone();
-        url.path_segments_mut().expect("it has a host").clear().extend(path);
-        url.set_query(None);
+        let mut url = below(&self.base, path);
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
         }
         url
+    }
+
+    /// Returns the address of the server, as [`address`] formats it.
+    pub(super) fn address(&self) -> String {
+        address(&self.base)
+    }
+
+    /// Sends a request of this client with `token`, or else with one that this command finds.
+    pub(super) async fn send(
+        &self,
+        request: RequestBuilder,
+        token: Option<&str>,
+    ) -> Result<Response, reqwest::Error> {
+        let response = send_with_token(&self.base, request, token).await?;
+        login_authority::follow(&self.base, CONNECT_TIMEOUT).await;
+        Ok(response)
     }
 
     /// Sends a request and returns the text of the answer.
@@ -344,7 +350,7 @@ impl Client {
         let asked = self.url(path, &[]).to_string();
         let fail = |cause: reqwest::Error| ExitError::Environment(failure(&asked, &cause));
         let request = self.request(method, path, &[]).timeout(within);
-        let response = send(request, token).await.map_err(fail)?;
+        let response = self.send(request, token).await.map_err(fail)?;
         if let Some(reason) = not_from_api(&asked, &response) {
             return Err(ExitError::Environment(reason));
         }
@@ -367,27 +373,6 @@ fn innermost(error: &dyn Error) -> String {
     error.to_string()
 }
 
-/// Parses the address of a server.
-pub(super) fn base(addr: &str) -> Result<Url, ExitError> {
-    let bare = addr.trim();
-    let text = if bare.contains("://") { bare.to_owned() } else { format!("http://{bare}") };
-    let wrong = || {
-        let right = "http://host:port, such as http://127.0.0.1:8080";
-        ExitError::Usage(format!("the address \"{addr}\" is not valid: expected {right}"))
-    };
-    let text = text.replacen("://:", "://127.0.0.1:", 1);
-    let mut url = Url::parse(&text).map_err(|_| wrong())?;
-    if !matches!(url.scheme(), "http" | "https") || !url.has_host() {
-        return Err(wrong());
-    }
-    if !bare.contains("://") && url.port().is_none() && !bare.trim_end_matches('/').ends_with(":80")
-    {
-        url.set_port(Some(HTTP_PORT)).map_err(|()| wrong())?;
-    }
-    url.set_query(None);
-    Ok(url)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -402,6 +387,12 @@ mod tests {
             ("alpha", "http://alpha:8080/v1/leave"),
             (":8081", "http://127.0.0.1:8081/v1/leave"),
             ("[::1]:8080", "http://[::1]:8080/v1/leave"),
+            ("fd00::80", "http://[fd00::80]:8080/v1/leave"),
+            ("https://alpha/cron", "https://alpha/cron/v1/leave"),
+            ("https://alpha/a%20b/cron//#top", "https://alpha/a%20b/cron/v1/leave"),
+            ("https://alpha/cron/v1/", "https://alpha/cron/v1/leave"),
+            ("alpha/cron", "http://alpha:8080/cron/v1/leave"),
+            ("alpha:80/cron", "http://alpha/cron/v1/leave"),
         ] {
             let client = Client::new(addr).unwrap();
             assert_eq!(client.url(&["v1", "leave"], &[]).as_str(), right, "{addr}");

@@ -20,6 +20,7 @@
 //! | [`logging`] | writes log lines to stderr or to systemd's journal |
 //! | **requests to a cluster** | |
 //! | `cluster_client` | flags for servers, token and output format; asks the servers in turn |
+//! | `server_address` | parses the address of a server |
 //! | `server_choice` | finds the server that is ready among several |
 //! | `terminal` | colours and progress bars |
 //! | `local_time` | times and durations in tables |
@@ -146,6 +147,7 @@ mod run_params;
 mod runs;
 mod schema;
 mod secret;
+mod server_address;
 mod server_choice;
 #[cfg(target_os = "linux")]
 mod setting_sources;

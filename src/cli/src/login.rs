@@ -12,9 +12,8 @@ use serde_json::{Value, json};
 
 use crate::addr::is_loopback_host;
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, split_servers, text};
-use crate::http_client::{
-    CONNECT_TIMEOUT, Client, Roots, base, ca_file, failure, given_token, wait_for,
-};
+use crate::http_client::{CONNECT_TIMEOUT, Client, Roots, ca_file, failure, given_token, wait_for};
+use crate::server_address::{address, base};
 use crate::stored_login::Login;
 use crate::{complain, confirm, say, secret};
 
@@ -83,7 +82,7 @@ fn login(args: &LoginArgs) -> Result<(), ExitError> {
     let ca_file = ca_file().or_else(|| Login::of(&urls[0])?.ca_file.clone());
     let ca_file = ca_file.and_then(|path| std::path::absolute(path).ok());
     let login = Login {
-        servers: urls.iter().map(origin).collect(),
+        servers: urls.iter().map(address).collect(),
         authority: pin.as_ref().map(Pin::pem),
         ca_file: if pin.is_none() { ca_file } else { None },
         token: token(args, &urls)?,
@@ -114,7 +113,10 @@ fn urls(servers: &str) -> Result<Vec<Url>, ExitError> {
     let parse = |addr: &String| {
         let url = base(addr)?;
         let (host, port) = (url.host_str().unwrap_or_default(), url.port().unwrap_or(80));
-        if addr.contains("://") { Ok(url.clone()) } else { base(&format!("https://{host}:{port}")) }
+        match addr.contains("://") {
+            true => Ok(url.clone()),
+            false => base(&format!("https://{host}:{port}{}", url.path())),
+        }
     };
     let urls = split_servers(servers).iter().map(parse).collect::<Result<Vec<_>, _>>()?;
     if urls.is_empty() || urls.iter().any(|url| url.scheme() != urls[0].scheme()) {
@@ -131,7 +133,7 @@ fn authority(urls: &[Url], expected: Option<&str>) -> Result<Option<Pin>, ExitEr
     let anybody = tls::client_of(&anybody).map_err(ExitError::Environment)?;
     let (url, shown) = first_answer(urls, |url| Ok((url.clone(), fetch(url, anybody.clone())?)))?;
     let Some(shown) = shown else { return expected.map_or(Ok(None), |_| Err(no_authority())) };
-    let found = format!("the authority of {} is {}", origin(&url), shown.fingerprint());
+    let found = format!("the authority of {} is {}", address(&url), shown.fingerprint());
     let compare = "compare it with the output of cronclave ca --fingerprint on a server";
     if let Some(expected) = expected {
         let wrong = || ExitError::Environment(format!("{found}, not {expected}: {compare}"));
@@ -167,7 +169,7 @@ fn fetch(url: &Url, config: ClientConfig) -> Result<Option<Pin>, ExitError> {
         let pin = Pin::fetch(config, host, url.port().unwrap_or(443));
         let pin = tokio::time::timeout(CONNECT_TIMEOUT, pin).await;
         let pin = pin.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        pin.map_err(|error| ExitError::Environment(failure(&origin(url), &error)))
+        pin.map_err(|error| ExitError::Environment(failure(&address(url), &error)))
     })
 }
 
@@ -180,10 +182,6 @@ fn first_answer<T>(
     let answer =
         urls.iter().find_map(|url| ask(url).map_err(|it| errors.push(it.to_string())).ok());
     answer.ok_or_else(|| ExitError::Environment(plain(&errors.join("; "))))
-}
-
-fn origin(url: &Url) -> String {
-    url.origin().ascii_serialization()
 }
 
 fn no_authority() -> ExitError {

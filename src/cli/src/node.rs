@@ -10,6 +10,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
+use crate::addr::join_host_port;
 use crate::cluster_client::{
     ANSWER_TIMEOUT, ClusterClient, Format, TeamFilter, list, plain, rows, table, text, with_steps,
 };
@@ -112,7 +113,10 @@ fn members_table(members: &[Value], has_all_columns: bool) -> String {
     let rows = members.iter().map(|member| {
         let addr = match member["dials_out"] == true {
             true => "(dials out)".to_owned(),
-            false => format!("{}:{}", text(member, "Addr"), text(member, "Port")),
+            false => {
+                let port = text(member, "Port").parse().unwrap_or_default();
+                join_host_port(&text(member, "Addr"), port)
+            }
         };
         let version = text(&member["Tags"], "version");
         let (name, status) = (text(member, "Name"), text(member, "statusText"));
@@ -327,6 +331,13 @@ mod tests {
         let table = members_table(&[member("a", json!({}))], false);
         assert!(table.lines().next().unwrap().ends_with("VERSION"), "{table}");
         assert_eq!(status_lines(&[member("a", json!({}))]), "");
+    }
+
+    #[test]
+    fn ipv6_addresses_have_brackets() {
+        let table =
+            members_table(&[json!({ "Name": "a", "Addr": "fd00::1", "Port": 8946 })], false);
+        assert!(table.contains("[fd00::1]:8946"), "{table}");
     }
 
     #[test]

@@ -12,6 +12,7 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 use crate::output_file::OutputFile;
+use crate::server_address::address;
 
 /// The environment variable with another path of the file, such as one for each cluster.
 const FILE_VARIABLE: &str = "CRONCLAVE_LOGIN_FILE";
@@ -20,7 +21,7 @@ const FILE_VARIABLE: &str = "CRONCLAVE_LOGIN_FILE";
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Login {
-    /// Scheme, host and port of each server.
+    /// Scheme, host, port and path of each server.
     pub(super) servers: Vec<String>,
     /// The cluster's own authority, as PEM.
     pub(super) authority: Option<String>,
@@ -40,9 +41,10 @@ impl Login {
         stored.map(Option::as_ref).map_err(|text| ExitError::Environment(text.clone()))
     }
 
-    /// Returns the stored login, if `url` is at one of its servers.
+    /// Returns the stored login, if `url` is the address of one of its servers. Another path of the
+    /// same host can be another application.
     pub(super) fn of(url: &Url) -> Option<&'static Self> {
-        Self::stored().ok()?.filter(|it| it.servers.contains(&url.origin().ascii_serialization()))
+        Self::stored().ok()?.filter(|it| it.servers.contains(&address(url)))
     }
 
     fn read() -> Result<Option<Self>, String> {

@@ -1,7 +1,11 @@
 //! The files and commands that a new user tries do what they say.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::os::unix::fs::symlink;
+use std::process::Command;
+use std::sync::mpsc::{Sender, channel};
 
 use serde_json::json;
 
@@ -126,5 +130,54 @@ fn validate_names_each_mistake_without_a_cluster() {
         write(folder.path(), "a.yml", &job);
         let errors = shell.fail(&["validate", "--strict", folder.path().to_str().unwrap()], code);
         assert!(errors.contains(part), "{more}: {errors}");
+    }
+}
+
+#[test]
+fn logs_waits_for_the_first_run_if_it_is_near() {
+    let cluster = Cluster::start(1, 0);
+    let shell = &Shell { addr: cluster.url(0, "") };
+    shell.say(&["job", "create", "hello", "--schedule", "@every 2s", "--", "echo", "hello"]);
+    assert_eq!(shell.say(&["logs", "hello"]), "hello\n");
+    shell.say(&["job", "create", "later", "--schedule", "@every 24h", "--", "true"]);
+    assert!(shell.fail(&["logs", "later"], 1).contains("later has never run"));
+}
+
+/// Answers requests as a server would answer `whoami`, and reports the head of each.
+fn stand_in(listener: &TcpListener, heads: &Sender<String>) {
+    for mut stream in listener.incoming().flatten() {
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        if heads.send(head.join("\n")).is_err() {
+            return;
+        }
+        let body = r#"{"name":"ada","role":"admin"}"#;
+        let _ = write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    }
+}
+
+#[test]
+fn requests_and_the_token_of_a_login_stay_below_the_path_of_the_address() {
+    let (listener, home) =
+        (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
+    let (host, (sender, heads)) = (listener.local_addr().unwrap(), channel());
+    std::thread::spawn(move || stand_in(&listener, &sender));
+    let sent = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cronclave"));
+        command.env_clear().env("HOME", home.path()).args(line.split(' ')).output().unwrap();
+        let all: Vec<String> = heads.try_iter().collect();
+        assert!(!all.is_empty(), "{line}");
+        all
+    };
+    for line in [&format!("login http://{host}/cron/ --token example"), "whoami", "status"] {
+        for head in sent(line) {
+            assert!(head.starts_with("GET /cron/") && head.contains("Bearer example"), "{head}");
+        }
+    }
+    for path in ["", "/other"] {
+        for head in sent(&format!("status --addr http://{host}{path}")) {
+            assert!(head.starts_with(&format!("GET {path}/")), "{head}");
+            assert!(!head.contains("example"), "{head}");
+        }
     }
 }

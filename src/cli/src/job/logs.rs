@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
+use chrono::{DateTime, TimeDelta, Utc};
 use clap::Args;
 use cronclave_jobs::model::exit_status;
 use cronclave_process::exit::ExitError;
@@ -26,6 +27,12 @@ const POLL: Duration = Duration::from_secs(1);
 
 /// How long requests are repeated while runs are followed, as during an election.
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
+
+/// Longest time until the first run of a job for which the command waits.
+const FIRST_RUN_WITHIN: TimeDelta = TimeDelta::seconds(10);
+
+/// How long that run may take. After that, its output so far is printed.
+const FIRST_RUN_TIME: Duration = Duration::from_secs(3);
 
 /// The arguments of `cronclave job logs`.
 #[derive(Clone, Debug, Args)]
@@ -90,8 +97,28 @@ impl Logs<'_> {
         Ok(rows)
     }
 
+    /// Returns the executions of a job that had none, after its first run if that is near.
+    fn await_first_run(&self) -> Result<Vec<Value>, ExitError> {
+        let job = self.client.get(&["v1", "jobs", self.job], &[])?;
+        let next = DateTime::parse_from_rfc3339(&text(&job, "next"));
+        let left = next.ok().map(|next| next.signed_duration_since(Utc::now()));
+        let left = left.filter(|left| left.abs() <= FIRST_RUN_WITHIN);
+        // The first run may have begun just now.
+        let (Some(left), false) = (left, job["disabled"] == true) else { return self.newest() };
+        complain(&format!("waiting for the first run of {}\n", self.job));
+        let until = Instant::now() + left.to_std().unwrap_or_default() + FIRST_RUN_TIME;
+        loop {
+            let rows = self.newest()?;
+            if (!rows.is_empty() && !rows.iter().any(is_active)) || Instant::now() >= until {
+                return Ok(rows);
+            }
+            thread::sleep(POLL / 4);
+        }
+    }
+
     fn of_latest(&self) -> Result<(), ExitError> {
         let (rows, job) = (self.candidates()?, self.job);
+        let rows = if rows.is_empty() { self.await_first_run()? } else { rows };
         let row = rows.iter().min_by_key(|row| match (is_active(row), has_process(row)) {
             (true, true) => 0,
             (true, false) if self.follows => 1,
