@@ -53,6 +53,10 @@ fn a_second_live_node_of_a_taken_name_is_refused() {
     assert_eq!(named.len(), 1, "{members:?}");
     assert_eq!(named[0]["Addr"], cluster.addr_of(1).to_string());
     assert_eq!(named[0]["statusText"], "alive");
+    let text = format!("s1 at {}:6868 is rejected", cluster.nodes[twin].addr);
+    for server in 0..3 {
+        wait("the problem", || cluster.get(server, "/health?verbose")?.text.find(&text));
+    }
 }
 
 /// A container that is made anew on its old volume has another host name.

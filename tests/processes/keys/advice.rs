@@ -15,7 +15,8 @@ use super::{OLD_KEY, assert_has, run};
 use crate::cluster::{Cluster, lines, wait, wait_for_phase};
 
 /// The problems that need a set-up of their own.
-const ELSEWHERE: [(&str, &str); 7] = [
+const ELSEWHERE: [(&str, &str); 8] = [
+    ("refusals.rs", "name_taken"),
     ("keys/old_cluster.rs", "old_leases"),
     ("survivors.rs", "lease_not_enforced process_survives"),
     ("keys/disasters.rs", "cluster_set_back times_unknown too_few_servers"),

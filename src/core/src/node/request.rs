@@ -722,6 +722,9 @@ pub struct Observed {
     /// Whether this server has stood down, because another cluster has replaced its own.
     #[doc(hidden)]
     pub is_replaced: bool,
+    /// Name and address of each node that is rejected because a live node has that name.
+    #[doc(hidden)]
+    pub namesakes: Vec<(NodeName, String)>,
 }
 
 impl Observed {

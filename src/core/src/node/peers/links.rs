@@ -16,6 +16,7 @@
 //!   side began that session.
 //! - Messages leave at the end of a turn, as far as the [`Outgoing`] of their session allows.
 
+mod namesakes;
 mod objections;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use self::namesakes::Namesake;
 use self::objections::{Objection, impostor};
 use super::invitation::{ForeignAgent, Invitation, Successor};
 use super::message::{Envelope, Hello, Message};
@@ -164,6 +166,7 @@ pub(super) struct Links {
     peers: BTreeMap<NodeId, Peer>,
     /// The servers of this cluster that this node has ever seen, also before its last start.
     met: BTreeMap<NodeId, Met>,
+    namesakes: Vec<Namesake>,
     dials: BTreeMap<NodeId, Dial>,
     dial_next: u64,
     /// The sessions that may have something to send.
@@ -183,6 +186,7 @@ impl Links {
             sessions: BTreeMap::new(),
             peers: BTreeMap::new(),
             met,
+            namesakes: Vec::new(),
             dials: BTreeMap::new(),
             dial_next: 0,
             active: BTreeSet::new(),
@@ -539,11 +543,7 @@ impl Links {
         let objection = objection.or_else(|| self.objection(&hello, known(hello.id)));
         self.note_older_copy(&hello, objection.as_ref());
         if let Some(objection) = objection {
-            let (reason, message) = objection.into_refusal(hello.boot);
-            let who = format!("{} at {}", hello.name, hello.peer_addr);
-            events.push(LinkEvent::Refused(format!("rejected {who}: {reason}")));
-            self.say(session, message);
-            self.mark_refused(now, session);
+            events.push(self.reject(now, session, &hello, objection));
             return;
         }
         events.extend(self.meet(&hello));
@@ -576,6 +576,22 @@ impl Links {
         self.version += 1;
         self.forget_oldest();
         events.push(if up { LinkEvent::Up(id) } else { LinkEvent::Changed(id) });
+    }
+
+    fn reject(
+        &mut self,
+        now: Mono,
+        session: SessionId,
+        hello: &Hello,
+        why: Objection,
+    ) -> LinkEvent {
+        if let Objection::NameTaken { holder, .. } = &why {
+            self.note_namesake(now, session, hello, *holder);
+        }
+        let (reason, message) = why.into_refusal(hello.boot);
+        self.say(session, message);
+        self.mark_refused(now, session);
+        LinkEvent::Refused(format!("rejected {} at {}: {reason}", hello.name, hello.peer_addr))
     }
 
     /// Returns the claim of a server to have replaced this cluster, if this server has connected.

@@ -73,6 +73,7 @@ impl Peers {
             waiting_agents: self.waiting_agent_count(replica),
             is_replaced: self.successor().is_some(),
             moving_agents: self.moving_agents(),
+            namesakes: self.links.namesakes(self.now),
             agents_ahead: names(&self.agents_ahead()),
         }
     }

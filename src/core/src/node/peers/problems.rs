@@ -33,7 +33,7 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 45] = [
+pub const NAMES: [&str; 46] = [
     "agents_of_other_cluster",
     "catching_up",
     "certificate_ends",
@@ -50,6 +50,7 @@ pub const NAMES: [&str; 45] = [
     "lease_not_enforced",
     "limit_reached",
     "log_in_doubt",
+    "name_taken",
     "no_leader",
     "node_avoided",
     "node_gone",
@@ -334,6 +335,15 @@ impl Found {
                 ("agents_of_other_cluster", Severity::Warning),
                 format!("{count} {agents} to another cluster, and cannot join this one"),
                 remedy,
+            );
+        }
+        let each = status.observed.namesakes.iter().map(|(name, at)| format!("{name} at {at}"));
+        if !status.observed.namesakes.is_empty() {
+            let nodes = are(&Vec::from_iter(each));
+            self.add(
+                ("name_taken", Severity::Warning),
+                format!("{nodes} rejected, because another live node has the same node-name"),
+                "stop the rejected node, or start it with another node-name and an empty data-dir",
             );
         }
         if !status.observed.blocked.is_empty() {

@@ -141,6 +141,7 @@ fn show_status(role: &Role, status: &mut NodeStatus, state: &State) {
     };
     status.running = state.live().filter(runs_here).filter(|it| is_own(role, &it.job)).count();
     status.observed.waiting_agents = 0;
+    status.observed.namesakes.clear();
     if let Some(division) = &mut status.observed.division {
         DIVIDED.clone_into(&mut division.what);
         "ask an admin of the cluster to run cronclave status".clone_into(&mut division.remedy);

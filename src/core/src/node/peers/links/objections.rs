@@ -1,6 +1,6 @@
 //! The reasons for which a node is refused after its Hello: [`Objection`].
 
-use super::{Links, Peer};
+use super::Links;
 use crate::consensus::Promise;
 use crate::id::{Boot, NodeId};
 use crate::node::io::Identity;
@@ -13,6 +13,8 @@ use crate::node::storage::Met;
 pub(super) enum Objection {
     /// Any other reason, as a text that is sent to the node.
     Refused(String),
+    /// The live node `holder` has its name. The reason is sent to the node.
+    NameTaken { holder: NodeId, reason: String },
     /// This agent has seen the server with newer data. It cannot tell whether others have any.
     OlderServer,
     /// Its disk was reset to an earlier state: this later boot was seen.
@@ -25,7 +27,9 @@ impl Objection {
     /// Returns the reason, and the message for the node, which is in boot `boot`.
     pub(super) fn into_refusal(self, boot: Boot) -> (String, Message) {
         match self {
-            Self::Refused(reason) => (reason.clone(), Message::Refused(reason)),
+            Self::Refused(reason) | Self::NameTaken { reason, .. } => {
+                (reason.clone(), Message::Refused(reason))
+            }
             Self::OlderServer => {
                 let reason = "its data directory is an older copy. If all servers were set back, \
                               run `cronclave raft recover DIR --unsafe --older-copy` on one";
@@ -62,10 +66,13 @@ impl Links {
     /// Returns the reason to refuse a node, if there is one.
     pub(super) fn objection(&self, hello: &Hello, known: Known) -> Option<Objection> {
         let Known { admitted, promise } = known;
-        self.stranger(hello).map(Objection::Refused).or_else(|| {
-            let older = self.repeated(hello, admitted).or_else(|| self.outlived(hello, promise))?;
-            Some(if hello.server && !self.me.server { Objection::OlderServer } else { older })
-        })
+        self.stranger(hello).map(Objection::Refused).or_else(|| self.name_taken(hello)).or_else(
+            || {
+                let older =
+                    self.repeated(hello, admitted).or_else(|| self.outlived(hello, promise))?;
+                Some(if hello.server && !self.me.server { Objection::OlderServer } else { older })
+            },
+        )
     }
 
     /// Lets the next Hello of this agent tell a server why it is rejected.
@@ -96,25 +103,21 @@ impl Links {
                  only level {known}: install version {by} or a later one"
             ));
         }
+        None
+    }
+
+    /// Checks whether a live node has the name in a Hello.
+    fn name_taken(&self, hello: &Hello) -> Option<Objection> {
         if hello.id == self.me.id {
-            return Some("another process uses the same data directory or a copy of it".into());
+            let reason = "another process uses the same data directory or a copy of it".to_owned();
+            return Some(Objection::NameTaken { holder: hello.id, reason });
         }
-        if hello.name == self.me.name {
-            let at = &self.me.peer_addr;
-            return Some(format!(
-                "node-name {} is already used by the live node at {at}",
-                hello.name
-            ));
-        }
-        let namesake = |(id, peer): &(&NodeId, &Peer)| {
-            **id != hello.id && peer.session.is_some() && peer.hello.name == hello.name
-        };
-        if let Some((_, peer)) = self.peers.iter().find(namesake) {
-            let at = &peer.hello.peer_addr;
-            return Some(format!(
-                "node-name {} is already used by the live node at {at}",
-                hello.name
-            ));
+        let live = self.peers.values().filter(|peer| peer.session.is_some());
+        let mut live = std::iter::once(&self.me).chain(live.map(|peer| &peer.hello));
+        if let Some(holder) = live.find(|it| it.id != hello.id && it.name == hello.name) {
+            let (name, at) = (&hello.name, &holder.peer_addr);
+            let reason = format!("node-name {name} is already used by the live node at {at}");
+            return Some(Objection::NameTaken { holder: holder.id, reason });
         }
         let twin = self.peers.get(&hello.id).filter(|peer| {
             peer.session.is_some()
@@ -124,7 +127,9 @@ impl Links {
         });
         twin.map(|peer| {
             let at = &peer.hello.peer_addr;
-            format!("{} runs at {at}: this is a copy of its data directory", hello.name)
+            let reason =
+                format!("{} runs at {at}: this is a copy of its data directory", hello.name);
+            Objection::NameTaken { holder: hello.id, reason }
         })
     }
 

@@ -370,3 +370,28 @@ fn a_server_that_does_not_know_the_clusters_level_is_refused_with_both_versions(
     pair.a.set_level(Level(2), "0.2.0");
     assert!(matches!(pair.meet().0[..], [LinkEvent::Up(_), ..]));
 }
+
+#[test]
+fn a_rejected_namesake_is_reported_only_while_both_nodes_live() {
+    let at = |secs: u64| Mono::from_micros(secs * 1_000_000);
+    let greet = |links: &mut Links, secs, session, hello: &Hello| {
+        let (now, session) = (at(secs), SessionId(session));
+        links.on_connected(now, session, None, somebody());
+        links.on_hello(now, session, hello.clone(), &|_| Known::default(), &mut Vec::new());
+    };
+    let holder = hello("a", 1, 1);
+    let copy = Hello { peer_addr: "other:6868".to_owned(), ..hello("a", 1, 2) };
+    let (incarnation, id) = (Incarnation(2), NodeId::derive(&holder.name, Incarnation(2)));
+    for second in [Hello { incarnation, id, ..copy.clone() }, copy] {
+        let links = &mut Links::new(hello("b", 1, 9), BTreeMap::new(), 1);
+        greet(links, 1, 1, &holder);
+        greet(links, 2, 2, &second);
+        assert_eq!(links.namesakes(at(3)), [], "the first one may be dead");
+        links.peers.get_mut(&holder.id).unwrap().heard = at(4);
+        assert_eq!(links.namesakes(at(4)), [(holder.name.clone(), "other:6868".to_owned())]);
+        assert_eq!(links.namesakes(at(30)), [], "it has stopped trying");
+        links.on_disconnected(at(5), SessionId(1));
+        greet(links, 6, 3, &second);
+        assert_eq!(links.namesakes(at(6)), [], "it has taken over");
+    }
+}
