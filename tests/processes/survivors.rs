@@ -120,3 +120,33 @@ fn run_stays_active_through_a_restart_until_it_is_given_up() {
     assert_eq!(problem(&cluster, "process_survives"), None);
     assert!(cluster.get(0, "/v1/audit").unwrap().text.contains("given up by a client"));
 }
+
+#[test]
+fn run_of_a_deleted_job_is_shown_and_given_up() {
+    let Some(cluster) = start() else { return };
+    let sudo = cluster.path("sudo").display().to_string();
+    let job = json!({
+        "name": "a", "schedule": "@manually", "executor_config": { "kill_grace": "1s" },
+        "command": format!("echo $$ >>starts; exec {sudo} --reuid={OTHER} sleep 300"),
+    });
+    cluster.put_job(0, &job);
+    run(&cluster, "job run a");
+    let starts = cluster.nodes[0].dir.join("starts");
+    let process = wait("the run", || Process::new(lines(&starts).first()?.parse().ok()?).ok());
+    let Survivor(process) = &Survivor(process);
+    wait("the other account", || (process.status().ok()?.ruid == OTHER).then_some(()));
+    let id = cluster.get(0, "/v1/busy").unwrap().json()[0]["id"].as_str().unwrap().to_owned();
+    run(&cluster, "job delete a --yes");
+    let said = run(&cluster, &format!("run cancel {id}"));
+    assert!(said.starts_with("cancelling"), "{said}");
+    wait("the problem", || problem(&cluster, "process_survives"));
+    let said = run(&cluster, &format!("run show {id} --job a"));
+    assert!(said.contains(&format!("cannot end process {}", process.pid)), "{said}");
+
+    // A new job of that name does not have the run either.
+    cluster.put_job(0, &job);
+    let said = run(&cluster, &format!("run cancel {id} --give-up"));
+    assert!(said.starts_with("giving up"), "{said}");
+    wait("its end", || problem(&cluster, "process_survives").is_none().then_some(()));
+    assert!(run(&cluster, &format!("run show {id}")).contains("not found"));
+}

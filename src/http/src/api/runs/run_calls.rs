@@ -141,10 +141,19 @@ pub(crate) async fn one(path: RunPath, mut asked: ApiCall) -> Result<Response, A
     let (name, id) = job_and_run(path)?;
     asked.change(Some(&name)).await?;
     let view = asked.view(ApiCall::deadline()).await?;
-    let zone = zone_of(&view.state, &name)?;
-    let mut run = run_records::load(&asked, &name, &id).await?;
-    waits::add_reasons(&view.state, run.all_mut(), asked.api.now());
-    Ok(show(asked, StatusCode::OK, run, zone).await)
+    show_run(asked, &view.state, &name, &id).await
+}
+
+async fn show_run(
+    asked: ApiCall,
+    state: &State,
+    job: &JobName,
+    id: &str,
+) -> Result<Response, ApiError> {
+    let read = run_records::load(&asked, job, id).await;
+    let mut run = run_records::or_of_deleted_job(read, state, job, id)?;
+    waits::add_reasons(state, run.all_mut(), asked.api.now());
+    Ok(show(asked, StatusCode::OK, run, zone_or_default(state, job)).await)
 }
 
 /// `GET /v1/runs/:run`: a run of any job.
@@ -155,9 +164,7 @@ pub(crate) async fn of_any_job(
     let Path(id) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let view = asked.view(ApiCall::deadline()).await?;
     let name = run_records::job_of(&asked, &view.state, &id).await?;
-    let mut run = run_records::load(&asked, &name, &id).await?;
-    waits::add_reasons(&view.state, run.all_mut(), asked.api.now());
-    Ok(show(asked, StatusCode::OK, run, zone_of(&view.state, &name)?).await)
+    show_run(asked, &view.state, &name, &id).await
 }
 
 /// `POST /v1/jobs/:job/runs/:run/cancel`: cancels a run. The answer does not wait for its end.
@@ -174,8 +181,11 @@ pub(crate) async fn cancel(
         reason => format!("cancelled by a client: {reason}"),
     };
     let first = asked.view(ApiCall::deadline()).await?;
-    let zone = zone_of(&first.state, &name)?;
-    let execution = run_records::record(&asked, &name, &id).await?;
+    let zone = zone_or_default(&first.state, &name);
+    let read = run_records::record(&asked, &name, &id).await;
+    let read = read.map(|record| Run { record, others: Vec::new() });
+    let before = run_records::or_of_deleted_job(read, &first.state, &name, &id)?;
+    let execution = &before.record;
     let surviving = first.state.survivors().filter(|it| gives_up && it.run() == execution.run());
     let surviving: Vec<_> = surviving.collect();
     if gives_up && surviving.is_empty() {
@@ -186,7 +196,7 @@ pub(crate) async fn cancel(
     for _ in 0..ATTEMPTS_MAX {
         let view = asked.view(ApiCall::deadline()).await?;
         // Steps have their own groups. The record of their run cancels them.
-        let open = view.state.job(&name).into_iter().flat_map(|job| view.state.open_of(job));
+        let open = view.state.open().filter(|row| row.job == name);
         let lost = view.state.job(&name).into_iter().flat_map(|job| view.state.unreported_of(job));
         let lost = lost.filter(|row| row.run() == execution.run());
         let open = open
@@ -215,7 +225,7 @@ pub(crate) async fn cancel(
     for execution in surviving {
         survivors::give_up(&asked, execution, &note).await?;
     }
-    let run = after_write(&asked, &name, Run { record: execution, others: Vec::new() }).await;
+    let run = after_write(&asked, &name, before).await;
     Ok(show(asked, StatusCode::ACCEPTED, run, zone).await)
 }
 
@@ -419,6 +429,11 @@ fn job_and_run(path: RunPath) -> Result<(JobName, String), ApiError> {
 
 fn zone_of(state: &State, job: &JobName) -> Result<Zone, ApiError> {
     Ok(time_zone_of(state, &find(state, job)?.spec))
+}
+
+/// Returns the time zone of a job, or that of the cluster if the job was deleted.
+fn zone_or_default(state: &State, job: &JobName) -> Zone {
+    zone_of(state, job).unwrap_or_else(|_| state.default_zone())
 }
 
 fn checked_reason(reason: Option<String>) -> Result<String, ApiError> {

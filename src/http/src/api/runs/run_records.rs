@@ -112,6 +112,22 @@ pub(crate) async fn load(asked: &ApiCall, job: &JobName, text: &str) -> Result<R
     })
 }
 
+/// Returns what was `read` from the history. If that has failed, returns the active executions of
+/// the run, provided that their job was deleted. Only the state still has those.
+pub(crate) fn or_of_deleted_job(
+    read: Result<Run, ApiError>,
+    state: &State,
+    job: &JobName,
+    text: &str,
+) -> Result<Run, ApiError> {
+    read.or_else(|error| {
+        let (id, created) = (id(text), state.job(job).map(|job| job.created));
+        let run = state.live_execution(id).map_or(id, |execution| execution.run());
+        let left = state.live().filter(|it| it.job == *job && Some(it.job_created) != created);
+        Run::of(left.filter(|it| it.run() == run).cloned().collect()).ok_or(error)
+    })
+}
+
 /// Returns the `count` newest runs of a job, newest first, without the executions of steps.
 pub(crate) async fn newest(
     asked: &ApiCall,
@@ -144,7 +160,9 @@ pub(crate) async fn job_of(
     text: &str,
 ) -> Result<JobName, ApiError> {
     let (id, until) = (id(text), ApiCall::deadline());
-    if let Some(open) = state.open_execution(id) {
+    // The run of a deleted job is in no history, and its first execution may have ended.
+    if let Some(open) = state.live_execution(id).or_else(|| state.live().find(|it| it.run() == id))
+    {
         return Ok(open.job.clone());
     }
     let mut jobs: Vec<_> = state.jobs().filter(|job| job.created <= id.claim).collect();
