@@ -102,6 +102,19 @@ test("a group of problems is acknowledged with a note, and opened again", async 
   await shows(page, ".alarm", "60 jobs");
 });
 
+test("the list of jobs cuts nothing off", async () => {
+  const long = { timezone: "America/Argentina/Buenos_Aires", displayname: "Monthly closing of the books", owner: "accounting@example.com", metadata: { "cost-center": "finance-and-controlling" } };
+  await cluster.job("closing-of-the-books-for-all-subsidiaries", "true", { schedule: "0 5,20,35,50 8-18 1-7,15-21 JAN-NOV MON-FRI", ...long });
+  await cluster.run("closing-of-the-books-for-all-subsidiaries");
+  const page = await open("jobs?q=closing");
+  const cut = await page.locator("#rows tr").first().evaluate((row) => {
+    row.cells[5].textContent = "59 min 59 s";
+    return [...row.cells].filter((cell) => cell.scrollWidth > cell.clientWidth + 4).map((cell) => cell.textContent);
+  });
+  assert.deepEqual(cut, []);
+  await cluster.call("s1", "DELETE", "v1/jobs/closing-of-the-books-for-all-subsidiaries");
+});
+
 test("all jobs of a filter are selected by the keyboard, and their edit is one entry of the audit log", async () => {
   const page = await open("jobs?label=team%3Dbilling");
   await shows(page, "[data-key=report-1]", "Asia/Tokyo");

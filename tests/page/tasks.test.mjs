@@ -302,7 +302,8 @@ test("a node says what depends on it, and its death and missed runs show on ever
   await cluster.job("never", "true", { schedule: "@every 2s", node_wait: "1s", tags: { gpu: "yes" } });
   for (const server of ["s1", "s2", "s3"]) {
     await page.goto(cluster.url(server));
-    for (const text of [/worker/, /render node does not answer/, /never missed/]) await shows(page, ".alarm li", text);
+    for (const text of [/render node does not answer/, /never missed/]) await shows(page, ".alarm li", text);
+    await shows(page, ".alarm ~ #warnings li", /worker/);
     await shows(page, "#running", /render node does not answer/);
   }
   await inspect(page, "dead-node");

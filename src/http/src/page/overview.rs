@@ -6,7 +6,7 @@ use std::time::Duration as Span;
 
 use askama::Template;
 use axum::response::Response;
-use cronclave_core::node::problems::{Problem, Voters};
+use cronclave_core::node::problems::{Problem, Severity, Voters};
 use cronclave_core::node::request::{Member, MemberStatus, RaftRole};
 use cronclave_jobs::model::execution::{Execution, Outcome};
 use cronclave_jobs::model::workflow_run::StepStatus;
@@ -50,9 +50,12 @@ struct Now<'a> {
     jobs: Option<String>,
     /// The title of the worst problem of the cluster, if it is critical.
     headline: Option<&'static str>,
-    /// The problems of the cluster that need somebody, each with its acknowledgement.
+    /// The critical problems of the cluster, each with its acknowledgement. Only these come before
+    /// the failures of jobs.
     problems: Vec<(&'a Problem, Option<String>)>,
     troubles: Vec<Trouble>,
+    /// The warnings and notices about the cluster.
+    warnings: Vec<(&'a Problem, Option<String>)>,
     /// The problems of the cluster and of jobs that are acknowledged.
     known_problems: Vec<(&'a Problem, Option<String>)>,
     known: Vec<Trouble>,
@@ -109,6 +112,26 @@ async fn troubles(asked: &ApiCall, look: &Look, groups: &[Group<'_>]) -> Vec<Tro
     all
 }
 
+/// Returns the runs that have been running longest, and the number of all.
+async fn running(asked: &ApiCall, look: &Look) -> (Vec<Running>, usize) {
+    let open = look.view.state.live().filter(|execution| execution.outcome == Outcome::Running);
+    let mut open: Vec<&Arc<Execution>> =
+        open.filter(|execution| execution.course.step.is_none()).collect();
+    open.sort_by_key(|execution| (execution.started_at, execution.id));
+    let (mut usual, mut running) = (BTreeMap::new(), Vec::new());
+    for execution in &open[..open.len().min(RUNNING_MAX)] {
+        if !usual.contains_key(&execution.job) {
+            let rows = history::newest(asked, &execution.job, history::SAMPLE).await;
+            usual.insert(&execution.job, Usual::of(&rows));
+        }
+        let run = look.run(execution);
+        let both = usual[&execution.job].zip(run.lasted);
+        let usual = both.map(|(usual, lasted)| (usual.median, lasted.percent_of(usual.median)));
+        running.push(Running { run, steps: active_steps(execution), usual });
+    }
+    (running, open.len())
+}
+
 /// Returns the next scheduled times.
 fn due_soon(look: &Look) -> Vec<Due> {
     let state = &look.view.state;
@@ -127,21 +150,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let (state, voters) = (&look.view.state, Voters::of(&look.status));
 
-    let open = state.live().filter(|execution| execution.outcome == Outcome::Running);
-    let mut open: Vec<&Arc<Execution>> =
-        open.filter(|execution| execution.course.step.is_none()).collect();
-    open.sort_by_key(|execution| (execution.started_at, execution.id));
-    let (mut usual, mut running) = (BTreeMap::new(), Vec::new());
-    for execution in &open[..open.len().min(RUNNING_MAX)] {
-        if !usual.contains_key(&execution.job) {
-            let rows = history::newest(&asked, &execution.job, history::SAMPLE).await;
-            usual.insert(&execution.job, Usual::of(&rows));
-        }
-        let run = look.run(execution);
-        let both = usual[&execution.job].zip(run.lasted);
-        let usual = both.map(|(usual, lasted)| (usual.median, lasted.percent_of(usual.median)));
-        running.push(Running { run, steps: active_steps(execution), usual });
-    }
+    let (running, running_count) = running(&asked, &look).await;
     let mut admission = AdmissionView::new(state, look.now);
     let mut waiting =
         state.open().filter(|row| !row.is_approval() && admission.hold(row).is_some());
@@ -162,8 +171,10 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let noted = problems.iter().map(|it| (it, note(it).map(|note| acknowledged(note))));
     // An outage stays on top, also if somebody knows of it.
     let is_headline = |it: &Problem| headline.is_some() && it.name == problems[0].name;
-    let (known_problems, open_problems) =
+    let (known_problems, unknown): (Vec<_>, _) =
         noted.partition(|(it, note)| note.is_some() && !is_headline(it));
+    let is_urgent = |it: &Problem| it.severity == Severity::Critical || is_headline(it);
+    let (urgent, warnings) = unknown.into_iter().partition(|(it, _)| is_urgent(it));
     // The problems include all notices, with a remedy for each.
     let mut frame = Frame { notices: Vec::new(), ..look.frame("now", "Overview", String::new()) };
     if frame.leader.is_none() {
@@ -174,8 +185,9 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         frame,
         jobs: (state.job_count() > 0).then(|| counted(state.job_count() as u64, "job")),
         headline,
-        problems: open_problems,
+        problems: urgent,
         troubles,
+        warnings,
         known_problems,
         known,
         recovered,
@@ -190,7 +202,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         node_count: nodes.len(),
         nodes: nodes.iter().take(NODES_MAX).map(|node| Shown::new(&look, node)).collect(),
         running,
-        running_count: open.len(),
+        running_count,
         waiting: waiting.by_ref().take(RUNNING_MAX).map(|row| look.run(row)).collect(),
         has_more_waiting: waiting.next().is_some(),
         due: due_soon(&look),

@@ -143,3 +143,15 @@ async fn test_run_has_the_whole_definition_except_for_what_starts_it() {
         assert_eq!(json!(fields.map(|it| &job[it])), json!([3, "@manually", 0, null, true, null]));
     }
 }
+
+#[tokio::test]
+async fn overview_has_failures_after_outages_and_before_warnings_about_the_set_up() {
+    let bench = Bench::start().await;
+    bench.put("backup", json!({})).await;
+    bench.ran("backup", Outcome::Failed, "no space left").await;
+    bench.fake.feel(Mood::Stops);
+    let page = bench.get("/").await.text;
+    let parts = ["data-key=\"separate_clusters", "data-key=\"backup", "data-key=\"stopping"];
+    let places = parts.map(|part| page.find(part).unwrap_or_else(|| panic!("{part}: {page}")));
+    assert!(places.is_sorted(), "{places:?}");
+}
