@@ -2,7 +2,8 @@
 //! months.
 //!
 //! All matching days of a month are computed at once, as a [`Set`]. So a search examines at most 72
-//! months, even if there is no match, or 348 if both a date and a weekday have to match.
+//! months, even if there is no match, or 348 if both a date and a weekday have to match. Only a
+//! first date can be further away.
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime};
 
@@ -13,7 +14,7 @@ use super::set::Set;
 pub(super) const DAY_SECS: i64 = 86_400;
 
 /// Last year of the calendar. The first one is 1970.
-const YEAR_MAX: i32 = 2100;
+pub(super) const YEAR_MAX: i32 = 2100;
 
 const SATURDAY: u32 = 6;
 const SUNDAY: u32 = 0;
@@ -84,6 +85,9 @@ impl Fields {
 
     /// Returns the days of `month` that match.
     fn days_of(&self, month: Month) -> Set {
+        if let Some(recurrence) = self.recurrence {
+            return recurrence.days_in(month.start, month.len);
+        }
         if !self.months.has(month.number) {
             return Set::EMPTY;
         }

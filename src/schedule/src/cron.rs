@@ -2,7 +2,7 @@
 //! changes.
 
 use super::SEARCH_YEARS_MAX;
-use super::calendar::Civil;
+use super::calendar::{Civil, YEAR_MAX};
 use super::clock::Clock;
 use super::fields::Fields;
 use crate::time::Wall;
@@ -40,7 +40,12 @@ impl Cron {
 
     /// Returns the number of years that are searched for a match.
     pub(super) fn search_years(&self) -> i32 {
-        if self.fields.is_intersection() { WEEKDAY_CYCLE_YEARS } else { SEARCH_YEARS_MAX }
+        match self.fields.recurrence {
+            // The first date can be in any year of the calendar.
+            Some(_) => YEAR_MAX,
+            None if self.fields.is_intersection() => WEEKDAY_CYCLE_YEARS,
+            None => SEARCH_YEARS_MAX,
+        }
     }
 
     /// Returns the next time if the schedule means local times, each of which counts once.

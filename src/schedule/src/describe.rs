@@ -136,6 +136,9 @@ fn pattern_text(fields: &Fields) -> String {
 
 /// Returns the days in words; an empty text for every day.
 fn day_text(fields: &Fields) -> String {
+    if let Some(recurrence) = fields.recurrence {
+        return recurrence.describe();
+    }
     let months = if fields.is_every_month() {
         None
     } else {

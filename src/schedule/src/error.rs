@@ -51,8 +51,9 @@ pub enum ScheduleError {
         /// The error in the duration.
         error: DurationError,
     },
-    /// `@at` is followed by something other than a time.
-    #[error("failed to parse date {text}: {reason}; expected for example @at 2026-11-23T02:00:00Z")]
+    /// `@at` is followed by something other than a time, or `@every` with a first date is not
+    /// valid.
+    #[error("failed to parse date {text}: {reason}; expected for example {}", date_example(.text))]
     At {
         /// The whole text.
         text: String,
@@ -115,6 +116,13 @@ impl ScheduleError {
                 .to_owned()
         };
         Self::FieldCount { found: parts.len(), fields: parts.join(" "), hint }
+    }
+}
+
+fn date_example(text: &str) -> &'static str {
+    match text.get(..6).is_some_and(|word| word.eq_ignore_ascii_case("@every")) {
+        true => "@every 2 weeks from 2027-01-04 09:00",
+        false => "@at 2026-11-23T02:00:00Z",
     }
 }
 

@@ -13,6 +13,7 @@ use std::fmt;
 
 use super::ScheduleError;
 use super::read::{List, Reader, Star};
+use super::recurrence::Recurrence;
 use super::set::Set;
 
 /// Definition of a field: its name, its range, and names for its numbers.
@@ -203,6 +204,9 @@ pub(super) struct Fields {
     pub(super) months: Set,
     pub(super) weekdays: Weekdays,
     pub(super) day_rule: Days,
+    /// The days of `@every` with a first date. They replace days, months and weekdays, and
+    /// `Display` leaves them out.
+    pub(super) recurrence: Option<Recurrence>,
 }
 
 impl Fields {
@@ -245,6 +249,7 @@ impl Fields {
             months: read(&MONTH, month)?.numbers,
             weekdays: week_days(&weekdays),
             day_rule: if star || after_plus.is_some() { Days::Both } else { Days::Either },
+            recurrence: None,
         })
     }
 

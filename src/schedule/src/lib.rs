@@ -57,6 +57,7 @@ pub mod id;
 mod length;
 mod pitfalls;
 mod read;
+mod recurrence;
 mod rule;
 mod series;
 mod set;
@@ -191,6 +192,14 @@ impl Schedule {
         text::parse_form(text, timezone, name).is_ok_and(|parsed| parsed.is_after_0_3)
     }
 
+    /// Returns whether `text` counts days or weeks from a date, which version 0.7.0 rejects.
+    #[doc(hidden)]
+    pub fn has_first_date(text: &str, name: &JobName) -> bool {
+        let has_one = |it: &Rule| matches!(it, Rule::Cron(it) if it.fields.recurrence.is_some());
+        text.contains('@')
+            && text::parse_form(text, "", name).is_ok_and(|it| it.rules.iter().any(has_one))
+    }
+
     /// As [`Schedule::time_zone`], for the zones that [`parse_zone`] knows.
     pub fn zone(&self) -> Option<Tz> {
         self.time_zone()?.name().parse().ok()
@@ -204,7 +213,7 @@ impl Schedule {
         })
     }
 
-    /// Returns whether all parts of the schedule are cron expressions.
+    /// Returns whether all parts of the schedule are cron expressions, or days from a date.
     #[doc(hidden)]
     pub fn is_cron(&self) -> bool {
         self.rules.iter().all(|rule| matches!(rule, Rule::Cron(_)))
@@ -227,9 +236,9 @@ impl Schedule {
     }
 
     /// Returns the first scheduled time strictly after `after`; `None` if there is none, none
-    /// within five years (28 for weekdays with `+`), or none by 2100. `anchor` matters only for two
-    /// kinds: `@every d` runs at `anchor` + k * d, with k from 1, and `@after` takes `anchor` for
-    /// the time at which the job was stored.
+    /// by 2100, or for a cron expression none within five years (28 for weekdays with `+`).
+    /// `anchor` matters only for two kinds: `@every d` without a date runs at `anchor` + k * d,
+    /// with k from 1, and `@after` takes `anchor` for the time at which the job was stored.
     ///
     /// With several schedules, the earliest time counts. A time that two of them have in common is
     /// a single one.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::cron::Cron;
 use super::duration::format_go_duration;
 use super::length::iso_text;
+use super::recurrence::Recurrence;
 use crate::time::Wall;
 
 const SECOND_MICROS: i64 = 1_000_000;
@@ -13,7 +14,7 @@ const SECOND_MICROS: i64 = 1_000_000;
 /// A rule that determines scheduled times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// A cron expression.
+    /// A cron expression, or a time of day on the days of a [`Recurrence`].
     Cron(Cron),
     /// Every `secs` seconds after the anchor; at least 1.
     Every { secs: u64 },
@@ -50,7 +51,15 @@ impl Rule {
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Cron(cron) => write!(f, "CRON_TZ={} {}", cron.clock.zone.name(), cron.fields),
+            Self::Cron(Cron { fields, clock }) => {
+                write!(f, "CRON_TZ={} ", clock.zone.name())?;
+                let Some(Recurrence { first, days }) = fields.recurrence else {
+                    return write!(f, "{fields}");
+                };
+                let time = [fields.hours, fields.minutes, fields.seconds];
+                let [hour, minute, second] = time.map(|set| set.first().unwrap_or(0));
+                write!(f, "@every {days}d from {first} {hour:02}:{minute:02}:{second:02}")
+            }
             Self::Every { secs } => {
                 write!(f, "@every {}", format_go_duration(Duration::from_secs(*secs)))
             }

@@ -10,6 +10,7 @@ mod first_release;
 mod language;
 mod oracle;
 mod random;
+mod recurrences;
 mod several;
 mod zones;
 

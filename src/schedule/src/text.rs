@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Datelike, NaiveDateTime};
+use chrono::{DateTime, Datelike, NaiveDateTime, Timelike};
 
 use super::clock::Clock;
 use super::cron::Cron;
@@ -16,6 +16,7 @@ use super::fields::Fields;
 use super::length::{parse_duration, parse_length};
 use super::pitfalls;
 use super::read::Reader;
+use super::recurrence::Recurrence;
 use super::rule::Rule;
 use super::{SCHEDULE_LEN_MAX, SCHEDULES_MAX, ScheduleError, Zone};
 use crate::id::JobName;
@@ -172,7 +173,7 @@ impl Parser<'_> {
         let (known, rest) = (word.to_ascii_lowercase(), rest.trim());
         self.reader.is_newer |= known != word;
         let fields = match known.as_str() {
-            "@every" if !rest.is_empty() => return self.every(spec, rest),
+            "@every" if !rest.is_empty() => return self.every(spec, rest, zone),
             "@at" if !rest.is_empty() => return self.at(spec, rest, &zone),
             "@after" => return self.after(spec, rest, &zone),
             "@reboot" => return Err(ScheduleError::Reboot),
@@ -191,8 +192,17 @@ impl Parser<'_> {
         self.cron(fields, zone)
     }
 
-    fn every(&mut self, spec: &str, text: &str) -> Result<Rule, ScheduleError> {
+    fn every(&mut self, spec: &str, text: &str, zone: Zone) -> Result<Rule, ScheduleError> {
         self.reader.is_newer |= parse_go_duration(text).is_err();
+        if let Some(parsed) = Recurrence::parse(text) {
+            let refuse = |reason| ScheduleError::At { text: spec.to_owned(), reason };
+            let (recurrence, time) = parsed.map_err(refuse)?;
+            self.reader.is_after_0_3 = true;
+            let daily = format!("{} {} {} * * *", time.second(), time.minute(), time.hour());
+            let daily = Fields::parse(&daily, &mut self.reader)?;
+            let fields = Fields { recurrence: Some(recurrence), ..daily };
+            return Ok(Rule::Cron(Cron { fields, clock: Clock { zone } }));
+        }
         match self.length(text) {
             Ok(length) => {
                 self.reader.warnings.extend(pitfalls::of_interval(text, length));

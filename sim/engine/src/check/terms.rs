@@ -20,6 +20,11 @@ use cronclave_core::state::level::Level;
 use cronclave_core::state::pauses::Pause;
 use cronclave_core::time::Wall;
 
+/// Returns whether the schedule of a job is an interval, which counts from when it was saved.
+pub(crate) fn has_interval(spec: &JobSpec) -> bool {
+    spec.schedule.contains("@every") && !spec.schedule.contains(" from ")
+}
+
 /// Returns the team of a job or setting, with its name.
 pub(crate) fn team_of<'a>(teams: &'a Teams, name: &str) -> Option<(&'a str, &'a Team)> {
     let mut all = teams.iter().map(|(name, team)| (name, &**team));

@@ -10,7 +10,7 @@ use crate::model::execution::Execution;
 use crate::model::job::Job;
 use crate::model::recent::FormerSchedule;
 use crate::model::run_details::RunTimes;
-use crate::schedule::Zone;
+use crate::schedule::{Schedule, Zone};
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
@@ -113,8 +113,10 @@ impl Schedules {
             match before(time - span - TICK) {
                 Some(found) => break found,
                 None if span > LOOKS_BACK => {
-                    return Some(job.anchor)
-                        .filter(|it| *it < time && job.spec.schedule.contains("@every"));
+                    let (text, name) = (&job.spec.schedule, &job.spec.name);
+                    let is_interval = text.contains("@every")
+                        && Schedule::parse_form(text, name).is_ok_and(|it| it.has_interval());
+                    return (is_interval && job.anchor < time).then_some(job.anchor);
                 }
                 None => span *= 2,
             }

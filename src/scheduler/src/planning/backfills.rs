@@ -248,7 +248,8 @@ fn check(state: &State, job: &Job, options: &BackfillOptions) -> Result<(), Stri
     let why = if job.spec.is_child() {
         "the job runs after its parents: backfill its root job, with its children".to_owned()
     } else if schedule.as_ref().is_none_or(|it| it.is_manual() || it.has_interval()) {
-        "a backfill needs a schedule with fixed times, which @every and @manually do not have"
+        "a backfill needs a schedule with fixed times, which @manually and @every without a date \
+         do not have"
             .to_owned()
     } else if job.spec.ephemeral {
         "the job is ephemeral, so its first success would delete it".to_owned()

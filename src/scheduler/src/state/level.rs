@@ -273,6 +273,15 @@ impl Level {
     #[doc(hidden)]
     pub const OLD_CLUSTER: Self = Self(12);
 
+    /// The first level at which a job that has stopped running is reported, a skipped child is
+    /// marked, and a called run leaves the notification of its failure to its caller.
+    #[doc(hidden)]
+    pub const STOPPED_JOBS: Self = Self(12);
+
+    /// The first level with schedules that count days or weeks from a date.
+    #[doc(hidden)]
+    pub const FIRST_DATES: Self = Self(12);
+
     /// The first level at which the cluster knows the time of its newest backup.
     #[doc(hidden)]
     pub const BACKUP_AGE: Self = Self(12);
@@ -302,6 +311,8 @@ impl Level {
         } else {
             Self::RULES
         };
+        let has_first_date = Schedule::has_first_date(&spec.schedule, &spec.name);
+        let level = if has_first_date { Self::FIRST_DATES } else { level };
         let is_large = spec.rules().params.iter().any(|(_, param)| param.has_large_pattern);
         let level = if is_large { level.max(Self::LARGE_PATTERNS) } else { level };
         let trusts = !TrustedValues::of(spec, None).is_empty();
@@ -403,6 +414,7 @@ mod tests {
             (r#""hook":{"token":{"secret":"a"},"only":{"X-Event":1}}"#, Level::HOOK_EVENTS),
             (r#""params":{"a":{"default":"a","trusted":true}}"#, Level::TRUSTED_VALUES),
             (r#""lease":"20s""#, Level::LEASES),
+            (r#""schedule":"@every 2w from 2027-01-04""#, Level::FIRST_DATES),
             (r#""executor":"own""#, Level::LOST),
             (r#""executor_config":{"command":"a","env":{"A":1}}"#, Level::FIRST),
             (r#""executor_config":{"command":"a","env":{"A":"1,2"}}"#, Level::FILTERS),

@@ -17,6 +17,7 @@ use cronclave_core::time::Wall;
 use super::Coverage;
 use super::Situation::*;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::terms::has_interval;
 
 /// The most earlier entries among which a race is looked for.
 const RACING_MAX: usize = 16;
@@ -127,7 +128,7 @@ impl PastBugs {
             Command::Settings { .. }
                 if before.level() == Level::RULES && before.timezone() != after.timezone() =>
             {
-                let mut intervals = before.jobs().filter(|it| it.spec.schedule.contains("@every"));
+                let mut intervals = before.jobs().filter(|it| has_interval(&it.spec));
                 seen.note_if(
                     OldCalendarInNewZone,
                     intervals.any(|it| !it.spec.rules().calendars.is_empty()),

@@ -18,7 +18,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
 use crate::check::setup::BEGIN;
-use crate::check::terms::{covers, has_label, is_under};
+use crate::check::terms::{covers, has_interval, has_label, is_under};
 
 /// How late a run may start if no rule says otherwise.
 const MISFIRE_GRACE: Duration = Duration::from_secs(3_600);
@@ -143,7 +143,7 @@ impl ClusterRules {
     /// Returns whether a late time of this job may originally have been later. When the clock is
     /// set back, intervals move with it, but past pauses do not.
     pub(crate) fn may_have_moved(&self, spec: &JobSpec, due: Wall) -> bool {
-        spec.schedule.contains("@every") && self.put_back_to.is_some_and(|to| due <= to)
+        has_interval(spec) && self.put_back_to.is_some_and(|to| due <= to)
     }
 
     /// Returns whether a limit applies to this job.

@@ -12,6 +12,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use super::run_counts::{Group, RunCounts};
+use crate::check::terms::has_interval;
 
 /// A job, as the log defines it.
 #[derive(Clone, Debug)]
@@ -41,7 +42,7 @@ impl Job {
     /// holidays begin, which servers before level 4 do not apply at once.
     pub(super) fn has_cluster_zone(&self, level: Level) -> bool {
         let rests = level >= Level::ACCESS && !self.spec.rules().calendars.is_empty();
-        self.spec.timezone.is_empty() && (!self.spec.schedule.contains("@every") || rests)
+        self.spec.timezone.is_empty() && (!has_interval(&self.spec) || rests)
     }
 
     /// Removes the `count` oldest late times. `next` is the first of the rest. Returns the rest if

@@ -13,6 +13,7 @@ use super::executions::{NotRun, alone};
 use super::job::{Job, Served};
 use super::state::Model;
 use super::steps::{EntryContext, Step};
+use crate::check::terms::has_interval;
 
 impl Model {
     /// Servers of the first release did not remember which scheduled times had run.
@@ -55,7 +56,7 @@ impl Model {
         self.executions.move_open(moved);
         self.rules.put_back(to);
         for job in self.jobs.values_mut().filter(|job| job.cursor > to) {
-            if job.spec.schedule.contains("@every") {
+            if has_interval(&job.spec) {
                 (job.anchor, job.cursor) = (moved(job.anchor), moved(job.cursor));
                 job.served = Served::default();
                 for late in &mut job.late {

@@ -81,6 +81,8 @@ struct Cron {
     weekdays: Vec<bool>,
     /// Whether day or weekday is `*`: then both have to match, otherwise one of them is enough.
     has_star_day: bool,
+    /// For `@every` with a first date: that day, and the days from one time to the next.
+    recurrence: Option<(i64, i64)>,
     zone: Zone,
 }
 
@@ -230,6 +232,15 @@ fn read_rule(text: &str, zone: &str) -> Option<Rule> {
     if text == "@manually" {
         return Some(Rule::Manually);
     }
+    if let Some((days, first)) =
+        text.strip_prefix("@every ").and_then(|it| it.split_once("d from "))
+    {
+        let first = read_time(&format!("{first}Z"))?.as_secs();
+        let daily = format!("{} {} {} * * *", first % 60, first / 60 % 60, first / 3_600 % 24);
+        let Rule::Cron(mut cron) = read_rule(&daily, zone)? else { return None };
+        cron.recurrence = Some((first / 86_400, days.parse().ok()?));
+        return Some(Rule::Cron(cron));
+    }
     if let Some(text) = text.strip_prefix("@every ") {
         return read_duration(text.trim()).map(Rule::Every);
     }
@@ -247,6 +258,7 @@ fn read_rule(text: &str, zone: &str) -> Option<Rule> {
         months: read_field(months, 1, 12)?,
         weekdays: read_field(weekdays, 0, 6)?,
         has_star_day: is_star(days) || is_star(weekdays),
+        recurrence: None,
         zone: Zone::named(zone),
     })))
 }
@@ -406,6 +418,9 @@ impl Cron {
     }
 
     fn is_day(&self, days: i64) -> bool {
+        if let Some((first, step)) = self.recurrence {
+            return days >= first && (days - first) % step == 0;
+        }
         if self.days[1..].iter().chain(&self.months[1..]).chain(&self.weekdays).all(|it| *it) {
             return true;
         }

@@ -27,6 +27,7 @@ use crate::check::applied_entry::AppliedEntry;
 use crate::check::exemptions::Exemption;
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
+use crate::check::terms::has_interval;
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// How far plans look ahead. Simulations are short.
@@ -178,8 +179,7 @@ impl PlannedRuns {
                 let is_staged = |(edit, timing): &(Edit, Timing)| {
                     timing.anchor < now && edit.after.job().is_some_and(|it| it.name == runs.job)
                 };
-                let is_estimated =
-                    it.spec.schedule.contains("@every") && edits.iter().any(is_staged);
+                let is_estimated = has_interval(&it.spec) && edits.iter().any(is_staged);
                 !(it.spec.is_child() || it.spec.ephemeral || is_estimated)
             };
             match state.job(&runs.job).filter(is_exact) {

@@ -299,7 +299,14 @@ impl Client<'_> {
             }
             8 => {
                 let by = Duration::from_secs(draws.number(1..=30));
-                format!("@at {}", self.wall + by)
+                if self.state.level() < Level::FIRST_DATES || self.op.0.is_multiple_of(2) {
+                    return format!("@at {}", self.wall + by);
+                }
+                // The id of the write decides the rest, so that other draws stay as they are.
+                let (days, periods) = (self.op.0 % 7 + 1, self.op.0 / 2 % 3);
+                let first = self.wall + by - Duration::from_secs(periods * days * 86_400);
+                let first = Wall::from_secs(first.as_secs()).to_string();
+                format!("TZ=UTC @every {days}d from {}", first.trim_end_matches('Z'))
             }
             _ => "@manually".to_owned(),
         }
