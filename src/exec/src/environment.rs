@@ -8,6 +8,10 @@ pub(super) const AGENT: &str = "CRONCLAVE_AGENT";
 /// Variable with the execution of a process.
 pub(super) const EXECUTION: &str = "CRONCLAVE_EXECUTION";
 
+/// Variable with the name of the node that runs an execution. `CRONCLAVE_NODE_NAME` is a setting,
+/// which an agent that the job starts would take for its own.
+pub(super) const NODE: &str = "CRONCLAVE_NODE";
+
 /// Returns the variables that identify an execution for its process, and those of its run.
 pub(super) fn variables(spec: &LaunchSpec) -> Vec<(String, String)> {
     let trace = Some(spec.trace).filter(|trace| !trace.is_none());

@@ -189,7 +189,7 @@ pub struct Terms {
     pub notes: Option<PathBuf>,
     /// Directories with plugins of Dkron.
     pub plugins: PluginDirs,
-    /// Name of the node, which plugins get with the results of executions.
+    /// Name of the node, which executions get in a variable, and plugins with their results.
     pub node: String,
     /// What is kept from confined executions.
     pub confiner: Confiner,
@@ -639,6 +639,9 @@ impl Shared {
         }
         if !self.has_traces {
             spec.trace = TraceId::default();
+        }
+        if !self.plugins.node.is_empty() {
+            spec.run.variables.insert(environment::NODE.to_owned(), self.plugins.node.clone());
         }
         let executor = Kind::of(&spec.executor);
         if executor == Kind::Plugin {

@@ -257,7 +257,7 @@ pub(super) async fn carry_out(
             measured.exit_code = result.exit_code;
             drop(measured);
             let results = match file {
-                Some(file) => results_in(file, &task).await,
+                Some(file) => results_in(file, &task, &mut result).await,
                 None => {
                     let mut program = program.lock().expect("no holder of this lock panics");
                     program.as_mut().and_then(ProgramOutput::take_results)
@@ -284,11 +284,17 @@ pub(super) async fn carry_out(
     result
 }
 
-/// Reads the results in the file of an ended command, and removes it.
-async fn results_in(file: ResultFile, task: &Task) -> Option<Results> {
-    let read = spawn_blocking(move || file.take()).await;
+/// Reads the results in the file of an ended command, and removes it. If there was no space for
+/// them, `result` says so.
+async fn results_in(file: ResultFile, task: &Task, result: &mut RunResult) -> Option<Results> {
+    let read = spawn_blocking(move || (file.no_space(), file.take())).await;
+    let (no_space, read) =
+        read.unwrap_or_else(|error| (None, Err(format!("cannot read the results: {error}"))));
     let mut results = Results::of(&task.spec)?;
-    match read.unwrap_or_else(|error| Err(format!("cannot read the results: {error}"))) {
+    if let Some(no_space) = no_space {
+        no_space.explain(task.spec.run.is_step, result);
+    }
+    match read {
         Ok(bytes) => results.read_file(&bytes),
         Err(reason) => results.fail(reason),
     }

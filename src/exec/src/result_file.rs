@@ -12,6 +12,7 @@ use std::os::unix::fs::{
 };
 use std::path::{Path, PathBuf};
 
+use cronclave_jobs::model::execution::{Outcome, RunResult};
 use cronclave_schedule::id::ExecutionId;
 use nix::unistd::Uid;
 use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, openat, unlinkat};
@@ -80,6 +81,33 @@ fn remove_in(dir: BorrowedFd<'_>, name: impl Arg + Copy, depth: usize) -> rustix
     unlinkat(dir, name, AtFlags::REMOVEDIR)
 }
 
+/// The file for results could not grow when its command ended, because its file system was full.
+#[derive(Debug)]
+pub(super) struct NoSpace {
+    /// The temporary directory.
+    pub(super) place: PathBuf,
+    pub(super) is_empty: bool,
+}
+
+impl NoSpace {
+    /// Adds the cause to a failure, and lets a success fail whose results are missing or cut off.
+    /// An empty file means nothing unless the command `has_declared` results.
+    pub(super) fn explain(&self, has_declared: bool, result: &mut RunResult) {
+        if self.is_empty && !has_declared {
+            return;
+        }
+        let cause = format!(
+            "cannot write the results to the file {VARIABLE}: no space left in {}",
+            self.place.display()
+        );
+        if result.outcome == Outcome::Succeeded {
+            (result.outcome, result.reason) = (Outcome::Failed, cause);
+        } else if result.outcome == Outcome::Failed && result.exit_code.is_some() {
+            result.reason = format!("{}; {cause}", result.reason);
+        }
+    }
+}
+
 /// The file of one attempt. Dropping it removes it, and blocks.
 #[derive(Debug)]
 pub(super) struct ResultFile {
@@ -136,6 +164,18 @@ impl ResultFile {
     /// Returns the directory of the file, which belongs to the job's account.
     pub(super) fn directory(&self) -> PathBuf {
         self.dir.join(INNER)
+    }
+
+    /// Returns the file system's lack of space, if the file cannot grow because of it. Blocks.
+    pub(super) fn no_space(&self) -> Option<NoSpace> {
+        let space = rustix::fs::statvfs(&self.dir).ok()?;
+        let len = fs::symlink_metadata(self.path()).ok()?.len();
+        let is_root = self.owner.unwrap_or_else(|| Uid::effective().as_raw()) == 0;
+        let free = if is_root { space.f_bfree } else { space.f_bavail };
+        // A file system without a size has no free blocks either. A begun block still has room.
+        let is_full = space.f_blocks > 0 && free == 0 && len.is_multiple_of(space.f_frsize);
+        let place = self.dir.parent()?.to_owned();
+        is_full.then_some(NoSpace { place, is_empty: len == 0 })
     }
 
     /// Returns the content, of which one byte more than allowed is read, and removes the file. One

@@ -112,6 +112,13 @@ async fn the_process_finds_its_execution_in_the_environment() {
 }
 
 #[tokio::test]
+async fn the_process_finds_the_name_of_its_node() {
+    let terms = Terms { node: "worker-1".to_owned(), ..Terms::default() };
+    let spec = launch(&[("command", "printenv CRONCLAVE_NODE")]);
+    assert_eq!(run_values::run_on(terms, spec).await.output, "worker-1\n");
+}
+
+#[tokio::test]
 async fn the_time_of_a_run_is_its_due_time_if_an_older_leader_sends_none() {
     let result = run_shell("echo $CRONCLAVE_TIME", &[]).await;
     assert_eq!(result.output, "1970-01-01T00:01:00Z\n");

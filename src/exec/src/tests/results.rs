@@ -88,6 +88,23 @@ async fn results_that_cannot_be_kept_fail_the_execution() {
     }
 }
 
+#[test]
+fn lack_of_space_for_results_is_named() {
+    let cause = "cannot write the results to the file CRONCLAVE_RESULT: no space left in /tmp";
+    let exited = RunResult { exit_code: Some(1), ..failed("exit code 1".to_owned()) };
+    for (is_empty, has_declared, mut result, reason) in [
+        (true, true, exited, format!("exit code 1; {cause}")),
+        (true, true, succeeded(), cause.to_owned()),
+        (false, false, succeeded(), cause.to_owned()),
+        (true, false, succeeded(), String::new()),
+    ] {
+        result_file::NoSpace { place: "/tmp".into(), is_empty }.explain(has_declared, &mut result);
+        assert_eq!(result.outcome == Outcome::Succeeded, reason.is_empty());
+        assert_eq!(result.reason, reason);
+    }
+    assert!(result_file::ResultFile::create("room-", None).unwrap().no_space().is_none());
+}
+
 #[tokio::test]
 async fn value_of_several_lines_is_never_cut_silently() {
     let spec = |value: &str| script(&format!("echo 'a={value}' > $CRONCLAVE_RESULT"), &[]);
