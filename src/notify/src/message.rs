@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cronclave_base::id::{ClusterId, LogIndex};
 use cronclave_base::time::Wall;
+use cronclave_formats::failure_cause::Cause;
 use cronclave_jobs::model::execution::{Execution, Outcome};
 use cronclave_jobs::model::notifications::{Notice, Occasion};
 use cronclave_net::url::{below, escape};
@@ -51,11 +52,14 @@ impl Message {
         }
     }
 
-    /// Returns a message without the control codes of terminals, and with each reason in one line.
+    /// Returns a message without the control codes of terminals, and with each reason as one
+    /// sentence in one line.
     pub(super) fn plain(server: &str, notices: &[Arc<Notice>], output: &str) -> Self {
         let one_line = |text: &str| markup::plain(text).replace('\n', " ");
         let output = Self::new(server, &[], markup::plain(output)).output;
-        Self { output, ..Self::new(server, notices, String::new()).with_texts(one_line) }
+        let reworded = |it: &Arc<Notice>| Notice { reason: sentence(it), ..Notice::clone(it) };
+        let notices = Vec::from_iter(notices.iter().map(reworded).map(Arc::new));
+        Self { output, ..Self::new(server, &notices, String::new()).with_texts(one_line) }
     }
 
     /// Returns a copy in which `change` was applied to the output, the reasons and the node names.
@@ -287,6 +291,21 @@ impl Message {
         ];
         let texts = texts.map(|(name, text)| (name.into(), Value::String(text.into())));
         texts.into_iter().chain(times.map(|(name, time)| (name.into(), time.value()))).collect()
+    }
+}
+
+/// Returns the reason of a notice as the web UI words it. A number of failures stays before it.
+fn sentence(notice: &Notice) -> String {
+    let reason = notice.reason.as_str();
+    if !matches!(notice.occasion, Occasion::Failure | Occasion::Lost | Occasion::Paused) {
+        return reason.to_owned();
+    }
+    let is_count = |head: &str| {
+        head.ends_with(" failures in a row") || ReasonKind::cause_of_pause(head).is_some()
+    };
+    match reason.split_once(": ") {
+        Some((head, cause)) if is_count(head) => format!("{head}: {}", Cause::of(cause)),
+        Some(_) | None => Cause::of(reason).to_string(),
     }
 }
 

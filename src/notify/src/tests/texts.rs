@@ -110,6 +110,17 @@ fn message_has_no_control_codes() {
     assert_eq!(message.title(), "a failed: no space");
 }
 
+#[test]
+fn reason_of_a_workflow_is_one_sentence() {
+    let stored = "step a has failed: run 6-1 of job load: failed: step b has failed: exit code 3";
+    let paused = "the job is paused, since a run has failed (pause_after_failures): ";
+    for head in ["", "3 failures in a row: ", paused] {
+        let notice = notice("a", Occasion::Failure, &format!("{head}{stored}"));
+        let title = format!("a failed: {head}step b of job load has failed: exit code 3");
+        assert_eq!(Message::plain("s1", &[notice], "").title(), title);
+    }
+}
+
 /// Returns the JSON for a channel about a run whose reason and output are `text`.
 fn sent(channel: &str, template: &str, text: &str) -> Value {
     let message = Message::plain("s1", &[notice("_a_", Occasion::Failure, text)], text);
