@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
 /// Fields that the cluster adds to the definition of a job.
-pub const KEPT: [&str; 14] = [
+pub const KEPT: [&str; 15] = [
     "id",
     "success_count",
     "error_count",
@@ -19,6 +19,7 @@ pub const KEPT: [&str; 14] = [
     "late",
     "waiting",
     "missed",
+    "skipped",
     "paused",
     "warnings",
     "parent_job",

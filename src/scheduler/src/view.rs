@@ -105,8 +105,12 @@ pub struct JobView<'a> {
     /// Why the last scheduled time could not run when it was due, for example because no node has
     /// the job's tags.
     pub waiting: Option<&'a str>,
-    /// Whether the last scheduled time was missed and nothing has run since.
+    /// Whether the last scheduled time was missed and nothing has run since, or the job has
+    /// stopped running because one of its runs does not end.
     pub missed: bool,
+    /// Whether the job was skipped after the latest run of its parents. Left out if it is false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skipped: bool,
     /// Whether the job is paused: by its name, by a label, or with the whole cluster. It is always
     /// false in answers to requests that change the job.
     pub paused: bool,
@@ -127,6 +131,7 @@ impl<'a> From<&'a Job> for JobView<'a> {
             late: job.late.count(),
             waiting: Some(job.late.reason.as_str()).filter(|reason| !reason.is_empty()),
             missed: job.misses_runs(),
+            skipped: job.is_skipped_child(),
             ..Self::of_spec(&job.spec)
         }
     }
@@ -178,6 +183,7 @@ impl<'a> JobView<'a> {
             late: 0,
             waiting: None,
             missed: false,
+            skipped: false,
             paused: false,
             rules: spec.rules().into(),
         }

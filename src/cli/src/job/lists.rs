@@ -38,6 +38,7 @@ pub(super) fn list(
                 (_, Value::Bool(true)) => "paused".to_owned(),
                 _ if job["missed"] == true => "missed".to_owned(),
                 _ if job["waiting"].is_string() => "late".to_owned(),
+                _ if job["skipped"] == true => "skipped".to_owned(),
                 _ => text(job, "status"),
             };
             let after = job["parent_job"].as_str().filter(|parent| !parent.is_empty());

@@ -262,7 +262,8 @@ pub(super) fn zone_of(state: &State, job: &Job) -> String {
 
 /// Returns the status of a job as one word.
 pub(super) fn state_label(state: &State, job: &Job) -> &'static str {
-    if state.live_of(job).any(|execution| execution.outcome == Outcome::Running) {
+    let has_stopped = job.misses_runs() && job.recent.skips.is_some_and(|it| it.reported.is_some());
+    if !has_stopped && state.live_of(job).any(|execution| execution.outcome == Outcome::Running) {
         "running"
     } else if job.spec.disabled {
         "disabled"
@@ -272,6 +273,8 @@ pub(super) fn state_label(state: &State, job: &Job) -> &'static str {
         "missed"
     } else if !job.late.reason.is_empty() {
         "waiting"
+    } else if job.is_skipped_child() {
+        "skipped"
     } else {
         match job.status {
             JobStatus::Untriggered => "new",

@@ -135,6 +135,7 @@ impl Trouble {
         let (words, has_ended) = match problem.kind {
             Kind::Failed => ("failed", true),
             Kind::Lost => ("lost", true),
+            Kind::Missed if problem.is_stop() => ("stopped running", false),
             Kind::Missed => ("missed", true),
             Kind::Late => ("late", false),
             Kind::Overdue => ("overdue", false),

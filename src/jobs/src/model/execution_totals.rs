@@ -25,8 +25,8 @@ pub struct Totals {
     pub missed: u64,
     /// Total running time of all executions with a known end, in milliseconds.
     pub millis: u64,
-    /// The time of the last missed run of the job, recorded from the level
-    /// `LOST` on. It is 0 if there was none, and always 0 in
+    /// The time of the last missed run of the job, recorded from the level `LOST` on. A skipped
+    /// run counts too if the job has stopped running. It is 0 if there was none, and always 0 in
     /// the totals of the cluster.
     #[serde(default, rename = "missed_at@2")]
     pub missed_at: Wall,

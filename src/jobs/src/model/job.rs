@@ -357,6 +357,12 @@ impl Job {
         !self.spec.disabled && missed > self.anchor && Some(missed) > ran
     }
 
+    /// Returns whether the job was skipped after the latest run of its parents.
+    #[doc(hidden)]
+    pub fn is_skipped_child(&self) -> bool {
+        self.recent.skipped_for.is_some() && self.spec.is_child()
+    }
+
     /// Returns whether nothing was decided between the last late scheduled time and `next`, so that
     /// both belong to one range.
     pub fn joins_late(&self, next: Wall) -> bool {

@@ -74,6 +74,7 @@ const OTHER_FIELDS: &[&str] = &[
     "late",
     "waiting",
     "missed",
+    "skipped",
     "paused",
 ];
 

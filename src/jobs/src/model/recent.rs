@@ -8,7 +8,7 @@ use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
 use crate::collections::boxed_default::Nothing;
-use crate::id::{JobName, NodeName};
+use crate::id::{ExecutionId, JobName, NodeName};
 use crate::time::Wall;
 
 /// How long an acknowledgement holds.
@@ -36,6 +36,27 @@ pub struct Recent {
     #[doc(hidden)]
     #[serde(default, rename = "failed_in_row@2")]
     pub failed_in_row: u32,
+    /// The runs that were skipped in a row because an earlier run is still active.
+    #[doc(hidden)]
+    #[serde(default, rename = "skips@2")]
+    pub skips: Option<Skips>,
+    /// The time for which a child job was skipped, if it has not run for that or a later one.
+    #[doc(hidden)]
+    #[serde(default, rename = "skipped_for@2")]
+    pub skipped_for: Option<Wall>,
+}
+
+/// Runs that were skipped in a row because an earlier run is still active.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Skips {
+    /// Their number.
+    pub count: u64,
+    /// When the first one was skipped.
+    pub since: Wall,
+    /// The record with which the job was reported as stopped.
+    pub reported: Option<ExecutionId>,
 }
 
 impl Nothing for Recent {
@@ -46,6 +67,8 @@ impl Nothing for Recent {
         rerun_ended_at: None,
         schedules: Vec::new(),
         failed_in_row: 0,
+        skips: None,
+        skipped_for: None,
     };
 }
 

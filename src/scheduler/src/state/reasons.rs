@@ -173,7 +173,11 @@ pub(crate) enum Reason<'a> {
     /// The same for an execution with a lease, which has expired in this time. Whether that has
     /// ended its processes is known only to its node.
     LeaseEnded(Duration),
+    /// A job has stopped running: this many runs in a row were skipped, the last for this reason.
+    Stopped(u64, &'a str),
 }
+
+const STOPPED: &str = "the job has stopped running, ";
 
 const SILENCE: &str = "its node did not answer for ";
 
@@ -181,6 +185,12 @@ impl Reason<'_> {
     /// Returns whether an execution is lost by [`Self::Silence`], so that its node knows more.
     pub(crate) fn is_silence(reason: &str) -> bool {
         reason.starts_with(SILENCE)
+    }
+
+    /// Returns the active execution that a text of [`Self::Stopped`] names.
+    pub(crate) fn stopped_by(reason: &str) -> Option<ExecutionId> {
+        let (_, rest) = reason.strip_prefix(STOPPED)?.split_once("execution ")?;
+        rest.split(' ').next()?.parse().ok()
     }
 
     /// Returns the reason of a range of scheduled times without the times at its start. The colon
@@ -201,6 +211,9 @@ impl fmt::Display for Reason<'_> {
             Self::Silence(time) => write!(f, "{SILENCE}{} s", time.as_secs()),
             Self::LeaseEnded(time) => {
                 write!(f, "{}, and its lease has expired", Self::Silence(time))
+            }
+            Self::Stopped(runs, last) => {
+                write!(f, "{STOPPED}{runs} runs in a row were skipped: {last}")
             }
             Self::NodeShrunk(max) => {
                 write!(f, "it needs more slots than its node has now: max-runs is {max}")

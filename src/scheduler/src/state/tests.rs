@@ -20,6 +20,7 @@ mod queues;
 mod random;
 mod renames;
 mod rules;
+mod skips;
 mod transactions;
 
 use std::collections::BTreeMap;

@@ -12,6 +12,7 @@ use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
 use cronclave_core::state::level::Level;
 
+use super::stopped_jobs::is_reported_with;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{RuleEffect, Step};
@@ -87,7 +88,8 @@ impl Happenings {
         }
         for change in applied.changes {
             if let Change::Put(execution) = change
-                && execution.outcome == Outcome::Missed
+                && (execution.outcome == Outcome::Missed
+                    || is_reported_with(applied.state, execution))
             {
                 let job = model.jobs.contains_key(&execution.job).then(|| execution.job.clone());
                 all.push(Happening {

@@ -15,6 +15,7 @@
 //! | `job_counters` | counters and status of a job |
 //! | `promises` | what is paused never runs, and a failed attempt is retried |
 //! | `notifications`, `happenings` | notifications about the events of runs |
+//! | `stopped_jobs` | a job that has stopped running is reported |
 //! | `retention` | the limits of the execution history |
 //! | `clock_changes` | pauses and retries when the clock is set |
 //! | `decision_context` | which nodes a leader knew when it decided about a run |
@@ -37,6 +38,7 @@ pub(crate) mod reasons;
 pub(crate) mod retention;
 pub(crate) mod service;
 pub(crate) mod started_commands;
+mod stopped_jobs;
 pub(crate) mod targets;
 #[cfg(test)]
 mod tests;

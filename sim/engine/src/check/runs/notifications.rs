@@ -26,6 +26,7 @@ use cronclave_scheduler::state::notification_queue::NotificationQueue;
 use super::failures_in_row::{after_each, is_held_back};
 use super::happenings::Happening;
 use super::open_alerts::OpenAlerts;
+use super::stopped_jobs;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
 use crate::check::exemptions::Exemption::{NoticeDropped, NoticeRepeated, OlderLevel};
@@ -135,6 +136,7 @@ impl Notifications {
         (command, happenings): (&Command, &[Happening]),
     ) {
         self.on_saved_rules(model, applied);
+        self.check_stops_and_calls(judge, model, applied);
         let series = after_each((judge, &mut self.count), model, happenings);
         for (name, old) in model.actual.before.outlets() {
             let deliveries = self.rules.entry(name.clone()).or_default();
@@ -200,6 +202,34 @@ impl Notifications {
                 let index = applied.index;
                 self.count.check(judge, holds, || {
                     format!("entry {index} drops {lost:?} of {name}, and counts {counted}")
+                });
+            }
+        }
+    }
+
+    /// A job that has stopped is reported, and a failed call alerts once: a rule for all failures
+    /// does not report a called run together with the workflow that has failed because of it.
+    fn check_stops_and_calls(
+        &mut self,
+        judge: &mut Judge,
+        model: &Model,
+        after: &AppliedEntry<'_>,
+    ) {
+        let before = &model.actual.before;
+        stopped_jobs::check((judge, &mut self.count), before, after);
+        for (name, old) in before.outlets().filter(|_| before.level() >= Level::STOPPED_JOBS) {
+            let is_plain = old.rule.after_failures.is_none() && old.rule.channel == "webhook";
+            let Some(new) = after.state.outlet(name).filter(|_| is_plain) else { continue };
+            let mut failures = added_to(old, new, model.last_stamp);
+            failures.retain(|it| it.occasion == Occasion::Failure && !it.reason.contains("paused"));
+            for called in failures.iter().filter_map(|it| after.find(it.execution)) {
+                let Some(caller) = called.caller() else { continue };
+                let cause = format!("run {} of job {}: failed", called.group, called.job);
+                let is_twice = failures
+                    .iter()
+                    .any(|it| it.execution == caller.run && it.reason.contains(&cause));
+                self.count.check(judge, !is_twice, || {
+                    format!("{name} reports {} and also its caller {}", called.id, caller.run)
                 });
             }
         }

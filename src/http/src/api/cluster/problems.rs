@@ -139,6 +139,7 @@ impl GroupView {
         let what = match problem.kind {
             Kind::Failed => "failed alike",
             Kind::Lost => "lost runs",
+            Kind::Missed if problem.is_stop() => "stopped running",
             Kind::Missed => "missed runs",
             Kind::Late => "did not start in time",
             Kind::Overdue => "did not end in time",

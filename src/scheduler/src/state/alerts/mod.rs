@@ -192,6 +192,14 @@ impl Alerts {
         }
     }
 
+    /// Adds a problem that no single execution shows.
+    pub(crate) fn add_problem(&mut self, mut problem: JobProblem) {
+        let problems = Arc::make_mut(self.problems.entry(problem.job.clone()).or_default());
+        let earlier = problems.iter().find(|it| it.kind == problem.kind);
+        problem.arrears = earlier.map(|it| it.arrears).unwrap_or_default();
+        problem.add_to(problems);
+    }
+
     /// Adds an ended execution to the accounts of its job. Returns whether that can matter.
     pub(crate) fn book(&mut self, job: &Job, execution: &Execution, now: Wall) -> bool {
         let known = self.accounts.get(&execution.job);

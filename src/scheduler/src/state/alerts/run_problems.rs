@@ -17,6 +17,7 @@ use crate::model::job::Job;
 use crate::model::run_status::JobStatus;
 use crate::model::text_ends::{error_line, error_line_of_level_9, head, last_line};
 use crate::schedule::format_go_duration;
+use crate::state::reasons::Reason;
 use crate::time::Wall;
 use crate::verdict::recent::ACCOUNTS_KEPT;
 use crate::verdict::{Arrears, Verdict};
@@ -34,7 +35,7 @@ pub enum Kind {
     Failed,
     /// The node of an execution died.
     Lost,
-    /// A run could not start in time.
+    /// A run could not start in time, or the job has stopped running because a run does not end.
     Missed,
     /// An execution started later than its job expects.
     Late,
@@ -205,6 +206,11 @@ impl JobProblem {
         }
     }
 
+    /// Returns the problem of a job that has stopped running, for one of its skipped runs.
+    pub(crate) fn of_stop(job: &Job, record: &Execution, at: Wall) -> Self {
+        Self { time: job.scheduled_time_of(record), ..Self::of(record, Kind::Missed, at) }
+    }
+
     /// Returns the `error_line` that servers of version 0.5.0 store for an execution.
     pub(super) fn error_line_of_level_9(execution: &Execution) -> String {
         Self::kept(error_line_of_level_9(execution.process_output()), execution)
@@ -264,6 +270,12 @@ impl JobProblem {
         self.kind == Kind::Waiting && self.reason.starts_with(HELD_BY_PAST)
     }
 
+    /// Returns whether the job has stopped running because one of its runs does not end.
+    #[doc(hidden)]
+    pub fn is_stop(&self) -> bool {
+        self.kind == Kind::Missed && Reason::stopped_by(&self.reason).is_some()
+    }
+
     /// Returns what is wrong, in one sentence.
     pub fn text(&self) -> String {
         let Self { job, count, .. } = self;
@@ -274,6 +286,7 @@ impl JobProblem {
         match self.kind {
             Kind::Failed => format!("job {job} failed{times}"),
             Kind::Lost => format!("job {job} lost {runs}"),
+            Kind::Missed if self.is_stop() => format!("job {job} stopped running"),
             Kind::Missed => format!("job {job} missed {runs}"),
             Kind::Late => format!("job {job} did not start in time{times}"),
             Kind::Overdue => format!("job {job} did not end in time{times}"),
@@ -293,6 +306,11 @@ impl JobProblem {
         let job = &self.job;
         if let (Some(_), Some(since)) = (self.recovered_at, self.arrears.since) {
             return format!("run what is missing: cronclave rerun --job {job} --since {since}");
+        }
+        if let (None, Some(id)) = (self.recovered_at, Reason::stopped_by(&self.reason)) {
+            return format!(
+                "if it hangs, end it and set a timeout: cronclave job cancel {job} {id}"
+            );
         }
         match (self.kind, self.execution) {
             (Kind::Failed | Kind::Overdue, Some(id)) => {

@@ -21,6 +21,7 @@
 //! | `survivors` | executions that their nodes have failed to end |
 //! | `gaps`, `old_leases` | what may have run, or still runs, after a recovery or a restore |
 //! | `notifications`, `problem_updates` | what is reported about runs |
+//! | `skipped_runs` | jobs that have stopped running, and skipped children |
 //! | `old_levels` | the rules of earlier releases, and upgrades |
 
 mod absences;
@@ -49,6 +50,7 @@ mod renames;
 mod reruns;
 mod retries;
 mod run_ends;
+mod skipped_runs;
 mod step_reports;
 pub mod step_runs;
 mod store;
@@ -107,6 +109,7 @@ impl State {
         self.notice_missed(turn.stamp, &turn.changes);
         self.count_ends(index, &turn.changes);
         self.record_problems(&turn);
+        self.count_skips(&turn);
         self.note_unknown_times(&turn);
         self.close_accounts(&mut turn);
         turn.changes.extend(turn.amended.into_iter().map(Change::Put));

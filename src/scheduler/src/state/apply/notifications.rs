@@ -8,6 +8,8 @@
 //! A notification about a problem opens an [alert](OpenAlert). The next success resolves it, unless
 //! that is a rerun for an earlier time.
 
+use std::sync::Arc;
+
 use super::old_levels::execution_before_verdicts;
 use super::run_ends::RunEnd;
 use crate::history::change::Change;
@@ -57,7 +59,8 @@ impl State {
         let RunEvent { spec, row, .. } = *event;
         let rules = self.outlets().filter(|(name, _)| self.may_notify(name, &spec.name));
         let found = rules.filter_map(|(name, queue)| {
-            let (occasion, alert) = self.reaction(queue, event);
+            let is_left_to_caller = self.is_reported_by_caller(name, &queue.rule, event);
+            let (occasion, alert) = self.reaction(queue, event, is_left_to_caller);
             let mut notice =
                 occasion.map(|occasion| self.notice_for(queue, now, (spec, row), occasion));
             if let Some(notice) = notice.as_mut().filter(|it| it.occasion.is_bad())
@@ -76,11 +79,38 @@ impl State {
         }
     }
 
+    /// Returns whether the event is the end of a called run whose failure would also let a calling
+    /// workflow fail, and the rule `name` would report that to the same receivers.
+    fn is_reported_by_caller(&self, name: &str, rule: &Notify, event: &RunEvent<'_>) -> bool {
+        // A monitor has to hear of every run of its job.
+        if self.level < Level::STOPPED_JOBS
+            || event.failures.is_none()
+            || !rule.on.contains(&Occasion::Failure)
+            || Notify::is_monitor(&rule.channel)
+        {
+            return false;
+        }
+        let to = rule.settings.get("to");
+        let is_for_owners = rule.channel == "mail" && to.is_none_or(|to| to.trim().is_empty());
+        let reports = |job: &Arc<Job>| {
+            rule.covers(&job.spec)
+                && self.may_notify(name, &job.spec.name)
+                && rule.after_failures <= Some(job.recent.failed_in_row.saturating_add(1))
+                && (!is_for_owners || job.spec.owner_email == event.spec.owner_email)
+        };
+        let fails_too = |it: &&Execution| {
+            it.course.cancelled.is_none() && !self.step_of(it).is_some_and(|step| step.may_fail)
+        };
+        let mut callers = self.enclosing(event.row).take_while(fails_too);
+        callers.any(|it| it.course.step.is_none() && self.job(&it.job).is_some_and(reports))
+    }
+
     /// Returns what a rule sends for an event, and the alert that the job has there afterwards.
     fn reaction(
         &self,
         queue: &NotificationQueue,
         event: &RunEvent<'_>,
+        is_left_to_caller: bool,
     ) -> (Option<Occasion>, Option<OpenAlert>) {
         let (RunEvent { spec, row, occasions, is_done, failures }, rule) = (*event, &queue.rule);
         let (open, rerun_for) = (queue.alerts.get(&spec.name).copied(), self.rerun_time(row));
@@ -96,9 +126,9 @@ impl State {
         let is_single = row.backfill().is_none() && row.course.step.is_none();
         let is_early = failures.is_some() && failures < rule.after_failures;
         let is_sent = |occasion: &Occasion| match occasion {
-            Occasion::Failure | Occasion::Lost if is_early => false,
+            Occasion::Failure | Occasion::Lost if is_early || is_left_to_caller => false,
             // Without an open alert, the receiver has not heard of the failures.
-            Occasion::Recovery if rule.after_failures.is_some() => false,
+            Occasion::Recovery if rule.after_failures.is_some() || is_left_to_caller => false,
             Occasion::Approval => true,
             Occasion::Overdue => row.backfill().is_none(),
             Occasion::Recovery => stays.is_none() && (is_single || rerun_for.is_some()),

@@ -78,6 +78,31 @@ fn waiting_run_yields_the_place_that_its_dependency_needs_and_takes_it_back() {
 }
 
 #[test]
+fn failed_call_alerts_once() {
+    for (may_fail, jobs, alerted) in
+        [(false, "*", "job"), (true, "*", "inner"), (false, "load", "load"), (false, "i*", "inner")]
+    {
+        let mut step = call("inner");
+        step["may_fail"] = json!(may_fail);
+        let mut cluster = Cluster::new(json!({ "steps": [step] }));
+        cluster.put(json!({ "name": "inner", "steps": [call("load")] }));
+        cluster.put(json!({ "name": "load", "tags": { "dc": "1:1" } }));
+        let all = &cluster.bench.state.outlet("all").unwrap().rule;
+        let (on, jobs) = (vec![Occasion::Failure, Occasion::Recovery], vec![jobs.to_owned()]);
+        let rule = Some(Notify { on, jobs, ..Notify::clone(all) }.into());
+        cluster.apply(Command::Rule(ClusterRule::Notify { name: "all".into(), rule }));
+        cluster.run();
+        cluster.fail("load");
+        cluster.pass(MINUTE);
+        cluster.run();
+        cluster.succeed("load");
+        let waiting = cluster.bench.state.outlet("all").unwrap().waiting.iter();
+        let sent = Vec::from_iter(waiting.map(|it| (it.job.as_str(), it.occasion)));
+        assert_eq!(sent, [(alerted, Occasion::Failure), (alerted, Occasion::Recovery)]);
+    }
+}
+
+#[test]
 fn waiting_run_yields_a_limit_that_is_set_during_its_wait() {
     let wait = json!({ "name": "wait", "executor": "wait", "executor_config": { "job": "load" } });
     let mut cluster = Cluster::new(json!({ "metadata": { "db": "a" }, "steps": [wait] }));
