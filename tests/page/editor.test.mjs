@@ -120,7 +120,7 @@ test("a commented file goes through apply, the editor and export, and comes back
   const commented = PIPELINE.replace("data team", "<img src=x> team");
   await page.getByRole("link", { name: "Edit" }).click();
   await writeYaml(page, commented);
-  await save("Only comments or layout change");
+  await save("<img src=x> team");
   await page.getByRole("link", { name: "Versions" }).click();
   await shows(page, ".diff .new", "<img src=x> team");
   await inspectBoth(page, "job-versions");
@@ -135,7 +135,7 @@ test("a commented file goes through apply, the editor and export, and comes back
   await inspectBoth(page, "job-definition");
 
   await cluster.call("s1", "POST", "v1/jobs/orders/toggle");
-  await shows(page, "#definition", /^name: orders\nowner: data\n.*\n {2}command: load\n/s);
+  await shows(page, "#definition", /<img src=x> team.*owner: data\s+disabled: true/s);
 });
 
 test("the header selects the jobs of a search, and an edit warns of their repository", async () => {

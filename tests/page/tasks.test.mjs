@@ -170,10 +170,12 @@ test("an edit survives shortcuts, the other view, and the edit of a colleague", 
   await field(page, "Owner").fill("Ada");
   await change("shared", { schedule: "0 5 * * *\n0 17 * * *", owner: "Grace" });
   await button(page, "Review and save").click();
-  await shows(page, "#ask tr", /owner changed by both\s*Grace\s*Ada/);
+  await shows(page, "#error", "somebody else has changed the same lines");
   await inspect(page, "conflict");
-  await page.getByRole("radio", { name: "Grace" }).check();
-  await confirm(page, "Merge and review");
+  const both = await readYaml(page);
+  assert.match(both, /<<<<<<< saved version\n[^]*owner: Grace\n[^]*=======\n[^]*owner: Ada\n[^]*>>>>>>> your version/);
+  await writeYaml(page, both.replaceAll(/^(<{7}|={7}|>{7}|owner: Ada).*\n/gm, ""));
+  await button(page, "Review and save").click();
   await confirm(page, "Save");
   await page.waitForURL("**/jobs/shared");
   const job = await get("jobs/shared");

@@ -178,11 +178,15 @@ fn commented_files_come_back_from_an_export_while_they_mean_their_jobs() {
 
     let own = own.replace("first", "Ada");
     it.write("c/a.yaml", &own);
+    it.run("cronclave apply c --dry-run", 2, &["~ web-a\n    - # Ask first.\n    + # Ask Ada.\n"]);
+    it.run("cronclave apply c", 0, &["1 entry saved"]);
+    let own = own.replace("' #", "'   #");
+    it.write("c/a.yaml", &own);
     it.run("cronclave apply c --dry-run", 0, &["up to date\n"]);
     it.run("cronclave apply c", 0, &["up to date; stored the comments and layout of 1 job"]);
     it.run("cronclave apply c", 0, &["up to date\n"]);
     it.run("cronclave job disable web-a", 0, &[]);
-    assert!(exported("", "web-a").starts_with("name: web-a\nschedule: "));
+    assert_eq!(exported("--owner git", "web-a"), format!("{own}disabled: true\r\n"));
     it.run("cronclave job enable web-a", 0, &[]);
     assert_eq!(exported("--owner git", "web-a"), own);
     it.run("EDITOR='sed -i s/pwd/date/' cronclave job edit b", 0, &["b is saved"]);
@@ -201,17 +205,49 @@ fn commented_files_come_back_from_an_export_while_they_mean_their_jobs() {
     it.write("role.yaml", "roles: [{name: web, rank: viewer, jobs: ['web-*']}]");
     it.run("cronclave apply role.yaml", 0, &["1 entry saved"]);
     it.tokens(&["admin", "operator", "web"]);
-    let by = |role: &str, line: &str| {
-        it.run(
-            &format!("export CRONCLAVE_TOKEN=$(cat {role}); rm -rf out; cronclave {line}"),
-            0,
-            &[],
-        )
-    };
     it.write("c/a.yaml", &own.replace("Ada", "nobody"));
-    by("operator", "apply c/a.yaml");
-    let seen = by("web", "export out && cat out/jobs/*");
+    let refusal = "comments needs the role editor";
+    it.run("CRONCLAVE_TOKEN=$(cat operator) cronclave apply c/a.yaml", 1, &[refusal]);
+    let line = "rm -rf out; CRONCLAVE_TOKEN=$(cat web) cronclave export out && cat out/jobs/*";
+    let seen = it.run(line, 0, &[]);
     assert!(seen.contains("Ask Ada") && !seen.contains("Second"), "{seen}");
+}
+
+#[test]
+fn job_edit_merges_the_change_of_a_colleague_into_a_job_with_shared_defaults() {
+    let it = Repository::new();
+    let file = "x-usual: &usual { nodes: 1 }\njobs:\n  # Ours\n  - <<: *usual\n    name: a\n    \
+                schedule: '@yearly'\n    command: ls\n";
+    it.write("a.yaml", file);
+    it.run("cronclave apply a.yaml", 0, &["1 entry saved"]);
+    it.write("b.yaml", &file.replace("Ours", "Theirs").replace("ls", "pwd"));
+    it.write("edit", "cronclave apply b.yaml; cronclave job disable a; sed -i s/year/month/ $1");
+    it.run("EDITOR='sh edit' cronclave job edit a", 0, &["merging both changes", "a is saved"]);
+    let both = "# Theirs\nname: a\nschedule: '@monthly'\ncommand: pwd\nnodes: 1\ndisabled: true\n";
+    it.run("cronclave export out; cat out/jobs/a.yaml", 0, &[both]);
+    it.write("edit", "grep -q '^<<<' $1 && exit; cronclave apply a.yaml; sed -i s/pwd/id/ $1");
+    it.run("EDITOR='sh edit' cronclave job edit a", 1, &["command: ls\n", "command: id\n"]);
+}
+
+#[test]
+fn restricted_viewer_does_not_see_the_error_of_a_called_job() {
+    let it = Repository::new();
+    let file = "roles: [{ name: web, rank: viewer, jobs: ['web-*'] }]\njobs:\n\
+        - { name: pay, schedule: '@manually', command: 'echo error: bonus; exit 1' }\n\
+        - name: web-a\n  schedule: '@manually'\n  \
+          steps: [{ name: s, executor: job, executor_config: { job: pay } }]\n";
+    it.write("a.yaml", file);
+    it.run("cronclave apply a.yaml && cronclave job run web-a", 0, &[]);
+    let has_failed = || it.run("cronclave job show web-a --json", 0, &[]).contains("\"failed\"");
+    wait("the run has failed", || has_failed().then_some(()));
+    it.tokens(&["admin", "web"]);
+    for line in ["status --json", "runs --json", "job logs web-a"] {
+        let seen = |role: &str| {
+            it.run(&format!("CRONCLAVE_TOKEN=$(cat {role}) cronclave {line}; true"), 0, &[])
+        };
+        assert!(seen("admin").contains("bonus"), "{line}: {}", seen("admin"));
+        assert!(!seen("web").contains("bonus"), "{line}: {}", seen("web"));
+    }
 }
 
 #[test]

@@ -297,9 +297,7 @@ impl Applier<'_> {
         let mut query = vec![("days", days.as_str())];
         query.extend((saving.dry_run && client.is_stale()).then_some(("stale", "true")));
         query.extend(saving.role.as_deref().map(|role| ("as", role)));
-        let progress = Progress::start("planning", Goal::Unknown);
-        let answer = client.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?;
-        drop(progress);
+        let answer = self.plan(&mut body, &query)?;
         let is_old = answer.status == StatusCode::NOT_FOUND;
         let mut plan = if is_old { self.plan_here(&body)? } else { self.checked(answer)? };
         accept(&plan)?;
@@ -313,9 +311,9 @@ impl Applier<'_> {
         let changes = list(&plan["changes"]);
         let deleted = changes.iter().filter(|change| change["action"] == "delete").count();
         let saved = changes.len() - deleted;
-        let sources = if saving.dry_run { None } else { self.sources(&plan) };
         if changes.is_empty() && plan["hidden"].as_u64().unwrap_or(0) == 0 {
-            let stored = sources.map(|sources| self.save_sources(sources)).unwrap_or_default();
+            let is_new = !saving.dry_run && has_new_layout(&plan, &body);
+            let stored = if is_new { self.save_sources(&body) } else { String::new() };
             client.show(&plan, || match body.get("undo") {
                 Some(_) => "there is nothing to undo\n".to_owned(),
                 None if plan["unchanged"] == 1 => {
@@ -333,8 +331,12 @@ impl Applier<'_> {
             self.save_singly(changes)?;
         } else {
             body["expect"] = plan["digest"].clone();
-            if let Some(sources) = sources {
-                body["sources"] = sources;
+            // The digest does not cover comments, so each job must still have the planned ones.
+            let seen =
+                changes.iter().filter(|it| it["revision"].is_u64() && it["comments"].is_object());
+            let seen = Value::from_iter(seen.map(|it| (text(it, "name"), it["revision"].clone())));
+            if seen != json!({}) {
+                body["revisions"] = seen;
             }
             let progress = Progress::start("saving", Goal::Unknown);
             let answer = client.call(&Method::POST, &["v1", "apply"], &[], Some(&body), TIMEOUT)?;
@@ -348,11 +350,24 @@ impl Applier<'_> {
         Ok(0)
     }
 
-    /// Returns the texts of the jobs by their names, if the cluster stores them and there are any.
-    fn sources(&self, plan: &Value) -> Option<Value> {
-        if plan["stores_sources"] != true {
-            return None;
+    /// Has the server plan `body`, to which it adds the texts of the jobs if the server knows them.
+    fn plan(&self, body: &mut Value, query: &[(&str, &str)]) -> Result<Answer, ExitError> {
+        if let Some(sources) = self.sources() {
+            body["sources"] = sources;
         }
+        let _progress = Progress::start("planning", Goal::Unknown);
+        let call = |body: &Value| {
+            self.client.call(&Method::POST, &["v1", "plan"], query, Some(body), TIMEOUT)
+        };
+        let answer = call(body)?;
+        // Servers before version 0.7 reject that key.
+        let is_rejected = answer.status == StatusCode::BAD_REQUEST
+            && body.as_object_mut().and_then(|it| it.remove("sources")).is_some();
+        if is_rejected { call(body) } else { Ok(answer) }
+    }
+
+    /// Returns the texts of the jobs by their names, if there are any.
+    fn sources(&self) -> Option<Value> {
         let (mut all, mut len) = (serde_json::Map::new(), 0);
         for (name, place, text) in self.files.sources() {
             if let Err(why) = job_source::check_len(&text) {
@@ -376,9 +391,9 @@ impl Applier<'_> {
         (!all.is_empty()).then(|| all.into())
     }
 
-    /// Stores the texts of jobs that are up to date. Returns what to add to the last line.
-    fn save_sources(&self, sources: Value) -> String {
-        let body = Value::from_iter([("sources", sources)]);
+    /// Stores the texts in `body`, whose jobs are up to date. Returns what to add to the last line.
+    fn save_sources(&self, body: &Value) -> String {
+        let body = json!({ "sources": body["sources"] });
         let answer = self.client.call(&Method::POST, &["v1", "apply"], &[], Some(&body), TIMEOUT);
         match answer.and_then(Answer::good).map(|it| it.body["new_sources"].as_u64()) {
             Ok(Some(count @ 1..)) => {
@@ -473,6 +488,12 @@ impl Applier<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns whether the texts in `body` may be new, although its plan has no changes.
+fn has_new_layout(plan: &Value, body: &Value) -> bool {
+    // The plans of version 0.7 do not count new texts, so the server has to compare them again.
+    plan["stores_sources"] == true && body.get("sources").is_some()
 }
 
 /// Asks for confirmation on the terminal. Without one, changes are confirmed, but deletions need

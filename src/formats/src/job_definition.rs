@@ -1,7 +1,7 @@
 //! Converts a job from the API into the definition that people keep in a file.
 
 use cronclave_jobs::executors::{Executor, object_settings};
-use cronclave_jobs::model::json::normalize;
+use cronclave_jobs::model::json::{ShortKey, normalize};
 use cronclave_jobs::model::options::JobOption;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
@@ -41,9 +41,12 @@ pub fn bare(mut job: Value) -> Value {
         Value::Bool(true) => false,
     };
     let is_on = |key: &str| JobOption::named(key).is_some_and(JobOption::is_on_by_default);
+    // These are left only in a job with an error, and without them it would run more often.
+    let is_short =
+        |key: &str| matches!(ShortKey::of(key), Some(ShortKey::Nodes | ShortKey::Switch(_)));
     let is_left_out = |(key, value): &(String, Value)| {
         KEPT.contains(&key.as_str())
-            || (says_nothing(value) && !(value == false && is_on(key)))
+            || (says_nothing(value) && !is_short(key) && !(value == false && is_on(key)))
             || (key == "concurrency" && value == "allow")
             || (key == "run_on" && value == "success")
     };

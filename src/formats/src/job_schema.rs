@@ -34,11 +34,17 @@ pub fn job_file() -> Value {
     json!({
         "$schema": DRAFT,
         "title": "Cronclave jobs",
-        "anyOf": [one, list, object(&sections)],
+        "anyOf": [one, list, with_extensions(object(&sections))],
         "definitions": {
             "job": job(), "executor_config": { "allOf": named }, "shell_config": unnamed,
         },
     })
+}
+
+/// Allows the keys that hold YAML anchors in the schema of an object.
+fn with_extensions(mut object: Value) -> Value {
+    object["patternProperties"] = json!({ "^[xX]-": {} });
+    object
 }
 
 fn job() -> Value {
@@ -70,7 +76,7 @@ fn job() -> Value {
         fields[name] = described(schema, about);
     }
     fields["steps"] = described(steps, about_of(&fields["steps"]));
-    let mut job = object(&fields);
+    let mut job = with_extensions(object(&fields));
     job["required"] = json!(["name"]);
     let actions = ["executor_config", "steps", "command", "image"];
     let needs_one = Value::from_iter(actions.map(|name| json!({ "required": [name] })));

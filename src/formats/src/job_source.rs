@@ -1,11 +1,11 @@
 //! The YAML text of a job: as its author wrote it, or else in the [short] forms.
 //!
-//! The audit log keeps the author's text with the version of the job. The text decides nothing, and
-//! is shown only while it [`means`] the job.
+//! The cluster keeps the text with which a job was last saved. It decides nothing. Changes without
+//! a text are [`rewritten`] into it when it is shown, so it always defines the stored job.
 
 use cronclave_jobs::executors::Executor;
 use cronclave_jobs::executors::plugins::Plugins;
-use cronclave_jobs::model::json::parse_job_with_plugins;
+use cronclave_jobs::model::json::{ShortKey, normalize, parse_job_with_plugins};
 use cronclave_jobs::model::options::JobOption;
 use cronclave_jobs::model::options::steps::STEPS;
 use cronclave_scheduler::view::JobView;
@@ -14,8 +14,9 @@ use serde_json::{Map, Value, json};
 use crate::job_definition::bare;
 use crate::yaml;
 use crate::yaml_edit::{edited, render};
+use crate::yaml_outline::Outline;
 
-/// Maximum length of the text of one job, in bytes. The audit log holds 256 texts of that length.
+/// Maximum length of the text of one job, in bytes. The audit log holds 256 such texts.
 pub const LEN_MAX: usize = 256 << 10;
 
 /// The fields of a job that an apply sets or keeps, although its text lacks them.
@@ -61,10 +62,26 @@ pub fn means(text: &str, job: &Value) -> bool {
     yaml::parse(text).is_ok_and(|written| own(&written) == own(job))
 }
 
-/// Returns a text that [`means`] a job, with a line for each field that an apply has added.
-pub fn completed(text: &str, job: &Value) -> Option<String> {
-    let has_implied = IMPLIED.iter().any(|key| job.get(key).is_some());
-    means(text, job).then(|| if has_implied { rewritten(text, job) } else { text.to_owned() })
+/// Returns a job without the fields that have their default, unless it would mean something else
+/// then. An empty value that is an error has to stay one.
+pub fn without_defaults(job: &Value) -> Value {
+    let read = |job: &Value| {
+        parse_job_with_plugins(job.to_string().as_bytes(), &Plugins::Any, &|_| Ok(()))
+            .map(|it| it.0)
+    };
+    let shorter = bare(job.clone());
+    if read(&shorter) == read(job) {
+        return shorter;
+    }
+    let mut whole = job.clone();
+    normalize(&mut whole);
+    whole
+}
+
+/// Returns the comments of a text in their order, each with its `#`.
+pub fn comments(text: &str) -> Vec<String> {
+    let comments = Outline::of(text.trim_start_matches(BOM)).comments.into_values();
+    comments.map(|comment| format!("#{}", comment.trim_end())).collect()
 }
 
 /// Returns the text of a job that has none of an author.
@@ -83,7 +100,9 @@ pub fn rewritten(text: &str, job: &Value) -> String {
 
 /// Returns `job` with the forms and spellings of an earlier version, as that was `written`.
 pub fn respelled(written: &Value, job: &Value) -> Value {
-    let (old, new) = (stored_form(written), stored_form(job));
+    let new = stored_form(job);
+    let written = &switched(written, new["disabled"] == true);
+    let old = stored_form(written);
     let is_right = |it: &Value| stored_form(it) == new;
     let in_short = patched(written, &short(&old), &short(&new));
     let right = Some(in_short).filter(is_right);
@@ -91,16 +110,60 @@ pub fn respelled(written: &Value, job: &Value) -> Value {
     right.unwrap_or_else(|| short(job))
 }
 
+/// Returns a job whose own switches, such as `enabled`, say whether it is `disabled`.
+fn switched(written: &Value, disabled: bool) -> Value {
+    let mut job = written.clone();
+    if (stored_form(written)["disabled"] == true) == disabled {
+        return job;
+    }
+    for (key, value) in job.as_object_mut().into_iter().flatten() {
+        let own = key.eq_ignore_ascii_case("disabled").then_some(ShortKey::Switch(true));
+        if let Some(ShortKey::Switch(disables)) = ShortKey::of(key).or(own) {
+            *value = json!(disables == disabled);
+        }
+    }
+    // In Dkron's format, most of them are unknown fields.
+    if (stored_form(&job)["disabled"] == true) == disabled { job } else { written.clone() }
+}
+
+/// Returns the key under which `written` has a field. `old` has the fields under their own names.
+fn spelling<'a>(
+    written: &'a Map<String, Value>,
+    old: &Map<String, Value>,
+    field: &'a str,
+) -> &'a str {
+    let is_it = |key: &&String| {
+        let is_alias = matches!(ShortKey::of(key), Some(ShortKey::Alias(own)) if own == field);
+        !old.contains_key(*key) && (is_alias || key.eq_ignore_ascii_case(field))
+    };
+    let other = written.keys().find(is_it).map_or(field, String::as_str);
+    if written.contains_key(field) { field } else { other }
+}
+
+/// Returns the fields of a job or a step with its account in the short form, if it is `written` so.
+fn with_account(fields: &Map<String, Value>, written: &Map<String, Value>) -> Map<String, Value> {
+    let mut fields = fields.clone();
+    if let Some(key) = written.keys().find(|key| ShortKey::of(key) == Some(ShortKey::Account))
+        && let Some(Value::Object(config)) = fields.get_mut(CONFIG)
+        && let Some(account) = config.remove("su").or_else(|| config.remove("user"))
+    {
+        if config.is_empty() {
+            fields.remove(CONFIG);
+        }
+        fields.insert(key.clone(), account);
+    }
+    fields
+}
+
 /// Returns `written` with the differences between `old` and `new`. `old` means the same as it.
 fn patched(written: &Value, old: &Value, new: &Value) -> Value {
     match (written, old, new) {
         _ if old == new && !written.is_null() => written.clone(),
         (Value::Object(written), Value::Object(old), Value::Object(new)) => {
+            let (old, new) = (with_account(old, written), with_account(new, written));
             let mut fields = written.clone();
             for key in old.keys().chain(new.keys()).filter(|it| old.get(*it) != new.get(*it)) {
-                let synonym = JobOption::SYNONYMS.iter().find(|(_, own)| own == key);
-                let synonym = synonym.map(|it| it.0).filter(|it| written.contains_key(*it));
-                let name = synonym.unwrap_or(key);
+                let name = spelling(written, &old, key);
                 match (written.get(name).zip(old.get(key)), new.get(key)) {
                     (Some((written, old)), Some(new)) => {
                         fields.insert(name.to_owned(), patched(written, old, new))
@@ -142,6 +205,7 @@ pub fn short(job: &Value) -> Value {
         }
     }
     shorten_nodes(&mut fields);
+    keep_steps_on_all_nodes(&mut fields);
     if bare(fields.clone().into()) != long {
         return long;
     }
@@ -199,6 +263,20 @@ fn shorten_nodes(fields: &mut Map<String, Value>) {
     }
 }
 
+/// Adds `nodes: all` to the steps that would otherwise inherit the number of nodes of their job.
+fn keep_steps_on_all_nodes(job: &mut Map<String, Value>) {
+    if !job.get("nodes").is_some_and(Value::is_number) {
+        return;
+    }
+    let has_count = |value: &Value| value.as_str().is_some_and(|it| it.contains(':'));
+    for step in job.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten() {
+        let is_on_all = step["tags"].as_object().is_some_and(|it| !it.values().any(has_count));
+        if is_on_all && step["for_each"].is_null() {
+            step["nodes"] = json!("all");
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -234,5 +312,41 @@ mod tests {
             rewritten(WRITTEN, &job),
             WRITTEN.replace("date", "pwd") + "managed_by: git\r\n"
         );
+    }
+
+    #[test]
+    fn change_of_one_field_changes_only_its_line_however_it_is_spelled() {
+        let text = "name: a # A\nschedule: '@daily'\nenabled: false # B\nTZ: Asia/Tokyo # C\n\
+                    user: ada # D\nretry: 2 # E\ncommand: ls\n";
+        for (pointer, value, from, to) in [
+            ("/name", json!("b"), "name: a", "name: b"),
+            ("/disabled", json!(false), "enabled: false", "enabled: true"),
+            ("/timezone", json!("UTC"), "Asia/Tokyo", "UTC"),
+            ("/executor_config/su", json!("bob"), "ada", "bob"),
+            ("/retries", json!(3), "retry: 2", "retry: 3"),
+        ] {
+            let mut job = stored_form(&yaml::parse(text).unwrap());
+            *job.pointer_mut(pointer).unwrap() = value;
+            assert_eq!(rewritten(text, &job), text.replace(from, to));
+        }
+    }
+
+    #[test]
+    fn step_on_all_nodes_stays_there_in_the_short_form() {
+        let job = stored_form(&json!({ "name": "a", "schedule": "@daily", "tags": { "b": "c:1" },
+            "steps": [{ "name": "s", "command": "ls", "tags": { "d": "e" } }] }));
+        let text = generated(&job);
+        assert!(text.contains("nodes: 1") && text.contains("nodes: all"), "{text}");
+        assert!(means(&text, &job), "{text}");
+    }
+
+    #[test]
+    fn empty_value_that_is_an_error_is_not_dropped() {
+        for (key, value) in [("nodes", json!(0)), ("nodes", json!("")), ("retries", json!([]))] {
+            let job = json!({ "name": "a", "schedule": "@daily", "command": "ls", key: value });
+            assert_eq!(without_defaults(&job)[key], value);
+        }
+        let job = json!({ "name": "a", "schedule": "@daily", "command": "ls", "retries": 0 });
+        assert_eq!(without_defaults(&job).get("retries"), None);
     }
 }

@@ -2,6 +2,7 @@
 //! are counted from 0.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Parser, StructureStyle};
 
@@ -28,7 +29,7 @@ pub struct Node {
 
 impl Node {
     /// Returns the entry of a list with this index, or the value of a map with this key.
-    fn child(&self, key: &str) -> Option<&Self> {
+    pub(crate) fn child(&self, key: &str) -> Option<&Self> {
         match self.is_list {
             true => self.children.get(key.parse::<usize>().ok()?),
             false => self.children.chunks_exact(2).find(|it| it[0].text == key).map(|it| &it[1]),
@@ -57,6 +58,8 @@ pub struct Outline {
     pub documents: Vec<Node>,
     /// The comment of each line that has one.
     pub comments: BTreeMap<usize, String>,
+    /// The line and the columns of each alias, such as `*defaults`.
+    pub(crate) aliases: Vec<(usize, Range<usize>)>,
 }
 
 impl Outline {
@@ -95,42 +98,15 @@ impl Outline {
                     Node { last_line: last.map_or(last_line, |it| it.last_line), ..node }
                 }
                 Event::Scalar(text, ..) if !open.is_empty() => Node { text: text.into(), ..node },
-                Event::Alias(_) => node,
+                Event::Alias(_) => {
+                    outline.aliases.push((line, column..span.end.col()));
+                    node
+                }
                 _ => continue,
             };
             open.last_mut().map_or(&mut outline.documents, |it| &mut it.children).push(node);
         }
         outline
-    }
-
-    /// Returns the lines of a document, or of the entry of a list at `pointer` in it, as a text of
-    /// their own: with the comments above them, and without indentation. `lines` are those of the
-    /// whole text, with their ends.
-    pub fn excerpt(&self, lines: &[&str], document: usize, pointer: &str) -> Option<String> {
-        let node =
-            pointer.split('/').skip(1).try_fold(self.documents.get(document)?, Node::child)?;
-        // Entries in brackets can share a line.
-        if !node.is_block && !pointer.is_empty() {
-            return None;
-        }
-        let is_marker = |line: &&str| line.starts_with("---") || line.starts_with("...");
-        let (before, after) = (lines.get(..node.line)?, lines.get(node.last_line + 1..)?);
-        let (above, below) = if pointer.is_empty() {
-            let above = before.iter().rev().take_while(|line| !is_marker(line));
-            (above.count(), after.iter().take_while(|line| !is_marker(line)).count())
-        } else {
-            let is_comment = |at: &usize| {
-                self.comments.contains_key(at) && lines[*at].trim_start().starts_with('#')
-            };
-            ((0..node.line).rev().take_while(is_comment).count(), 0)
-        };
-        let own = lines.get(node.line - above..=node.last_line + below)?.iter().enumerate();
-        let unindented = own.map(|(at, line)| {
-            // The first line of an entry begins with the dash of its list.
-            let is_indent = |byte: &u8| *byte == b' ' || (at == above && *byte == b'-');
-            &line[line.bytes().take(node.column).take_while(is_indent).count()..]
-        });
-        Some(unindented.collect())
     }
 
     /// Returns the lines of the documents, of their keys, of the entries of their lists and of the

@@ -401,10 +401,8 @@ fn of_plans() -> Vec<Call> {
             .asks(&[
                 Param::text("owner", "Only those of this owner."),
                 Param::text("job", "Only this job."),
-                Param::flag(
-                    "sources",
-                    "Add the key sources: the stored YAML of each job, by name.",
-                ),
+                Param::flag("sources", "Add the key sources: the YAML of each job, by name."),
+                Param::flag("revisions", "Add the key revisions: that of each job, by name."),
                 STALE,
             ])
             .gives::<ClusterFile>(),

@@ -46,6 +46,7 @@ mod schedules;
 mod secrets;
 mod selections;
 mod streams;
+mod texts;
 mod transactions;
 mod warnings;
 

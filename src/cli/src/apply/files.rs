@@ -8,8 +8,10 @@ use std::path::{Path, PathBuf};
 
 use cronclave_base::codec::text_encoding;
 use cronclave_formats::cluster_file::{ALL_LISTS, SINGLE, entry_name};
+use cronclave_formats::job_excerpts::Excerpts;
 use cronclave_formats::yaml_outline::Outline;
 use cronclave_formats::{job_parts, yaml};
+use cronclave_jobs::model::json::ShortKey;
 use cronclave_process::exit::ExitError;
 use serde_json::{Value, json};
 use toml::de::{DeTable, DeValue};
@@ -205,7 +207,7 @@ impl Files {
         match section(key) {
             Some(section) if SINGLE.contains(&section) => self.add_entry(section, place),
             Some(section) => self.add_list(section, place),
-            None if key == "$schema" => Ok(()),
+            None if key == "$schema" || ShortKey::of(key) == Some(ShortKey::Extension) => Ok(()),
             None => {
                 let keys = [&SINGLE[..], &ALL_LISTS].concat().join(", ");
                 let text = format!("a job has no name, or {key:?} should be one of {keys}");
@@ -301,7 +303,7 @@ impl Files {
     /// Returns the name, the place and the text of each job in a YAML file. A job that has its file
     /// to itself gets all of it.
     pub(super) fn sources(&self) -> Vec<(&str, &Place, String)> {
-        let mut outlines = BTreeMap::new();
+        let mut files = BTreeMap::new();
         let jobs = self.entries.iter().filter(|((section, _), _)| *section == "jobs");
         let sources = jobs.filter_map(|((_, name), place)| {
             let file = &self.files[place.file];
@@ -310,10 +312,8 @@ impl Files {
             } else if file.documents.len() == 1 && place.pointer.is_empty() {
                 format!("{}{}", if file.has_mark { "\u{feff}" } else { "" }, file.text)
             } else {
-                let (outline, lines) = outlines.entry(place.file).or_insert_with(|| {
-                    (Outline::of(&file.text), Vec::from_iter(file.text.split_inclusive('\n')))
-                });
-                outline.excerpt(lines, place.document, &place.pointer)?
+                let excerpts = files.entry(place.file).or_insert_with(|| Excerpts::of(&file.text));
+                excerpts.text(place.document, &place.pointer, self.value(place))?
             };
             Some((name.as_str(), place, text))
         });

@@ -81,9 +81,24 @@ pub(super) fn changes(plan: &Value, deleted: &str) -> String {
             Some("create") if is_job => format!("+ {title} is new{last}\n"),
             Some("create") => format!("+ {title} is new{last}\n{}", difference(change)),
             Some("delete") => format!("- {title} {deleted}{last}\n"),
+            _ if change["comments"].is_object() && change["before"] == change["after"] => {
+                format!("~ {title}{last}\n")
+            }
             _ => format!("~ {title}{last}\n{}", difference(change)),
         };
+        all += &changed_comments(&change["comments"]);
         all += &blocked_steps(&change["blocks"]);
+    }
+    all
+}
+
+/// Returns a line for each comment that a job loses or gets.
+fn changed_comments(comments: &Value) -> String {
+    let mut all = String::new();
+    for (key, sign, tone) in [("removed", '-', Tone::Bad), ("added", '+', Tone::Good)] {
+        for comment in list(&comments[key]).iter().filter_map(Value::as_str) {
+            all += &format!("    {}\n", paint(tone, &format!("{sign} {}", plain(comment))));
+        }
     }
     all
 }

@@ -4,9 +4,8 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_formats::job_definition::bare;
-use cronclave_formats::job_source;
+use cronclave_formats::{job_merge, job_source};
 use cronclave_jobs::model::job::Job;
-use cronclave_jobs::model::json::normalize;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::view::JobView;
 use serde::Deserialize;
@@ -44,15 +43,41 @@ pub(super) async fn list(asked: ApiCall, body: Body) -> Result<Response, ApiErro
 /// `POST /editor/convert`: returns a definition, which may be incomplete, as JSON and as YAML.
 pub(super) async fn convert(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let (body, warnings) = asked.payload_and_warnings(body).await?;
-    let mut job: Value = selection::parse(&body)?;
+    let job: Value = selection::parse(&body)?;
     if !job.is_object() {
         let text = "expected one job, with lines such as name: backup";
         return Err(ApiError::BadRequest(text.to_owned()));
     }
-    let text = job_source::generated(&job);
-    normalize(&mut job);
-    Ok(asked
-        .answer(StatusCode::OK, &json!({ "yaml": text, "job": bare(job), "warnings": warnings })))
+    let (text, job) = (job_source::generated(&job), job_source::without_defaults(&job));
+    Ok(asked.answer(StatusCode::OK, &json!({ "yaml": text, "job": job, "warnings": warnings })))
+}
+
+/// The text of a job when the editor was opened, and with the changes of the user.
+#[derive(Deserialize)]
+struct Edited {
+    name: String,
+    base: String,
+    yaml: String,
+}
+
+/// `POST /editor/merge`: merges an edit with the job as it is saved now, which is under `saved`.
+/// The answer is `null` if the job does not exist.
+pub(super) async fn merge(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
+    let Edited { name, base, yaml } = read(&asked, body).await?;
+    let lengths = job_source::check_len(&yaml).and_then(|()| job_source::check_len(&base));
+    lengths.map_err(ApiError::BadRequest)?;
+    let view = asked.view(ApiCall::deadline()).await?;
+    let Some(job) = JobName::new(&name).ok().and_then(|name| view.state.job(&name)) else {
+        return Ok(asked.answer(StatusCode::OK, &Value::Null));
+    };
+    let (mut saved, source) = (of(job), asked.source_of(&view.state, &job.spec).await);
+    let answer = aside(move || {
+        let theirs = source.clone().unwrap_or_else(|| job_source::generated(&saved["job"]));
+        let merged = job_merge::merge(&base, &theirs, &yaml);
+        saved["source"] = source.into();
+        json!({ "saved": saved, "has_conflict": job_merge::has_conflict(&merged), "yaml": merged })
+    });
+    Ok(asked.answer(StatusCode::OK, &answer.await))
 }
 
 /// A definition, and the text of an earlier one.

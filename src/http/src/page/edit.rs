@@ -135,7 +135,8 @@ pub(super) async fn change(
     let name = named(path)?;
     let (look, plugins) = (Look::at(&asked).await?, fetch_plugins(&asked).await?);
     let job: &Job = find(&look.view.state, &name)?;
-    editor(&look, &plugins, Some(job), asked.source_of(&job.spec).await.as_deref())
+    let source = asked.source_of(&look.view.state, &job.spec).await;
+    editor(&look, &plugins, Some(job), source.as_deref())
 }
 
 #[cfg(test)]

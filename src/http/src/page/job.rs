@@ -283,7 +283,7 @@ pub(super) async fn definition(
     let name = named(path)?;
     let look = Look::at(&asked).await?;
     let job = find(&look.view.state, &name)?;
-    let source = asked.source_of(&job.spec).await;
+    let source = asked.source_of(&look.view.state, &job.spec).await;
     let (frame, head) = Head::new(&look, job, "Definition");
     let yaml = match &source {
         Some(text) => text.trim_start_matches('\u{feff}').to_owned(),

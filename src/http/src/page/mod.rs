@@ -106,8 +106,14 @@ const BANNER_PAUSES_MAX: usize = 10;
 
 /// Returns the roles for the routes of the editor. Most only read, although their method is POST.
 pub(super) fn needs() -> impl Iterator<Item = ((&'static str, Method), Option<Rank>)> {
-    let reads =
-        ["/editor/check", "/editor/convert", "/editor/jobs", "/editor/matches", "/editor/rewrite"];
+    let reads = [
+        "/editor/check",
+        "/editor/convert",
+        "/editor/jobs",
+        "/editor/matches",
+        "/editor/merge",
+        "/editor/rewrite",
+    ];
     let reads = reads.map(|it| (it, Rank::Viewer));
     let all = reads.into_iter().chain([("/editor/test-run", Rank::Editor)]);
     all.map(|(path, rank)| ((path, Method::POST), Some(rank)))
@@ -154,6 +160,7 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .route("/editor/schema", get(draft::schema))
         .route("/editor/jobs", post(definitions::list))
         .route("/editor/convert", post(definitions::convert))
+        .route("/editor/merge", post(definitions::merge))
         .route("/editor/rewrite", post(definitions::rewrite))
         .route("/editor/matches", post(definitions::matches))
         .route("/editor/test-run", post(test_run::create))

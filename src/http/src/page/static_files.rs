@@ -17,7 +17,6 @@ const FILES: &[(&str, &str)] = files![
     "bulk.js",
     "codemirror.min.js",
     "completion.js",
-    "conflict.js",
     "dom.js",
     "draft.js",
     "drain.js",

@@ -1,11 +1,10 @@
 // The editor of a job. The form and the YAML text are two views of one definition.
 // @ts-nocheck
 import { call, jobPath } from "./api.js";
-import { merge } from "./conflict.js";
 import { asked, make, said, worded } from "./dom.js";
 import { fill, form, read, settings } from "./job-form.js";
 import { once } from "./page.js";
-import { differences, isConflict, managedWarning, review } from "./plan.js";
+import { isConflict, managedWarning, review } from "./plan.js";
 import "./schedule.js";
 import { testRun } from "./test-run.js";
 
@@ -48,7 +47,7 @@ const asSaved = (text) => {
   const mark = source.startsWith("\ufeff") ? "\ufeff" : "";
   return mark + (source.includes("\r\n") ? text.replaceAll("\n", "\r\n") : text);
 };
-const yamlOf = async (job) => (await call("POST", "editor/rewrite", { job, yaml: source })).yaml;
+const yamlOf = async (job, yaml = source) => (await call("POST", "editor/rewrite", { job, yaml })).yaml;
 
 /** The definition in the view that is shown. */
 const current = async () => {
@@ -97,14 +96,20 @@ const attempt = (button, work) => once(button, async () => {
 /** Bases the edit on the version that is saved now. @returns {Promise<object | undefined>} the job to save. */
 const rebase = async (job) => {
   if (!form.dataset.saved) throw new Error(`A job with the name "${job.name}" exists already. Choose another name.`);
-  const [theirs] = await call("POST", "editor/jobs", [job.name]);
-  if (!theirs && !(await asked("Somebody else has deleted this job.", "Create it again"))) return undefined;
-  const differs = theirs && [saved.job, job].every((other) => differences(other, theirs.job).length);
-  const merged = differs ? await merge(saved.job, theirs.job, job) : job;
-  if (!merged) return undefined;
-  await show(merged);
-  saved = theirs ?? { job: saved.job, revision: 0 };
-  return merged;
+  const base = saved.source ?? await yamlOf(saved.job, "");
+  const yaml = file.hidden ? await yamlOf(job, source || base) : source;
+  const merged = await call("POST", "editor/merge", { name: job.name, base, yaml });
+  if (!merged) {
+    if (!(await asked("Somebody else has deleted this job.", "Create it again"))) return undefined;
+    saved = { ...saved, revision: 0 };
+    return job;
+  }
+  ({ saved } = merged);
+  await show(job, true, merged.yaml);
+  if (merged.has_conflict) throw new Error("Nothing was saved: somebody else has changed the same lines. Keep one version of each, and delete the markers.");
+  const both = await current();
+  notes.push("Somebody else has changed this job. Their changes are merged with yours.");
+  return both;
 };
 
 const save = async (job) => {

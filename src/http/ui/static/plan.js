@@ -10,7 +10,7 @@ const SHOWN_MAX = 50;
 /** Number of changed runs that are shown for a job. */
 const RUNS = 3;
 
-export const isObject = (value) => value instanceof Object && !Array.isArray(value);
+const isObject = (value) => value instanceof Object && !Array.isArray(value);
 
 /** A value of a definition as text. */
 export const textOf = (value) => {
@@ -19,7 +19,7 @@ export const textOf = (value) => {
 };
 
 /** The values in which two definitions differ, each with the keys that lead to it. */
-export const differences = (before, after, path = []) => {
+const differences = (before, after, path = []) => {
   const keys = isObject(before ?? {}) && isObject(after ?? {}) ? Object.keys({ ...before, ...after }) : [];
   if (keys.length) return keys.flatMap((key) => differences(before?.[key], after?.[key], [...path, key]));
   return JSON.stringify(before ?? null) === JSON.stringify(after ?? null) ? [] : [{ path, before, after }];
@@ -30,9 +30,11 @@ const oldAndNew = (before, after) => [before && make("del", {}, before), " ", af
 /** A definition with its steps by name, so that a change of one step does not show all of them. */
 const byStep = (job) => (Array.isArray(job?.steps) ? { ...job, steps: Object.fromEntries(job.steps.map((it) => [it.name, it])) } : job);
 
-const changed = ({ before, after }) => make("div.mono", {}, ...differences(byStep(before), byStep(after))
+const changed = ({ before, after, comments }) => make("div.mono", {}, ...differences(byStep(before), byStep(after))
   .filter(({ path }) => path.join() !== "name")
-  .map((it) => make("div", {}, make("span.quiet", {}, `${it.path.join(".")} `), ...oldAndNew(textOf(it.before), textOf(it.after)))));
+  .map((it) => make("div", {}, make("span.quiet", {}, `${it.path.join(".")} `), ...oldAndNew(textOf(it.before), textOf(it.after)))),
+  ...(comments?.removed ?? []).map((text) => make("div", {}, ...oldAndNew(text))),
+  ...(comments?.added ?? []).map((text) => make("div", {}, ...oldAndNew(undefined, text))));
 
 const moved = (job) => {
   const time = (iso) => iso && told(new Date(iso));

@@ -62,11 +62,16 @@ pub struct AuditEntry {
     /// Secrets and tokens are here from level 9 on, without their values.
     #[serde(default, rename = "setting@2")]
     pub setting: Option<Box<Item>>,
-    /// The YAML text of the job after the change, if the client sent one. An entry without one is
-    /// encoded as in earlier versions, which works only while this is the last field.
+    /// The YAML text of the job after the change, if the change sets one; empty if it removes the
+    /// text. An entry without one is encoded as in earlier versions.
     #[doc(hidden)]
     #[serde(default, rename = "source@2", skip_serializing_if = "Option::is_none")]
     pub source: Option<Arc<str>>,
+    /// The text that `source` has replaced, from level 12 on. Fields are encoded by their position,
+    /// so it must not be set without `source`.
+    #[doc(hidden)]
+    #[serde(default, rename = "source_before@2", skip_serializing_if = "Option::is_none")]
+    pub source_before: Option<Arc<str>>,
 }
 
 impl AuditEntry {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{JobName, NodeName};
+use crate::id::{JobName, NodeName, Revision};
 use crate::model::access::{Rank, Role, Token};
 use crate::model::calendars::Calendar;
 use crate::model::job::JobSpec;
@@ -267,17 +267,22 @@ pub struct Edit {
     /// How far a restored job had come.
     #[serde(default, rename = "progress@2")]
     pub progress: Option<Box<Progress>>,
-    /// The YAML text of the job after the change, for the audit log. An edit without one is encoded
-    /// as in earlier versions, which works only while this is the last field.
+    /// The YAML text of the job after the change; empty for none. Without it the job keeps its
+    /// text, and the edit is encoded as in earlier versions.
     #[doc(hidden)]
     #[serde(default, rename = "source@2", skip_serializing_if = "Option::is_none")]
     pub source: Option<Arc<str>>,
+    /// The newest revision of the job whose text `source` may replace. Fields are encoded by their
+    /// position, so it must not be set without `source`.
+    #[doc(hidden)]
+    #[serde(default, rename = "revision@2", skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Revision>,
 }
 
 impl Edit {
     /// Returns the edit that replaces `before` by `after`.
     pub fn new(before: Item, after: Item) -> Self {
-        Self { before, after, progress: None, source: None }
+        Self { before, after, progress: None, source: None, revision: None }
     }
 
     /// Returns the old and the new name, if this edit renames a job.

@@ -16,7 +16,7 @@ use crate::model::run_status::Group;
 use crate::model::run_values::{Values, len_of};
 use crate::model::survivor::Survivor;
 use crate::model::text_ends::{error_line, last_line};
-use crate::model::workflow_run::{Start, StepStatus, WorkflowRun};
+use crate::model::workflow_run::{Start, StepStatus, WorkflowRun, cut_at_hidden_call};
 use crate::time::{TICK, Wall};
 
 /// What caused an execution.
@@ -336,6 +336,23 @@ impl Execution {
     /// Returns its progress if it is a step that runs another job or waits for one.
     pub fn link(&self) -> Option<LinkProgress> {
         self.course.step.as_ref()?.link
+    }
+
+    /// Returns the execution without the errors of called jobs that are not shown, if it has any.
+    #[doc(hidden)]
+    pub fn without_hidden_calls(&self, shows: &dyn Fn(&JobName) -> bool) -> Option<Self> {
+        let run = self.course.workflow.as_ref();
+        let has_links = run.is_some_and(|run| run.definition.links().next().is_some());
+        if !has_links && self.kind() != ExecutionKind::Link {
+            return None;
+        }
+        let mut shown = self.clone();
+        let in_steps = shown.course.workflow.as_mut().map(|it| Arc::make_mut(it).hide_calls(shows));
+        if !cut_at_hidden_call(&mut shown.reason, shows) && in_steps != Some(true) {
+            return None;
+        }
+        shown.output = Arc::default();
+        Some(shown)
     }
 
     /// Returns whether it is a step that never gets a node.

@@ -27,6 +27,8 @@ mod lists;
 mod short_forms;
 mod spelling;
 
+#[doc(hidden)]
+pub use short_forms::ShortKey;
 use spelling::{Context, time_of_dkron};
 pub use spelling::{normalize, time_warnings};
 
@@ -143,7 +145,7 @@ fn ignored(Fields(fields): Fields) -> Vec<String> {
         "paused" | "dependent_jobs" | "next" | "status" => {
             !is_answer && ![json!(null), json!(false), json!(""), json!([])].contains(value)
         }
-        name => !FIELDS.contains(&name),
+        name => !FIELDS.contains(&name) && ShortKey::of(name) != Some(ShortKey::Extension),
     };
     fields.into_iter().filter(is_ignored).map(|(name, _)| name).collect()
 }
@@ -163,7 +165,7 @@ pub fn parse_misfire(bytes: &[u8]) -> Result<Misfire, SpecError> {
 
 /// Returns the fields of a job without short forms.
 fn expanded(fields: Vec<(String, Value)>) -> Result<Vec<(String, Value)>, SpecError> {
-    if !fields.iter().any(|(name, _)| short_forms::concerns(name)) {
+    if !fields.iter().any(|(name, value)| short_forms::concerns(name, value)) {
         return Ok(fields);
     }
     let mut job = fields.into_iter().insert_all();

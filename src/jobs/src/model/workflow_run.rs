@@ -12,6 +12,7 @@
 //! | `timeout` | the time limit of a round |
 //! | `selection`, `repeat` | which steps run in another round, and what it keeps of the others |
 //! | `identity` | which parts of two rounds are the same work |
+//! | `hidden_calls` | removes the errors of called jobs that a reader cannot open |
 //! | `doubt` | the steps that a lost cluster may have run |
 
 use std::sync::Arc;
@@ -31,6 +32,7 @@ mod decisions;
 mod doubt;
 mod error;
 mod failures;
+mod hidden_calls;
 mod identity;
 mod repeat;
 mod selection;
@@ -43,6 +45,8 @@ pub use decisions::Event;
 pub use error::WorkflowError;
 use failures::Failure;
 pub use failures::{Attempt, FailedOutput, FailureKind};
+#[doc(hidden)]
+pub use hidden_calls::cut_at_hidden_call;
 pub use identity::ItemKey;
 pub use repeat::{DoneMark, ROUNDS_MAX, RepeatFrom};
 pub use start::Start;

@@ -56,6 +56,7 @@ impl State {
         })?;
         each("a problem has a job", alerts.problems(), |job, _| is_job(job))?;
         each("deliveries have a job", writes.deliveries(), |job, _| is_job(job))?;
+        each("texts have a job", writes.sources(), |job, _| is_job(job))?;
         let pauses = self.pauses().open().map(|pause| (&pause.scope, ()));
         each("a paused job exists", pauses, |it, ()| !matches!(it, Scope::Job(job) if !is_job(job)))
     }

@@ -273,7 +273,9 @@ fn level_of(edits: &[(Edit, Timing)], least: Level) -> Level {
             || matches!(it, Definition::Secret(_, Some(_)));
         may_be_new.then(|| Command::defining(it, *timing).level())
     });
-    let sources = edits.iter().any(|(edit, _)| edit.source.is_some()).then_some(Level::SOURCES);
+    let sources = edits.iter().filter(|(edit, _)| edit.source.is_some());
+    let sources =
+        sources.map(|(edit, _)| edit.revision.map_or(Level::SOURCES, |_| Level::REVISED_SOURCES));
     jobs.map(|spec| Level::of_job(spec)).chain(rules).chain(sources).fold(least, Level::max)
 }
 

@@ -122,6 +122,9 @@ struct Image {
     registry: Arc<Registry>,
     #[serde(default, rename = "incidents@2")]
     incidents: Incidents,
+    /// A state without texts is encoded as before level 12, which works only for the last field.
+    #[serde(default, rename = "sources@2", skip_serializing_if = "Vec::is_empty")]
+    sources: Vec<(JobName, Arc<str>)>,
 }
 
 impl Image {
@@ -154,6 +157,7 @@ impl Image {
             totals: *alerts.totals(),
             problems: entries(alerts.problems()),
             owners: entries(writes.owners()),
+            sources: entries(writes.sources()),
             zones: Arc::clone(catalog.zones()),
             joins: entries(flows.joins()),
             newest_runs: entries(flows.newest_runs()),
@@ -198,7 +202,7 @@ impl Image {
                 self.acknowledged,
                 counts,
             ),
-            writes: Writes::restore(requests, self.deliveries, self.owners),
+            writes: Writes::restore(requests, self.deliveries, self.owners, self.sources),
             incidents: self.incidents,
             ..State::default()
         };

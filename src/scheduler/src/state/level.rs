@@ -291,6 +291,13 @@ impl Level {
     #[doc(hidden)]
     pub const MERGED_HISTORIES: Self = Self(12);
 
+    /// The first level at which the YAML text of a job is in the state, and part of its revision.
+    #[doc(hidden)]
+    pub const REVISED_SOURCES: Self = Self(12);
+
+    /// The first level at which a step that has cancelled its called run keeps no output of it.
+    pub(crate) const HIDDEN_CALLS: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

@@ -40,6 +40,7 @@ impl AuditLog {
         entry: &Stamped,
         (model, steps): (&Model, &[Step]),
     ) {
+        self.check_texts(judge, applied, (model, steps));
         let entries: Vec<&AuditEntry> = applied
             .changes
             .iter()
@@ -93,6 +94,26 @@ impl AuditLog {
             });
         }
         self.learn(model, steps);
+    }
+
+    /// A job keeps the text with which it was last saved, whatever else changes, also its name.
+    fn check_texts(
+        &mut self,
+        judge: &mut Judge,
+        applied: &AppliedEntry<'_>,
+        (model, steps): (&Model, &[Step]),
+    ) {
+        for step in steps {
+            let Step::Defined { job, .. } = step else { continue };
+            let saved = model.jobs.get(job).map(|it| &it.source).filter(|it| !it.is_empty());
+            let kept = applied.state.source(job);
+            self.count.check(judge, kept == saved, || {
+                format!(
+                    "entry {} leaves {job} with the text {kept:?}, not {saved:?}",
+                    applied.index
+                )
+            });
+        }
     }
 
     fn learn(&mut self, model: &Model, steps: &[Step]) {

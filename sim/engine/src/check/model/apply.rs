@@ -211,6 +211,7 @@ impl Model {
             spec: Arc::clone(spec),
             created: context.index,
             revision,
+            source: Arc::default(),
             anchor: timing.anchor,
             cursor: context.stamp,
             next: None,

@@ -20,6 +20,8 @@ pub(crate) struct Job {
     pub(crate) spec: Arc<JobSpec>,
     pub(crate) created: LogIndex,
     pub(crate) revision: Revision,
+    /// The YAML text with which it was last saved; empty if there is none.
+    pub(crate) source: Arc<str>,
     pub(crate) anchor: Wall,
     pub(crate) cursor: Wall,
     pub(crate) next: Option<Wall>,

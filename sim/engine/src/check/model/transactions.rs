@@ -88,6 +88,7 @@ impl Model {
         if let Definition::Job(name, new) = &after.definition {
             let enabled = |spec: &Arc<JobSpec>| JobSpec { disabled: false, ..JobSpec::clone(spec) };
             let is_toggle = new.is_some() && new.as_ref().map(enabled) == before.job().map(enabled);
+            let is_toggle = is_toggle && edit.source.is_none();
             let rank = if is_toggle && progress.is_none() { Rank::Operator } else { Rank::Editor };
             let specs = || before.job().into_iter().chain(new);
             // The checker `roles` judges whose parent a job may get back.
@@ -215,10 +216,30 @@ impl Model {
             true => self.owned.remove(&edit.after.key()),
             false => self.owned.insert(edit.after.key(), edit.after.clone()),
         };
+        let seen = edit.before.job().and_then(|it| self.jobs.get(&it.name)).zip(edit.revision);
+        if seen.is_some_and(|(job, seen)| job.revision > seen && job.revision.0 != context.index.0)
+        {
+            return false;
+        }
         let command = Command::defining(&edit.after.definition, timing);
         let counts = edit.after.job().zip(edit.progress.as_ref());
         (edit.before.definition == edit.after.definition || self.carry_out(context, &command))
             && counts.is_none_or(|(spec, progress)| self.count(&spec.name, progress.counts))
+            && self.set_source(context, edit)
+    }
+
+    /// From level 12 on, another text is another revision of its job. Returns true.
+    fn set_source(&mut self, context: &mut EntryContext<'_>, edit: &Edit) -> bool {
+        let job = edit.after.job().and_then(|spec| self.jobs.get(&spec.name));
+        if let Some((job, text)) = job.zip(edit.source.as_ref())
+            && self.level >= Level(12)
+            && job.source != *text
+        {
+            let (source, revision) = (Arc::clone(text), Revision(context.index.0));
+            let job = Job { source, revision, ..job.clone() };
+            self.define(context, job);
+        }
+        true
     }
 
     /// Renames a job, also in its children and in the roles and secrets that name it.

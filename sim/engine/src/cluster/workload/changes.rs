@@ -18,10 +18,12 @@ use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::secrets::Secret;
 use cronclave_core::node::request::{Request, Transaction};
+use cronclave_core::state::level::Level;
 
 use super::{Client, Purpose, job_name};
 use crate::check::clients::transactions::backup_of;
 use crate::cluster::clients::{TICK, author};
+use crate::random::RandomStream;
 
 /// A person, and two repositories that apply files with the same names.
 pub(super) const OWNERS: [&str; 3] = ["", "red", "blue"];
@@ -67,10 +69,49 @@ impl Client<'_> {
 
     /// Sends edits in parts of one, two or three.
     pub(super) fn commit(&mut self, edits: &[Edit]) -> Option<Request> {
-        let parts: Vec<&[Edit]> =
-            edits.chunks(1 + self.draws.index(3) + edits.len() / 10).collect();
+        let len = 1 + self.draws.index(3) + edits.len() / 10;
         let by = self.caller().unwrap_or_else(|| author(self.op));
+        let mut parts: Vec<Vec<Edit>> = edits.chunks(len).map(<[Edit]>::to_vec).collect();
+        // A client with a token may be an operator, who cannot save texts.
+        if by.credential.is_none() {
+            self.add_texts(&mut parts);
+        }
+        let parts: Vec<&[Edit]> = parts.iter().map(Vec::as_slice).collect();
         (!parts.is_empty()).then(|| Request::Transaction(Some(by), Transaction::in_parts(&parts)))
+    }
+
+    /// Adds YAML texts to some edits of jobs, and sometimes changes only the text of another job.
+    fn add_texts(&self, parts: &mut [Vec<Edit>]) {
+        let (state, op) = (self.state, self.op.0);
+        if state.level() < Level::SOURCES {
+            return;
+        }
+        let mut draws = RandomStream::new(self.options.seed, &format!("texts {op}"));
+        let with_text = |edit: &Edit, text: &str| {
+            let job = edit.before.job().and_then(|spec| state.job(&spec.name));
+            let is_revised = state.level() >= Level::REVISED_SOURCES;
+            let revision = if is_revised { job.map(|it| it.revision) } else { None };
+            Edit { source: Some(text.into()), revision, ..edit.clone() }
+        };
+        let text = format!("# Saved by request {op}\n");
+        let mut named = BTreeSet::new();
+        for edit in parts.iter_mut().flatten() {
+            named.extend([edit.before.key(), edit.after.key()]);
+            if edit.after.job().is_some() && edit.renames().is_none() && draws.chance(500_000) {
+                *edit = with_text(edit, if draws.chance(100_000) { "" } else { &text });
+            }
+        }
+        let others = state.jobs().take(self.options.jobs + 1).filter(|it| !it.spec.is_child());
+        let others = others.map(|job| Item::from(Arc::clone(&job.spec)));
+        let others =
+            Vec::from_iter(others.filter(|it| is_ours(&it.key()) && !named.contains(&it.key())));
+        if let Some(last) = parts.last_mut()
+            && !others.is_empty()
+            && draws.chance(150_000)
+        {
+            let item = &others[draws.index(others.len())];
+            last.push(with_text(&Edit::new(item.clone(), item.clone()), &text));
+        }
     }
 
     /// Takes a backup, or restores the last one.

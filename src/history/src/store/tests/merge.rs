@@ -20,6 +20,7 @@ fn created(name: &str, claim: u64, slot: u32) -> Change {
         before: None,
         setting: None,
         source: None,
+        source_before: None,
     }))
 }
 

@@ -193,6 +193,7 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
             before: None,
             setting: None,
             source: None,
+            source_before: None,
         };
         Change::Did(Arc::new(entry))
     });

@@ -27,6 +27,7 @@ fn worn(upto: u64) -> Store {
             before: None,
             setting: None,
             source: None,
+            source_before: None,
         }))
     };
     let last = [Change::Forget(job("gone")), entry(0), entry(1)].map(|it| (LogIndex(upto), it));
@@ -178,6 +179,7 @@ fn histories_that_differ_in_an_audit_entry_have_different_digests() {
             before: None,
             setting: None,
             source: None,
+            source_before: None,
         }))
     };
     let digests = ["a", "b"].map(|note| {

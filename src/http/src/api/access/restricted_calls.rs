@@ -95,6 +95,7 @@ const FOR_ALL: &[(&str, &str)] = &[
     ("/editor/convert", "POST"),
     ("/editor/jobs", "POST"),
     ("/editor/matches", "POST"),
+    ("/editor/merge", "POST"),
     ("/editor/rewrite", "POST"),
     ("/editor/schema", "GET"),
     ("/editor/test-run", "POST"),

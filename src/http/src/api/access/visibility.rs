@@ -58,6 +58,8 @@ impl Api {
                 let avoided = members.iter_mut().filter_map(|it| it.work.avoided.as_mut());
                 avoided.for_each(|it| it.reason.clear());
             }
+            // A team calls only its own jobs.
+            Reply::Executions(page) if !is_of_teams => self.hide_calls(role, &mut page.rows).await,
             _ if !is_of_teams => {}
             Reply::Members(members) => members.retain_mut(|member| show_member(role, member)),
             Reply::Status(status) => show_status(role, status, &self.local_state().await),
@@ -75,6 +77,20 @@ impl Api {
             | Reply::Failed(_) => {}
         }
         reply
+    }
+
+    /// Removes the errors of called jobs that a role cannot open from the executions of callers.
+    async fn hide_calls(&self, role: &Role, executions: &mut [Arc<Execution>]) {
+        if executions.iter().all(|it| it.without_hidden_calls(&|_| false).is_none()) {
+            return;
+        }
+        let state = self.local_state().await;
+        let shows = |job: &JobName| state.job(job).is_some_and(|it| role.covers(&it.spec));
+        for execution in executions {
+            if let Some(shown) = execution.without_hidden_calls(&shows) {
+                *execution = Arc::new(shown);
+            }
+        }
     }
 
     /// Returns the whole state of this server. That of an agent is empty.

@@ -15,6 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -47,6 +48,8 @@ use super::audit::AuditEntryView;
 use super::rules::{PauseView, days};
 use crate::api::access::tokens::RoleView;
 use crate::api::access::{secrets, teams};
+use crate::api::jobs::job_sources;
+use crate::computing::compute;
 use crate::error::ApiError;
 use crate::{ANSWER_TIMEOUT, ApiCall, Backend, NO_ANSWER};
 
@@ -171,6 +174,9 @@ enum Line<'a> {
         decided_until: Option<String>,
         /// The time from which `@every` counts.
         anchor: String,
+        /// Its YAML text.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        source: Option<String>,
     },
     /// What a job has in progress, so that a restore can name it.
     Unfinished {
@@ -326,16 +332,7 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
         write_access(view, role, to).await?;
     }
     write_nodes(asked, state, to).await?;
-    for job in state.jobs() {
-        let shown = Box::new(JobView::within(job, state));
-        let (cursor, anchor) = (job.cursor.to_string(), job.anchor.to_string());
-        let decided = Some(state.decided_until(job)).filter(|it| *it < job.cursor);
-        let decided_until = decided.map(|it| it.to_string());
-        to.line(&Line::Job { job: shown, cursor, decided_until, anchor }).await?;
-        if let Some(line) = Line::unfinished(state, job) {
-            to.line(&line).await?;
-        }
-    }
+    write_jobs(asked, state, to).await?;
     if has_history {
         missing.extend(write_executions(asked, view, to).await?);
         if is_admin {
@@ -345,6 +342,27 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
     let (lines, crc32c) = (to.lines, format!("{:08x}", to.crc));
     to.line(&Line::End { end: End { lines, crc32c, missing }, keys }).await?;
     to.send().await
+}
+
+async fn write_jobs(asked: &ApiCall, state: &State, to: &mut Writer) -> Result<(), Stop> {
+    let texts = asked.with_sources(state).await;
+    for job in state.jobs() {
+        let shown = Box::new(JobView::within(job, state));
+        let (cursor, anchor) = (job.cursor.to_string(), job.anchor.to_string());
+        let decided = Some(state.decided_until(job)).filter(|it| *it < job.cursor);
+        let decided_until = decided.map(|it| it.to_string());
+        let mut source = None;
+        if let Some(text) = texts.source(&job.spec.name).cloned() {
+            let spec = Arc::clone(&job.spec);
+            let text = compute(move || job_sources::shown(&text, &spec)).await;
+            source = Some(text.map_err(|error| Stop::Failed(error.to_string()))?);
+        }
+        to.line(&Line::Job { job: shown, cursor, decided_until, anchor, source }).await?;
+        if let Some(line) = Line::unfinished(state, job) {
+            to.line(&line).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes teams, calendars, limits and pauses. A role by names or labels owns none of them, and

@@ -137,9 +137,10 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
     let (strict, catches_up) = (asked.params.flag("strict"), asked.params.flag("catch_up"));
     let continues = selected.is_empty() && !asked.caller.role.is_narrow();
     for attempt in 1.. {
-        let (state, now) = (asked.own_state(Consistency::Linearizable).await?, asked.begun);
+        let (whole, now) = (asked.whole_state(Consistency::Linearizable).await?, asked.begun);
         let (content, role) = (Arc::clone(&content), Arc::clone(&asked.caller.role));
         let prepare = move || {
+            let state = whole.for_plans_of(&role);
             let restore = content.backup.plan(&state, now, &role, catches_up);
             let mut restore = restore.map_err(ApiError::BadRequest)?;
             if continues || state.level() >= Level::RECORDED_WORK {
@@ -153,6 +154,7 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
             // Scripts for Dkron often look only at the status.
             report.refusal(&content, strict, !is_report).map_or(Ok(()), Err)?;
             report.plan = is_dry.then(|| plan::Report::of(&state, &restore.plan, &placements));
+            content.add_sources(&mut restore, &whole, &role);
             let transaction = Transaction::of(&restore.plan).map_err(ApiError::BadRequest)?;
             Ok::<_, ApiError>((report, restore.plan, transaction))
         };
@@ -174,8 +176,7 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
     // The restore was allowed, but its tokens may have replaced the credential of the caller.
     asked.caller.credential = None;
     // A backup of a restricted role does not say which agents were expelled.
-    let is_whole = !lacks_expelled_agents(&report.missing);
-    if is_whole
+    if !lacks_expelled_agents(&report.missing)
         && continues
         && !is_dry
         && let Err(error) = take_over_agents(&asked, &content).await

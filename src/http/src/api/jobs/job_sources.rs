@@ -1,24 +1,29 @@
-//! Stores and finds the YAML texts of jobs, which the audit log keeps with their versions.
+//! Stores and finds the YAML texts of jobs. The state has the text of each job. Those that were
+//! saved before level 12 are only in the audit log.
 //!
 //! **Invariants**
-//! - A caller gets only the text of a version that it may read.
-//! - A text is stored unchecked, and shown only if it means its version.
+//! - A caller gets only the text of a job that it may read.
+//! - A text is shown with all later changes of its job, so it always defines the stored job.
+//! - An edit with a text is rejected if the job has changed since it was planned.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cronclave_core::node::request::{Consistency, Reply, Request};
 use cronclave_formats::job_source;
-use cronclave_jobs::history::audit_entry::Versions;
+use cronclave_jobs::history::audit_entry::{Act, AuditEntry, Versions};
 use cronclave_jobs::history::query::{Select, Subject};
 use cronclave_jobs::history::retention::DEEDS_PAGE_MAX;
 use cronclave_jobs::model::access::{Rank, Role};
 use cronclave_jobs::model::definitions::{Edit, Item};
 use cronclave_jobs::model::job::JobSpec;
-use cronclave_schedule::id::JobName;
+use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::planning::plan::edits::Plan;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::level::Level;
+use schemars::JsonSchema;
+use serde::Serialize;
+use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 use crate::api::cluster::audit::written;
 use crate::computing::compute;
@@ -39,41 +44,153 @@ pub(crate) fn are_stored(state: &State, role: &Role) -> bool {
     state.level() >= Level::SOURCES && role.rank >= Rank::Editor
 }
 
+/// Returns a stored text with the changes that its job has got since.
+pub(crate) fn shown(text: &str, spec: &JobSpec) -> String {
+    job_source::rewritten(text, &written(spec))
+}
+
+/// The comments in which two texts of a job differ.
+#[derive(Default, JsonSchema, Serialize)]
+pub(crate) struct CommentChanges {
+    /// Comments of the earlier text.
+    removed: Vec<String>,
+    /// Comments of the later text.
+    added: Vec<String>,
+}
+
+impl CommentChanges {
+    /// Compares two texts; `None` if they have the same comments.
+    pub(crate) fn between(before: &str, after: &str) -> Option<Self> {
+        let [before, after] = [before, after].map(job_source::comments);
+        let mut changes = Self::default();
+        for step in capture_diff_slices(Algorithm::Myers, &before, &after) {
+            let (tag, old, new) = step.as_tag_tuple();
+            if tag != DiffTag::Equal {
+                changes.removed.extend_from_slice(&before[old]);
+                changes.added.extend_from_slice(&after[new]);
+            }
+        }
+        (before != after).then_some(changes)
+    }
+}
+
+/// Adds texts to the edits of their jobs, where `role` may set them. A job that the plan leaves as
+/// it is gets an edit if its text is new. `whole` is the state that the plan is based on. Returns
+/// the number of these edits.
+pub(crate) fn add_to_plan(
+    plan: &mut Plan,
+    mut sources: Sources,
+    whole: &State,
+    role: &Role,
+) -> usize {
+    if !are_stored(whole, role) {
+        return 0;
+    }
+    let may_write = |spec: &&Arc<JobSpec>| role.rank_for(spec) >= Some(Rank::Editor);
+    let is_revised = whole.level() >= Level::REVISED_SOURCES;
+    let seen = &plan.before;
+    let revision = |job: &JobName| if is_revised { Some(seen.job(job)?.revision) } else { None };
+    for edit in plan.edits.iter_mut().filter(|edit| edit.renames().is_none()) {
+        let Some(spec) = edit.after.job().filter(may_write) else { continue };
+        if let Some(text) = sources.remove(&spec.name) {
+            (edit.revision, edit.source) = (revision(&spec.name), Some(text));
+        }
+    }
+    let count = plan.edits.len();
+    for (name, text) in sources {
+        let Some(spec) = plan.after.job(&name).map(|it| &it.spec).filter(may_write) else {
+            continue;
+        };
+        let item = Item::from(Arc::clone(spec));
+        let (source, revision) = (Some(text), revision(&name));
+        let edit = Edit { source, revision, ..Edit::new(item.clone(), item) };
+        let is_new =
+            whole.source(&name).map_or("", |it| it) != edit.source.as_deref().unwrap_or("");
+        if (is_new || !is_revised) && plan.after.check_edit(role, &edit).is_ok() {
+            plan.edits.push(edit);
+        }
+    }
+    plan.edits.len() - count
+}
+
 impl ApiCall {
-    /// Returns the text of a job, if it has one that means it and the audit log can be read.
-    pub(crate) async fn source_of(&self, spec: &Arc<JobSpec>) -> Option<Arc<str>> {
-        let text = self.stored_sources(vec![Arc::clone(spec)]).await.ok()?.pop_first()?.1;
-        let spec = Arc::clone(spec);
-        compute(move || job_source::means(&text, &written(&spec)).then_some(text)).await.ok()?
+    /// Returns a state with the texts of the jobs in `seen`, which is the view of the caller.
+    pub(crate) async fn with_sources(&self, seen: &State) -> State {
+        if self.caller.role.is_narrow() { self.api.local_state().await } else { seen.clone() }
     }
 
-    /// Returns for each job the newest text that was stored with this very definition.
+    /// Returns the text of a job in the view of the caller, if it has one.
+    pub(crate) async fn source_of(&self, seen: &State, spec: &Arc<JobSpec>) -> Option<String> {
+        let state = self.with_sources(seen).await;
+        let text = self.stored_sources(&state, vec![Arc::clone(spec)]).await.ok()?.pop_first()?.1;
+        let spec = Arc::clone(spec);
+        compute(move || shown(&text, &spec)).await.ok()
+    }
+
+    /// Returns the texts with which these jobs of a whole state were last saved.
     pub(crate) async fn stored_sources(
         &self,
-        jobs: Vec<Arc<JobSpec>>,
+        state: &State,
+        mut jobs: Vec<Arc<JobSpec>>,
     ) -> Result<Sources, ApiError> {
-        if jobs.len() > SINGLY_MAX {
-            return self.search_sources(Subject::Anything, &jobs).await;
-        }
         let mut found = Sources::new();
+        jobs.retain(|job| {
+            let text = state.source(&job.name);
+            found.extend(text.map(|text| (job.name.clone(), Arc::clone(text))));
+            text.is_none()
+        });
+        if jobs.len() > SINGLY_MAX {
+            found.append(&mut self.search_sources(Subject::Anything, &jobs, None).await?);
+            return Ok(found);
+        }
         for job in jobs.chunks(1) {
-            found.append(&mut self.search_sources(Subject::Job, job).await?);
+            found.append(&mut self.search_sources(Subject::Job, job, None).await?);
         }
         Ok(found)
     }
 
-    /// Reads the audit log backwards, until it ends or each job has a text.
+    /// As [`Self::stored_sources`], but a history that cannot be read does not hold up a change.
+    pub(crate) async fn readable_sources(&self, state: &State, jobs: Vec<Arc<JobSpec>>) -> Sources {
+        let of_state =
+            |job: &Arc<JobSpec>| Some((job.name.clone(), state.source(&job.name)?.clone()));
+        let all = self.stored_sources(state, jobs.clone()).await;
+        all.unwrap_or_else(|_| jobs.iter().filter_map(of_state).collect())
+    }
+
+    /// Returns the texts that these entries of the audit log have replaced; empty for none.
+    pub(crate) async fn earlier_sources(
+        &self,
+        entries: BTreeMap<JobName, Arc<AuditEntry>>,
+    ) -> Result<Sources, ApiError> {
+        let (mut found, mut searches) = (Sources::new(), 0);
+        for (name, entry) in entries {
+            let mut text = entry.source_before.clone();
+            if text.is_none() && searches < SINGLY_MAX {
+                searches += 1;
+                let older =
+                    self.search_sources(Subject::Job, entry.before.as_slice(), Some(entry.id));
+                text = older.await?.pop_first().map(|(_, text)| text);
+            }
+            found.insert(name, text.unwrap_or_default());
+        }
+        Ok(found)
+    }
+
+    /// Reads the audit log backwards from `before`, until it ends or each job has a text: the
+    /// newest one since the job was created, or else one of the very same definition.
     async fn search_sources(
         &self,
         of: Subject,
         jobs: &[Arc<JobSpec>],
+        mut before: Option<ExecutionId>,
     ) -> Result<Sources, ApiError> {
         let (job, mut limit) = match (of, jobs) {
             (Subject::Job, [only]) => (only.name.clone(), FIRST_PAGE),
             _ => (JobName::least(), DEEDS_PAGE_MAX),
         };
-        let open = jobs.iter().map(|it| (&it.name, (it, Versions::new(Some(Arc::clone(it))))));
-        let (mut open, mut found, mut before) = (BTreeMap::from_iter(open), Sources::new(), None);
+        let open =
+            jobs.iter().map(|it| (&it.name, (it, Versions::new(Some(Arc::clone(it))), true)));
+        let (mut open, mut found) = (BTreeMap::from_iter(open), Sources::new());
         while !open.is_empty() {
             // The history of this server is at least as new as the state that it has returned.
             let (select, consistency) = (Select::Deeds { of, before, limit }, Consistency::Stale);
@@ -82,10 +199,14 @@ impl ApiCall {
             let Reply::Executions(page) = reply else { return Err(mismatch(&reply)) };
             for entry in page.deeds.iter().filter(|entry| entry.is_version()) {
                 let Some(name) = &entry.job else { continue };
-                let Some((spec, versions)) = open.get_mut(name) else { continue };
-                let is_present = versions.after(entry).as_ref() == Some(*spec);
-                if let (Some(text), true) = (&entry.source, is_present) {
+                let Some((spec, versions, is_same_job)) = open.get_mut(name) else { continue };
+                let is_its = versions.after(entry).as_ref() == Some(*spec) || *is_same_job;
+                *is_same_job &= entry.act != Act::Create;
+                let Some(text) = &entry.source else { continue };
+                if is_its && !text.is_empty() {
                     found.insert(name.clone(), Arc::clone(text));
+                }
+                if is_its || text.is_empty() {
                     open.remove(name);
                 }
             }
@@ -95,34 +216,5 @@ impl ApiCall {
             (before, limit) = (page.deeds.last().map(|entry| entry.id), DEEDS_PAGE_MAX);
         }
         Ok(found)
-    }
-
-    /// Adds the texts to the edits of their jobs. A job that the plan leaves as it is gets an edit
-    /// if its text is new. Returns the number of these jobs.
-    pub(crate) async fn add_sources(
-        &self,
-        plan: &mut Plan,
-        mut sources: Sources,
-    ) -> Result<usize, ApiError> {
-        let role = &self.caller.role;
-        if !are_stored(&plan.before, role) {
-            return Ok(0);
-        }
-        let may_write = |spec: &&Arc<JobSpec>| role.rank_for(spec) >= Some(Rank::Editor);
-        for edit in plan.edits.iter_mut().filter(|edit| edit.renames().is_none()) {
-            let spec = edit.after.job().filter(may_write);
-            edit.source = spec.and_then(|spec| sources.remove(&spec.name));
-        }
-        let unchanged = sources.keys().filter_map(|name| Some(&plan.after.job(name)?.spec));
-        let unchanged: Vec<_> = unchanged.filter(may_write).cloned().collect();
-        let (stored, before) = (self.stored_sources(unchanged.clone()).await?, plan.edits.len());
-        for spec in unchanged {
-            let source = sources.remove(&spec.name).filter(|it| stored.get(&spec.name) != Some(it));
-            let edit = Edit { source, ..Edit::new(Item::from(Arc::clone(&spec)), spec.into()) };
-            if edit.source.is_some() && plan.after.check_edit(role, &edit).is_ok() {
-                plan.edits.push(edit);
-            }
-        }
-        Ok(plan.edits.len() - before)
     }
 }

@@ -6,6 +6,7 @@
 //! | `empty_lists` | finds empty lists that do not mean "none" |
 //! | `entries` | converts between the entries of files and jobs and settings |
 //! | `history` | reads the audit log for an undo or a diff |
+//! | `texts` | the YAML texts of jobs in a change |
 //! | `report` | the answer |
 //!
 //! All of them work on a copy of the state, in a thread of their own, so that neither the node nor
@@ -16,6 +17,7 @@ mod entries;
 mod history;
 mod report;
 mod request;
+mod texts;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +34,7 @@ use cronclave_jobs::history::query::Select;
 use cronclave_jobs::model::access::{Rank, Role};
 use cronclave_jobs::model::definitions::{Edit, Item};
 use cronclave_jobs::model::execution::Outcome;
+use cronclave_jobs::model::json::ShortKey;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::planning::plan::edits::{Plan, old_names};
 use cronclave_scheduler::planning::plan::owners::belongs_in_files;
@@ -39,6 +42,7 @@ use cronclave_scheduler::planning::plan::runs::Durations;
 use cronclave_scheduler::planning::plan::undo::Past;
 use cronclave_scheduler::planning::plan::{collisions, runs};
 use cronclave_scheduler::state::command_result::Reject;
+use cronclave_scheduler::state::level::Level;
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -52,7 +56,8 @@ pub(crate) use self::report::Report;
 use self::report::{ChangeView, Remark};
 pub(crate) use self::request::PlanBody;
 use self::request::{Context, Nodes};
-use super::job_sources::Sources;
+use self::texts::Texts;
+use super::job_sources::{CommentChanges, Sources, shown};
 use crate::api::access::{secrets, teams};
 use crate::api::cluster::failure_pauses;
 use crate::api::cluster::members::fetch_plugins;
@@ -178,11 +183,7 @@ pub(crate) async fn with_runs(
 pub(crate) async fn apply(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let (slot, layout) = (Slot::of(&SAVING).await?, asked.params.layout());
     let how = (Role::clone(&asked.caller.role), Consistency::Linearizable);
-    let Prepared { mut plan, mut report, past, sources, .. } =
-        prepare(&asked, &slot, body, how).await?;
-    if report.errors.is_empty() {
-        report.new_sources = asked.add_sources(&mut plan, sources).await?;
-    }
+    let Prepared { mut plan, mut report, past, .. } = prepare(&asked, &slot, body, how).await?;
     if report.errors.is_empty() && !plan.edits.is_empty() {
         let complete = move || {
             if let Some(past) = past {
@@ -228,7 +229,6 @@ struct Prepared {
     report: Report,
     /// The earlier changes that an undo reverts.
     past: Option<Past>,
-    sources: Sources,
 }
 
 /// Reads the body and the cluster, and plans the changes.
@@ -259,14 +259,19 @@ async fn prepare(
         Some(undo) => Some(history::read(asked, &whole, undo).await?.1),
         None => None,
     };
+    let sent = body.sources.iter();
+    let sent: Sources =
+        sent.filter_map(|(name, it)| Some((JobName::new(name).ok()?, (**it).into()))).collect();
+    let earlier =
+        asked.earlier_sources(past.as_ref().map(Past::sources).unwrap_or_default()).await?;
+    let jobs = sent.keys().chain(earlier.keys()).filter_map(|name| Some(&whole.job(name)?.spec));
+    let jobs = jobs.filter(|spec| context.reader.covers(spec)).cloned().collect();
+    let texts = Texts { stored: asked.readable_sources(&whole, jobs).await, sent, earlier };
     let plan = move || {
-        let texts = body.sources.iter();
-        let sources =
-            texts.filter_map(|(name, it)| Some((JobName::new(name).ok()?, (**it).into())));
-        let sources = sources.collect();
-        let (plan, mut report) = request::plan(&context, body, past.as_ref())?;
+        let (mut plan, mut report) = request::plan(&context, body, past.as_ref())?;
         report.warnings.extend(warnings.into_iter().map(|it| Remark::general("warning", it)));
-        Ok(Prepared { context, plan, report, past, sources })
+        texts.add((&mut plan, &mut report), &whole, (&context.reader, &context.writer));
+        Ok(Prepared { context, plan, report, past })
     };
     slot.run(plan).await?
 }
@@ -276,7 +281,13 @@ fn parse(bytes: &[u8], is_yaml: bool) -> Result<(PlanBody, Vec<String>), String>
     let bytes = text_encoding::plain(bytes);
     let text = str::from_utf8(&bytes).map_err(|error| error.to_string())?;
     let body = match is_yaml {
-        true => serde_json::from_value(yaml::parse(text).map_err(|error| error.to_string())?),
+        true => {
+            let mut file = yaml::parse(text).map_err(|error| error.to_string())?;
+            if let Value::Object(keys) = &mut file {
+                keys.retain(|key, _| ShortKey::of(key) != Some(ShortKey::Extension));
+            }
+            serde_json::from_value(file)
+        }
         false => serde_json::from_str(text),
     };
     let body = body.map_err(|error| error.to_string())?;
@@ -320,6 +331,7 @@ pub(crate) async fn export(asked: ApiCall) -> Result<Response, ApiError> {
     let owner = asked.params.value("owner").map(str::to_owned);
     let job = asked.params.value("job").map(str::to_owned);
     let is_whole = owner.is_none() && job.is_none();
+    let whole = state.clone();
     let select = move || {
         let is_named =
             |it: &Item| it.job().is_some_and(|it| job.as_deref() == Some(it.name.as_str()));
@@ -334,12 +346,20 @@ pub(crate) async fn export(asked: ApiCall) -> Result<Response, ApiError> {
     let (items, secrets, drops_owners) = slot.run(select).await?;
     let jobs = || items.iter().filter_map(Item::job).cloned().collect();
     let sources = match asked.params.flag("sources") {
-        true => Some(asked.stored_sources(jobs()).await?),
+        true => Some(asked.stored_sources(&whole, jobs()).await?),
         false => None,
     };
+    let has_revisions = asked.params.flag("revisions");
     let write = move || {
+        let revisions = has_revisions.then(|| {
+            let jobs = items.iter().filter_map(|it| whole.job(&it.job()?.name));
+            Value::from_iter(jobs.map(|job| (job.spec.name.as_str(), job.revision.0)))
+        });
         let items = items.into_iter().map(|it| if drops_owners { it.owned_by("") } else { it });
         let mut file = exported(items, sources.as_ref());
+        if let Some(revisions) = revisions {
+            file["revisions"] = revisions;
+        }
         if is_whole && !secrets.is_empty() {
             file["secrets"] = secrets.into();
         }
@@ -348,15 +368,13 @@ pub(crate) async fn export(asked: ApiCall) -> Result<Response, ApiError> {
     Ok(asked.as_read(slot.run(write).await?))
 }
 
-/// Returns items as a file has them, and those of the `sources` that mean their jobs.
+/// Returns items as a file has them, and the `sources` of these jobs.
 fn exported(items: impl Iterator<Item = Item>, sources: Option<&Sources>) -> Value {
     let mut file = if sources.is_some() { json!({ "sources": {} }) } else { json!({}) };
     for item in items {
         let (kind, entry) = (item.key().kind, entry(&item).unwrap_or_default());
-        if let Some((name, text)) = item.job().and_then(|it| sources?.get_key_value(&it.name))
-            && let Some(text) = job_source::completed(text, &entry)
-        {
-            file["sources"][name.as_str()] = text.into();
+        if let Some((name, text)) = item.job().and_then(|it| sources?.get_key_value(&it.name)) {
+            file["sources"][name.as_str()] = job_source::rewritten(text, &entry).into();
         }
         let place = &mut file[kind.section()];
         match place.as_array_mut() {
@@ -385,11 +403,20 @@ pub(crate) async fn diff(asked: ApiCall) -> Result<Response, ApiError> {
     let (slot, layout) = (Slot::of(&READING).await?, asked.params.layout());
     let state = asked.whole_state(asked.params.consistency()).await?;
     let (at, past) = history::read(&asked, &state, &since).await?;
+    let earlier = asked.earlier_sources(past.sources()).await?;
     let write = move || {
         let warnings = Vec::from_iter(past.gap().map(|text| Remark::general("warning", text)));
         let changes = past.items().filter_map(|(before, entry)| {
             let edit = Edit::new(before.clone(), state.item(&before.definition));
-            (edit.before != edit.after).then(|| ChangeView::new(&state, &edit, Some(entry)))
+            let comments = edit.before.job().zip(edit.after.job()).and_then(|(old, new)| {
+                let (then, now) = (earlier.get(&old.name)?, state.source(&new.name));
+                let now = now.map(|text| shown(text, new)).unwrap_or_default();
+                let is_known = state.level() >= Level::REVISED_SOURCES;
+                if is_known { CommentChanges::between(&shown(then, old), &now) } else { None }
+            });
+            let mut change = ChangeView::new(&state, &edit, Some(entry));
+            change.comments = comments;
+            (edit.before != edit.after || change.comments.is_some()).then_some(change)
         });
         let at = at.unwrap_or_default().to_string();
         crate::json(layout, StatusCode::OK, &Diff { at, changes: changes.collect(), warnings })

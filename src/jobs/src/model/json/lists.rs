@@ -34,17 +34,27 @@ pub(super) fn setting(executor: Executor, key: &str, value: &Value) -> Option<Va
     }
 }
 
-/// Reads items of the forms `A=1`, `A: 1` and `{ name: A, value: 1 }`.
+/// Reads items of the forms `A=1`, `A: 1`, `{ name: A, value: 1 }` and `{ key: A, value: 1 }`.
 fn variables(list: &Value) -> Option<Value> {
     let mut all = Map::new();
     for item in items(list)? {
-        match (item.as_object(), item.get("name")) {
+        let field = |name: &str| {
+            item.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|it| it.1)
+        };
+        let value = field("value");
+        // Without a value, `KEY: a` and `NAME: a` are variables.
+        let name = value.and_then(|_| field("name").or_else(|| field("key")));
+        match (item.as_object(), item.get("name").or(name)) {
             (Some(fields), Some(name)) => {
                 // `valueFrom` must not become an empty variable.
-                if fields.keys().any(|key| key != "name" && key != "value") {
+                if fields.len() > 1 + usize::from(value.is_some()) {
                     return None;
                 }
-                all.insert(text_of(name)?, item["value"].clone());
+                all.insert(text_of(name)?, value.cloned().unwrap_or_default());
+            }
+            // The name is under a key that is not known here, such as `variable`.
+            (Some(fields), None) if fields.len() == 2 && fields.contains_key("value") => {
+                return None;
             }
             (Some(fields), None) => all.extend(fields.clone()),
             (None, _) => {

@@ -10,8 +10,12 @@ use crate::model::json_fields::{Fields, SpecError, expected};
 use crate::model::options::JobOption;
 use crate::values::text_of;
 
+mod keys;
 mod nodes;
 mod other_names;
+
+pub use self::keys::ShortKey;
+use self::nodes::Nodes;
 
 type Object = Map<String, Value>;
 
@@ -22,10 +26,14 @@ const DEFAULTS: &str = "step_defaults";
 pub(super) const OF_ANSWERS: &str = "success_count";
 
 /// Returns whether a job with this field can have something to expand.
-pub(super) fn concerns(field: &str) -> bool {
-    let synonyms = JobOption::SYNONYMS.iter().map(|(other, _)| *other);
-    let mut all = synonyms.chain(JobOption::SHORT_SETTINGS).chain(["steps", "nodes"]);
-    all.any(|name| name.eq_ignore_ascii_case(field))
+pub(super) fn concerns(field: &str, value: &Value) -> bool {
+    match ShortKey::of(field) {
+        // Each answer of the API has `paused`.
+        Some(ShortKey::Switch(disables)) => value.as_bool() != Some(!disables),
+        Some(ShortKey::Alias(_) | ShortKey::Setting | ShortKey::Nodes) => true,
+        Some(ShortKey::Account | ShortKey::Extension) => false,
+        None => field.eq_ignore_ascii_case("steps"),
+    }
 }
 
 /// Expands a job and its steps, and puts the names of their fields in lower case.
@@ -41,10 +49,13 @@ pub(super) fn expand(job: &mut Object) -> Result<(), SpecError> {
         && !job.contains_key(OF_ANSWERS);
     if is_short {
         other_names::of_job(job)?;
+    } else if takes_short_forms(job) {
+        other_names::of_long_job(job);
     }
     if given(job, "steps").is_none() {
-        if is_short || job.get("nodes").is_some_and(|it| nodes::read(it).is_ok()) {
-            nodes::expand(job, &Value::Null)?;
+        // In Dkron's format, clients may keep their own data under this name.
+        if is_short || job.get("nodes").is_some_and(Nodes::is_meant) {
+            Nodes::take_of_job(job)?;
         }
         if is_short {
             other_names::user(job, &Object::new(), None)?;
@@ -57,8 +68,23 @@ pub(super) fn expand(job: &mut Object) -> Result<(), SpecError> {
     if given(job, "command").is_some() {
         return Err(SpecError::Invalid("a job with steps has no command: make it a step".into()));
     }
+    expand_workflow(job)
+}
+
+/// Returns whether a job without a short `command`, `image` or `steps` can have other short forms:
+/// it has `nodes`, or its executor has none of these settings. No answer of the API has them.
+fn takes_short_forms(job: &Object) -> bool {
+    let executor = Executor::of(executor_of(job, &Object::new()));
+    let has_short_form = executor != Executor::Plugin
+        && ["command", "image"].iter().any(|key| executor.has_field(key));
+    let is_answer = job.contains_key(OF_ANSWERS) || job.contains_key("id");
+    !is_answer && (!has_short_form || job.get("nodes").is_some_and(Nodes::is_meant))
+}
+
+/// Expands a job with steps, which inherit its defaults, its account and its number of nodes.
+fn expand_workflow(job: &mut Object) -> Result<(), SpecError> {
     let defaults = take_defaults(job)?;
-    nodes::expand(job, &Value::Null)?;
+    let nodes = Nodes::take_of_job(job)?;
     let (user, tags) = (other_names::take_user(job)?, job.get("tags").cloned().unwrap_or_default());
     let steps = job.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten();
     for (at, step) in steps.enumerate().filter_map(|(at, it)| Some((at, it.as_object_mut()?))) {
@@ -67,7 +93,7 @@ pub(super) fn expand(job: &mut Object) -> Result<(), SpecError> {
         let place = format!("step {}", name.unwrap_or_else(|| format!("number {}", at + 1)));
         let expanded = rename(step, JobOption::SYNONYMS.iter())
             .and_then(|()| other_names::retry(step))
-            .and_then(|()| nodes::expand(step, &tags))
+            .and_then(|()| Nodes::take_of_step(step, nodes, &tags))
             .and_then(|()| other_names::user(step, &defaults, user.as_ref()));
         expanded.and_then(|()| move_settings(step, &defaults)).map_err(|it| it.of(&place))?;
     }
@@ -83,6 +109,9 @@ fn take_defaults(job: &mut Object) -> Result<Object, SpecError> {
         Some(other) => return Err(expected(DEFAULTS, "an object", &other)),
     };
     lower_case(&mut defaults);
+    if let Some(nodes) = defaults.get("nodes") {
+        Nodes::read(nodes).map_err(|error| error.of(DEFAULTS))?;
+    }
     for name in JobOption::INHERITED.into_iter().chain(["nodes", "user"]) {
         put(job, name, defaults.remove(name), &format!("{DEFAULTS}.{name}"))?;
     }

@@ -19,7 +19,8 @@ const TIMES: [&str; 2] = ["starts_at", "expires_at"];
 /// Rewrites a job as people write it, with `timeout: 5min` or `disabled: yes`, into one with the
 /// same meaning that a server of version 0.3.0 accepts.
 pub fn normalize(job: &mut Value) {
-    let fields = job.as_object().filter(|it| it.keys().any(|name| short_forms::concerns(name)));
+    let fields = job.as_object();
+    let fields = fields.filter(|it| it.iter().any(|(key, it)| short_forms::concerns(key, it)));
     if let Some(mut fields) = fields.cloned()
         && short_forms::expand(&mut fields).is_ok()
     {

@@ -3,9 +3,12 @@
 //! The audit log has no values of secrets and tokens. So an undo deletes those that its change has
 //! created, and brings none back.
 
+mod sources;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use self::sources::Sources;
 use super::edits::{Plan, with_timings};
 use super::restore::ended_pause;
 use crate::codec::encode;
@@ -46,6 +49,8 @@ pub struct Past {
     items: BTreeMap<Key, Earlier>,
     /// For a single change: the items as it has left them, if they were changed again later.
     later: BTreeMap<Key, Earlier>,
+    /// The YAML texts that the changes, and later ones, have set.
+    sources: Sources,
     /// The child jobs of others as they were before the changes took parents from them.
     foreign_children: BTreeMap<JobName, Arc<JobSpec>>,
     /// The log entry of the last one of `items` that was read.
@@ -85,6 +90,7 @@ impl Past {
             changes,
             items: BTreeMap::new(),
             later: BTreeMap::new(),
+            sources: Sources::default(),
             foreign_children: BTreeMap::new(),
             own_entry: None,
             renames: Vec::new(),
@@ -148,12 +154,16 @@ impl Past {
         let is_unknown = item.is_none() && changes_setting(&entry) && !self.role.is_of_teams();
         let item = item.filter(|item| self.state.has_in_files(&self.role, item));
         let is_credential = item.as_ref().is_some_and(|item| item.key().kind.is_credential());
-        let differs = |item: &Item| !is_credential && *item != self.state.item(&item.definition);
+        let differs = |item: &Item| {
+            let is_same = *item == self.state.item(&item.definition);
+            !is_credential && (!is_same || sources::differs(&entry, &self.state))
+        };
         if self.changes == Changes::Last && (is_unknown || item.as_ref().is_some_and(differs)) {
             self.changes = Changes::One(entry.id.claim);
             // The entries of this change that came before belong to it, too.
             let own = self.later.extract_if(.., |_, (_, it)| it.id.claim == entry.id.claim);
             self.items.extend(own);
+            self.sources.find_change(entry.id.claim);
         }
         let is_meant = match self.changes {
             Changes::Last => false,
@@ -171,6 +181,7 @@ impl Past {
             return;
         };
         self.own_entry = is_meant.then_some(entry.id.claim);
+        self.sources.take(&entry, is_meant);
         if let Some(job) = entry.job.clone().filter(|_| entry.act == Act::Create) {
             match entry.renamed_from() {
                 Some(old) if is_meant && !self.created.contains(&job) => {
@@ -188,6 +199,30 @@ impl Past {
     /// Returns each item as it was before the changes, with the newest entry about it.
     pub fn items(&self) -> impl Iterator<Item = &(Item, Arc<AuditEntry>)> {
         self.items.values()
+    }
+
+    /// Returns the jobs whose YAML texts the changes have replaced or deleted. Each comes with its
+    /// name before them, and the oldest entry about its text, which has the earlier one.
+    #[doc(hidden)]
+    pub fn sources(&self) -> BTreeMap<JobName, Arc<AuditEntry>> {
+        let mut all = BTreeMap::<JobName, Arc<AuditEntry>>::new();
+        for (mut job, entry) in self.sources.oldest() {
+            for (new, old) in &self.renames {
+                if job == new && (entry.act != Act::Delete || !self.existed(job)) {
+                    job = old;
+                }
+            }
+            if self.existed(job) && all.get(job).is_none_or(|it| entry.id < it.id) {
+                all.insert(job.clone(), Arc::clone(entry));
+            }
+        }
+        all
+    }
+
+    /// Returns whether the changes affect a job that existed before them.
+    fn existed(&self, job: &JobName) -> bool {
+        let key = Definition::Job(job.clone(), None).key();
+        self.items.get(&key).is_some_and(|(item, _)| item.job().is_some())
     }
 
     /// Returns the newest entry of the changes about an item.
@@ -226,10 +261,12 @@ impl Past {
         for (key, (item, _)) in &self.items {
             let present = self.state.item(&item.definition);
             let later = self.later.get(key).filter(|(left, _)| ![left, item].contains(&&present));
+            let later = later.map(|(_, entry)| entry);
+            let later = later.or_else(|| self.sources.overwriter(item, &self.state));
             if key.kind.is_credential() {
                 let present = plan.after.item(&item.definition);
                 undo_credential(&mut undo, item, present, self.later.contains_key(key));
-            } else if let Some((_, entry)) = later {
+            } else if let Some(entry) = later {
                 let text = format!("it was changed again by {}: undo that first", entry.describe());
                 undo.conflicts.push((key.clone(), text));
             } else if ended_pause(&item.definition, plan.now).is_some() {

@@ -20,6 +20,7 @@ use crate::model::job::Job;
 use crate::model::lineage::Rename;
 use crate::model::notifications::{Notice, Notify};
 use crate::model::recent::Acknowledgement;
+use crate::model::workflow_run::cut_at_hidden_call;
 use crate::state::collections::{only, readers};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::delivery::DeliveryResult;
@@ -72,6 +73,29 @@ impl Alerts {
         self.queues = only(&self.queues, |name| rules(name));
         self.problems = only(&self.problems, jobs);
         self.accounts.clear();
+    }
+
+    /// Removes the errors of called jobs that are not shown from the problems of their callers.
+    pub(crate) fn hide_calls(
+        &mut self,
+        shows: &dyn Fn(&JobName) -> bool,
+        calls_hidden: &dyn Fn(&JobName) -> bool,
+    ) {
+        for (job, mut problems) in self.problems.clone() {
+            let mut is_changed = false;
+            for problem in Arc::make_mut(&mut problems) {
+                // The reason names only the first failed step, and the lines may be of another.
+                let may_be_hidden =
+                    problem.reason.contains(" more have failed") && calls_hidden(&job);
+                if cut_at_hidden_call(&mut problem.reason, shows) || may_be_hidden {
+                    (problem.last_line, problem.error_line) = Default::default();
+                    is_changed = true;
+                }
+            }
+            if is_changed {
+                self.problems.insert(job, problems);
+            }
+        }
     }
 
     /// Saves or deletes a notification rule. If the rule existed before, its unsent notifications

@@ -123,7 +123,7 @@ fn audit_edit(turn: &mut Turn, by: &Author, edit: &Edit) {
         };
         let note = if old == *new { ONLY_SOURCE.to_owned() } else { String::new() };
         let entry = turn.audit_entry(by, (act, Some(job), note), old);
-        turn.changes.push(Change::Did(Arc::new(AuditEntry { source: source.clone(), ..entry })));
+        turn.push_entry(AuditEntry { source: source.clone(), ..entry });
     } else {
         let command =
             Command::defining(&after.definition, Timing { anchor: turn.stamp, next: None });
@@ -146,7 +146,18 @@ fn without_value(mut item: Item) -> Item {
 impl Turn {
     fn audit(&mut self, by: &Author, change: Audited<'_>, before: Spec, setting: Option<Item>) {
         let entry = self.audit_entry(by, change, before);
-        let entry = AuditEntry { setting: setting.map(Box::new), ..entry };
+        self.push_entry(AuditEntry { setting: setting.map(Box::new), ..entry });
+    }
+
+    /// Adds an entry, with the text that it replaces or deletes. A rename does neither.
+    fn push_entry(&mut self, mut entry: AuditEntry) {
+        let deletes = entry.act == Act::Delete && entry.other_name().is_none();
+        if (deletes || entry.source.is_some())
+            && let Some(old) = entry.job.as_ref().and_then(|job| self.old_sources.remove(job))
+        {
+            entry.source.get_or_insert_default();
+            entry.source_before = Some(old);
+        }
         self.changes.push(Change::Did(Arc::new(entry)));
     }
 
@@ -154,7 +165,8 @@ impl Turn {
         let (act, job, note) = change;
         let (id, at, job) = (self.draw_id(), self.stamp, job.cloned());
         let by = Author { credential: None, ..by.clone() };
-        AuditEntry { id, at, by, act, job, note, before, setting: None, source: None }
+        let (source, source_before) = (None, None);
+        AuditEntry { id, at, by, act, job, note, before, setting: None, source, source_before }
     }
 }
 

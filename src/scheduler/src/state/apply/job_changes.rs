@@ -121,6 +121,7 @@ impl State {
             let ended = pause.definition.clone().deleted().into();
             turn.edits.push(Edit::new(pause, ended));
         }
+        turn.replace_source(name, self.source(name).cloned());
         let job = self.remove_job(turn, name)?;
         self.release_alerts(turn.stamp, name, None);
         let waits = |execution: &&Arc<Execution>| execution.outcome == Outcome::Waiting;

@@ -8,6 +8,7 @@
 //! | `turn` | what lives for one entry |
 //! | `store` | how a job or an execution gets into all parts, and out of them |
 //! | `job_changes`, `renames`, `cluster_rules`, `ended_pauses` | changes of jobs and settings |
+//! | `sources` | the YAML texts of jobs |
 //! | `transactions`, `audit` | many such changes, all or none; their audit log |
 //! | `late_runs`, `clock`, `clock_jumps` | scheduled times that are late or change |
 //! | `new_runs`, `waiting_runs` | how a run begins and gets its nodes |
@@ -51,6 +52,7 @@ mod reruns;
 mod retries;
 mod run_ends;
 mod skipped_runs;
+mod sources;
 mod step_reports;
 pub mod step_runs;
 mod store;

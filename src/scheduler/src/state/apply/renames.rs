@@ -71,7 +71,9 @@ impl State {
         let stays_confined = gains_rights && self.level >= Level::WHOLE_CHANGES;
         let spec = Arc::new(if stays_confined { spec.confined() } else { spec });
         let job = Job { spec: Arc::clone(&spec), revision: turn.revision(), ..Job::clone(&old) };
+        let text = self.source(from).cloned().unwrap_or_default();
         self.remove_job(turn, from);
+        self.writes.set_source(to, &text);
         self.store_job(turn, Arc::new(job.clone()));
         for child in children {
             let mut rules = child.spec.rules().clone();

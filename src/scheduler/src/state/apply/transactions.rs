@@ -64,6 +64,7 @@ impl State {
             *self = before;
             turn.changes.clear();
             turn.edits.clear();
+            turn.old_sources.clear();
             turn.rewired.clear();
             turn.rewired_early.clear();
             turn.backfills_to_advance.clear();
@@ -134,6 +135,9 @@ impl State {
         {
             return Err(Reject::Denied(denial));
         }
+        if self.overwrites_source(turn, edit) {
+            return Err(Reject::Changed);
+        }
         self.make_edit(turn, edit, timing)
     }
 
@@ -141,7 +145,7 @@ impl State {
         if let Some((from, to)) = edit.renames() {
             return self.rename_job(turn, from, to);
         }
-        let Edit { before, after, progress, .. } = edit;
+        let Edit { before, after, progress, source, .. } = edit;
         if before.definition != after.definition {
             let command = Command::defining(&after.definition, timing);
             if let Applied::Rejected(reject) = self.carry_out(turn, &command) {
@@ -150,6 +154,9 @@ impl State {
         }
         if let Some(spec) = after.job() {
             progress.as_ref().map(|it| self.count_more(turn, &spec.name, it.counts)).transpose()?;
+            if let Some(text) = source {
+                self.set_source(turn, &spec.name, text);
+            }
         } else {
             self.writes.set_owner(after.key(), after.owner());
             self.forget_owner(&after.definition);

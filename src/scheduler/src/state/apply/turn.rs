@@ -40,6 +40,8 @@ pub(crate) struct Turn {
     pub(super) role: Option<Role>,
     /// The edits that a transaction has made, and those that follow from a rename or a deletion.
     pub(super) edits: Vec<Edit>,
+    /// The YAML texts that the entry has replaced or deleted, until the audit log has them.
+    pub(super) old_sources: BTreeMap<JobName, Arc<str>>,
     /// While the edits of a change are made, whose result is judged as a whole: the child jobs that
     /// it saves or deletes itself.
     pub(super) edited_children: Option<BTreeSet<JobName>>,

@@ -11,6 +11,13 @@ use crate::schedule::Schedule;
 use crate::state::State;
 
 impl State {
+    /// Returns the YAML text with which a job was last saved. Later changes without a text are not
+    /// in it. The view of a restricted role has no texts.
+    #[doc(hidden)]
+    pub fn source(&self, job: &JobName) -> Option<&Arc<str>> {
+        self.writes.sources().get(job)
+    }
+
     /// Returns the present job or setting that has the kind and the name of `like`.
     pub fn item(&self, like: &Definition) -> Item {
         let definition = match like.clone() {

@@ -237,15 +237,18 @@ impl State {
                 Err(why) => failure(format!("{run} has succeeded, but {why}")),
             };
         }
-        let reason = match step.link().is_some_and(|it| it.is_timed_out) {
+        let is_timed_out = step.link().is_some_and(|it| it.is_timed_out);
+        let reason = match is_timed_out {
             true => step.reason.clone(),
             false if end.reason.is_empty() => format!("{run}: {}", end.outcome.as_str()),
             false => format!("{run}: {}: {}", end.outcome.as_str(), end.reason),
         };
         let outcome = if end.outcome == Outcome::Lost { end.outcome } else { Outcome::Failed };
+        // The reason of a timeout names no job, so the line could not be hidden from any reader.
+        let has_line = !is_timed_out || self.level < Level::HIDDEN_CALLS;
         RunResult {
             exit_code: end.exit_code,
-            output: end.error_line(),
+            output: if has_line { end.error_line() } else { String::new() },
             ..RunResult::new(outcome, reason)
         }
     }

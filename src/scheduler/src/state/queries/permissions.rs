@@ -181,7 +181,7 @@ impl<'a> Action<'a> {
     }
 
     /// Returns the action of an edit: that of the call which makes it on its own.
-    fn of_edit(Edit { before, after, progress, source }: &'a Edit) -> Self {
+    fn of_edit(Edit { before, after, progress, source, .. }: &'a Edit) -> Self {
         let is_toggle = |new: &JobSpec| {
             let is_rest_same =
                 |old: &JobSpec| *old == JobSpec { disabled: old.disabled, ..new.clone() };

@@ -124,6 +124,7 @@ impl State {
         state.capacity.count_jobs_of(&own.capacity);
         state.alerts.retain(is_own, shows);
         state.writes.retain(shows);
+        state.hide_calls(own);
         for pause in self.pauses().open().filter(|pause| is_hidden(&pause.scope)) {
             state.writes.set_owner(Definition::Pause(pause.scope.clone(), None).key(), "");
         }
@@ -132,6 +133,19 @@ impl State {
             state.security = Security::new(Arc::clone(self.access()), secrets);
         }
         state
+    }
+
+    /// Removes the errors of called jobs from open runs and problems, unless `own` has these jobs.
+    fn hide_calls(&mut self, own: &Self) {
+        let shows = |job: &JobName| own.job(job).is_some();
+        for shown in Vec::from_iter(self.open().filter_map(|it| it.without_hidden_calls(&shows))) {
+            self.runs.edit(shown.id, |execution| *execution = shown);
+        }
+        let calls_hidden = |job: &JobName| {
+            let steps = own.job(job).map(|it| it.spec.rules().steps.all()).unwrap_or_default();
+            steps.iter().filter_map(|it| it.link()).any(|it| it.is_call && !shows(&it.job))
+        };
+        self.alerts.hide_calls(&shows, &calls_hidden);
     }
 
     /// Returns the state in which the changes of a role in teams are planned. It is the role's

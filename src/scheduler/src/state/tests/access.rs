@@ -116,3 +116,20 @@ fn an_operator_may_disable_a_job_but_not_set_its_yaml_text() {
         assert_eq!(check(Rank::Editor, &with_text), Ok(()));
     }
 }
+
+#[test]
+fn text_is_part_of_the_revision_and_replaces_none_that_its_client_has_not_seen() {
+    let mut bench = Bench::default();
+    bench.run(Command::Raise { level: Level::KNOWN, by: String::new() });
+    bench.put(spec("a"));
+    let (item, seen) = (Item::from(Arc::clone(&bench.job("a").spec)), bench.job("a").revision);
+    let save = |text: &str| {
+        let (source, revision) = (Some(text.into()), Some(seen));
+        let edit = Edit { source, revision, ..Edit::new(item.clone(), item.clone()) };
+        Command::Batch(vec![(edit, Timing { anchor: secs(0), next: None })])
+    };
+    assert!(matches!(bench.run(save("# Theirs")), Applied::Saved(_)));
+    assert!(bench.job("a").revision > seen);
+    assert_eq!(bench.run(save("# Mine")), Applied::Rejected(Reject::Changed));
+    assert_eq!(bench.state.source(&name("a")).map(|it| &**it), Some("# Theirs"));
+}

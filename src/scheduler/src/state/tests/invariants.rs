@@ -117,6 +117,7 @@ fn parts_that_disagree_are_found() {
     finds("problem has a job", |it| {
         it.alerts.rename(crate::model::lineage::Rename { from: a, to: gone })
     });
+    finds("texts have a job", |it| drop(it.writes.set_source(gone, &"# a".into())));
     finds("deliveries have a job", |it| it.writes.count_delivery(gone, (secs(0), 1)));
     finds("paused job exists", |it| {
         let mut pause = it.pauses().open().next().unwrap().clone();

@@ -5,6 +5,7 @@ pub mod request_ids;
 pub(super) mod staged_parts;
 pub(super) mod write_dedup;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::OrdMap;
@@ -19,7 +20,7 @@ use crate::state::collections::{only, readers};
 use crate::state::command_result::Reject;
 use crate::time::Wall;
 
-/// Results of past writes, parts of future ones, and the owners of settings.
+/// Results of past writes, parts of future ones, the owners of settings, and the texts of jobs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Writes {
     dedup: WriteDedup,
@@ -29,6 +30,8 @@ pub(crate) struct Writes {
     deliveries: OrdMap<JobName, (Wall, u32)>,
     /// The owners of the settings that have one.
     owners: OrdMap<Key, String>,
+    /// The YAML texts of the jobs that have one, as they were last saved.
+    sources: OrdMap<JobName, Arc<str>>,
 }
 
 impl Writes {
@@ -38,15 +41,18 @@ impl Writes {
         request_ids: RequestIds,
         deliveries: OrdMap<JobName, (Wall, u32)>,
         owners: OrdMap<Key, String>,
+        sources: OrdMap<JobName, Arc<str>>,
     }
 
     pub(crate) fn restore(
         (clients, staged, request_ids): (Vec<ClientImage>, Staged, RequestIds),
         deliveries: Vec<(JobName, (Wall, u32))>,
         owners: Vec<(Key, String)>,
+        sources: Vec<(JobName, Arc<str>)>,
     ) -> Self {
         let dedup = WriteDedup::restore(clients);
-        Self { dedup, staged, request_ids, deliveries: deliveries.into(), owners: owners.into() }
+        let (deliveries, owners, sources) = (deliveries.into(), owners.into(), sources.into());
+        Self { dedup, staged, request_ids, deliveries, owners, sources }
     }
 
     /// Keeps the result of a write that was applied for the first time.
@@ -99,12 +105,23 @@ impl Writes {
         }
     }
 
-    pub(crate) fn forget_job(&mut self, job: &JobName) {
-        self.deliveries.remove(job);
+    /// Sets the YAML text of a job; empty for none. Returns the former one.
+    pub(crate) fn set_source(&mut self, job: &JobName, text: &Arc<str>) -> Option<Arc<str>> {
+        match text.is_empty() {
+            true => self.sources.remove(job),
+            false => self.sources.insert(job.clone(), Arc::clone(text)),
+        }
     }
 
-    /// Keeps the deliveries of only some jobs, for the view of a role.
+    pub(crate) fn forget_job(&mut self, job: &JobName) {
+        self.deliveries.remove(job);
+        self.sources.remove(job);
+    }
+
+    /// Keeps the deliveries of only some jobs, for the view of a role. It has no texts, because
+    /// each call would have to filter them.
     pub(crate) fn retain(&mut self, shows: impl Fn(&JobName) -> bool) {
+        self.sources = OrdMap::new();
         self.deliveries = only(&self.deliveries, shows);
     }
 

@@ -7,8 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cronclave_base::id::NodeName;
 use cronclave_base::time::Wall;
-use cronclave_formats::job_warnings;
 use cronclave_formats::wording::counted;
+use cronclave_formats::{job_source, job_warnings};
 use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::executors::secret_refs::is_name;
 use cronclave_jobs::model::access::{Rank, Role, Token};
@@ -21,7 +21,7 @@ use cronclave_jobs::model::teams::TEAMS_MAX;
 use cronclave_jobs::model::{json, valid};
 use cronclave_net::trust::Vault;
 use cronclave_schedule::id::JobName;
-use cronclave_scheduler::planning::plan::restore::{Backup, SavedJob};
+use cronclave_scheduler::planning::plan::restore::{Backup, Restore, SavedJob};
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command::ClusterRule;
 use cronclave_scheduler::state::saved_rules::{calendar, limit, misfire, pause, text, texts, time};
@@ -30,6 +30,7 @@ use serde_json::Value;
 use super::backup_keys;
 use crate::api::access::{secrets, teams};
 use crate::api::cluster::notifications::{self, NotifyBody};
+use crate::api::jobs::job_sources::{Sources, add_to_plan};
 use crate::error::ApiError;
 
 /// What a file contains.
@@ -39,6 +40,8 @@ pub(super) struct Content {
     /// The warnings about each job that has some.
     pub(super) warnings: BTreeMap<JobName, Vec<String>>,
     pub(super) invalid_jobs: Vec<InvalidJob>,
+    /// The YAML texts of the jobs of a backup.
+    sources: Sources,
     /// The settings that this cluster cannot use, with the reasons.
     pub(super) unusable: Vec<(Key, String)>,
     pub(super) unfinished: Vec<Unfinished>,
@@ -113,6 +116,16 @@ pub(super) struct InvalidJob {
 }
 
 impl Content {
+    /// Adds the texts of the jobs that a restore saves, or that the cluster already has.
+    pub(super) fn add_sources(&self, restore: &mut Restore, whole: &State, role: &Role) {
+        let mut all = self.sources.clone();
+        all.retain(|name, _| {
+            let key = Definition::Job(name.clone(), None).key();
+            self.backup.jobs.contains_key(name) && !restore.left_out.contains_key(&key)
+        });
+        add_to_plan(&mut restore.plan, all, whole, role);
+    }
+
     /// Reads the next job of the file, which may use these plugins.
     pub(super) fn add_job(&mut self, job: &Value, plugins: &Plugins) {
         self.job_count += 1;
@@ -156,6 +169,8 @@ impl Content {
                 // A cluster has accepted the job, and the nodes with its plugins may join later.
                 self.add_job(value, &Plugins::Any);
                 let name = value["name"].as_str().and_then(|it| JobName::new(it).ok());
+                let text = value["source"].as_str().filter(|it| job_source::check_len(it).is_ok());
+                self.sources.extend(name.clone().zip(text.map(Arc::from)));
                 let late = name.zip(value["late"].as_u64().filter(|count| *count > 0));
                 self.unfinished.extend(late.map(|(job, count)| Unfinished::Late(job, count)));
                 return Ok(());

@@ -22,6 +22,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::entries::entry;
+use crate::api::jobs::job_sources::CommentChanges;
 use crate::api::jobs::placements::PlacementsView;
 
 /// Maximum number of jobs whose runs are listed, and of collisions.
@@ -49,7 +50,7 @@ pub(crate) struct Report {
     pub(super) unchanged: usize,
     /// Whether an apply of the caller would store the texts in `sources`.
     pub(super) stores_sources: bool,
-    /// Number of unchanged jobs for which an apply has stored another text.
+    /// Number of unchanged jobs for which an apply stores another text.
     pub(super) new_sources: usize,
     /// Number of jobs and settings that are not pruned because they have another owner, by kind.
     pub(super) kept: BTreeMap<&'static str, usize>,
@@ -94,6 +95,10 @@ impl Remark {
     pub(super) fn general(code: &'static str, text: String) -> Self {
         Self { kind: "", name: String::new(), index: None, code, text }
     }
+
+    pub(super) fn of_job(job: &JobName, code: &'static str, text: String) -> Self {
+        Self { kind: "job", name: job.to_string(), index: None, code, text }
+    }
 }
 
 /// The change of one job or setting.
@@ -125,9 +130,17 @@ pub(super) struct ChangeView {
     /// The first scheduled times of a new job in its time zone, if it is the only change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     next: Vec<String>,
+    /// The comments that change in the YAML text of a job. This can be the only change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) comments: Option<CommentChanges>,
 }
 
 impl ChangeView {
+    /// Returns the name of the job, if it is about one.
+    pub(super) fn job(&self) -> Option<JobName> {
+        if self.kind == "job" { JobName::new(&self.name).ok() } else { None }
+    }
+
     pub(super) fn new(state: &State, edit: &Edit, last: Option<&AuditEntry>) -> Self {
         let Key { kind, name } = edit.after.key();
         let (before, after) = (entry(&edit.before), entry(&edit.after));
@@ -151,6 +164,7 @@ impl ChangeView {
             last,
             blocks,
             next: Vec::new(),
+            comments: None,
         }
     }
 }

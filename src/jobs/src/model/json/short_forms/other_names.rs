@@ -1,35 +1,63 @@
 //! Rewrites the fields that people know from other schedulers, such as `user` and `enabled`.
 //!
-//! They apply only beside a short `command`, `image` or `steps`. In Dkron's format they are unknown
-//! fields, in which clients may keep their own data.
+//! They apply beside a short `command`, `image` or `steps`, and with the executors that have none
+//! of these. Elsewhere they are unknown fields, in which clients of Dkron may keep their own data.
 
+use chrono_tz::Tz;
 use serde_json::Value;
 
+use super::keys::{OTHER_KEYS, ShortKey};
 use super::{Object, executor_of, given, put, put_setting};
 use crate::executors::Executor;
 use crate::model::json_fields::{SpecError, written_flag};
 use crate::model::options::steps::{APPROVAL, JOB, WAIT};
 use crate::values::text_of;
 
-/// Fields that disable a job, each with the value that does so.
-const SWITCHES: [(&str, bool); 3] = [("enabled", false), ("paused", true), ("suspend", true)];
-
 /// Expands the fields that only a job has.
 pub(super) fn of_job(job: &mut Object) -> Result<(), SpecError> {
-    for (name, disables) in SWITCHES {
-        let Some(value) = job.remove(name).filter(|it| !it.is_null()) else { continue };
-        // One field that stops the job is enough, whatever the others say.
-        if written_flag(name, &value)? == disables {
-            job.insert("disabled".to_owned(), true.into());
-        }
+    for (name, meaning) in OTHER_KEYS {
+        expand_key(job, name, meaning)?;
     }
-    let zone = job.remove("tz");
-    put(job, "timezone", zone, "tz")?;
     if given(job, "args").is_some() {
         let text = "the command would run without its args: write them in command";
         return Err(SpecError::Invalid(text.to_owned()));
     }
-    retry(job)
+    Ok(())
+}
+
+/// As [`of_job`], for a job that may be in Dkron's format: a field whose value does not fit stays.
+pub(super) fn of_long_job(job: &mut Object) {
+    for (name, meaning) in OTHER_KEYS {
+        let Some(value) = job.get(name).cloned() else { continue };
+        let fits = match name {
+            "tz" => value.as_str().is_some_and(|it| it.trim().parse::<Tz>().is_ok()),
+            "retry" => value.is_u64(),
+            _ => true,
+        };
+        if fits && expand_key(job, name, meaning).is_err() {
+            job.insert(name.to_owned(), value);
+        }
+    }
+}
+
+/// Expands a switch or an alias.
+fn expand_key(job: &mut Object, name: &str, meaning: ShortKey) -> Result<(), SpecError> {
+    match meaning {
+        ShortKey::Switch(disables) => {
+            let Some(value) = job.remove(name).filter(|it| !it.is_null()) else { return Ok(()) };
+            // One field that stops the job is enough, whatever the others say.
+            if written_flag(name, &value)? == disables {
+                job.insert("disabled".to_owned(), true.into());
+            }
+            Ok(())
+        }
+        ShortKey::Alias("retries") => retry(job),
+        ShortKey::Alias(own) => {
+            let value = job.remove(name);
+            put(job, own, value, name)
+        }
+        ShortKey::Setting | ShortKey::Nodes | ShortKey::Account | ShortKey::Extension => Ok(()),
+    }
 }
 
 /// Expands `retry` if it is a single value. A policy has other fields in each scheduler.

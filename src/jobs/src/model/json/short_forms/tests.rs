@@ -83,6 +83,9 @@ fn conflicts_and_mistakes_are_refused() {
         (json!({ "labels": { "a": 1 }, "Metadata": { "b": 1 } }), "labels and metadata mean"),
         (json!({ "executor_config": { "command": "b" } }), "executor_config.command and command"),
         (json!({ "nodes": 0 }), "nodes must be a number from 1"),
+        (json!({ "nodes": "" }), "nodes must be a number from 1"),
+        (json!({ "nodes": null }), "nodes must be a number from 1"),
+        (json!({ "env": [{ "variable": "A", "value": 1 }] }), "write env: { NAME: value }"),
         (json!({ "nodes": 1, "tags": { "a": "b:2" } }), "differs from the number in the tag a"),
         (json!({ "args": ["--dry-run"] }), "write them in command"),
         (json!({ "paused": "maybe" }), "paused must be true or false"),
@@ -133,6 +136,11 @@ fn fields_of_other_schedulers_mean_what_they_say() {
         (json!({ "enabled": true, "suspend": false }), json!({})),
         (json!({ "paused": true, "success_count": 3 }), json!({})),
         (json!({ "TZ": "UTC", "retry": 2 }), json!({ "timezone": "UTC", "retries": 2 })),
+        (json!({ "x-usual": { "nodes": 0 } }), json!({})),
+        (
+            json!({ "env": [{ "key": "A", "value": 1 }, { "Name": "B", "Value": 2 }] }),
+            json!({ "env": { "A": 1, "B": 2 } }),
+        ),
         (json!({ "env": variables }), json!({ "env": { "A": "1,2", "B": 2, "C": 3 } })),
     ] {
         assert_eq!(with(written), with(meant));
@@ -146,7 +154,27 @@ fn fields_of_other_schedulers_mean_what_they_say() {
         [&spec.executor_config["headers"], &spec.tags["role"]],
         ["A: 1\nB: 2", "cronclave:1"]
     );
-    assert!(!spec.disabled && rest == ["paused", "user"], "Dkron's format keeps its meaning");
+    assert!(spec.disabled && rest == ["user"], "a request has no account");
+}
+
+#[test]
+fn short_forms_mean_the_same_with_each_executor_and_dkrons_format_keeps_its_meaning() {
+    let parse = |executor: &str, mut job: Value| {
+        (job["name"], job["schedule"]) = (json!("a"), json!("@daily"));
+        let (key, value) = if executor == "http" { ("url", "http://a") } else { ("command", "a") };
+        (job["executor"], job["executor_config"]) = (json!(executor), json!({ key: value }));
+        parse_job_and_rest(job.to_string().as_bytes(), &valid::check_new)
+    };
+    let fields = json!({ "enabled": false, "retry": 2, "tz": "Asia/Tokyo" });
+    let (spec, rest) = parse("http", fields.clone()).unwrap();
+    assert_eq!((spec.disabled, spec.retries, &*spec.timezone), (true, 2, "Asia/Tokyo"));
+    assert!(rest.is_empty(), "{rest:?}");
+    let own_data = json!({ "enabled": "by Ada", "retry": "never", "tz": 1 });
+    for (executor, fields) in [("shell", fields), ("http", own_data)] {
+        let (spec, rest) = parse(executor, fields).unwrap();
+        assert_eq!((spec.disabled, spec.retries, rest.len()), (false, 0, 3), "{executor}");
+        assert!(parse(executor, json!({ "nodes": 0 })).is_err());
+    }
 }
 
 #[test]
@@ -156,11 +184,14 @@ fn account_and_nodes_of_a_workflow_reach_each_step() {
         { "name": "b", "command": "b", "user": "bob", "nodes": "all" },
         { "name": "c", "executor": "docker", "image": "i", "nodes": 2 },
         { "name": "d", "executor": "approval" },
+        { "name": "e", "command": "e", "tags": { "db": "hr" } },
+        { "name": "f", "command": "f", "tags": { "db": "hr:3" } },
     ] }))
     .unwrap();
     let found = spec.tasks().map(|(_, it)| {
         let user = it.executor_config.get("su").or(it.executor_config.get("user"));
         format!("{} {}", user.unwrap(), &it.tags["db"])
     });
-    assert_eq!(Vec::from_iter(found), ["ada shop:1", "bob shop", "ada shop:2"]);
+    let right = ["ada shop:1", "bob shop", "ada shop:2", "ada hr:1", "ada hr:3"];
+    assert_eq!(Vec::from_iter(found), right);
 }

@@ -32,6 +32,7 @@ fn add(store: &mut Store, index: u64, count: u32) {
         before: None,
         setting: None,
         source: None,
+        source_before: None,
     };
     let changes: Vec<_> =
         (0..count).map(|slot| (claim, Change::Did(Arc::new(entry(slot))))).collect();
