@@ -37,7 +37,7 @@ impl Found {
                 (State::TIMES_UNKNOWN, Severity::Warning),
                 format!(
                     "the cluster has continued from older data, so it does not know whether work \
-                     from {from} to {to} has run, and has not started it"
+                     from {from} to {to} has run, and does not start it by itself"
                 ),
                 format!(
                     "check the jobs in `cronclave report --from {from} --to {to}`, run what is \
