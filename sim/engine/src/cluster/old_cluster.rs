@@ -98,7 +98,9 @@ impl Sim {
     }
 
     fn cluster_of(&self, host: usize) -> Option<ClusterId> {
-        self.machines[host].host.as_ref()?.node.as_ref()?.cluster()
+        let host = self.machines[host].host.as_ref()?;
+        // A node cannot be asked during its own turn.
+        host.node.as_ref().map_or(host.data.cluster(), |node| node.cluster())
     }
 
     /// Compares a process that starts after the recovery with what is left of the old cluster.
@@ -106,7 +108,8 @@ impl Sim {
         let (id, job) = (spec.execution, &spec.job);
         if let Some((at, successor)) = self.old_cluster.returned {
             self.own_checks.compared(RECOVERY, 1);
-            if self.cluster_of(host) != Some(successor) && self.now > at + MEETS_WITHIN {
+            let is_old = self.cluster_of(host).is_some_and(|it| it != successor);
+            if is_old && self.now > at + MEETS_WITHIN {
                 let host = host_name(host);
                 self.violated(RECOVERY, &format!("the replaced cluster starts {job} on {host}"));
             }

@@ -219,7 +219,7 @@ impl Past {
             let again = (!work.repeats.is_empty())
                 .then(|| format!("; again: {}", Repetition::describe(&work.repeats)));
             let note = MissingPiece::describe(&work.pieces) + again.as_deref().unwrap_or_default();
-            if !work.keeps_work() && (work.spared().is_empty() || records.records.is_empty()) {
+            if !work.keeps_work() && work.spared().is_empty() {
                 return Ok(again.map(|_| note));
             }
             let run = work.planned();
@@ -232,6 +232,7 @@ impl Past {
         };
         Arc::make_mut(&mut runs.times).retain(|time| {
             let is_new = accounts.runs_for(*time).is_empty()
+                && self.followers(*time).is_empty()
                 && self.state.in_doubt_until(&self.job).is_none()
                 && former.overlap(self, *time).is_none();
             let note = if is_new { Ok(None) } else { narrow(*time) };

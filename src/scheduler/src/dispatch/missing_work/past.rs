@@ -210,7 +210,7 @@ impl Past {
         let mut work = work.complete()?;
         work.request().is_without_children = false;
         // The children of a run with other values have done other work.
-        if account.is_uniform() {
+        if account.is_uniform() || (time.records.is_empty() && named.is_empty()) {
             work.request().spared = self.followers(account.time);
         }
         Ok(Some(work))

@@ -12,7 +12,7 @@ use crate::view::JobView;
 fn bench(level: Level) -> Bench {
     let mut bench = Bench::default();
     bench.run(Command::Raise { level, by: String::new() });
-    let rule = Some(super::notices::rule(&[Occasion::Missed, Occasion::Recovery], &[]));
+    let rule = Some(notices::rule(&[Occasion::Missed, Occasion::Recovery], &[]));
     bench.run(Command::Rule(ClusterRule::Notify { name: "ops".to_owned(), rule }));
     bench.put(JobSpec { concurrency: Concurrency::Forbid, ..spec("a") });
     bench

@@ -285,3 +285,17 @@ fn day_of_a_job_without_a_schedule_is_the_time_of_its_call() {
     cluster.repair("run --for", time(NIGHT), false);
     assert_eq!(cluster.active(), "mail");
 }
+
+#[test]
+fn new_parent_does_not_repeat_the_night_of_its_child() {
+    for command in ["backfill", "run --for"] {
+        let mut cluster = night(&[daily("job", 20), daily("load", 13)]);
+        cluster.succeed("load");
+        cluster.pass(HOUR);
+        cluster.put(daily("job", 13));
+        cluster.put(child("load", &["job"]));
+        cluster.repair(command, time(NIGHT), false);
+        cluster.succeed("job");
+        assert_eq!(cluster.active(), "", "{command}");
+    }
+}
