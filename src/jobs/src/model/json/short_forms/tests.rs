@@ -167,7 +167,7 @@ fn short_forms_mean_the_same_with_each_executor_and_dkrons_format_keeps_its_mean
     };
     let fields = json!({ "enabled": false, "retry": 2, "tz": "Asia/Tokyo" });
     let (spec, rest) = parse("http", fields.clone()).unwrap();
-    assert_eq!((spec.disabled, spec.retries, &*spec.timezone), (true, 2, "Asia/Tokyo"));
+    assert_eq!((spec.disabled, spec.retries, spec.timezone.as_str()), (true, 2, "Asia/Tokyo"));
     assert!(rest.is_empty(), "{rest:?}");
     let own_data = json!({ "enabled": "by Ada", "retry": "never", "tz": 1 });
     for (executor, fields) in [("shell", fields), ("http", own_data)] {
