@@ -109,7 +109,7 @@ test("the list of jobs cuts nothing off", async () => {
   const page = await open("jobs?q=closing");
   const cut = await page.locator("#rows tr").first().evaluate((row) => {
     row.cells[5].textContent = "59 min 59 s";
-    return [...row.cells].filter((cell) => cell.scrollWidth > cell.clientWidth + 4).map((cell) => cell.textContent);
+    return [...row.cells].filter((cell) => cell.scrollWidth > cell.clientWidth).map((cell) => cell.textContent);
   });
   assert.deepEqual(cut, []);
   await cluster.call("s1", "DELETE", "v1/jobs/closing-of-the-books-for-all-subsidiaries");
