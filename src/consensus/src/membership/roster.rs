@@ -40,6 +40,10 @@ const REFUSED_SENDERS_MAX: usize = 256;
 /// Time for which a sender of dropped datagrams is not reported again.
 const REFUSED_QUIET: Duration = Duration::from_secs(60);
 
+/// Least time between two reports to a node of another cluster. One report is not enough: it can
+/// be lost, or the node can restart, and a replaced server runs jobs until it has one.
+const INTRODUCE_EVERY: Duration = Duration::from_secs(2);
+
 /// Time for which a copy of a node has to be dead before the original gets its place back. A live
 /// copy objects to the report of its death sooner.
 const COPY_DEAD_FOR: Duration = Duration::from_secs(3);
@@ -138,6 +142,8 @@ struct Heard {
     since: Mono,
     last: Mono,
     holds: Option<Holdings>,
+    /// When this node has last reported its data to that one.
+    introduced: Option<Mono>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -438,8 +444,19 @@ impl Roster {
         if self.strangers.contains_key(&from) || self.strangers.len() < REFUSED_SENDERS_MAX {
             let since = known.map_or(now, |heard| heard.since);
             let holds = holds.or(known.and_then(|heard| heard.holds));
-            self.strangers.insert(from, Heard { cluster, since, last: now, holds });
+            let introduced = known.and_then(|heard| heard.introduced);
+            self.strangers.insert(from, Heard { cluster, since, last: now, holds, introduced });
         }
+    }
+
+    /// Returns whether a node of another cluster is due for a report, which then counts as sent.
+    fn take_introduction(&mut self, to: SocketAddr) -> bool {
+        let Some(heard) = self.strangers.get_mut(&to) else { return false };
+        let is_due = heard.introduced.is_none_or(|at| self.now >= at + INTRODUCE_EVERY);
+        if is_due {
+            heard.introduced = Some(self.now);
+        }
+        is_due
     }
 
     fn advance(&mut self, now: Mono) {
@@ -557,18 +574,23 @@ impl Roster {
             self.note_stranger(from, theirs, None);
         }
         self.refused.retain(|_, at| now.saturating_since(*at) < REFUSED_QUIET);
-        if self.refused.contains_key(&from) || self.refused.len() >= REFUSED_SENDERS_MAX {
-            return;
-        }
-        self.refused.insert(from, now);
+        let is_news = !self.refused.contains_key(&from) && self.refused.len() < REFUSED_SENDERS_MAX;
         if stranger.is_some() && gossip::is_sendable(from) {
             // Without an answer the sender would take this node for dead. The answer to this answer
             // is not answered again, because this sender is now ignored for a minute.
-            let bytes = gossip::wrap(self.cluster, &[]);
-            self.effects.push_back(RosterEffect::Datagram { to: from, bytes });
-            self.effects.push_back(RosterEffect::Introduce { to: from });
+            if is_news {
+                let bytes = gossip::wrap(self.cluster, &[]);
+                self.effects.push_back(RosterEffect::Datagram { to: from, bytes });
+            }
+            // A report gets no answer.
+            if self.take_introduction(from) || is_news {
+                self.effects.push_back(RosterEffect::Introduce { to: from });
+            }
         }
-        self.effects.push_back(RosterEffect::Rejected { from, reason });
+        if is_news {
+            self.refused.insert(from, now);
+            self.effects.push_back(RosterEffect::Rejected { from, reason });
+        }
     }
 
     fn schedule_leave(&mut self, rounds_left: u32) {

@@ -457,7 +457,11 @@ fn nodes_of_two_clusters_know_it_of_each_other_though_only_one_looks_for_the_oth
     assert_eq!(known(1), [(addr(0), ClusterId(7), false, Some(holdings(0)))]);
     let sent = world.sent;
     world.run_for(60 * SEC);
-    assert!(world.sent - sent < 60 * 5 / 4 + 5, "they do not answer each other's answers");
+    assert!(world.sent - sent < 60 * 5 / 4 + 35, "they do not answer each other's answers");
+    // After a restart, the first node gets another report long before a minute is over.
+    world.start(0, Config { cluster: Some(ClusterId(7)), ..config(0, &["second"]) });
+    world.run_for(5 * SEC);
+    assert_eq!(world.roster(0).strangers()[0].holds, Some(holdings(1)));
     // The second node restarts without data, and joins.
     world.start(1, config(1, &[]));
     world.run_for(10 * SEC);

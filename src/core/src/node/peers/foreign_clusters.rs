@@ -125,6 +125,15 @@ impl Peers {
         }
     }
 
+    /// Reports once more to all nodes of other clusters, because this one has a new predecessor.
+    pub(super) fn introduce_again(&mut self) {
+        let room = WAITING_MAX.saturating_sub(self.foreign_clusters.waiting.len());
+        for stranger in self.roster.strangers().into_iter().take(room) {
+            self.foreign_clusters.waiting.insert(stranger.addr);
+            self.foreign_clusters.check_at = Some(self.now);
+        }
+    }
+
     /// Tries again what had to wait for the log of this node, or for answers of other clusters.
     pub(super) fn check_division(&mut self, replica: &Replica) {
         if self.foreign_clusters.check_at.is_some_and(|at| at <= self.now) {

@@ -378,7 +378,11 @@ impl Peers {
     /// Ends the sessions of nodes whose certificates are revoked by the new access rules.
     pub(super) fn on_access(&mut self, now: Mono, access: Arc<Access>) {
         self.now = now;
-        self.links.update_me(|me| me.predecessors = access.predecessors.clusters().collect());
+        let predecessors = Vec::from_iter(access.predecessors.clusters());
+        if self.me().predecessors != predecessors {
+            self.links.update_me(|me| me.predecessors = predecessors);
+            self.introduce_again();
+        }
         self.events.extend(self.links.expel(now, access));
     }
 
