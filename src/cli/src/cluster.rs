@@ -69,6 +69,9 @@ pub(crate) fn status(is_check: bool, client: &ClusterClient) -> Result<(), ExitE
         };
         let spare = match spare {
             Some(count) => format!("can lose {count} more"),
+            None if !leader.is_empty() && alive >= quorum::size(voters) => {
+                "too few are healthy, so jobs may stop".to_owned()
+            }
             None => {
                 format!("{} needed, so no job runs", counted(quorum::size(voters), "is", "are"))
             }
@@ -277,6 +280,9 @@ pub(crate) fn release(scope: &Scope, client: &ClusterClient) -> Result<(), ExitE
     let (path, query) = (["v1", "old-leases", "release"], scope.query(client)?);
     let answer = client.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)?.good()?.body;
     client.show(&answer, || match entries(&answer["jobs"]).len() {
+        0 if scope.job.is_some() => "nothing changed: this job has no lease of an old cluster. \
+                                     `cronclave status` names the jobs that have one\n"
+            .to_owned(),
         0 => "nothing changed: no lease of an old cluster is awaited\n".to_owned(),
         count => {
             format!("the wait for the old leases of {} has ended\n", counted(count, "job", "jobs"))

@@ -25,6 +25,8 @@ pub(crate) struct OldLeases {
     replaced: Option<(Wall, LogIndex)>,
     /// The jobs whose wait an operator has ended since.
     released: BTreeSet<JobName>,
+    /// The renamed jobs of the older data, each with the name that its old runs have.
+    renamed: BTreeMap<JobName, JobName>,
 }
 
 /// What the runs of one job may still hold.
@@ -73,13 +75,35 @@ impl OldLeases {
     /// Ends the wait for the leases of these jobs, or without any for all leases.
     pub(super) fn release(&mut self, jobs: &[JobName]) {
         if jobs.is_empty() {
-            *self = Self::default();
+            *self = Self { renamed: std::mem::take(&mut self.renamed), ..Self::default() };
         }
         for job in jobs {
             self.jobs.remove(job);
             self.released.extend(self.replaced.map(|_| job.clone()));
         }
         self.count_places();
+    }
+
+    /// Lets the lease and the old runs of a job from the older data follow it to a new name.
+    pub(super) fn rename(&mut self, from: &JobName, to: &JobName) {
+        let first = self.renamed.remove(from).unwrap_or_else(|| from.clone());
+        self.renamed.insert(to.clone(), first);
+        if let Some(lease) = self.jobs.remove(from) {
+            self.add(lease.since, vec![(to.clone(), lease)]);
+        }
+        if self.released.remove(from) {
+            self.released.insert(to.clone());
+        }
+    }
+
+    /// Returns the name that a job had in the older data, if it was renamed since.
+    pub(super) fn old_name(&self, job: &JobName) -> Option<&JobName> {
+        self.renamed.get(job)
+    }
+
+    /// Returns the present names of the renamed jobs that had this name in the older data.
+    pub(super) fn new_names<'a>(&'a self, old: &'a JobName) -> impl Iterator<Item = &'a JobName> {
+        self.renamed.iter().filter(move |it| it.1 == old).map(|it| it.0)
     }
 
     /// Moves all times, after the cluster's clock was set.
@@ -99,6 +123,7 @@ impl OldLeases {
     ) -> Self {
         let mut own = self.clone();
         own.jobs.retain(|job, _| shows_job(job));
+        own.renamed.retain(|job, _| shows_job(job));
         own.released.retain(shows_job);
         own.places.retain(|label, _| shows_label(label));
         own

@@ -70,7 +70,7 @@ impl AdmissionView<'_> {
         if let Some((_, until)) = lease {
             return Some(Hold::OldLease { until, label: None });
         }
-        let (node, _) = self.state.old_runs().find(|(_, it)| it.job == *name)?;
+        let node = self.state.old_run_of(&job.spec)?;
         let is_again = run.is_some_and(|it| it.is_rerun());
         (is_alone || is_again).then(|| Hold::OldRun { node: node.clone() })
     }

@@ -35,6 +35,16 @@ impl State {
         old.add(turn.stamp, leases);
         if extents.contains(&Extent::Cluster) {
             old.note_replacement(turn.stamp, turn.index);
+            // An earlier backup is one of the empty cluster.
+            self.incidents.backup = None;
+        }
+    }
+
+    /// Keeps a job that gets another name waiting for what an old cluster has left of it.
+    pub(super) fn rename_in_old_leases(&mut self, from: &JobName, to: &JobName) {
+        let is_old = self.job(from).is_some_and(|job| self.gaps_of(job).next().is_some());
+        if is_old && self.level >= Level::OLD_CLUSTER {
+            Arc::make_mut(&mut self.incidents.old_leases).rename(from, to);
         }
     }
 

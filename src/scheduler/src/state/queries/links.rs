@@ -243,7 +243,12 @@ impl State {
             false if end.reason.is_empty() => format!("{run}: {}", end.outcome.as_str()),
             false => format!("{run}: {}: {}", end.outcome.as_str(), end.reason),
         };
-        let outcome = if end.outcome == Outcome::Lost { end.outcome } else { Outcome::Failed };
+        // A run that waited at the end of a recovery's data may have begun in the lost cluster.
+        let may_have_run = end.course.is_in_doubt
+            && end.outcome == Outcome::Skipped
+            && self.level >= Level::RECORDED_WORK;
+        let is_lost = end.outcome == Outcome::Lost || may_have_run;
+        let outcome = if is_lost { Outcome::Lost } else { Outcome::Failed };
         // The reason of a timeout names no job, so the line could not be hidden from any reader.
         let has_line = !is_timed_out || self.level < Level::HIDDEN_CALLS;
         RunResult {

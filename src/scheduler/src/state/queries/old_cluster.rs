@@ -76,12 +76,37 @@ impl State {
         steps.flat_map(|(_, it)| self.limits().of(&it).into_keys().map(str::to_owned)).collect()
     }
 
-    /// Returns whether a run of a job can have a place in the limit of a label.
+    /// Returns whether an old run of a job can have a place in the limit of a label: its own, or
+    /// that of a workflow that has called it.
     pub(in crate::state) fn may_take_place(&self, job: &JobName, label: &str) -> bool {
-        self.job(job).is_some_and(|job| {
-            self.limits().of(&job.spec).contains_key(label)
+        let renamed = self.incidents.old_leases.new_names(job);
+        let mut seen = BTreeSet::from_iter(renamed.chain([job]).cloned());
+        let mut open = Vec::from_iter(seen.iter().cloned());
+        while let Some(name) = open.pop() {
+            let Some(job) = self.job(&name) else { continue };
+            if self.limits().of(&job.spec).contains_key(label)
                 || self.labels_of_steps(&job.spec).contains(label)
-        })
+            {
+                return true;
+            }
+            for caller in self.jobs_linking(&name) {
+                let calls = caller.rules().steps.links().any(|it| it.is_call && it.job == name);
+                if calls && seen.insert(caller.name.clone()) {
+                    open.push(caller.name.clone());
+                }
+            }
+        }
+        false
+    }
+
+    /// Returns a node with an old run of this job, or of a job that it calls.
+    pub(in crate::state) fn old_run_of(&self, spec: &JobSpec) -> Option<&NodeName> {
+        self.old_runs().next()?;
+        let called = self.called_by(&spec.name, spec.rules().steps.all());
+        let names = || called.keys().chain([&spec.name]);
+        let old_names = names().filter_map(|it| self.incidents.old_leases.old_name(it));
+        let all: BTreeSet<&JobName> = names().chain(old_names).collect();
+        self.old_runs().find(|(_, run)| all.contains(&run.job)).map(|(node, _)| node)
     }
 
     /// Returns the runs of a replaced cluster on the nodes that answer. A node cannot hold back

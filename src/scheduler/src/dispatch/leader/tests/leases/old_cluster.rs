@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::model::access::{Rank, Role};
+use crate::model::definitions::Edit;
 use crate::model::predecessors::{Extent, OldRun};
 use crate::planning::plan::restore::{Backup, SavedJob};
 use crate::state::admission::AdmissionView;
@@ -162,4 +163,24 @@ fn run_that_an_agent_has_taken_along_holds_its_job_and_its_id() {
     world.set_old_runs(Vec::new());
     world.after(1);
     assert_eq!(world.started(), [("other", 1_000), ("twin", 1_006), ("long", 1_006)]);
+}
+
+#[test]
+fn old_run_holds_its_job_after_a_rename_and_the_place_of_its_caller() {
+    let step = json!({ "name": "call", "executor": "job", "executor_config": { "job": "load" } });
+    let labels = json!({ "db": "main" });
+    let flow =
+        json!({ "name": "flow", "schedule": "@manually", "metadata": labels, "steps": [step] });
+    let mut world =
+        World::new(&[job("load", json!({})), job("peer", json!({ "metadata": labels })), flow]);
+    world.limit(1);
+    world.recover();
+    let execution = ExecutionId { claim: LogIndex(999), slot: 0 };
+    world.set_old_runs(vec![OldRun { execution, job: name("load") }]);
+    let spec = Arc::clone(&world.bench.state.job(&name("load")).unwrap().spec);
+    let renamed = Arc::new(JobSpec { name: name("renamed"), ..JobSpec::clone(&spec) });
+    let (edit, anchor) = (Edit::new(spec.into(), renamed.into()), world.bench.now.wall);
+    world.apply(Command::Transaction(Part::new(0, 1, vec![(edit, Timing { anchor, next: None })])));
+    world.start(&["renamed", "peer"]);
+    assert_eq!(world.reasons(), ["it waits: a run of the old cluster is still active on a"; 2]);
 }

@@ -146,3 +146,21 @@ fn job_that_a_lost_step_would_have_called_needs_consent_too() {
     cluster.recover(HOUR);
     assert!(cluster.refusal(&Terms::new(false)).contains("add --lost"));
 }
+
+#[test]
+fn call_whose_run_has_waited_is_lost() {
+    let (mut job, mut step) = (daily("job", 13), call("pay"));
+    step["parents"] = json!(["first"]);
+    job["steps"] = json!([{ "name": "first" }, step]);
+    let mut block = daily("block", 13);
+    block["metadata"] = json!({ "db": "a" });
+    let pay = json!({ "name": "pay", "metadata": { "db": "a" }, "tags": { "dc": "1:1" } });
+    let mut cluster = night(&[job, block, pay]);
+    cluster.apply(Command::Rule(ClusterRule::Limit { label: "db".into(), max: Some(1) }));
+    cluster.succeed("first");
+    cluster.recover(HOUR);
+    cluster.succeed("block");
+    assert!(cluster.refusal(&Terms::new(false)).starts_with("step call: lost"));
+    cluster.repair("rerun ID", time(NIGHT), true);
+    assert_eq!(cluster.active(), "pay");
+}
