@@ -131,6 +131,10 @@ fn into_directory(
         crate::complain(&format!("warning: status does not count this backup: {error}\n"));
     }
     let Some(keep) = args.keep else { return Ok(()) };
+    if lacks_expelled_agents(&received.missing) {
+        let text = "older backups stay: --keep needs the role admin for the whole cluster";
+        return Err(ExitError::Environment(text.to_owned()));
+    }
     let deleted = dir.prune(&name, keep as usize).map_err(|cause| {
         ExitError::Environment(format!(
             "cannot delete older backups in {}: {cause}",

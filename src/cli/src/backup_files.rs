@@ -5,9 +5,10 @@
 //! - Only older backups of the same cluster are deleted, and only after that. So the backups of a
 //!   lost cluster stay beside those of the empty one that follows it, and two commands at the same
 //!   time cannot delete each other's file.
+//! - A file that is cut off, or has only the part that a lower role may read, does not count.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Read, Seek};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,6 +21,9 @@ const PARTIAL: &str = ".cronclave-partial-";
 
 /// Such a file is left from a killed command if nothing was written to it for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(86_400);
+
+/// More than the bytes of the last line of a backup.
+const LAST_LINE_LEN_MAX: u64 = 1 << 20;
 
 /// The form of the time in the name of a backup.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
@@ -40,6 +44,19 @@ pub(crate) fn read_back(mut file: &File) -> io::Result<Header> {
         backup::File::Backup(whole) => Ok(whole.header),
         backup::File::Text(_) => Err(wrong("it is not a backup".to_owned())),
     }
+}
+
+/// Returns whether a file ends like a backup of the whole cluster.
+fn is_whole(path: &Path) -> io::Result<bool> {
+    let metadata = fs::metadata(path)?;
+    if !metadata.is_file() {
+        return Ok(false);
+    }
+    let (mut file, mut tail) = (File::open(path)?, Vec::new());
+    file.seek(SeekFrom::Start(metadata.len().saturating_sub(LAST_LINE_LEN_MAX)))?;
+    file.read_to_end(&mut tail)?;
+    let last = String::from_utf8_lossy(&tail).lines().last().unwrap_or_default().to_owned();
+    Ok(last.starts_with("{\"end\":") && !backup::lacks_expelled_agents(&[last]))
 }
 
 /// The name of a backup in a [`Directory`]. The order within a cluster is that of its log, which no
@@ -111,6 +128,7 @@ impl Directory<'_> {
             let name = entry?.file_name().to_str().and_then(Name::parse);
             older.extend(name.filter(|it| it.cluster == new.cluster && it < new));
         }
+        older.retain(|it| is_whole(&self.path_of(it)).unwrap_or(false));
         older.sort_unstable();
         older.truncate(older.len().saturating_sub(keep.saturating_sub(1)));
         for name in &older {
@@ -162,6 +180,18 @@ mod tests {
             .map(|(index, second)| save(&dir, &backup_of("b", index), second).unwrap());
         assert_eq!(dir.prune(&new, 2).unwrap(), 2);
         assert_eq!(files(&dir), [lost, own, later.text(), new.text(), before.text()]);
+    }
+
+    #[test]
+    fn a_file_that_is_cut_off_or_partial_does_not_count() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = Directory(root.path());
+        let [_, cut, partial, new] =
+            [1, 2, 3, 4].map(|index| save(&dir, &backup_of("a", index), 0).unwrap());
+        fs::write(dir.path_of(&cut), "").unwrap();
+        let end = format!("{{\"end\":{{\"missing\":[\"{}\"]}}}}\n", backup::EXPELLED_AGENTS);
+        fs::write(dir.path_of(&partial), end).unwrap();
+        assert_eq!(dir.prune(&new, 2).unwrap(), 0);
     }
 
     #[test]
