@@ -97,6 +97,16 @@ impl HistoryFiles {
         self.path.parent().join("damaged")
     }
 
+    /// The file which says that there was no room to copy the damaged history that is kept.
+    fn unread_marker(&self) -> DiskPath {
+        self.path.parent().join("unread")
+    }
+
+    /// Returns whether the damaged history that is kept may be the last copy of its records.
+    fn keeps_unread(&self) -> bool {
+        self.unread_marker().exists() && damaged_history(&self.dir).exists()
+    }
+
     fn has_peers(&self) -> bool {
         read_node(&self.dir).ok().flatten().and_then(|it| it.peers).is_none_or(|it| !it.is_empty())
     }
@@ -151,6 +161,9 @@ impl HistoryFiles {
                 .note(&"the execution history is missing, or older than the snapshot");
             opened.0.distrust(needed)?;
         }
+        if opened.0.gap().is_empty() && self.unread_marker().exists() {
+            remove_if_there(&self.unread_marker())?;
+        }
         Ok(opened)
     }
 
@@ -173,6 +186,10 @@ impl HistoryFiles {
         let old = damaged_history(&self.dir);
         if !opened.0.gap().is_empty() && old.exists() && self.fits(old.stat()?.allocated)? {
             self.salvage_into(&mut opened.0, &|| Overlay::new(old.open(Mode::Read)?))?;
+            if self.unread_marker().exists() {
+                opened.0.commit()?;
+                remove_if_there(&self.unread_marker())?;
+            }
         }
         unless_damaged(opened)
     }
@@ -180,6 +197,9 @@ impl HistoryFiles {
     /// Notes that the history is damaged.
     pub(super) fn mark(&self, reason: &str) -> io::Result<()> {
         self.snapshots.findings.note(&format_args!("{}: {reason}", self.path.display()));
+        if self.unread_marker().exists() && !self.keeps_unread() {
+            remove_if_there(&self.unread_marker())?;
+        }
         // The marker says that a new history without an old one beside it is complete.
         self.path.open(Mode::Create)?;
         self.path.parent().sync_dir()?;
@@ -215,7 +235,7 @@ impl HistoryFiles {
     /// Returns whether a second history has to be left to the peers, for lack of room.
     fn is_too_large(&self) -> io::Result<bool> {
         let fits = || self.fits(self.path.stat()?.allocated);
-        if !fits()? {
+        if !fits()? && !self.keeps_unread() {
             remove_damaged(&self.dir)?;
         }
         Ok(!fits()? && self.has_peers())
@@ -269,6 +289,7 @@ impl HistoryFiles {
                 "no room to copy the damaged execution history: if no other server has it, keep \
                  this file, make as much room as it takes, and restart"
             );
+            create_file(&self.unread_marker())?;
         } else {
             self.salvage_into(&mut new, old)?;
         }
@@ -309,11 +330,12 @@ impl HistoryFiles {
         files.iter().try_for_each(remove_if_there)
     }
 
-    /// Makes `new` the history in use. A damaged one is kept for the operator.
+    /// Makes `new` the history in use. A damaged one is kept for the operator, unless it would
+    /// take the place of one that was never read.
     fn install(&self, mut new: Store) -> Result<Opened, HistoryError> {
         new.commit()?;
         drop(new);
-        if self.marker().exists() {
+        if self.marker().exists() && !self.keeps_unread() {
             put_aside(&self.dir)?;
         }
         self.name_new()?;
