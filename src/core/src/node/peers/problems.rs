@@ -399,7 +399,9 @@ impl Found {
                           lost for good, continue with one of those that are left, never with an \
                           empty one: `cronclave status` shows how on that server. If this one has \
                           set its data aside, in replaced-* in its data directory, `cronclave raft \
-                          recover DIR --unsafe` continues with that";
+                          recover DIR --unsafe` continues with that. But if the servers have \
+                          started before their volumes were mounted, stop them, mount these, and \
+                          run `cronclave log restore DIR` on each";
             return self.add(("no_leader", Severity::Critical), text, remedy);
         }
         if voters.alive >= voters.quorum {

@@ -89,12 +89,13 @@ pub(crate) async fn run(
     if let (Some(patience), Some(Rows { first, .. })) = (patience, rows) {
         let end = wait_for_end(&asked, &name, first, is_known, &mut listener);
         let ended = tokio::select! {
-            ended = timeout(patience, end) => ended.ok(),
+            // An error would let the caller try again, although the run has started.
+            ended = timeout(patience, end) => ended.ok().and_then(Result::ok),
             // The run continues, but a caller who has lost access sees no more of it.
             _ = lost_access(&asked.api, &asked.admitted) => None,
         };
         if let Some(ended) = ended {
-            let answer = asked.answer(StatusCode::OK, &Answer::Ended(ended?));
+            let answer = asked.answer(StatusCode::OK, &Answer::Ended(ended));
             return Ok(([(header::LOCATION, location)], run, notes, answer).into_response());
         }
     }
