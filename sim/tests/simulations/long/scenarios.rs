@@ -35,6 +35,7 @@ scenarios! {
     edits_before_repairs,
     edits_and_listed_repeats,
     whole_repairs,
+    steps_without_results,
     repairs_after_a_recovery,
     repairs_after_a_restore,
     rejections_overtake_grants,

@@ -142,14 +142,17 @@ impl PlannedRuns {
             entry.item_before().filter(|item| old.iter().any(|it| it.key() == item.key()))
         });
         // An edit changes nothing if a restricted role has only left out `confined`.
-        let replaced = old.iter().zip(&new).filter(|(old, new)| old != new).map(|it| it.0.clone());
+        let replaced = old.iter().zip(&new).zip(edits);
+        let replaced = replaced.filter(|((old, new), it)| old != new || it.0.source.is_some());
+        let replaced = replaced.map(|((old, _), _)| old.clone());
+        let has_text = edits.iter().any(|it| it.0.source.is_some());
         // Below level 10, a batch detaches a child from an unshared parent before it saves it.
         let is_old = before.level() < Level(10)
             && edits.iter().any(|(it, _)| {
                 it.before.job().is_some_and(|it| !it.rules().shared_with.is_empty())
             });
         let is_whole = match old == new {
-            true => changes.is_empty(),
+            true => changes.is_empty() || (has_text && audited.eq(replaced)),
             false => {
                 edits.iter().map(|it| &it.0.after).eq(&new)
                     && (audited.eq(replaced) || Exemption::OlderLevel.allows(is_old))

@@ -123,6 +123,16 @@ impl Round {
                 && (kept.is_of_other_version || next.revision != self.revision);
             round.steps.insert(step.name.clone(), kept);
         }
+        // A step that follows the nodes of such a step has them too.
+        for (step, _) in next.iter() {
+            let anchor = |at: &usize| round.at(*at)?.0.same_node_as;
+            let mut anchors = std::iter::successors(step.same_node_as, anchor);
+            if anchors.any(|at| round.at(at).is_some_and(|it| it.1.is_of_other_version))
+                && let Some(records) = round.steps.get_mut(&step.name)
+            {
+                records.is_of_other_version = true;
+            }
+        }
         round
     }
 
