@@ -5,7 +5,7 @@ use super::{File, files, report, without_comment};
 const CHECKERS: &str = "sim/engine/src/check/";
 
 /// The most lines of the reference model. The number only goes down.
-const MODEL_LEN_MAX: usize = 5_200;
+const MODEL_LEN_MAX: usize = 4_685;
 
 /// Calls by which the product decides whose a job is, and what holds it back.
 const DECISIONS: [&str; 21] = [

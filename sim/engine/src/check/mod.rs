@@ -51,6 +51,7 @@
 //! | `clients` | checkers of the answers that clients get |
 //! | `promises` | what each request promises |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
+//! | `schedule` | when a job is due, computed without the product |
 //! | `terms` | the terms of the manual, such as the team or the pause of a job |
 //! | [`exemptions`] | the exceptions to rules that the manual allows |
 //! | [`coverage`] | situations that a campaign must have met |
@@ -74,6 +75,7 @@ mod placements;
 mod promises;
 mod raft;
 pub(crate) mod runs;
+mod schedule;
 pub(crate) mod setup;
 mod step_runs;
 pub(crate) mod teams;

@@ -21,7 +21,6 @@
 //! | `dependencies`, `child_runs` | parents and children of jobs; the runs of children |
 //! | `job_times`, `rule_commands` | changes of scheduled times and of cluster-wide rules |
 //! | `access`, `history` | tokens, roles and expelled agents; the records that the history keeps |
-//! | `schedule` | when a job is due |
 
 pub(crate) mod absences;
 pub(crate) mod access;
@@ -40,7 +39,6 @@ mod job_times;
 mod rule_commands;
 pub(crate) mod run_counts;
 pub(crate) mod run_lifecycle;
-pub(crate) mod schedule;
 pub(crate) mod state;
 pub(crate) mod steps;
 

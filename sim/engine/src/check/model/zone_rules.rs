@@ -1,15 +1,15 @@
 //! The time zone rules in the reference model: [`RulesInEffect`].
 //!
 //! The model knows what the clocks of the zone have shown: the old time up to an update, and the
-//! new time after it. Its [schedules](super::schedule) watch these clocks second by second.
+//! new time after it. Its [schedules](crate::check::schedule) watch these clocks second by second.
 
 use cronclave_core::schedule::{Replaces, ZoneUpdate, Zones};
 use cronclave_core::time::Wall;
 
 use super::job_times::ask_anew;
-use super::schedule::offset_after;
 use super::state::Model;
 use super::steps::EntryContext;
+use crate::check::schedule::offset_after;
 use crate::plan::CHANGING_ZONE;
 
 /// The releases that a cluster has had, and their effect on [`CHANGING_ZONE`].

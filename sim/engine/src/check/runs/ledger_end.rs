@@ -12,10 +12,10 @@ use cronclave_core::time::{Mono, Wall};
 use super::ledger::{End, Ledger, Plan};
 use crate::check::exemptions::Exemption;
 use crate::check::model::executions::ExpectedExecution;
-use crate::check::model::schedule::Next;
 use crate::check::model::state::Model;
 use crate::check::nodes::availability::Availability;
 use crate::check::observations::FinalState;
+use crate::check::schedule::Next;
 use crate::check::setup::Setup;
 use crate::check::violations::Judge;
 

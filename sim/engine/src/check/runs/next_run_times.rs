@@ -1,6 +1,6 @@
 //! The checker `next instants`: the next scheduled time that a job shows. It has to be the first
 //! time of its schedule that is not decided. The reference model's
-//! [`schedule`](crate::check::model::schedule) computes it independently of the product.
+//! [`schedule`](crate::check::schedule) computes it independently of the product.
 //!
 //! After a change of the cluster's time zone, the new zone applies to every job without one of its
 //! own, except for a time that was already due.
@@ -9,9 +9,9 @@ use cronclave_core::id::JobName;
 use cronclave_core::time::Wall;
 
 use super::ledger::Ledger;
-use crate::check::model::schedule::{FORESEEN, Next};
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
+use crate::check::schedule::{FORESEEN, Next};
 use crate::check::violations::{Count, Judge, Verdict, say};
 
 #[derive(Debug)]

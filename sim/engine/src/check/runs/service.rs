@@ -17,9 +17,9 @@ use cronclave_core::time::{Mono, Wall};
 use super::job_rules::{JobRules, PLACED_MAX};
 use super::ledger::Ledger;
 use super::ledger_end::BOOKED_MAX;
-use crate::check::model::schedule::Next;
 use crate::check::model::state::Model;
 use crate::check::nodes::availability::Availability;
+use crate::check::schedule::Next;
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// This many failed writes in a row, over the bound of a duty, show that a server takes none.
