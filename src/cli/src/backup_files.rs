@@ -7,13 +7,14 @@
 //!   time cannot delete each other's file.
 //! - A file that is cut off, or has only the part that a lower role may read, does not count.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chrono::{DateTime, NaiveDateTime, Utc};
 use cronclave_jobs::backup::{self, Header, Reader};
+use cronclave_process::system::create_private_dir;
 use tempfile::NamedTempFile;
 
 /// The beginning of the name of a file that is being written.
@@ -89,10 +90,8 @@ pub(crate) struct Directory<'a>(pub(crate) &'a Path);
 impl Directory<'_> {
     /// Creates a private file for the next backup, and the directory if it is missing.
     pub(crate) fn begin(&self) -> io::Result<NamedTempFile> {
-        let mut builder = DirBuilder::new();
-        #[cfg(unix)]
-        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        builder.recursive(true).create(self.0)?;
+        // Only Unix can keep it from other users.
+        create_private_dir(self.0).or_else(|_| fs::create_dir_all(self.0))?;
         for entry in fs::read_dir(self.0)?.flatten() {
             let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
             let is_partial = entry.file_name().to_string_lossy().starts_with(PARTIAL);

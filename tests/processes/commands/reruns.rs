@@ -133,7 +133,8 @@ fn night_is_repaired_after_a_new_schedule_and_a_renamed_step_needs_consent() {
     };
     let plain = |schedule: &str| {
         let work = nights.work("plain", "$CRONCLAVE_TIME");
-        json!({ "name": "plain", "schedule": schedule, "executor": "shell", "executor_config": work })
+        json!({ "name": "plain", "schedule": schedule, "executor": "shell",
+                "executor_config": work })
     };
     let (night, day) = (["plain 2026-01-01T00:00:00Z"], "--for 2026-01-01 --wait 20s");
     nights.save(&plain("@yearly"));

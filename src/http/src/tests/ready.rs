@@ -97,6 +97,7 @@ async fn metrics_may_have_a_listener_of_their_own() {
 async fn the_manual_has_every_metric_and_no_other() {
     let bench = Bench::start().await;
     bench.fake.apply(Command::Raise { level: Level::KNOWN, by: String::new() });
+    bench.fake.apply(Command::BackupSaved);
     assert_eq!(bench.post("/v1/jobs", job("a").to_string()).await.status, 201);
     let figures = bench.get("/metrics").await.text;
     let shown = figures.lines().filter_map(|line| {

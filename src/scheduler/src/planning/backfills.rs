@@ -176,7 +176,7 @@ impl Past {
         Ok(plan)
     }
 
-    /// Refuses to go on where a lost cluster may have gone on. The times would be left out for good.
+    /// Refuses to go on where a lost cluster may have gone on. Those times would stay left out.
     fn check_resume(&self, runs: &BackfillTimes, accounts: &Accounts) -> Result<(), String> {
         let is_in_doubt = |time: &&Wall| {
             self.state.may_have_run(&self.job, &accounts.with_records(**time, &Values::new()))

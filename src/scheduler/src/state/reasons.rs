@@ -10,6 +10,7 @@ use crate::id::{ExecutionId, JobName, NodeName};
 use crate::model::job::Concurrency;
 use crate::model::options::RunOn;
 use crate::model::wildcard::matches;
+use crate::state::alerts::run_problems::STOPPED;
 use crate::state::limits::ALL_RESULTS_LEN_MAX;
 use crate::state::pauses::Pause;
 use crate::time::Wall;
@@ -177,20 +178,12 @@ pub(crate) enum Reason<'a> {
     Stopped(u64, &'a str),
 }
 
-const STOPPED: &str = "the job has stopped running, ";
-
 const SILENCE: &str = "its node did not answer for ";
 
 impl Reason<'_> {
     /// Returns whether an execution is lost by [`Self::Silence`], so that its node knows more.
     pub(crate) fn is_silence(reason: &str) -> bool {
         reason.starts_with(SILENCE)
-    }
-
-    /// Returns the active execution that a text of [`Self::Stopped`] names.
-    pub(crate) fn stopped_by(reason: &str) -> Option<ExecutionId> {
-        let (_, rest) = reason.strip_prefix(STOPPED)?.split_once("execution ")?;
-        rest.split(' ').next()?.parse().ok()
     }
 
     /// Returns the reason of a range of scheduled times without the times at its start. The colon

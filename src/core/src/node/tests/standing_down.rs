@@ -61,8 +61,10 @@ fn server_stands_down_for_its_successor_until_it_is_recovered_itself() {
     let (log, mut kept) = (old.disk.recover().unwrap(), Bench::boot(config(1)));
     kept.disk.write(&refound(&log, old.node.id(), None, ClusterId(5)).unwrap(), None).unwrap();
     kept.disk.finish();
+    kept.now = old.now;
     kept.restart_as(config(20), None);
     kept.lead();
+    (0..200).for_each(|_| kept.pass(Duration::from_millis(50)));
     assert!(starts_a_run(&mut kept));
 }
 

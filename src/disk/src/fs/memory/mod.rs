@@ -72,7 +72,11 @@ impl MemoryFs {
 
     /// Makes the directory `dir` a mount point, and creates it if necessary.
     pub fn mount(&self, dir: &Path) -> io::Result<()> {
-        crate::files::create_dir(&self.path(dir))?;
+        let all = Vec::from_iter(dir.ancestors().filter(|it| it.parent().is_some()));
+        for path in all.into_iter().rev().map(|it| self.path(it)).filter(|it| !it.is_dir()) {
+            path.create_dir()?;
+            path.parent().sync_dir()?;
+        }
         self.state().volumes.insert(dir.to_owned());
         Ok(())
     }

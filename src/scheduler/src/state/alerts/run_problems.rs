@@ -17,7 +17,6 @@ use crate::model::job::Job;
 use crate::model::run_status::JobStatus;
 use crate::model::text_ends::{error_line, error_line_of_level_9, head, last_line};
 use crate::schedule::format_go_duration;
-use crate::state::reasons::Reason;
 use crate::time::Wall;
 use crate::verdict::recent::ACCOUNTS_KEPT;
 use crate::verdict::{Arrears, Verdict};
@@ -262,6 +261,15 @@ fn reason(execution: &Execution, kind: Kind) -> String {
 /// The start of the stored reason of a time that waits for the one before it.
 pub(crate) const HELD_BY_PAST: &str = "depends_on_past:";
 
+/// The start of the stored reason of a job that has stopped running.
+pub(crate) const STOPPED: &str = "the job has stopped running, ";
+
+/// Returns the active execution that such a reason names.
+fn stopped_by(reason: &str) -> Option<ExecutionId> {
+    let (_, rest) = reason.strip_prefix(STOPPED)?.split_once("execution ")?;
+    rest.split(' ').next()?.parse().ok()
+}
+
 impl JobProblem {
     /// Returns whether scheduled times wait because of `depends_on_past`, and not for a node. Only
     /// the start of the reason says so, and that text is part of the stored format.
@@ -273,7 +281,7 @@ impl JobProblem {
     /// Returns whether the job has stopped running because one of its runs does not end.
     #[doc(hidden)]
     pub fn is_stop(&self) -> bool {
-        self.kind == Kind::Missed && Reason::stopped_by(&self.reason).is_some()
+        self.kind == Kind::Missed && stopped_by(&self.reason).is_some()
     }
 
     /// Returns what is wrong, in one sentence.
@@ -307,7 +315,7 @@ impl JobProblem {
         if let (Some(_), Some(since)) = (self.recovered_at, self.arrears.since) {
             return format!("run what is missing: cronclave rerun --job {job} --since {since}");
         }
-        if let (None, Some(id)) = (self.recovered_at, Reason::stopped_by(&self.reason)) {
+        if let (None, Some(id)) = (self.recovered_at, stopped_by(&self.reason)) {
             return format!(
                 "if it hangs, end it and set a timeout: cronclave job cancel {job} {id}"
             );

@@ -45,8 +45,8 @@ impl Found {
                 "the old cluster may still run {jobs} with a lease, so runs that could overlap \
                  with that wait, at most until {until}"
             ),
-            "wait, or check that no node runs these jobs any more, and end the wait with `cronclave \
-             resume --old-leases`, or for one job with `--job NAME`",
+            "wait, or check that no node runs these jobs any more, and end the wait with \
+             `cronclave resume --old-leases`, or for one job with `--job NAME`",
         );
     }
 

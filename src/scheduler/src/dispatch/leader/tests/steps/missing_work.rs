@@ -1,5 +1,7 @@
 //! All commands that run past work do the same pieces of it.
 
+mod soak;
+
 use super::links::call;
 use super::reruns::{HOUR, child, daily, night, shown};
 use super::*;
@@ -170,18 +172,6 @@ fn each_command_does_exactly_the_missing_pieces_after_any_outcomes_and_edits() {
     let all = (0..2 * 81).flat_map(|it| COMMANDS.map(|command| (it, command)));
     all.enumerate()
         .for_each(|(at, (number, command))| repair_after(number, command, at % EDITS.len()));
-}
-
-mod soak {
-    use super::*;
-
-    #[test]
-    #[ignore = "takes minutes: make test-exhaustive"]
-    fn each_command_after_all_outcomes_and_each_edit() {
-        for (number, command) in (0..2 * 81).flat_map(|it| COMMANDS.map(|command| (it, command))) {
-            (0..EDITS.len()).for_each(|edit| repair_after(number, command, edit));
-        }
-    }
 }
 
 #[test]
