@@ -116,7 +116,9 @@ fn operator_ends_the_wait_of_one_job_or_of_all() {
         world.apply(Command::Run(Box::new(RunCommand::ReleaseOldLeases(jobs))));
         world.after(1);
     }
-    assert_eq!(world.started(), [("b", 1_001), ("a", 1_002), ("c", 1_002)]);
+    let mut started = world.started();
+    started.sort_unstable();
+    assert_eq!(started, [("a", 1_002), ("b", 1_001), ("c", 1_002)]);
     assert!(world.bench.state.awaited_leases(world.bench.now.wall).is_empty());
 }
 

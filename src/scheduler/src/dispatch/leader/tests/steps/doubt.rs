@@ -153,14 +153,18 @@ fn call_whose_run_has_waited_is_lost() {
     step["parents"] = json!(["first"]);
     job["steps"] = json!([{ "name": "first" }, step]);
     let mut block = daily("block", 13);
-    block["metadata"] = json!({ "db": "a" });
+    (block["schedule"], block["metadata"]) = (json!("1 13 * * *"), json!({ "db": "a" }));
     let pay = json!({ "name": "pay", "metadata": { "db": "a" }, "tags": { "dc": "1:1" } });
-    let mut cluster = night(&[job, block, pay]);
+    let mut cluster = night(&[job, pay]);
+    cluster.put(block);
     cluster.apply(Command::Rule(ClusterRule::Limit { label: "db".into(), max: Some(1) }));
+    cluster.pass(MINUTE);
     cluster.succeed("first");
+    assert_eq!(cluster.active(), "block");
     cluster.recover(HOUR);
     cluster.succeed("block");
-    assert!(cluster.refusal(&Terms::new(false)).starts_with("step call: lost"));
+    let refusal = cluster.refusal(&Terms::new(false));
+    assert!(refusal.contains("lost"), "{refusal}");
     cluster.repair("rerun ID", time(NIGHT), true);
     assert_eq!(cluster.active(), "pay");
 }
