@@ -238,10 +238,10 @@ fn restricted_viewer_does_not_see_the_error_of_a_called_job() {
           steps: [{ name: s, executor: job, executor_config: { job: pay } }]\n";
     it.write("a.yaml", file);
     it.run("cronclave apply a.yaml && cronclave job run web-a", 0, &[]);
-    let has_failed = || it.run("cronclave job show web-a --json", 0, &[]).contains("\"failed\"");
+    let has_failed = || it.run("cronclave runs --json", 0, &[]).matches("bonus").count() > 1;
     wait("the run has failed", || has_failed().then_some(()));
     it.tokens(&["admin", "web"]);
-    for line in ["status --json", "runs --json", "job logs web-a"] {
+    for line in ["status --json", "runs --json", "job logs web-a", "backup --history"] {
         let seen = |role: &str| {
             it.run(&format!("CRONCLAVE_TOKEN=$(cat {role}) cronclave {line}; true"), 0, &[])
         };

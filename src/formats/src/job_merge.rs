@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 use crate::yaml;
+use crate::yaml_edit::edited;
 
 /// The lines before, between and after the two sides of a conflict.
 const MARKERS: [&str; 3] = ["<<<<<<< saved version", "=======", ">>>>>>> your version"];
@@ -22,17 +23,78 @@ struct Hunk<'a> {
 /// contradict each other, it has both between markers: see [`has_conflict`]. It has the line ends
 /// of `mine`, and no byte order mark.
 pub fn merge(base: &str, theirs: &str, mine: &str) -> String {
-    let lines =
-        [base, theirs, mine].map(|it| Vec::from_iter(it.trim_start_matches('\u{feff}').lines()));
-    let mut merged = merged_lines(&lines[0], [&lines[1], &lines[2]]).join("\n") + "\n";
+    let texts = [base, theirs, mine].map(|it| it.trim_start_matches('\u{feff}'));
+    let mut merged = merged_text(texts);
     // Lines that are far apart can still be about the same field.
-    if !has_conflict(&merged)
-        && let [Ok(base), Ok(theirs), Ok(mine)] = [base, theirs, mine].map(yaml::parse)
-        && !yaml::parse(&merged).is_ok_and(|it| keeps_both([&base, &theirs, &mine, &it]))
+    if let [Ok(base), Ok(theirs), Ok(mine)] = texts.map(yaml::parse)
+        && (has_conflict(&merged)
+            || !yaml::parse(&merged).is_ok_and(|it| keeps_both([&base, &theirs, &mine, &it])))
     {
-        merged = conflict(&lines[1], &lines[2]).join("\n") + "\n";
+        merged = match conflicting_fields(texts, [&base, &theirs, &mine]) {
+            Some(text) => text,
+            None if has_conflict(&merged) => merged,
+            None => side_by_side(texts[1], texts[2]),
+        };
     }
     if mine.contains("\r\n") { merged.replace('\n', "\r\n") } else { merged }
+}
+
+/// Merges everything but the fields that both sides have changed, and has markers around those. So
+/// the choice of a side does not take back the other changes of the other side.
+fn conflicting_fields(texts: [&str; 3], [base, theirs, mine]: [&Value; 3]) -> Option<String> {
+    let gives_way = |text: &str, own: &Value, other: &Value| {
+        edited(text, std::slice::from_ref(own), &[without_conflicts(base, other, own)])
+    };
+    let saved = merged_text([texts[0], texts[1], gives_way(texts[2], mine, theirs).as_str()]);
+    let own = merged_text([texts[0], gives_way(texts[1], theirs, mine).as_str(), texts[2]]);
+    let is_clear = saved != own && !has_conflict(&saved) && !has_conflict(&own);
+    is_clear.then(|| side_by_side(&saved, &own))
+}
+
+/// Returns `own` with the values of `base` wherever `other` has changed them in another way.
+fn without_conflicts(base: &Value, other: &Value, own: &Value) -> Value {
+    if other == base || own == base || own == other {
+        return own.clone();
+    }
+    match (base, other, own) {
+        (Value::Object(old), Value::Object(_), Value::Object(new)) => {
+            let mut fields = Map::new();
+            for key in old.keys().chain(new.keys()) {
+                let value = without_conflicts(&base[key], &other[key], &own[key]);
+                if !value.is_null() || new.get(key) == Some(&value) {
+                    fields.insert(key.clone(), value);
+                }
+            }
+            Value::Object(fields)
+        }
+        (Value::Array(old), Value::Array(others), Value::Array(new))
+            if old.len() == others.len() && old.len() == new.len() =>
+        {
+            (0..old.len()).map(|at| without_conflicts(&old[at], &others[at], &new[at])).collect()
+        }
+        _ => base.clone(),
+    }
+}
+
+/// Returns the lines of two texts, with markers at each place where they differ.
+fn side_by_side(theirs: &str, mine: &str) -> String {
+    let (theirs, mine) = (Vec::from_iter(theirs.lines()), Vec::from_iter(mine.lines()));
+    let mut all: Vec<&str> = Vec::new();
+    for step in capture_diff_slices(Algorithm::Myers, &theirs, &mine) {
+        let (tag, old, new) = step.as_tag_tuple();
+        if tag == DiffTag::Equal {
+            all.extend_from_slice(&mine[new]);
+        } else {
+            all.extend(conflict(&theirs[old], &mine[new]));
+        }
+    }
+    all.join("\n") + "\n"
+}
+
+/// Merges the lines of a base and two sides.
+fn merged_text(texts: [&str; 3]) -> String {
+    let lines = texts.map(|it| Vec::from_iter(it.lines()));
+    merged_lines(&lines[0], [&lines[1], &lines[2]]).join("\n") + "\n"
 }
 
 /// Returns whether a text has a marker of a conflict.
@@ -148,6 +210,14 @@ mod tests {
             "<<<<<<< saved version\nschedule: d\n=======\nschedule: e\n>>>>>>> your version";
         assert_eq!(merged, BASE.replace("schedule: b", sides));
         assert!(has_conflict(&merged) && yaml::parse(&merged).is_err());
+    }
+
+    #[test]
+    fn changes_beside_a_conflict_are_not_a_part_of_it() {
+        let theirs = "name: a\nschedule: d\ncommand: e\n";
+        let merged = merge(BASE, theirs, &BASE.replace(": c", ": f"));
+        let sides = "<<<<<<< saved version\ncommand: e\n=======\ncommand: f\n>>>>>>> your version";
+        assert_eq!(merged, theirs.replace("command: e", sides));
     }
 
     #[test]

@@ -472,6 +472,7 @@ async fn write_executions(
     to: &mut Writer,
 ) -> Result<Option<String>, Stop> {
     let (mut job, mut after) = (JobName::least(), None);
+    let shows = |job: &JobName| !asked.caller.role.is_narrow() || view.state.job(job).is_some();
     loop {
         let rows = page(asked, &job, Select::Ended { after }).await?.rows;
         let Some(last) = rows.last() else { break };
@@ -479,7 +480,9 @@ async fn write_executions(
         for execution in &rows {
             let known = view.state.job(&execution.job);
             if known.is_some_and(|known| known.created == execution.job_created) {
-                to.line(&Line::Execution(Box::new((&**execution).into()))).await?;
+                let shown = execution.without_hidden_calls(&shows);
+                let shown = shown.as_ref().unwrap_or(&**execution);
+                to.line(&Line::Execution(Box::new(shown.into()))).await?;
             }
         }
     }
