@@ -174,7 +174,7 @@ fn commented_files_come_back_from_an_export_while_they_mean_their_jobs() {
     it.run("cronclave apply c --owner git", 0, &["3 entries saved"]);
     assert_eq!([exported("--owner git", "web-a"), exported("--owner git", "b")], [own, listed]);
     assert_eq!(exported("", "web-a"), format!("{own}managed_by: git\r\n"));
-    assert_eq!(exported("--owner git", "c"), "name: c\nparents:\n- b\ncommand: ls\n");
+    assert_eq!(exported("--owner git", "c"), "# Third\n{name: c, parents: b, command: ls}");
 
     let own = own.replace("first", "Ada");
     it.write("c/a.yaml", &own);

@@ -61,16 +61,19 @@ impl Excerpts {
     /// Returns the lines of an entry without their indentation. Comments before it are its own if
     /// they begin at or before its dash, and those after it if they are indented like its fields.
     fn entry(&self, node: &Node) -> Option<String> {
-        // Entries in brackets can share a line.
-        if !node.is_block {
+        let lead = self.lines.get(node.line)?.get(..node.column)?;
+        // The entries of a list in brackets can share a line.
+        if !node.is_block && lead.trim() != "-" {
             return None;
         }
-        let dash = self.lines.get(node.line)?.get(..node.column)?.find('-');
+        let dash = lead.find('-');
         let column = |at: &usize| self.comment_column(*at);
         let is_above = |at: &usize| column(at).is_some_and(|it| dash.is_none_or(|dash| it <= dash));
         let above = (0..node.line).rev().take_while(is_above).count();
         let above = self.without_disabled_lines(node.line - above..node.line);
-        let is_below = |at: &usize| column(at).is_some_and(|it| it >= node.column);
+        let is_below = |at: &usize| {
+            column(at).is_some_and(|it| it >= node.column) && !may_begin_entry(&self.lines[*at])
+        };
         let below = (node.last_line + 1..self.lines.len()).take_while(is_below).count();
         let own = self.lines.get(node.line - above..=node.last_line + below)?.iter().enumerate();
         let unindented = own.map(|(at, line)| {
@@ -95,7 +98,12 @@ impl Excerpts {
         let before = lines.start.checked_sub(1).map_or("", |at| self.lines[at].trim());
         let follows_entry = !before.is_empty() && !before.ends_with(':') && before != "---";
         let is_nested = |text: &str| text.starts_with("  ") || text.trim_start().starts_with("- ");
+        let is_first = before.ends_with(':');
         let is_yaml = |text: &str| {
+            // Any indented line can be a part of the entry above, such as a line of its script.
+            if !is_first && is_nested(text) {
+                return true;
+            }
             let Some((key, _)) = text.trim_start_matches([' ', '-', '{']).split_once(':') else {
                 return false;
             };
@@ -109,6 +117,12 @@ impl Excerpts {
         }
         texts.rev().take_while(|text| !is_yaml(text) && !is_nested(text)).count()
     }
+}
+
+/// Returns whether a comment can be the first line of another job that is commented out.
+fn may_begin_entry(line: &str) -> bool {
+    let text = line.trim_start_matches([' ', '\t', '#']);
+    text.starts_with("name:") || (text.starts_with("- ") && text.contains(':'))
 }
 
 /// Returns a line, or only its comment if it merges nothing but aliases.
@@ -144,6 +158,18 @@ mod tests {
     fn field_that_is_commented_out_at_the_dash_goes_to_no_other_job() {
         let file = "jobs:\n# owner: ada\n- name: a\n# command: pay\n# Second\n- name: b\n";
         assert_eq!(texts(file), ["# owner: ada\nname: a\n", "# Second\nname: b\n"]);
+    }
+
+    #[test]
+    fn lines_of_scripts_and_of_other_jobs_go_to_no_neighbour() {
+        let file =
+            "jobs:\n  - name: a\n#      pay 1\n  - name: b\n    # - name: c\n    #   cwd: d\n";
+        assert_eq!(texts(file), ["name: a\n", "name: b\n"]);
+    }
+
+    #[test]
+    fn job_on_one_line_keeps_its_comment() {
+        assert_eq!(texts("jobs:\n  - {name: a} # Never twice\n"), ["{name: a} # Never twice\n"]);
     }
 
     #[test]

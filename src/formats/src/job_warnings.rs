@@ -71,6 +71,28 @@ pub fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     warnings
 }
 
+/// Returns a warning for each empty field of a step that lifts a restriction of its job.
+fn of_empty_fields(job: &Value) -> Vec<String> {
+    let is_empty = |it: &Value| {
+        it.as_str().is_some_and(|it| it.trim().is_empty())
+            || it.as_object().is_some_and(|it| it.is_empty())
+    };
+    let mut all = Vec::new();
+    for step in field(job, "steps").as_array().into_iter().flatten() {
+        for (key, effect) in [("tags", "on any node"), ("user", "as the user of the agent")] {
+            let inherited = [field(job, key), field(field(job, "step_defaults"), key)];
+            let is_set = inherited.into_iter().any(|it| !it.is_null() && !is_empty(it));
+            if is_set && is_empty(field(step, key)) {
+                let name = field(step, "name").as_str().unwrap_or_default();
+                all.push(format!(
+                    "step {name}: {key} is empty, so it runs {effect}: remove {key} to inherit it"
+                ));
+            }
+        }
+    }
+    all
+}
+
 /// Returns the warnings that depend on how a job is `written`. `count` returns the number of nodes
 /// that match a job or a step, if that is known.
 pub fn of_written(
@@ -88,6 +110,7 @@ pub fn of_written(
                     concurrency: forbid or queue, or write at_once";
         all.push(text.to_owned());
     }
+    all.extend(of_empty_fields(written));
     let unasked = |task: &JobSpec, part: &Value| {
         let parts = [written, field(written, "step_defaults"), part];
         // An export has `nodes: all` as the role that every node has.
