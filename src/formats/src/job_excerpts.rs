@@ -96,9 +96,9 @@ impl Excerpts {
     /// out from the margin, such as another job or the last field of one.
     fn without_disabled_lines(&self, lines: Range<usize>) -> usize {
         let before = lines.start.checked_sub(1).map_or("", |at| self.lines[at].trim());
-        let follows_entry = !before.is_empty() && !before.ends_with(':') && before != "---";
+        let is_first = lines.start == 0 || ["jobs:", "---"].contains(&before);
+        let follows_entry = !is_first && !before.is_empty();
         let is_nested = |text: &str| text.starts_with("  ") || text.trim_start().starts_with("- ");
-        let is_first = before.ends_with(':');
         let is_yaml = |text: &str| {
             // Any indented line can be a part of the entry above, such as a line of its script.
             if !is_first && is_nested(text) {
