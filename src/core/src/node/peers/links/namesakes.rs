@@ -14,6 +14,9 @@ const COUNTS_FOR: Duration = Duration::from_secs(20);
 /// the name has to be heard this long after the first rejection.
 const HEARD_AFTER: Duration = Duration::from_secs(1);
 
+/// An idle agent sends nothing. It counts as alive if its session outlasts rejections this long.
+const OUTLASTS: Duration = Duration::from_secs(10);
+
 /// Maximum number of rejected nodes to remember. A problem names only a few.
 const NAMESAKES_MAX: usize = 32;
 
@@ -59,8 +62,9 @@ impl Links {
         let is_in_use = |it: &Namesake| {
             let (id, nonce) = it.holder;
             let peer = self.peers.get(&id).filter(|peer| peer.hello.nonce == nonce);
-            let since = it.first + HEARD_AFTER;
-            id == self.me.id || peer.is_some_and(|it| it.session.is_some() && it.heard >= since)
+            let (since, has_lasted) = (it.first + HEARD_AFTER, it.last >= it.first + OUTLASTS);
+            let linked = peer.filter(|peer| peer.session.is_some());
+            id == self.me.id || linked.is_some_and(|peer| has_lasted || peer.heard >= since)
         };
         let all = self.namesakes.iter().filter(|it| now < it.last + COUNTS_FOR && is_in_use(it));
         all.map(|it| (it.name.clone(), it.addr.clone().unwrap_or_else(|| it.from.to_string())))

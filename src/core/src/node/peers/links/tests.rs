@@ -393,5 +393,11 @@ fn a_rejected_namesake_is_reported_only_while_both_nodes_live() {
         links.on_disconnected(at(5), SessionId(1));
         greet(links, 6, 3, &second);
         assert_eq!(links.namesakes(at(6)), [], "it has taken over");
+
+        let links = &mut Links::new(hello("b", 1, 9), BTreeMap::new(), 1);
+        greet(links, 1, 1, &holder);
+        greet(links, 2, 2, &second);
+        greet(links, 12, 3, &second);
+        assert_eq!(links.namesakes(at(12)).len(), 1, "an idle agent sends nothing");
     }
 }
