@@ -133,6 +133,16 @@ impl Findings {
                 self.lost.extend(lost.map(|it| MissingPiece::of_node(&it)));
             }
         }
+        // Nobody has agreed to repeat what another run has lost since the last one began.
+        let last = time.last_run().map(|it| (it.id, it.claimed_at));
+        for other in time.records.iter().filter(|it| time.account.counts(it)) {
+            let is_beside = last.is_some_and(|(id, began)| {
+                other.id != id && other.finished_at.is_none_or(|end| end > began)
+            });
+            if is_beside && let Some(round) = recorded_round(other) {
+                self.lost.extend(lost_pieces(&round));
+            }
+        }
     }
 
     /// Adds the nodes on which a run without steps has succeeded.
