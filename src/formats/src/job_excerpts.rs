@@ -148,7 +148,8 @@ mod tests {
     #[test]
     fn comment_stays_with_the_job_that_it_is_a_part_of() {
         let file = "jobs:\n  # First\n  - name: a\n    # command: pay\n  # Second\n  - name: b\n\
-                    #    command: pay\n  - name: c\n  # - name: d\n  #   command: pay\n  - name: e\n";
+                    #    command: pay\n  - name: c\n  # - name: d\n  \
+                    #   command: pay\n  - name: e\n";
         let right =
             ["# First\nname: a\n# command: pay\n", "# Second\nname: b\n", "name: c\n", "name: e\n"];
         assert_eq!(texts(file), right);
@@ -174,7 +175,8 @@ mod tests {
 
     #[test]
     fn job_with_aliases_has_their_values_and_only_its_own_comments() {
-        let file = "x-usual: &usual\n  nodes: 1 # Shared\n  env: &env { A: b }\njobs:\n  # First\n  \
+        let file = "x-usual: &usual\n  nodes: 1 # Shared\n  env: &env { A: b }\njobs:\n  \
+                    # First\n  \
                     - <<: *usual\n    name: a\n  - name: b # Second\n    env: *env\n";
         let right =
             ["# First\nname: a\nnodes: 1\nenv:\n  A: b\n", "name: b # Second\nenv:\n  A: b\n"];

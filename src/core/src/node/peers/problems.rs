@@ -32,6 +32,14 @@ use crate::quorum;
 use crate::state::State;
 use crate::time::Wall;
 
+/// The remedy for a server that has no data of its cluster.
+const WITHOUT_DATA: &str = "start the servers that have the data of the cluster. If most of them \
+    are lost for good, continue with one of those that are left, never with an empty one: \
+    `cronclave status` shows how on that server. If this one has set its data aside, in replaced-* \
+    in its data directory, `cronclave raft recover DIR --unsafe` continues with that. But if the \
+    servers have started before their volumes were mounted, stop them, mount these, and run \
+    `cronclave log restore DIR` on each";
+
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
 pub const NAMES: [&str; 46] = [
     "agents_of_other_cluster",
@@ -395,14 +403,7 @@ impl Found {
         let voters = Voters::of(status);
         if voters.all == 0 {
             let text = format!("this server has no data of its cluster yet: {waiting}");
-            let remedy = "start the servers that have the data of the cluster. If most of them are \
-                          lost for good, continue with one of those that are left, never with an \
-                          empty one: `cronclave status` shows how on that server. If this one has \
-                          set its data aside, in replaced-* in its data directory, `cronclave raft \
-                          recover DIR --unsafe` continues with that. But if the servers have \
-                          started before their volumes were mounted, stop them, mount these, and \
-                          run `cronclave log restore DIR` on each";
-            return self.add(("no_leader", Severity::Critical), text, remedy);
+            return self.add(("no_leader", Severity::Critical), text, WITHOUT_DATA);
         }
         if voters.alive >= voters.quorum {
             let text = format!("no runs start, because there is no leader: {waiting}");
