@@ -208,7 +208,14 @@ fn a_file_that_cannot_be_checked_is_a_problem_until_it_can() {
     let cluster = Cluster::start_with(1, 0, &FLAGS);
     (0..2).for_each(|_| cluster.put_job(0, &crate::load::job("large", &"x".repeat(40_000))));
     let snapshots = data(&cluster, 0).join("snapshots");
-    let snapshot = wait("a snapshot", || files(&snapshots, "snap").pop());
+    wait("a snapshot", || files(&snapshots, "snap").pop());
+    // A second one may follow at once.
+    let enough = metric(&cluster, 0, "cronclave_scrub_passes_total") + 3;
+    wait("three checks of all files", || {
+        std::thread::sleep(Duration::from_millis(200));
+        (metric(&cluster, 0, "cronclave_scrub_passes_total") >= enough).then_some(())
+    });
+    let snapshot = files(&snapshots, "snap").into_iter().max().expect("one stays");
     // Not even root can read a directory as a file.
     let other = data(&cluster, 0).join("other");
     fs::create_dir(&other).expect("the directory is ours");

@@ -53,6 +53,10 @@ fn the_storage_waits_for_file_descriptors() {
     await_log(&mut cluster, "waits for a file descriptor");
     set_limit(&cluster, "--nofile=1024:");
     await_snapshot(&cluster);
+    wait("the last job", || {
+        let answer = cluster.call(0, reqwest::Method::GET, "/v1/jobs/job-2", Vec::new());
+        answer.filter(|it| it.status == 200)
+    });
     assert_has(&cluster, 0, "job-1");
 }
 
@@ -91,7 +95,8 @@ fn calls_are_answered_without_new_threads_also_after_a_quiet_time() {
 #[test]
 fn a_snapshot_is_built_without_a_thread_of_its_own() {
     let mut cluster = start_without_threads();
-    (0..3).for_each(|it| cluster.put_job(0, &job(&format!("job-{it}"), &"x".repeat(40_000))));
+    // The log has to outgrow the first snapshot, which has the rules of the time zones.
+    (0..16).for_each(|it| cluster.put_job(0, &job(&format!("job-{it}"), &"x".repeat(40_000))));
     await_log(&mut cluster, "cannot start a thread for a snapshot");
     await_snapshot(&cluster);
     assert_has(&cluster, 0, "job-2");

@@ -335,6 +335,10 @@ fn open_runs_of_versions_0_6_and_0_7_end_with_a_recovery_and_are_rerun_after_an_
         let recovered = recover.output().expect("the binary starts");
         assert!(recovered.status.success(), "{recovered:?}");
         cluster.spawn(0);
+        // The token is known when the log is applied.
+        wait("the token", || {
+            cluster.call(0, Method::GET, "/v1/jobs", Vec::new()).filter(|it| it.status == 200)
+        });
         called_job::rerun_after_recovery(&cluster, outcome);
     }
 }
