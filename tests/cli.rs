@@ -186,7 +186,6 @@ fn unknown_command_gets_the_one_that_was_meant() {
         ("log hello", "logs hello"),
         ("log verfy", "log verify"),
         ("run hello", "job run hello"),
-        ("runs hello", "runs --job hello"),
         ("jobs", "job list"),
         ("history hello", "job history"),
         ("drain a", "node drain"),

@@ -21,8 +21,12 @@ use cronclave::id::{Boot, ClusterId, LogIndex, NodeId, Term};
 const NODE: NodeId = NodeId(0x0123_4567_89ab_cdef);
 const CLUSTER: ClusterId = ClusterId(0xfedc_ba98_7654_3210);
 
-fn log_dir() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1/log")
+/// The log as versions before 0.8.0 write it, and with a seal after the first entry of each term.
+const FIRST: &str = "log";
+const SEALED_TERMS: &str = "log-with-sealed-terms";
+
+fn log_dir(name: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1").join(name)
 }
 
 fn bytes(text: &str) -> Bytes {
@@ -100,24 +104,24 @@ fn read(segments: &BTreeMap<SegmentNumber, Bytes>) -> Result<Recovered, DamageRe
     read.map(|recovery| recovery.recovered).map_err(|damage| damage.reason)
 }
 
-fn golden() -> BTreeMap<SegmentNumber, Bytes> {
-    if std::env::var("CRONCLAVE_GOLDEN").is_ok_and(|what| what == "write") {
-        fs::create_dir_all(log_dir()).unwrap();
+fn golden(name: &str) -> BTreeMap<SegmentNumber, Bytes> {
+    if std::env::var("CRONCLAVE_GOLDEN").is_ok_and(|what| what == "write") && name != FIRST {
+        fs::create_dir_all(log_dir(name)).unwrap();
         for (number, file) in segments() {
-            let path = log_dir().join(format!("{:020}.log", number.0));
+            let path = log_dir(name).join(format!("{:020}.log", number.0));
             if !path.exists() {
                 fs::write(path, file).unwrap();
             }
         }
     }
-    let files = fs::read_dir(log_dir()).unwrap().map(|file| file.unwrap().path());
+    let files = fs::read_dir(log_dir(name)).unwrap().map(|file| file.unwrap().path());
     let number = |path: &PathBuf| path.file_stem().unwrap().to_str().unwrap().parse().unwrap();
     files.map(|path| (SegmentNumber(number(&path)), fs::read(path).unwrap().into())).collect()
 }
 
 #[test]
 fn the_log_of_version_1_says_what_it_said() {
-    let files = golden();
+    let files = golden(FIRST);
     assert!(files.len() > 2, "{}", files.len());
     let recovered = read(&files).unwrap();
     let doubt = recovered.doubt.unwrap();
@@ -128,13 +132,14 @@ fn the_log_of_version_1_says_what_it_said() {
 
 #[test]
 fn this_version_writes_the_log_of_version_1_byte_for_byte() {
-    assert_eq!(segments(), golden());
+    assert_eq!(segments(), golden(SEALED_TERMS));
+    assert_eq!(read(&segments()).unwrap().vote, expected().vote);
 }
 
 #[test]
 fn a_log_of_a_version_to_come_is_named_as_such() {
     for version in [2_u32, u32::MAX] {
-        let mut files = golden();
+        let mut files = golden(FIRST);
         let (_, first) = files.iter_mut().next().unwrap();
         let mut newer = first.to_vec();
         newer[8..12].copy_from_slice(&version.to_le_bytes());

@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::node::request::Write;
+use cronclave_jobs::model::access::Rank;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::state::command_result::Applied;
 use cronclave_scheduler::state::run_command::RunCommand;
@@ -38,6 +39,11 @@ pub(crate) async fn release(asked: ApiCall) -> Result<Response, ApiError> {
     let until = ApiCall::deadline();
     let view = asked.view(until).await?;
     let state = &view.state;
+    let named = job.as_ref().and_then(|it| state.job(it));
+    if named.is_some_and(|it| asked.caller.role.rank_for(&it.spec) < Some(Rank::Operator)) {
+        let text = "ending the wait of a job needs the role operator for it";
+        return Err(ApiError::Forbidden(text.to_owned()));
+    }
     let mut awaited = state.awaited_leases(asked.api.now());
     awaited.retain(|name, _| job.as_ref().is_none_or(|job| job == name));
     if let Some(job) = job.as_ref().filter(|it| awaited.is_empty() && state.job(it).is_none()) {
