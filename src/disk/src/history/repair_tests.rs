@@ -95,13 +95,15 @@ fn a_history_that_had_no_room_to_be_copied_is_salvaged_at_a_later_start() {
     server.add(51);
     server.worker.on_idle(Duration::ZERO).unwrap();
     // More damage, now in the new history, must not replace the file that is kept.
-    let server = server.restart();
+    let mut server = server.restart();
+    server.perform(RepairTask::AcceptGap(true));
     let bytes = path.read(u64::MAX).unwrap().unwrap();
     let at = regex::bytes::Regex::new("<051>").unwrap().find(&bytes).unwrap().start();
     fs.harm(path.as_path(), at as u64, Harm::Bit(1));
+    server.worker.handle().read(RequestId(2), newest_first()).unwrap();
+    server.work();
     resize(1 << 30);
-    // The first start meets that damage, and the second one reads the file.
-    assert_eq!(server.restart().restart().worker.store().rows(), 49, "all but the damaged records");
+    assert_eq!(server.restart().worker.store().rows(), 49, "all but the damaged records");
 }
 
 #[test]

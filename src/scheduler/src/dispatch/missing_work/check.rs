@@ -12,7 +12,6 @@ use serde::Serialize;
 use crate::dispatch::repeats::recorded_round;
 use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::{Execution, Outcome};
-use crate::model::job::Job;
 use crate::model::options::steps::{Step, StepRunOn};
 use crate::model::workflow_run::{ItemKey, Part, RepeatFrom, StepStatus, WorkflowRun};
 use crate::verdict::MissingPiece;
@@ -282,23 +281,21 @@ fn lost_of(step: &str, key: &ItemKey, part: &Part) -> Vec<MissingPiece> {
     nodes.map(lost).collect()
 }
 
-/// Returns the lost work of the last run with the present defaults, if these differ from the
-/// values of its time. That run does not count for the time, but a whole one would repeat it.
-pub(super) fn lost_with_defaults(job: &Job, time: &TimeRecords) -> Vec<MissingPiece> {
-    let defaults = job.spec.rules().params.with_defaults(Default::default());
-    let has_them = |it: &&Execution| {
-        it.course.step.is_none()
-            && it.course.request.as_ref().is_some_and(|it| it.params == defaults)
+/// Returns the lost work of the runs that are still open, or that do not count for their time, for
+/// example because they have had newer defaults. A whole run may repeat that too.
+pub(super) fn lost_beside(time: &TimeRecords) -> Vec<MissingPiece> {
+    let is_beside = |it: &&Execution| {
+        let is_run = it.course.step.is_none() && it.course.with.is_none();
+        is_run && (it.outcome.is_open() || !time.account.counts(it))
     };
-    let last = time.records.iter().map(|it| &**it).rfind(has_them);
-    let Some(last) = last.filter(|it| !time.account.counts(it)) else { return Vec::new() };
-    match recorded_round(last) {
+    let lost = |it: &Execution| match recorded_round(it) {
         Some(round) => lost_pieces(&round),
-        None if last.outcome == Outcome::Lost => {
+        None if it.outcome == Outcome::Lost => {
             vec![MissingPiece { lost: true, ..MissingPiece::default() }]
         }
         None => Vec::new(),
-    }
+    };
+    time.records.iter().map(|it| &**it).filter(is_beside).flat_map(lost).collect()
 }
 
 /// Returns all lost work of a run that nobody has marked as done.

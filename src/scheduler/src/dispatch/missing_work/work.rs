@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::check::{Findings, Repetition, Start, lost_with_defaults};
+use super::check::{Findings, Repetition, Start, lost_beside};
 use super::terms::Terms;
 use crate::dispatch::repeats::{self, RepeatError, Version};
 use crate::id::{JobName, NodeName};
@@ -85,7 +85,7 @@ impl Work {
         let mut work = Self { pieces: vec![MissingPiece::default()], ..Self::default() };
         work.rest.request.time = Some(time.account.time);
         work.check(state, job, time, &Terms { from: RepeatFrom::Start, ..terms.clone() });
-        work.add_lost(lost_with_defaults(job, time), terms);
+        work.add_lost(lost_beside(time), terms);
         work
     }
 
