@@ -13,6 +13,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
 use cronclave_scheduler::dispatch::missing_work::{Past, Terms};
+use cronclave_scheduler::dispatch::repeats::RepeatError;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::state::run_command::{MarkDone, Rest};
 
@@ -115,6 +116,13 @@ impl Client<'_> {
         let terms = Terms::new(false).with_repeats(self.allows_repeats());
         let rest = if self.wants_whole() {
             past.whole(time, &options.params, &terms).ok()?;
+            // An active run can lose work after the check.
+            let was_active =
+                matches!(past.of_time(time, &options.params, &terms), Err(RepeatError::Active));
+            let is_active = self.state.open().any(|it| it.job == *name && it.time() == time);
+            if self.is_careful() && (was_active || is_active) {
+                return None;
+            }
             let mut rest = Rest::default();
             rest.request.time = Some(time);
             rest
