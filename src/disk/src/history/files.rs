@@ -185,10 +185,12 @@ impl HistoryFiles {
     fn salvage_late(&self, mut opened: Opened) -> Result<Opened, HistoryError> {
         let old = damaged_history(&self.dir);
         if !opened.0.gap().is_empty() && old.exists() && self.fits(old.stat()?.allocated)? {
-            self.salvage_into(&mut opened.0, &|| Overlay::new(old.open(Mode::Read)?))?;
-            if self.unread_marker().exists() {
-                opened.0.commit()?;
+            let open = || self.open_old(&|| Overlay::new(old.open(Mode::Read)?));
+            if self.keeps_unread() {
+                opened.0.salvage_unread(&open)?;
                 remove_if_there(&self.unread_marker())?;
+            } else {
+                opened.0.salvage(&open)?;
             }
         }
         unless_damaged(opened)
@@ -291,16 +293,14 @@ impl HistoryFiles {
             );
             create_file(&self.unread_marker())?;
         } else {
-            self.salvage_into(&mut new, old)?;
+            new.salvage(&|| self.open_old(old))?;
         }
         self.merge_snapshot(&mut new, upto).map(|()| new)
     }
 
-    fn salvage_into(&self, store: &mut Store, old: OpenOld<'_>) -> Result<(), HistoryError> {
-        store.salvage(&|| {
-            let old = Store::open(old()?, self.limits)?;
-            Ok(self.check_owner(&old).map(|()| old)?)
-        })
+    fn open_old(&self, old: OpenOld<'_>) -> Result<Store, HistoryError> {
+        let old = Store::open(old()?, self.limits)?;
+        Ok(self.check_owner(&old).map(|()| old)?)
     }
 
     /// Merges the copy in the snapshot into `store`, if there is one that can be read and fits.

@@ -154,6 +154,24 @@ impl Store {
     /// If this store cannot be written.
     #[doc(hidden)]
     pub fn salvage(&mut self, open: Open<'_>) -> Result<(), HistoryError> {
+        self.salvage_since(open, self.meta.gap.last())
+    }
+
+    /// As [`Self::salvage`], for a damaged store that is known to have left the gap. Later damage
+    /// may have extended that beyond its end.
+    ///
+    /// # Errors
+    /// If this store cannot be written.
+    #[doc(hidden)]
+    pub fn salvage_unread(&mut self, open: Open<'_>) -> Result<(), HistoryError> {
+        self.salvage_since(open, None)
+    }
+
+    fn salvage_since(
+        &mut self,
+        open: Open<'_>,
+        least: Option<LogIndex>,
+    ) -> Result<(), HistoryError> {
         let wanted = self.upto().map(|_| self.meta.gap.clone());
         let mut source = Source { open, opened: None, wanted };
         let Some(mut old @ Meta { upto: Some(upto), .. }) = source.read(|it| Ok(it.meta.clone()))
@@ -162,7 +180,7 @@ impl Store {
         };
         // A store that is ahead has other names for renamed jobs, and one from before the gap is
         // left from earlier damage.
-        if self.upto().is_some() && !(self.meta.gap.last()..=self.upto()).contains(&Some(upto)) {
+        if self.upto().is_some() && !(least..=self.upto()).contains(&Some(upto)) {
             return Ok(());
         }
         self.edit(&mut |writer| {
