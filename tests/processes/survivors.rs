@@ -94,7 +94,9 @@ fn run_stays_active_through_a_restart_until_it_is_given_up() {
     let process = wait("the run", || Process::new(lines(&starts).first()?.parse().ok()?).ok());
     let Survivor(process) = &Survivor(process);
     wait("the other account", || (process.status().ok()?.ruid == OTHER).then_some(()));
-    let id = cluster.get(0, "/v1/busy").unwrap().json()[0]["id"].as_str().unwrap().to_owned();
+    let id = wait("the record of its start", || {
+        Some(cluster.get(0, "/v1/busy")?.json()[0]["id"].as_str()?.to_owned())
+    });
     let early = run(&cluster, &format!("run cancel {id} --give-up"));
     assert!(early.contains("is known to survive"), "{early}");
     run(&cluster, &format!("run cancel {id}"));

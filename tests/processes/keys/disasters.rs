@@ -25,7 +25,8 @@ fn save_jobs(cluster: &Cluster) {
 
 fn await_ticks(cluster: &Cluster) {
     let before = lines(&cluster.path("after")).len();
-    wait("more runs", || (lines(&cluster.path("after")).len() > before + 2).then_some(()));
+    // The first of them may have begun earlier.
+    wait("more runs", || (lines(&cluster.path("after")).len() > before + 3).then_some(()));
 }
 
 /// Recovers with the first server, and lets the others join with empty disks.
