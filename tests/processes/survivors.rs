@@ -137,7 +137,9 @@ fn run_of_a_deleted_job_is_shown_and_given_up() {
     let process = wait("the run", || Process::new(lines(&starts).first()?.parse().ok()?).ok());
     let Survivor(process) = &Survivor(process);
     wait("the other account", || (process.status().ok()?.ruid == OTHER).then_some(()));
-    let id = cluster.get(0, "/v1/busy").unwrap().json()[0]["id"].as_str().unwrap().to_owned();
+    let id = wait("the record of its start", || {
+        Some(cluster.get(0, "/v1/busy")?.json()[0]["id"].as_str()?.to_owned())
+    });
     run(&cluster, "job delete a --yes");
     let said = run(&cluster, &format!("run cancel {id}"));
     assert!(said.starts_with("cancelling"), "{said}");
