@@ -106,7 +106,7 @@ mod tests {
 
     use super::*;
     use crate::heap::Heap;
-    use crate::plan::{FROM_BACKUP, RECOVERY, generate};
+    use crate::plan::{FROM_BACKUP, RECOVERY, WHOLE, generate};
     use crate::run::Look;
 
     /// Returns the variants of an enum, which serde lists in its error for an unknown one.
@@ -175,7 +175,10 @@ mod tests {
         unused.remove(&variant(&ClusterRule::EndPauses { scopes: Vec::new() }));
         // Short plans with backfills get there soonest.
         let plans = (0..2_000).map(generate).filter(|plan| plan.end.as_secs() < 30);
-        for plan in plans.filter(|plan| plan.options.features.get("backfill") > 10).take(100) {
+        // Few plans have careful clients that repeat whole runs.
+        let whole = plans.clone().filter(|plan| plan.options.features.get(WHOLE) > 0).take(8);
+        let usual = plans.filter(|plan| plan.options.features.get("backfill") > 10).take(100);
+        for plan in whole.chain(usual) {
             let (mut sim, mut heap) = (Sim::new(&plan, Look::default()), Heap::default());
             // A recovery comes after the end of the plan.
             let goes_on = [RECOVERY, FROM_BACKUP].iter().any(|it| unused.contains(*it));
