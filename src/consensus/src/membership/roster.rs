@@ -142,7 +142,7 @@ struct Heard {
     since: Mono,
     last: Mono,
     holds: Option<Holdings>,
-    /// When this node has last reported its data to that one.
+    /// The time of this node's last report to the node at that address.
     introduced: Option<Mono>,
 }
 

@@ -53,7 +53,7 @@ pub struct Recent {
 pub struct Skips {
     /// Their number.
     pub count: u64,
-    /// When the first one was skipped.
+    /// The time of the first skipped run.
     pub since: Wall,
     /// The record with which the job was reported as stopped.
     pub reported: Option<ExecutionId>,

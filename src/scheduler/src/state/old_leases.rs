@@ -29,10 +29,10 @@ pub(crate) struct OldLeases {
     renamed: BTreeMap<JobName, JobName>,
 }
 
-/// What the runs of one job may still hold.
+/// The lease and the places in limits that the old runs of one job may still hold.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct OldLease {
-    /// When the old cluster was given up.
+    /// The time at which the old cluster was given up.
     pub(super) since: Wall,
     pub(super) until: Wall,
     /// The limited labels of the job and of its steps, each with the most places that it can have.

@@ -2,7 +2,7 @@
 
 use crate::model::options::JobOption;
 
-/// What a short form or an alias stands for.
+/// The meaning of a short form or an alias.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ShortKey {
