@@ -182,9 +182,19 @@ impl Times {
         let is_in_range = |job: &Arc<Job>| {
             job.spec.is_child() && (self.state.is_in_gap(job, account.time) || has_root())
         };
+        // The times of a paused job get their records when the pause ends.
+        let awaits_record = |job: &Arc<Job>| {
+            let is_late =
+                job.late.spans.iter().any(|it| (it.first..=it.last).contains(&account.time));
+            !job.spec.is_child()
+                && self.state.pauses().of(&job.spec).is_some()
+                && (is_late || account.time > job.cursor)
+                && Some(account.time) <= self.state.in_doubt_until(job)
+        };
         account.verdict() == Verdict::Unknown
             && !account.may_lack_reruns
-            && (has_record(time) || self.state.job(job).is_some_and(is_in_range))
+            && (has_record(time)
+                || self.state.job(job).is_some_and(|it| is_in_range(it) || awaits_record(it)))
     }
 
     /// Returns whether this cluster has decided not to start a time.

@@ -7,6 +7,8 @@ use super::*;
 use crate::dispatch::missing_work::Terms;
 use crate::id::ClusterId;
 use crate::model::backfill::BackfillOptions;
+use crate::model::pause_scope::Scope;
+use crate::planning::reruns::result::LeftOut;
 use crate::state::command::Stamped;
 
 impl Cluster {
@@ -121,6 +123,22 @@ fn failed_nights_that_a_rerun_had_planned_need_consent() {
     cluster.recover(HOUR);
     cluster.succeed("job");
     assert_eq!(cluster.missing(|_| ()).total, 0);
+    assert_eq!(cluster.missing(|it| it.includes_lost = true).total, 1);
+}
+
+#[test]
+fn night_in_the_gap_of_a_paused_job_waits_for_the_end_of_the_pause() {
+    let mut cluster = night(&[daily("job", 13)]);
+    cluster.succeed("job");
+    let (scope, reason) = (Scope::Job(job_name("job")), String::new());
+    let pause = ClusterRule::Pause { scope: scope.clone(), reason, allows_edits: true };
+    cluster.apply(Command::Rule(pause));
+    cluster.recover(HOUR * 25);
+    let plan = cluster.missing(|it| it.includes_lost = true);
+    assert!(plan.left_out[&LeftOut::Blocked].times[0].reason.ends_with("resume it"));
+    assert_eq!((plan.total, plan.left_out.get(&LeftOut::Unknown).map_or(0, |it| it.total)), (0, 0));
+    cluster.apply(Command::Rule(ClusterRule::Resume { scope }));
+    cluster.pass(MINUTE);
     assert_eq!(cluster.missing(|it| it.includes_lost = true).total, 1);
 }
 
