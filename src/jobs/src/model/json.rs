@@ -24,13 +24,13 @@ use crate::time::Wall;
 use crate::values;
 
 mod lists;
-mod short_forms;
 mod spelling;
+mod written;
 
-#[doc(hidden)]
-pub use short_forms::ShortKey;
 use spelling::{Context, time_of_dkron};
 pub use spelling::{normalize, time_warnings};
+#[doc(hidden)]
+pub use written::ShortKey;
 
 /// All fields of a job, including those that the cluster maintains.
 pub const FIELDS: [&str; OTHER_FIELDS.len() + Rules::NAMES.len() + Misfire::NAMES.len()] = {
@@ -140,7 +140,7 @@ pub fn parse_job_with_plugins(
 /// Returns the names of the unknown fields, and of those that only the cluster sets if somebody
 /// has written them by hand.
 fn ignored(Fields(fields): Fields) -> Vec<String> {
-    let is_answer = fields.iter().any(|(name, _)| name == short_forms::OF_ANSWERS || name == "id");
+    let is_answer = fields.iter().any(|(name, _)| name == written::OF_ANSWERS || name == "id");
     let is_ignored = |(name, value): &(String, Value)| match name.as_str() {
         "paused" | "dependent_jobs" | "next" | "status" => {
             !is_answer && ![json!(null), json!(false), json!(""), json!([])].contains(value)
@@ -165,11 +165,11 @@ pub fn parse_misfire(bytes: &[u8]) -> Result<Misfire, SpecError> {
 
 /// Returns the fields of a job without short forms.
 fn expanded(fields: Vec<(String, Value)>) -> Result<Vec<(String, Value)>, SpecError> {
-    if !fields.iter().any(|(name, value)| short_forms::concerns(name, value)) {
+    if !fields.iter().any(|(name, value)| written::concerns(name, value)) {
         return Ok(fields);
     }
     let mut job = fields.into_iter().insert_all();
-    short_forms::expand(&mut job)?;
+    written::expand(&mut job)?;
     Ok(job.into_iter().collect())
 }
 

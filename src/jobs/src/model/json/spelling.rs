@@ -6,7 +6,7 @@ use chrono::{DateTime, NaiveDateTime};
 use chrono_tz::Tz;
 use serde_json::Value;
 
-use super::{lists, short_forms};
+use super::{lists, written};
 use crate::executors::{Executor, Named, stored_flag};
 use crate::model::options::{JobOption, OptionKind};
 use crate::schedule::{format_go_duration, parse_go_duration};
@@ -20,9 +20,9 @@ const TIMES: [&str; 2] = ["starts_at", "expires_at"];
 /// same meaning that a server of version 0.3.0 accepts.
 pub fn normalize(job: &mut Value) {
     let fields = job.as_object();
-    let fields = fields.filter(|it| it.iter().any(|(key, it)| short_forms::concerns(key, it)));
+    let fields = fields.filter(|it| it.iter().any(|(key, it)| written::concerns(key, it)));
     if let Some(mut fields) = fields.cloned()
-        && short_forms::expand(&mut fields).is_ok()
+        && written::expand(&mut fields).is_ok()
     {
         *job = fields.into();
     }
