@@ -3,6 +3,7 @@
 //! The node decides [what to send](cronclave_jobs::model::notifications) and when. This part makes
 //! one attempt and reports the result to the node. It repeats nothing and remembers nothing.
 
+mod called_jobs;
 mod channel;
 mod fuzzing;
 mod mail;
@@ -31,6 +32,7 @@ use cronclave_net::trust::Vault;
 use cronclave_providers::secret_stores::SecretStores;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::leader::OutgoingMessage;
+use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::delivery::{DeliveryResult, RecipientError, SentMessage};
 use futures_util::{StreamExt, stream};
 use tokio::runtime::Handle;
@@ -197,7 +199,7 @@ impl Notifier {
         notices: &[Arc<Notice>],
         recipients: Recipients<'_>,
     ) -> Result<Vec<RecipientError>, String> {
-        let mut message = self.message(&outgoing.name, notices).await;
+        let mut message = self.message(outgoing, notices).await;
         if let (None, Some(url)) = (&message.page, settings.get(channel::PAGE_URL)) {
             message.page = Some(url.trim().to_owned());
         }
@@ -229,15 +231,23 @@ impl Notifier {
 
     /// Builds the message for these notices of a rule. A single notice gets the end of its
     /// execution's output.
-    async fn message(&self, rule: &str, notices: &[Arc<Notice>]) -> Message {
-        let own = match notices {
+    async fn message(&self, outgoing: &OutgoingMessage, notices: &[Arc<Notice>]) -> Message {
+        let mut own = match notices {
             [notice] => self.executions(&notice.job, Select::One(notice.execution)).await.pop(),
             _ => None,
         };
+        let mut notices = notices.to_vec();
+        if called_jobs::are_named(&notices, own.as_deref()) {
+            let reply = self.parts.node.request(Request::Read(Consistency::Stale)).await;
+            // Without the state, no called job is known to be shown.
+            let state = if let Reply::View(view) = reply { view.state } else { State::default() };
+            let spec_of = |job: &JobName| Some(Arc::clone(&state.job(job)?.spec));
+            called_jobs::hide(&outgoing.rule, &spec_of, &mut notices, &mut own);
+        }
         let output = own.as_ref().map(|own| own.output.to_string()).unwrap_or_default();
-        let mut message = Message::plain(self.parts.server.as_str(), notices, &output);
+        let mut message = Message::plain(self.parts.server.as_str(), &notices, &output);
         message.page.clone_from(&self.page_url);
-        if DKRON_RULES.contains(&rule) {
+        if DKRON_RULES.contains(&outgoing.name.as_str()) {
             message.style = Style::Dkron;
             if let Some(own) = &own {
                 let (sort, order, limit) = (Sort::Id, Order::Descending, SEARCHED_MAX);

@@ -12,13 +12,13 @@ use cronclave_base::time::Wall;
 use cronclave_jobs::model::notifications::{Notify, Occasion};
 use cronclave_net::tls::recorder::Recorder;
 use cronclave_schedule::id::ExecutionId;
-use cronclave_scheduler::state::State;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
 use super::*;
 
+mod calls;
 mod deliveries;
 mod oauth;
 mod recipients;
