@@ -160,8 +160,8 @@ fn commented_files_come_back_from_an_export_while_they_mean_their_jobs() {
     let it = Repository::new();
     let own =
         "\u{feff}# Ask first.\r\nschedule: '@yearly' # rare\r\nname: web-a\r\ncommand: ls\r\n";
-    let listed = "# Second\nname: b\nschedule: '@yearly'\ncommand: |\n  ls\n\n  pwd\n";
-    let entry = listed.replace('\n', "\n    ").replace("  name:", "- name:");
+    let listed = "name: b\n# Second\nschedule: '@yearly'\ncommand: |\n  ls\n\n  pwd\n";
+    let entry = listed.replace('\n', "\n    ").replace("name:", "- name:");
     it.write("c/a.yaml", own);
     it.write(
         "c/b.yaml",
@@ -174,7 +174,7 @@ fn commented_files_come_back_from_an_export_while_they_mean_their_jobs() {
     it.run("cronclave apply c --owner git", 0, &["3 entries saved"]);
     assert_eq!([exported("--owner git", "web-a"), exported("--owner git", "b")], [own, listed]);
     assert_eq!(exported("", "web-a"), format!("{own}managed_by: git\r\n"));
-    assert_eq!(exported("--owner git", "c"), "# Third\n{name: c, parents: b, command: ls}");
+    assert_eq!(exported("--owner git", "c"), "{name: c, parents: b, command: ls}");
 
     let own = own.replace("first", "Ada");
     it.write("c/a.yaml", &own);
@@ -214,16 +214,35 @@ fn commented_files_come_back_from_an_export_while_they_mean_their_jobs() {
 }
 
 #[test]
+fn export_brings_the_comments_of_a_colleague_into_existing_files() {
+    let it = Repository::new();
+    let own = format!("# Old\n{}", job("a", ""));
+    let listed = "x-usual: &usual { schedule: '@yearly' }\njobs:\n  # Ours\n  \
+                  - name: b # Old\n    schedule: '@yearly'\n    command: ls\n  \
+                  - name: c # Kept\n    <<: *usual\n    command: ls\n";
+    it.write("c/a.yaml", &own);
+    it.write("c/b.yaml", listed);
+    it.run("cronclave apply c --owner git", 0, &["3 entries saved"]);
+    it.write("new/a.yaml", &own.replace("Old", "New"));
+    it.write("new/b.yaml", &listed.replace("Old", "New").replace("Kept", "Other"));
+    it.run("cronclave apply new --owner git", 0, &["3 entries saved"]);
+    it.run("cronclave export c --owner git", 0, &["c: the cluster has other comments", "2 files"]);
+    assert_eq!(it.read("c/a.yaml"), own.replace("Old", "New"));
+    assert_eq!(it.read("c/b.yaml"), listed.replace("Old", "New"));
+    it.run("cronclave export c --owner git", 0, &[" 0 files"]);
+}
+
+#[test]
 fn job_edit_merges_the_change_of_a_colleague_into_a_job_with_shared_defaults() {
     let it = Repository::new();
-    let file = "x-usual: &usual { nodes: 1 }\njobs:\n  # Ours\n  - <<: *usual\n    name: a\n    \
+    let file = "x-usual: &usual { nodes: 1 }\njobs:\n  - <<: *usual\n    name: a # Ours\n    \
                 schedule: '@yearly'\n    command: ls\n";
     it.write("a.yaml", file);
     it.run("cronclave apply a.yaml", 0, &["1 entry saved"]);
     it.write("b.yaml", &file.replace("Ours", "Theirs").replace("ls", "pwd"));
     it.write("edit", "cronclave apply b.yaml; cronclave job disable a; sed -i s/year/month/ $1");
     it.run("EDITOR='sh edit' cronclave job edit a", 0, &["merging both changes", "a is saved"]);
-    let both = "# Theirs\nname: a\nschedule: '@monthly'\ncommand: pwd\nnodes: 1\ndisabled: true\n";
+    let both = "name: a # Theirs\nschedule: '@monthly'\ncommand: pwd\nnodes: 1\ndisabled: true\n";
     it.run("cronclave export out; cat out/jobs/a.yaml", 0, &[both]);
     it.write("edit", "grep -q '^<<<' $1 && exit; cronclave apply a.yaml; sed -i s/pwd/id/ $1");
     it.run("EDITOR='sh edit' cronclave job edit a", 1, &["command: ls\n", "command: id\n"]);

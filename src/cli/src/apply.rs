@@ -8,10 +8,12 @@
 //! | `files` | reads files and folders, and knows the line of each entry |
 //! | `plan_text` | a plan as text for a terminal |
 //! | `export` | `cronclave export` |
+//! | `export_comments` | gives the jobs in existing files the comments of the cluster |
 //! | `trial` | `cronclave job test` |
 //! | `validate` | `cronclave validate` |
 
 mod export;
+mod export_comments;
 mod files;
 pub(crate) mod plan_text;
 pub(crate) mod trial;

@@ -1,4 +1,7 @@
-//! Cuts the text of each job out of a YAML file with several entries: [`Excerpts`].
+//! Finds the text of each job in a YAML file with several entries: [`Excerpts`].
+//!
+//! The text of a job is the lines from its first key to its last value. A comment between two jobs
+//! can be about either one, or be a third that is commented out, so it belongs to none.
 //!
 //! **Invariants**
 //! - A text has no line of another entry. Jobs of one file can have different readers.
@@ -6,7 +9,6 @@
 
 use std::ops::Range;
 
-use cronclave_jobs::model::json::{FIELDS, ShortKey};
 use serde_json::Value;
 
 use crate::yaml;
@@ -38,91 +40,80 @@ impl Excerpts {
 
     /// Returns the text of the `job` that is a document, or the entry of a list at `pointer` in it.
     pub fn text(&self, document: usize, pointer: &str, job: &Value) -> Option<String> {
-        let root = self.outline.documents.get(document)?;
-        let node = pointer.split('/').skip(1).try_fold(root, Node::child)?;
-        let text = if pointer.is_empty() { self.document(node) } else { self.entry(node) }?;
-        let aliases = &self.outline.aliases;
-        let next = aliases.get(aliases.partition_point(|(line, _)| *line < node.line));
-        if next.is_none_or(|(line, _)| *line > node.last_line) {
+        let (node, _) = self.find(document, pointer)?;
+        let lines = self.lines.get(node.line..=node.last_line)?.iter().enumerate();
+        let unindented = lines.map(|(at, line)| {
+            // The first line of an entry begins with the dash of its list.
+            let is_indent = |byte: &u8| *byte == b' ' || (at == 0 && *byte == b'-');
+            &line[line.bytes().take(node.column).take_while(is_indent).count()..]
+        });
+        let text: String = unindented.collect();
+        if !self.has_alias(node) {
             return Some(text);
         }
         let text: String = text.split_inclusive('\n').filter_map(without_merge).collect();
         Some(edited(&text, &[yaml::parse(&text).ok()?], std::slice::from_ref(job)))
     }
 
-    /// Returns all lines between the markers around a document.
-    fn document(&self, node: &Node) -> Option<String> {
-        let is_own = |line: &&String| !line.starts_with("---") && !line.starts_with("...");
-        let above = self.lines.get(..node.line)?.iter().rev().take_while(is_own).count();
-        let below = self.lines.get(node.last_line + 1..)?.iter().take_while(is_own).count();
-        Some(self.lines.get(node.line - above..=node.last_line + below)?.concat())
+    /// Returns another `text` for a job, with all comments between its first and its last line.
+    /// Those above and below these lines move inside, unless the file has them outside of the job.
+    /// Returns `None` if the text has no place for them.
+    pub fn enclosed(&self, document: usize, pointer: &str, text: &str) -> Option<String> {
+        let (node, _) = self.find(document, pointer)?;
+        let (outline, lines) = (Outline::of(text), Vec::from_iter(text.lines()));
+        let root = outline.documents.first()?;
+        let is_in_file = |comment: &str| {
+            let mut all = self.outline.comments.iter();
+            all.any(|(at, it)| !(node.line..=node.last_line).contains(at) && it.trim() == comment)
+        };
+        let keys = Vec::from_iter(root.children.iter().step_by(2).map(|key| key.line));
+        let mut own = Vec::from_iter(
+            lines.get(root.line..=root.last_line)?.iter().map(|line| format!("{line}\n")),
+        );
+        for (at, comment) in outline.comments.iter().rev() {
+            if (root.line..=root.last_line).contains(at) || is_in_file(comment.trim()) {
+                continue;
+            }
+            let next = if *at < root.line { keys.get(1) } else { keys.last() };
+            let next = next.filter(|line| root.is_block && **line > root.line)?;
+            let comment = format!("{}#{}\n", " ".repeat(root.column), comment.trim_end());
+            own.get_mut(next - root.line)?.insert_str(0, &comment);
+        }
+        Some(own.concat())
     }
 
-    /// Returns the lines of an entry without their indentation. Comments before it are its own if
-    /// they begin at or before its dash, and those after it if they are indented like its fields.
-    fn entry(&self, node: &Node) -> Option<String> {
+    /// Returns the lines of a job, and an [enclosed](Self::enclosed) `text` indented in their
+    /// place. Returns `None` for a job with aliases, which it would lose.
+    pub fn replacement(
+        &self,
+        document: usize,
+        pointer: &str,
+        text: &str,
+    ) -> Option<(Range<usize>, String)> {
+        let (node, lead) = self.find(document, pointer).filter(|it| !self.has_alias(it.0))?;
+        let indent = " ".repeat(lead.len());
+        let lines = text.lines().enumerate().map(|(at, line)| match (at, line) {
+            (0, _) => format!("{lead}{line}\n"),
+            (_, "") => "\n".to_owned(),
+            _ => format!("{indent}{line}\n"),
+        });
+        Some((node.line..node.last_line + 1, lines.collect()))
+    }
+
+    /// Returns a job that has its lines to itself, and the text before it in its first line.
+    fn find(&self, document: usize, pointer: &str) -> Option<(&Node, &str)> {
+        let root = self.outline.documents.get(document)?;
+        let node = pointer.split('/').skip(1).try_fold(root, Node::child)?;
         let lead = self.lines.get(node.line)?.get(..node.column)?;
         // The entries of a list in brackets can share a line.
-        if !node.is_block && lead.trim() != "-" {
-            return None;
-        }
-        let dash = lead.find('-');
-        let column = |at: &usize| self.comment_column(*at);
-        let is_above = |at: &usize| column(at).is_some_and(|it| dash.is_none_or(|dash| it <= dash));
-        let above = (0..node.line).rev().take_while(is_above).count();
-        let above = self.without_disabled_lines(node.line - above..node.line);
-        let is_below = |at: &usize| {
-            column(at).is_some_and(|it| it >= node.column) && !may_begin_entry(&self.lines[*at])
-        };
-        let below = (node.last_line + 1..self.lines.len()).take_while(is_below).count();
-        let own = self.lines.get(node.line - above..=node.last_line + below)?.iter().enumerate();
-        let unindented = own.map(|(at, line)| {
-            // The first line of an entry begins with the dash of its list.
-            let is_indent = |byte: &u8| *byte == b' ' || (at == above && *byte == b'-');
-            &line[line.bytes().take(node.column).take_while(is_indent).count()..]
-        });
-        Some(unindented.collect())
+        (node.is_block || pointer.is_empty() || lead.trim() == "-").then_some((node, lead))
     }
 
-    /// Returns the column of the `#` in a line that has only a comment.
-    fn comment_column(&self, at: usize) -> Option<usize> {
-        let line = self.lines.get(at)?;
-        let is_comment =
-            self.outline.comments.contains_key(&at) && line.trim_start().starts_with('#');
-        is_comment.then(|| line.len() - line.trim_start().len())
+    fn has_alias(&self, node: &Node) -> bool {
+        let aliases = &self.outline.aliases;
+        let next = aliases.get(aliases.partition_point(|(line, _)| *line < node.line));
+        next.is_some_and(|(line, _)| *line <= node.last_line)
     }
-
-    /// Returns how many of the comments above an entry are left without YAML that was commented
-    /// out from the margin, such as another job or the last field of one.
-    fn without_disabled_lines(&self, lines: Range<usize>) -> usize {
-        let before = lines.start.checked_sub(1).map_or("", |at| self.lines[at].trim());
-        let is_first = lines.start == 0 || ["jobs:", "---"].contains(&before);
-        let follows_entry = !is_first && !before.is_empty();
-        let is_nested = |text: &str| text.starts_with("  ") || text.trim_start().starts_with("- ");
-        let is_yaml = |text: &str| {
-            // Any indented line can be a part of the entry above, such as a line of its script.
-            if !is_first && is_nested(text) {
-                return true;
-            }
-            let Some((key, _)) = text.trim_start_matches([' ', '-', '{']).split_once(':') else {
-                return false;
-            };
-            let is_field = FIELDS.contains(&key) || ShortKey::of(key).is_some();
-            (is_nested(text) && !key.contains(' ')) || (follows_entry && is_field)
-        };
-        let texts = self.outline.comments.range(lines.clone());
-        let texts = texts.map(|(_, comment)| comment.trim_start_matches('#'));
-        if !texts.clone().any(is_yaml) {
-            return lines.len();
-        }
-        texts.rev().take_while(|text| !is_yaml(text) && !is_nested(text)).count()
-    }
-}
-
-/// Returns whether a comment can be the first line of another job that is commented out.
-fn may_begin_entry(line: &str) -> bool {
-    let text = line.trim_start_matches([' ', '\t', '#']);
-    text.starts_with("name:") || (text.starts_with("- ") && text.contains(':'))
 }
 
 /// Returns a line, or only its comment if it merges nothing but aliases.
@@ -146,26 +137,32 @@ mod tests {
     }
 
     #[test]
-    fn comment_stays_with_the_job_that_it_is_a_part_of() {
-        let file = "jobs:\n  # First\n  - name: a\n    # command: pay\n  # Second\n  - name: b\n\
-                    #    command: pay\n  - name: c\n  # - name: d\n  \
-                    #   command: pay\n  - name: e\n";
-        let right =
-            ["# First\nname: a\n# command: pay\n", "# Second\nname: b\n", "name: c\n", "name: e\n"];
-        assert_eq!(texts(file), right);
+    fn comment_between_two_jobs_belongs_to_neither_whatever_it_says() {
+        for comment in ["# Ask Ada", "# command: pay", "# - name: c", "#   pay 1"] {
+            for (indent, gap) in [("", ""), ("  ", ""), ("    ", ""), ("  ", "\n")] {
+                let line = format!("{gap}{indent}{comment}\n");
+                let file = format!(
+                    "jobs:\n{line}  - name: a # A\n# Inside\n    cwd: b\n{line}  - name: b\n{line}"
+                );
+                assert_eq!(texts(&file), ["name: a # A\n# Inside\ncwd: b\n", "name: b\n"]);
+            }
+        }
     }
 
     #[test]
-    fn field_that_is_commented_out_at_the_dash_goes_to_no_other_job() {
-        let file = "jobs:\n# owner: ada\n- name: a\n# command: pay\n# Second\n- name: b\n";
-        assert_eq!(texts(file), ["# owner: ada\nname: a\n", "# Second\nname: b\n"]);
+    fn document_that_is_commented_out_belongs_to_no_other() {
+        let excerpts = Excerpts::of("name: a\n# ---\n# name: b\n---\n# name: c\n# ---\nname: d\n");
+        let texts = [0, 1].map(|at| excerpts.text(at, "", &Value::Null).unwrap());
+        assert_eq!(texts, ["name: a\n", "name: d\n"]);
     }
 
     #[test]
-    fn lines_of_scripts_and_of_other_jobs_go_to_no_neighbour() {
-        let file =
-            "jobs:\n  - name: a\n#      pay 1\n  - name: b\n    # - name: c\n    #   cwd: d\n";
-        assert_eq!(texts(file), ["name: a\n", "name: b\n"]);
+    fn comments_of_another_text_go_inside_the_lines_of_its_job() {
+        let excerpts = Excerpts::of("jobs:\n  # Known\n  - name: a # Old\n    cwd: b\n");
+        let text = "# Known\n# New\nname: a\nowner: c\ncwd: b\n# Last\n";
+        let text = excerpts.enclosed(0, "/jobs/0", text).unwrap();
+        let right = "  - name: a\n    # New\n    owner: c\n    # Last\n    cwd: b\n";
+        assert_eq!(excerpts.replacement(0, "/jobs/0", &text), Some((2..4, right.to_owned())));
     }
 
     #[test]
@@ -178,8 +175,7 @@ mod tests {
         let file = "x-usual: &usual\n  nodes: 1 # Shared\n  env: &env { A: b }\njobs:\n  \
                     # First\n  \
                     - <<: *usual\n    name: a\n  - name: b # Second\n    env: *env\n";
-        let right =
-            ["# First\nname: a\nnodes: 1\nenv:\n  A: b\n", "name: b # Second\nenv:\n  A: b\n"];
+        let right = ["name: a\nnodes: 1\nenv:\n  A: b\n", "name: b # Second\nenv:\n  A: b\n"];
         assert_eq!(texts(file), right);
     }
 }

@@ -5,7 +5,7 @@
 //! | [`cluster_file`] | the format of files with the jobs and settings of a cluster |
 //! | [`job_definition`] | converts a job of the API to the form in which users write it |
 //! | [`job_source`] | the YAML text of a job: short forms, and the text of its author |
-//! | [`job_excerpts`] | the text of each job in a file with several |
+//! | [`job_excerpts`] | finds the text of each job in a file with several |
 //! | [`job_merge`] | merges two edits of the text of a job |
 //! | [`job_errors`] | finds all errors of a job, not only the first |
 //! | [`failure_cause`] | reads the cause out of the reason of a failed workflow |

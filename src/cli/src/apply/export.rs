@@ -1,8 +1,8 @@
 //! `cronclave export`: writes the jobs and settings of a cluster to a folder.
 //!
 //! An entry that the folder already has stays in its file, and is changed only if it means
-//! something else than the cluster has. New jobs get a file each, with the text of their author if
-//! the cluster has it, and new settings share one.
+//! something else than the cluster has, or is a job with other comments. New jobs get a file each,
+//! with the text of their author if the cluster has it, and new settings share one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -18,6 +18,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::TIMEOUT;
+use super::export_comments;
 use super::files::{EntryKey, File, Files, Place, key_of};
 use crate::cluster_client::{ClusterClient, list, plain};
 use crate::complain;
@@ -71,6 +72,7 @@ pub(crate) fn run(args: &ExportArgs, client: &ClusterClient) -> Result<(), ExitE
     let plan = client.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?.good()?;
     let mut folder = Folder::new(&args.folder, files);
     folder.update(&plan.body, &entries, args.prune);
+    folder.commented = export_comments::update(&mut folder.files, &mut folder.new, &all["sources"]);
     for (key, entry) in &entries {
         match (folder.files.entries.contains_key(key), key.0) {
             (true, _) => {}
@@ -98,6 +100,8 @@ struct Folder<'a> {
     settings: Option<Place>,
     /// The texts of the new files that get one from the cluster.
     sources: BTreeMap<usize, String>,
+    /// The files whose text has got other comments since it was read.
+    commented: BTreeSet<usize>,
 }
 
 impl<'a> Folder<'a> {
@@ -106,7 +110,8 @@ impl<'a> Folder<'a> {
         let taken = files.files.iter().map(|it| it.path.to_string_lossy().to_lowercase()).collect();
         let settings = files.entries.iter().rfind(|(key, _)| key.0 != "jobs");
         let settings = settings.map(|(_, place)| Place { pointer: String::new(), ..*place });
-        Self { path, files, new, taken, settings, sources: BTreeMap::new() }
+        let (sources, commented) = (BTreeMap::new(), BTreeSet::new());
+        Self { path, files, new, taken, settings, sources, commented }
     }
 
     fn at(&mut self, place: &Place) -> &mut Value {
@@ -187,7 +192,7 @@ impl<'a> Folder<'a> {
     fn write(self) -> Result<Vec<String>, ExitError> {
         let mut changed = Vec::new();
         for (at, (file, mut new)) in self.files.files.iter().zip(self.new).enumerate() {
-            if file.documents != new {
+            if file.documents != new || self.commented.contains(&at) {
                 new.iter_mut().for_each(remove_nulls);
                 write(file, &new, self.sources.get(&at))
                     .map_err(|cause| unwritable(&file.path, &cause))?;

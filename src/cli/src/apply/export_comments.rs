@@ -1,0 +1,120 @@
+//! Gives the jobs in the files of an export the comments that they have in the cluster: [`update`].
+//!
+//! Otherwise the next apply of these files would take a colleague's comment back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use cronclave_formats::job_excerpts::Excerpts;
+use cronclave_formats::job_source::{comments, rewritten};
+use cronclave_formats::yaml;
+use serde_json::Value;
+
+use super::files::{File, Files, Place};
+use crate::cluster_client::plain;
+use crate::complain;
+
+/// The new text of a job in a file.
+struct Replacement {
+    name: String,
+    place: Place,
+    /// The lines that it replaces.
+    lines: Range<usize>,
+    text: String,
+    /// The value that the text defines.
+    job: Value,
+}
+
+/// Replaces the text of each job whose comments differ from those of its text in `sources`. `new`
+/// has the documents that each file will get. Returns the numbers of the changed files.
+pub(super) fn update(
+    files: &mut Files,
+    new: &mut [Vec<Value>],
+    sources: &Value,
+) -> BTreeSet<usize> {
+    let mut changed = BTreeSet::new();
+    for (at, mut all) in replacements(files, new, sources) {
+        all.sort_by_key(|it| it.lines.start);
+        let Some((text, documents)) = replaced(&files.files[at], &all) else {
+            all.iter().for_each(|it| warn(files, &it.name, &it.place));
+            continue;
+        };
+        (files.files[at].text, files.files[at].documents) = (text, documents);
+        all.iter().for_each(|it| it.set_in(&mut new[at]));
+        changed.insert(at);
+    }
+    changed
+}
+
+/// Returns the replacements by the numbers of their files.
+fn replacements(
+    files: &Files,
+    new: &[Vec<Value>],
+    sources: &Value,
+) -> BTreeMap<usize, Vec<Replacement>> {
+    let (mut all, mut excerpts) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+    for (name, place, own) in files.sources() {
+        let (file, Place { document, pointer, .. }) = (&files.files[place.file], place);
+        let job = new[place.file][*document].pointer(pointer).filter(|job| !job.is_null());
+        let (Some(job), Some(source)) = (job, sources[name].as_str()) else { continue };
+        let own = comments(&own);
+        if own == comments(source) {
+            continue;
+        }
+        let text = rewritten(source.trim_start_matches('\u{feff}'), job);
+        let found = if file.documents.len() == 1 && pointer.is_empty() {
+            Some((0..file.text.lines().count(), text.clone()))
+        } else {
+            let excerpts = excerpts.entry(place.file).or_insert_with(|| Excerpts::of(&file.text));
+            match excerpts.enclosed(*document, pointer, &text) {
+                Some(text) if comments(&text) == own => continue,
+                text => text.and_then(|text| excerpts.replacement(*document, pointer, &text)),
+            }
+        };
+        let (Some((lines, indented)), Ok(job)) = (found, yaml::parse(&text)) else {
+            warn(files, name, place);
+            continue;
+        };
+        let (name, place) = (name.to_owned(), place.clone());
+        all.entry(place.file).or_default().push(Replacement {
+            name,
+            place,
+            lines,
+            text: indented,
+            job,
+        });
+    }
+    all
+}
+
+/// Returns the text and the documents of a file after replacements in the order of their lines.
+/// Returns `None` if anything else would change, for example because an anchor is lost.
+fn replaced(file: &File, all: &[Replacement]) -> Option<(String, Vec<Value>)> {
+    let (mut lines, mut documents) = (Vec::from_iter(file.text.lines()), file.documents.clone());
+    for one in all.iter().rev() {
+        lines.get(one.lines.clone())?;
+        lines.splice(one.lines.clone(), one.text.lines());
+        one.set_in(&mut documents);
+    }
+    let end = if file.text.contains("\r\n") { "\r\n" } else { "\n" };
+    let text = lines.join(end) + end;
+    (yaml::documents(&text).ok()? == documents).then_some((text, documents))
+}
+
+impl Replacement {
+    /// Sets the job in the documents of its file.
+    fn set_in(&self, documents: &mut [Value]) {
+        if let Some(job) = documents[self.place.document].pointer_mut(&self.place.pointer) {
+            job.clone_from(&self.job);
+        }
+    }
+}
+
+fn warn(files: &Files, name: &str, place: &Place) {
+    let text = format!(
+        "warning: {}: {name}: the cluster has other comments, which cannot be written here because \
+         of YAML anchors or brackets: copy them from an export to an empty folder",
+        files.position(place)
+    );
+    complain(&(plain(&text) + "\n"));
+}
