@@ -345,14 +345,16 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
 }
 
 async fn write_jobs(asked: &ApiCall, state: &State, to: &mut Writer) -> Result<(), Stop> {
-    let texts = asked.with_sources(state).await;
+    // The texts that were saved before level 12 are only in the audit log.
+    let jobs = state.jobs().map(|job| Arc::clone(&job.spec)).collect();
+    let mut texts = asked.readable_sources(&asked.with_sources(state).await, jobs).await;
     for job in state.jobs() {
         let shown = Box::new(JobView::within(job, state));
         let (cursor, anchor) = (job.cursor.to_string(), job.anchor.to_string());
         let decided = Some(state.decided_until(job)).filter(|it| *it < job.cursor);
         let decided_until = decided.map(|it| it.to_string());
         let mut source = None;
-        if let Some(text) = texts.source(&job.spec.name).cloned() {
+        if let Some(text) = texts.remove(&job.spec.name) {
             let spec = Arc::clone(&job.spec);
             let text = compute(move || job_sources::shown(&text, &spec)).await;
             source = Some(text.map_err(|error| Stop::Failed(error.to_string()))?);
