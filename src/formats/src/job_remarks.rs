@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use cronclave_jobs::model::options::JobOption;
+use cronclave_jobs::model::json::ShortKey;
 use serde_json::Value;
 
 use crate::job_parts::{self, canonical};
@@ -80,8 +80,7 @@ fn collect(
     for member in members(node) {
         let (key, value, name) = (&member[0], &member[1], canonical(&member[0].text));
         let mut words = remark.split(|c: char| !c.is_alphanumeric() && c != '_');
-        let synonym = JobOption::SYNONYMS.iter().find(|(other, _)| *other == name);
-        let own = synonym.map_or(name.as_str(), |(_, own)| own);
+        let own = if let Some(ShortKey::Alias(own)) = ShortKey::of(&name) { own } else { &name };
         let is_named = words.any(|word| word == name || word == own)
             || SYNONYMS.iter().any(|(field, words)| *field == own && remark.contains(words));
         let items = value.children.iter().filter(|_| value.is_list);

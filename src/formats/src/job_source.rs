@@ -8,6 +8,7 @@ use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::model::json::{ShortKey, normalize, parse_job_with_plugins};
 use cronclave_jobs::model::options::JobOption;
 use cronclave_jobs::model::options::steps::STEPS;
+use cronclave_schedule::values::{boolean, text_of};
 use cronclave_scheduler::view::JobView;
 use serde_json::{Map, Value, json};
 
@@ -118,12 +119,13 @@ fn switched(written: &Value, disabled: bool) -> Value {
     }
     for (key, value) in job.as_object_mut().into_iter().flatten() {
         let own = key.eq_ignore_ascii_case("disabled").then_some(ShortKey::Switch(true));
-        if let Some(ShortKey::Switch(disables)) = ShortKey::of(key).or(own) {
+        // In Dkron's format, another value is data of the client.
+        let is_flag = text_of(value).is_some_and(|text| boolean(&text).is_ok());
+        if let (Some(ShortKey::Switch(disables)), true) = (ShortKey::of(key).or(own), is_flag) {
             *value = json!(disables == disabled);
         }
     }
-    // In Dkron's format, most of them are unknown fields.
-    if (stored_form(&job)["disabled"] == true) == disabled { job } else { written.clone() }
+    job
 }
 
 /// Returns the key under which `written` has a field. `old` has the fields under their own names.

@@ -3,7 +3,7 @@
 use cronclave_jobs::executors::{Executor, Named, Quoted};
 use cronclave_jobs::model::field_advice;
 use cronclave_jobs::model::job::{Concurrency, JobSpec};
-use cronclave_jobs::model::json::{FIELDS, normalize};
+use cronclave_jobs::model::json::{FIELDS, WrittenJob, normalize};
 use cronclave_jobs::model::node_tags::node_count;
 use cronclave_jobs::model::options::JobOption;
 use cronclave_schedule::Schedule;
@@ -71,50 +71,31 @@ pub fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     warnings
 }
 
-/// Returns a warning for each empty field of a step that lifts a restriction of its job.
-fn of_empty_fields(job: &Value) -> Vec<String> {
-    let is_empty = |it: &Value| {
-        it.as_str().is_some_and(|it| it.trim().is_empty())
-            || it.as_object().is_some_and(|it| it.is_empty())
-    };
-    let mut all = Vec::new();
-    for step in field(job, "steps").as_array().into_iter().flatten() {
-        for (key, effect) in [("tags", "on any node"), ("user", "as the user of the agent")] {
-            let inherited = [field(job, key), field(field(job, "step_defaults"), key)];
-            let is_set = inherited.into_iter().any(|it| !it.is_null() && !is_empty(it));
-            if is_set && is_empty(field(step, key)) {
-                let name = field(step, "name").as_str().unwrap_or_default();
-                all.push(format!(
-                    "step {name}: {key} is empty, so it runs {effect}: remove {key} to inherit it"
-                ));
-            }
-        }
-    }
+/// As [`of`], for a job that was read from a text.
+pub fn of_parsed(spec: &JobSpec, written: &WrittenJob) -> Vec<String> {
+    let mut all = of(spec, written.unknown_fields());
+    let text = "is empty, which counts as not set: give it a value, or remove it";
+    all.extend(written.first_empty_key().map(|key| format!("{key} {text}")));
     all
 }
 
-/// Returns the warnings that depend on how a job is `written`. `count` returns the number of nodes
-/// that match a job or a step, if that is known.
-pub fn of_written(
+/// Returns the warnings about the nodes of a job, which depend on how it is `written`. `count`
+/// returns the number of nodes that match a job or a step, if that is known.
+pub fn of_nodes(
     spec: &JobSpec,
-    written: &Value,
+    written: &WrittenJob,
     count: impl Fn(&JobSpec) -> Option<usize>,
 ) -> Vec<String> {
     let mut all = Vec::new();
     let has_count = node_count(&spec.tags).is_some();
-    if !field(written, "max_parallel").is_null()
-        && spec.concurrency == Concurrency::Allow
-        && !has_count
-    {
+    if written.has_alias("max_parallel") && spec.concurrency == Concurrency::Allow && !has_count {
         let text = "max_parallel limits the nodes of one run, and runs can still overlap: add \
                     concurrency: forbid or queue, or write at_once";
         all.push(text.to_owned());
     }
-    all.extend(of_empty_fields(written));
-    let unasked = |task: &JobSpec, part: &Value| {
-        let parts = [written, field(written, "step_defaults"), part];
+    let unasked = |task: &JobSpec, step: Option<usize>| {
         // An export has `nodes: all` as the role that every node has.
-        let is_asked = parts.iter().any(|it| !field(it, "nodes").is_null())
+        let is_asked = written.sets_nodes(step)
             || task.tags.get("role") == Some("cronclave")
             || node_count(&task.tags).is_some()
             || task.rules().at_once.is_some();
@@ -132,21 +113,14 @@ pub fn of_written(
         ))
     };
     if !spec.is_workflow() {
-        all.extend(unasked(spec, written));
+        all.extend(unasked(spec, None));
     }
-    let parts = field(written, "steps").as_array().into_iter().flatten().filter(|it| !it.is_null());
-    let steps = spec.rules().steps.all().iter().zip(parts);
-    let mut steps = steps.filter(|(step, _)| step.needs_node() && step.same_node_as.is_none());
-    all.extend(steps.find_map(|(step, part)| {
-        Some(format!("step {}: {}", step.name, unasked(&spec.of_step(step), part)?))
+    let steps = spec.rules().steps.all().iter().enumerate();
+    let mut steps = steps.filter(|(_, step)| step.needs_node() && step.same_node_as.is_none());
+    all.extend(steps.find_map(|(at, step)| {
+        Some(format!("step {}: {}", step.name, unasked(&spec.of_step(step), Some(at))?))
     }));
     all
-}
-
-/// Returns a field whose name is in any case, or `null`.
-fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
-    let mut fields = object.as_object().into_iter().flatten();
-    fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map_or(&Value::Null, |it| it.1)
 }
 
 /// Returns each step that runs on a node as a job of its own, with the start of its warnings.

@@ -48,6 +48,7 @@ mod selections;
 mod streams;
 mod texts;
 mod transactions;
+mod verdicts;
 mod warnings;
 
 /// A test node that is a cluster of one server. Its log is only a counter.

@@ -7,7 +7,7 @@ use cronclave_formats::cluster_file::RENAMED_FROM;
 use cronclave_formats::job_warnings;
 use cronclave_formats::wording::counted;
 use cronclave_jobs::executors::plugins::Plugins;
-use cronclave_jobs::model::json::{SpecError, parse_job_with_plugins, time_warnings};
+use cronclave_jobs::model::json::{SpecError, parse_written_job, time_warnings};
 use cronclave_jobs::model::valid;
 use cronclave_process::exit::ExitError;
 use serde_json::Value;
@@ -72,10 +72,9 @@ fn warnings(mut job: Value) -> Result<Vec<String>, SpecError> {
         fields.retain(|key, _| !key.eq_ignore_ascii_case(RENAMED_FROM));
     }
     let text = job.to_string();
-    let (spec, unknown) =
-        parse_job_with_plugins(text.as_bytes(), &Plugins::Any, &valid::check_new)?;
-    let mut all = job_warnings::of(&spec, &unknown);
-    all.extend(job_warnings::of_written(&spec, &job, |_| None));
+    let (spec, written) = parse_written_job(text.as_bytes(), &Plugins::Any, &valid::check_new)?;
+    let mut all = job_warnings::of_parsed(&spec, &written);
+    all.extend(job_warnings::of_nodes(&spec, &written, |_| None));
     all.extend(time_warnings(&job));
     all.extend(job_warnings::repeated_key(text.as_bytes()));
     // Only a cluster can tell a plugin from a misspelt executor.

@@ -67,7 +67,7 @@ impl Draft {
         };
         let parse = |job: &Value| single_job::parse(job.to_string().as_bytes(), None);
         let (mut remarks, preview): (Vec<Remark>, _) = match parse(&job) {
-            Ok((spec, warnings)) => {
+            Ok((spec, _, warnings)) => {
                 let lines =
                     warnings.into_iter().map(|it| (job_remarks::line_of(&root, &job, &it), it));
                 let preview = spec.is_workflow().then(|| Preview::new(&spec, &self.scenario));

@@ -26,7 +26,7 @@ pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiEr
         }
     }
     let definition = Value::Object(fields);
-    let (mut spec, _) = single_job::parse(definition.to_string().as_bytes(), None)?;
+    let (mut spec, ..) = single_job::parse(definition.to_string().as_bytes(), None)?;
     if spec.is_workflow() {
         let text = "a job with steps has no test run: save it as @manually, and run it";
         return Err(ApiError::BadRequest(text.to_owned()));

@@ -204,3 +204,23 @@ async fn text_of_another_job_is_not_stored() {
     assert!(report["warnings"][0]["text"].as_str().unwrap().contains("is not stored"), "{report}");
     assert_eq!(bench.text_of("a").await.0, TEXT);
 }
+
+#[tokio::test]
+async fn backup_has_a_text_that_is_only_in_the_audit_log() {
+    let bench = Bench::start().await;
+    bench.fake.apply(Command::Raise { level: Level::SOURCES, by: "test".to_owned() });
+    assert_eq!(bench.save_text(TEXT, None).await["saved"], true);
+    bench.fake.apply(Command::Raise { level: Level::KNOWN, by: "test".to_owned() });
+    assert!(bench.fake.lock().jobs.source(&JobName::new("a").unwrap()).is_none());
+    assert!(bench.get("/v1/backup").await.text.contains("# First v0"));
+}
+
+#[tokio::test]
+async fn empty_value_in_a_step_gets_a_warning_in_the_editor() {
+    let text = "name: a\nschedule: '@daily'\nuser: ada\nsteps:\n\
+                - name: s\n  command: date\n  user: ''\n";
+    let checked = Bench::start().await.send_json("/editor/check", json!({ "yaml": text })).await;
+    let remark = &checked["remarks"][0];
+    assert!(remark["text"].as_str().unwrap().starts_with("step s: user is empty"), "{checked}");
+    assert_eq!(remark["line"], 7);
+}

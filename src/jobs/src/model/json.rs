@@ -10,7 +10,6 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Value, json};
 
-use crate::collections::insertion::InsertAll as _;
 use crate::executors::Quoted;
 use crate::executors::plugins::Plugins;
 use crate::id::JobName;
@@ -30,7 +29,7 @@ mod written;
 use spelling::{Context, time_of_dkron};
 pub use spelling::{normalize, time_warnings};
 #[doc(hidden)]
-pub use written::ShortKey;
+pub use written::{ShortKey, WrittenJob};
 
 /// All fields of a job, including those that the cluster maintains.
 pub const FIELDS: [&str; OTHER_FIELDS.len() + Rules::NAMES.len() + Misfire::NAMES.len()] = {
@@ -112,13 +111,27 @@ pub fn parse_job_with_plugins(
     plugins: &Plugins,
     check: &dyn Fn(&JobSpec) -> Result<(), String>,
 ) -> Result<(JobSpec, Vec<String>), SpecError> {
+    parse_written_job(bytes, plugins, check).map(|(spec, written)| (spec, written.unknown))
+}
+
+/// As [`parse_job_with_plugins`], and returns the job also as it is written, for warnings.
+///
+/// # Errors
+/// As [`parse_job`].
+#[doc(hidden)]
+pub fn parse_written_job(
+    bytes: &[u8],
+    plugins: &Plugins,
+    check: &dyn Fn(&JobSpec) -> Result<(), String>,
+) -> Result<(JobSpec, WrittenJob), SpecError> {
     let body = serde_json::Deserializer::from_slice(bytes).into_iter::<Body>().next();
-    let mut fields = match body {
+    let (mut written, fields) = match body {
         None => return Err(SpecError::Payload("the body is empty".to_owned())),
         Some(Err(error)) => return Err(SpecError::Payload(error.to_string())),
-        Some(Ok(Body::Object(fields))) => Fields::new(expanded(fields)?),
+        Some(Ok(Body::Object(fields))) => converted(fields)?,
         Some(Ok(Body::Other(other))) => return Err(expected("the body", "an object", &other)),
     };
+    let mut fields = Fields::new(fields);
     let spec = read(&mut fields)?;
     let rest = ignored(fields);
     // A missing field may be there under a misspelt name, so the error lists unknown fields.
@@ -134,7 +147,8 @@ pub fn parse_job_with_plugins(
     };
     valid::check_with_plugins(&spec, plugins).map_err(invalid)?;
     check(&spec).map_err(invalid)?;
-    Ok((spec, rest))
+    written.unknown = rest;
+    Ok((spec, written))
 }
 
 /// Returns the names of the unknown fields, and of those that only the cluster sets if somebody
@@ -163,14 +177,14 @@ pub fn parse_misfire(bytes: &[u8]) -> Result<Misfire, SpecError> {
     }
 }
 
-/// Returns the fields of a job without short forms.
-fn expanded(fields: Vec<(String, Value)>) -> Result<Vec<(String, Value)>, SpecError> {
+/// Returns a job as it is written, and its fields in Dkron's format.
+fn converted(
+    fields: Vec<(String, Value)>,
+) -> Result<(WrittenJob, Vec<(String, Value)>), SpecError> {
     if !fields.iter().any(|(name, value)| written::concerns(name, value)) {
-        return Ok(fields);
+        return Ok((WrittenJob::default(), fields));
     }
-    let mut job = fields.into_iter().insert_all();
-    written::expand(&mut job)?;
-    Ok(job.into_iter().collect())
+    WrittenJob::convert(fields).map(|(written, fields)| (written, fields.into_iter().collect()))
 }
 
 fn read(fields: &mut Fields) -> Result<JobSpec, SpecError> {

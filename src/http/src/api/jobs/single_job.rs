@@ -16,7 +16,7 @@ use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::executors::{Executor, Named};
 use cronclave_jobs::model::access::Rank;
 use cronclave_jobs::model::job::{Job, JobSpec};
-use cronclave_jobs::model::json::SpecError;
+use cronclave_jobs::model::json::{SpecError, WrittenJob};
 use cronclave_jobs::model::placement::Demand;
 use cronclave_jobs::model::{json, valid};
 use cronclave_net::url::escape;
@@ -70,9 +70,9 @@ async fn save(
 ) -> Result<Response, ApiError> {
     let (body, of_text) = asked.payload_and_warnings(body).await?;
     let until = ApiCall::deadline();
-    let (spec, mut warnings) = parse(&body, named)?;
+    let (spec, as_written, mut warnings) = parse(&body, named)?;
     warnings.extend(of_text);
-    warnings.extend(about_short_form(&asked, &spec, &body).await.unwrap_or_default());
+    warnings.extend(about_short_form(&asked, &spec, &as_written).await.unwrap_or_default());
     if method == Method::PATCH
         && let Some(stored) = asked.view(until).await?.state.job(&spec.name)
     {
@@ -147,26 +147,26 @@ struct Gone<'a> {
     name: &'a str,
 }
 
-/// Parses the job in `body`. Returns it with warnings for the client. If the path has a name, the
-/// body must have the same name or none.
+/// Parses the job in `body`. Returns it also as it is written, with warnings for the client. If the
+/// path has a name, the body must have the same name or none.
 pub(crate) fn parse(
     body: &[u8],
     named: Option<&JobName>,
-) -> Result<(JobSpec, Vec<String>), ApiError> {
+) -> Result<(JobSpec, WrittenJob, Vec<String>), ApiError> {
     let check = |spec: &JobSpec| check(spec, named);
     let read = match named {
-        Some(name) => json::parse_job_with_plugins(&with_name(body, name), &Plugins::Any, &check),
-        None => json::parse_job_with_plugins(body, &Plugins::Any, &check),
+        Some(name) => json::parse_written_job(&with_name(body, name), &Plugins::Any, &check),
+        None => json::parse_written_job(body, &Plugins::Any, &check),
     };
-    let (spec, rest) = read.map_err(|error| match error {
+    let (spec, as_written) = read.map_err(|error| match error {
         SpecError::Payload(text) => ApiError::Payload(text),
         SpecError::Invalid(text) => ApiError::Job(text),
     })?;
-    let mut warnings = job_warnings::of(&spec, &rest);
+    let mut warnings = job_warnings::of_parsed(&spec, &as_written);
     if spec.starts_at.or(spec.expires_at).is_some() {
         warnings.extend(json::time_warnings(&serde_json::from_slice(body).unwrap_or_default()));
     }
-    Ok((spec, warnings))
+    Ok((spec, as_written, warnings))
 }
 
 /// Keeps a job confined unless its entry says otherwise. The cluster sets that option, so the
@@ -301,13 +301,17 @@ pub(crate) async fn put(
 
 /// Returns the warnings about the nodes of a job in the short form. Clients with Dkron's format
 /// know that a job runs on all nodes, and are spared the read.
-async fn about_short_form(asked: &ApiCall, spec: &JobSpec, body: &[u8]) -> Option<Vec<String>> {
-    if !spec.is_workflow() && str::from_utf8(body).ok()?.contains("\"executor_config\"") {
+async fn about_short_form(
+    asked: &ApiCall,
+    spec: &JobSpec,
+    job: &WrittenJob,
+) -> Option<Vec<String>> {
+    if !spec.is_workflow() && !job.is_short() {
         return None;
     }
     let state = asked.whole_state(Consistency::Stale).await.ok()?;
     let count = |task: &JobSpec| Some(state.nodes_for(task).count());
-    Some(job_warnings::of_written(spec, &serde_json::from_slice(body).ok()?, count))
+    Some(job_warnings::of_nodes(spec, job, count))
 }
 
 /// Returns the warnings about the teams and the nodes of a saved job. A cluster without teams is

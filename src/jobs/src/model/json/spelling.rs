@@ -6,7 +6,8 @@ use chrono::{DateTime, NaiveDateTime};
 use chrono_tz::Tz;
 use serde_json::Value;
 
-use super::{lists, written};
+use super::lists;
+use super::written::{self, WrittenJob};
 use crate::executors::{Executor, Named, stored_flag};
 use crate::model::options::{JobOption, OptionKind};
 use crate::schedule::{format_go_duration, parse_go_duration};
@@ -21,8 +22,8 @@ const TIMES: [&str; 2] = ["starts_at", "expires_at"];
 pub fn normalize(job: &mut Value) {
     let fields = job.as_object();
     let fields = fields.filter(|it| it.iter().any(|(key, it)| written::concerns(key, it)));
-    if let Some(mut fields) = fields.cloned()
-        && written::expand(&mut fields).is_ok()
+    if let Some(fields) = fields.cloned()
+        && let Ok((_, fields)) = WrittenJob::convert(fields.into_iter().collect())
     {
         *job = fields.into();
     }

@@ -1,212 +1,171 @@
-//! Rewrites the short forms and synonyms in a job into the fields that the API shows: [`expand`].
+//! A job as its author wrote it, with its short forms as typed values: [`WrittenJob`].
 //!
-//! A value of the wrong type stays as it is, so that the parser of jobs can name it.
+//! | module | contents |
+//! |---|---|
+//! | `keys` | the table of short forms and aliases |
+//! | `part` | reads the keys of that table in a job, a step or the defaults of steps |
+//! | `nodes` | the number of nodes, which is stored in a tag |
+//! | `dkron` | lets steps inherit, and converts the job to Dkron's format |
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use crate::collections::insertion::InsertAll as _;
-use crate::executors::Executor;
 use crate::model::json_fields::{Fields, SpecError, expected};
-use crate::model::options::JobOption;
-use crate::values::text_of;
 
+mod dkron;
 mod keys;
 mod nodes;
-mod other_names;
+mod part;
 
 pub use self::keys::ShortKey;
-use self::nodes::Nodes;
+use self::part::{Given, Part, Scope};
 
 type Object = Map<String, Value>;
 
-const CONFIG: &str = "executor_config";
 const DEFAULTS: &str = "step_defaults";
 
 /// A field by which a copy of an answer of the API is recognized.
 pub(super) const OF_ANSWERS: &str = "success_count";
 
-/// Returns whether a job with this field can have something to expand.
+/// A job as it is written. One in Dkron's format without short forms is the default value.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct WrittenJob {
+    form: Form,
+    job: Part,
+    defaults: Part,
+    /// The steps that are objects, in their order.
+    steps: Vec<Part>,
+    /// The names of the fields that mean nothing.
+    pub(super) unknown: Vec<String>,
+}
+
+/// The properties of a whole job that decide how its keys are read.
+#[derive(Clone, Copy, Debug, Default)]
+struct Form {
+    /// Whether it has `command`, `image` or `steps`, and is no copy of an answer.
+    is_short: bool,
+    has_steps: bool,
+    /// Whether it has the counters of an answer of the API, as the jobs in a backup have.
+    is_answer: bool,
+    has_id: bool,
+}
+
+/// Returns whether a job with this field can have a short form.
 pub(super) fn concerns(field: &str, value: &Value) -> bool {
     match ShortKey::of(field) {
-        // Each answer of the API has `paused`.
-        Some(ShortKey::Switch(disables)) => value.as_bool() != Some(!disables),
+        // Each answer of the API has this field.
+        Some(ShortKey::Switch(_)) => field != "paused" || *value != false,
         Some(ShortKey::Alias(_) | ShortKey::Setting | ShortKey::Nodes) => true,
         Some(ShortKey::Account | ShortKey::Extension) => false,
         None => field.eq_ignore_ascii_case("steps"),
     }
 }
 
-/// Expands a job and its steps, and puts the names of their fields in lower case.
-///
-/// # Errors
-/// If a field is there under two names, or a setting does not fit its executor.
-pub(super) fn expand(job: &mut Object) -> Result<(), SpecError> {
-    *job =
-        Fields::in_lower_case(std::mem::take(job).into_iter().collect()).0.into_iter().insert_all();
-    let of_jobs = JobOption::SYNONYMS.iter().filter(|(_, own)| *own != "may_fail");
-    rename(job, of_jobs)?;
-    let is_short = ["command", "image", "steps"].iter().any(|name| given(job, name).is_some())
-        && !job.contains_key(OF_ANSWERS);
-    if is_short {
-        other_names::of_job(job)?;
-    } else if takes_short_forms(job) {
-        other_names::of_long_job(job);
+impl WrittenJob {
+    /// Reads a job. Returns it with its fields in Dkron's format, whose names are in lower case. A
+    /// field of that format keeps a value of the wrong type, so that the parser can name it.
+    ///
+    /// # Errors
+    /// If a short form is not valid, contradicts another field, or does not fit its executor.
+    pub(super) fn convert(fields: Vec<(String, Value)>) -> Result<(Self, Object), SpecError> {
+        let mut job = Self::read(Fields::in_lower_case(fields).0.into_iter().insert_all())?;
+        let fields = job.take_in_dkron_format()?;
+        Ok((job, fields))
     }
-    if given(job, "steps").is_none() {
-        // In Dkron's format, clients may keep their own data under this name.
-        if is_short || job.get("nodes").is_some_and(Nodes::is_meant) {
-            Nodes::take_of_job(job)?;
+
+    fn read(mut fields: Object) -> Result<Self, SpecError> {
+        let is_answer = fields.contains_key(OF_ANSWERS);
+        let has = |name: &str| given(&fields, name).is_some();
+        let (has_steps, has_id) = (has("steps"), fields.contains_key("id"));
+        let is_short = (has_steps || has("command") || has("image")) && !is_answer;
+        if has_steps && has("command") {
+            let text = "a job with steps has no command: make it a step";
+            return Err(SpecError::Invalid(text.to_owned()));
         }
-        if is_short {
-            other_names::user(job, &Object::new(), None)?;
+        if is_short && has("args") {
+            let text = "the command would run without its args: write them in command";
+            return Err(SpecError::Invalid(text.to_owned()));
         }
-        if given(job, "executor").is_none() && given(job, "command").is_some() {
-            job.insert("executor".to_owned(), json!("shell"));
-        }
-        return move_settings(job, &Object::new());
-    }
-    if given(job, "command").is_some() {
-        return Err(SpecError::Invalid("a job with steps has no command: make it a step".into()));
-    }
-    expand_workflow(job)
-}
-
-/// Returns whether a job without a short `command`, `image` or `steps` can have other short forms:
-/// it has `nodes`, or its executor has none of these settings. No answer of the API has them.
-fn takes_short_forms(job: &Object) -> bool {
-    let executor = Executor::of(executor_of(job, &Object::new()));
-    let has_short_form = executor != Executor::Plugin
-        && ["command", "image"].iter().any(|key| executor.has_field(key));
-    let is_answer = job.contains_key(OF_ANSWERS) || job.contains_key("id");
-    !is_answer && (!has_short_form || job.get("nodes").is_some_and(Nodes::is_meant))
-}
-
-/// Expands a job with steps, which inherit its defaults, its account and its number of nodes.
-fn expand_workflow(job: &mut Object) -> Result<(), SpecError> {
-    let defaults = take_defaults(job)?;
-    let nodes = Nodes::take_of_job(job)?;
-    let (user, tags) = (other_names::take_user(job)?, job.get("tags").cloned().unwrap_or_default());
-    let steps = job.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten();
-    for (at, step) in steps.enumerate().filter_map(|(at, it)| Some((at, it.as_object_mut()?))) {
-        lower_case(step);
-        let name = given(step, "name").and_then(text_of).map(|it| it.trim().to_ascii_lowercase());
-        let place = format!("step {}", name.unwrap_or_else(|| format!("number {}", at + 1)));
-        let expanded = rename(step, JobOption::SYNONYMS.iter())
-            .and_then(|()| other_names::retry(step))
-            .and_then(|()| Nodes::take_of_step(step, nodes, &tags))
-            .and_then(|()| other_names::user(step, &defaults, user.as_ref()));
-        expanded.and_then(|()| move_settings(step, &defaults)).map_err(|it| it.of(&place))?;
-    }
-    job.extend((!defaults.is_empty()).then(|| (DEFAULTS.to_owned(), defaults.into())));
-    Ok(())
-}
-
-/// Takes the defaults of the steps. Settings of the job move there, and options the other way.
-fn take_defaults(job: &mut Object) -> Result<Object, SpecError> {
-    let mut defaults = match job.remove(DEFAULTS) {
-        None | Some(Value::Null) => Object::new(),
-        Some(Value::Object(fields)) => fields,
-        Some(other) => return Err(expected(DEFAULTS, "an object", &other)),
-    };
-    lower_case(&mut defaults);
-    if let Some(nodes) = defaults.get("nodes") {
-        Nodes::read(nodes).map_err(|error| error.of(DEFAULTS))?;
-    }
-    for name in JobOption::INHERITED.into_iter().chain(["nodes", "user"]) {
-        put(job, name, defaults.remove(name), &format!("{DEFAULTS}.{name}"))?;
-    }
-    for name in JobOption::SHORT_SETTINGS.into_iter().filter(|name| *name != "timeout") {
-        put(&mut defaults, name, job.remove(name), &format!("{DEFAULTS}.{name}"))?;
-    }
-    move_settings(&mut defaults, &Object::new()).map_err(|error| error.of(DEFAULTS))?;
-    Ok(defaults)
-}
-
-/// Moves settings into `executor_config`. Such a command runs in a shell, as in a crontab.
-fn move_settings(fields: &mut Object, defaults: &Object) -> Result<(), SpecError> {
-    let executor = Executor::of(executor_of(fields, defaults));
-    let has_default_shell = defaults.get(CONFIG).is_some_and(|it| !it["shell"].is_null());
-    for key in JobOption::SHORT_SETTINGS {
-        let Some(value) = fields.remove(key).filter(|it| !it.is_null() && *it != json!({})) else {
-            continue;
+        let defaults = match has_steps.then(|| fields.remove(DEFAULTS)).flatten() {
+            None | Some(Value::Null) => Object::new(),
+            Some(Value::Object(defaults)) => defaults,
+            Some(other) => return Err(expected(DEFAULTS, "an object", &other)),
         };
-        if executor != Executor::Plugin && !executor.has_field(key) {
-            let able = Executor::ALL.iter().filter(|it| it.has_field(key)).map(|it| it.name());
-            let (name, able) = (executor.name(), Vec::from_iter(able).join(", "));
-            let text = format!("{key} is no setting of {name}: use the executor {able}");
-            return Err(SpecError::Invalid(text));
+        let form = Form { is_short, has_steps, is_answer, has_id };
+        let mut job = Part::read(fields, Scope::Job(form))?;
+        let defaults = Part::read(defaults, Scope::Defaults)?;
+        let mut steps = Vec::new();
+        for (at, step) in step_objects(&mut job.fields) {
+            steps.push(Part::read(std::mem::take(step), Scope::Step(at))?);
         }
-        let config = put_setting(fields, key, value)?;
-        if key == "command" && executor == Executor::Shell && !has_default_shell {
-            config.entry("shell").or_insert(json!("true"));
-        }
+        Ok(Self { form, job, defaults, steps, unknown: Vec::new() })
     }
-    Ok(())
-}
 
-/// Returns the name of the executor of a job or a step.
-fn executor_of<'a>(fields: &'a Object, defaults: &'a Object) -> &'a str {
-    let name = given(fields, "executor").or_else(|| given(defaults, "executor"));
-    name.and_then(Value::as_str).unwrap_or("shell").trim()
-}
-
-/// Sets a key of `executor_config`, and returns all settings.
-fn put_setting<'a>(
-    fields: &'a mut Object,
-    key: &str,
-    value: Value,
-) -> Result<&'a mut Object, SpecError> {
-    let config = fields.entry(CONFIG).or_insert(Value::Null);
-    if config.is_null() {
-        *config = json!({});
+    /// Returns the names of the unknown fields, which may be misspelt.
+    pub fn unknown_fields(&self) -> &[String] {
+        &self.unknown
     }
-    let Value::Object(config) = config else {
-        return Err(expected(CONFIG, "an object of strings", config));
-    };
-    put(config, key, Some(value), &format!("{CONFIG}.{key}"))?;
-    Ok(config)
+
+    /// Returns whether the job has `command`, `image` or `steps`, and is no copy of an answer.
+    pub fn is_short(&self) -> bool {
+        self.form.is_short
+    }
+
+    /// Returns whether the job itself has a field under this alias.
+    pub fn has_alias(&self, alias: &str) -> bool {
+        self.job.aliases.contains(&alias)
+    }
+
+    /// Returns whether `nodes` is written for the job, or for its step at this position.
+    pub fn sets_nodes(&self, step: Option<usize>) -> bool {
+        let step = step.and_then(|at| self.steps.get(at));
+        [&self.job, &self.defaults].into_iter().chain(step).any(|part| part.nodes.is_some())
+    }
+
+    /// Returns the first empty value that counts as not set, with its place, as `step a: user`.
+    pub fn first_empty_key(&self) -> Option<String> {
+        let has_tags = [&self.job, &self.defaults].iter().any(|it| it.tags.value().is_some());
+        let steps = self.steps.iter().filter(|_| has_tags && !self.form.is_answer);
+        let tags = steps.filter(|it| it.tags == Given::Empty).map(|it| (it, "tags"));
+        let parts = [&self.job, &self.defaults].into_iter().chain(&self.steps);
+        let accounts = parts.filter(|it| it.account == Given::Empty).map(|it| (it, "user"));
+        let (part, key) = tags.chain(accounts).next()?;
+        Some(part.place.as_ref().map_or_else(|| key.to_owned(), |it| format!("{it}: {key}")))
+    }
 }
 
-fn rename<'a>(
-    fields: &mut Object,
-    mut synonyms: impl Iterator<Item = &'a (&'a str, &'a str)>,
-) -> Result<(), SpecError> {
-    synonyms.try_for_each(|(other, own)| {
-        let value = fields.remove(*other);
-        put(fields, own, value, other)
-    })
+/// Returns the steps of a job that are objects, each with its position in the list.
+fn step_objects(job: &mut Object) -> impl Iterator<Item = (usize, &mut Object)> {
+    let steps = job.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten();
+    steps.enumerate().filter_map(|(at, step)| Some((at, step.as_object_mut()?)))
 }
 
 /// Sets the field `name`, which can also be written as `other`.
-fn put(
-    fields: &mut Object,
-    name: &str,
-    value: Option<Value>,
-    other: &str,
-) -> Result<(), SpecError> {
-    let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(()) };
+fn put(fields: &mut Object, name: &str, value: Value, other: &str) -> Result<(), SpecError> {
+    if value.is_null() {
+        return Ok(());
+    }
     if given(fields, name).is_some() {
-        return Err(SpecError::Invalid(format!("{other} and {name} mean the same: remove one")));
+        return Err(written_twice(other, name));
     }
     fields.insert(name.to_owned(), value);
     Ok(())
 }
 
-/// Returns a field unless it is empty, as answers of the API have those that are not set.
-fn given<'a>(fields: &'a Object, name: &str) -> Option<&'a Value> {
-    fields.get(name).filter(|it| ![Value::Null, json!(""), json!([]), json!({})].contains(it))
+fn written_twice(one: &str, other: &str) -> SpecError {
+    SpecError::Invalid(format!("{one} and {other} mean the same: remove one"))
 }
 
-/// A name that is there twice keeps its case, so that the parser rejects it.
-fn lower_case(fields: &mut Object) {
-    for key in Vec::from_iter(fields.keys().cloned()) {
-        let lower = key.to_lowercase();
-        if !fields.contains_key(&lower)
-            && let Some(value) = fields.remove(&key)
-        {
-            fields.insert(lower, value);
-        }
-    }
+/// Returns a field unless it is empty, as answers of the API have those that are not set.
+fn given<'a>(fields: &'a Object, name: &str) -> Option<&'a Value> {
+    fields.get(name).filter(|value| match value {
+        Value::Null => false,
+        Value::String(text) => !text.is_empty(),
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
+        Value::Bool(_) | Value::Number(_) => true,
+    })
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use cronclave_jobs::model::access::Role;
 use cronclave_jobs::model::definitions::{Definition, DefinitionKind, Item, PauseOptions};
 use cronclave_jobs::model::job::JobSpec;
 use cronclave_jobs::model::json::{
-    SpecError, parse_job_with_plugins, parse_misfire, time_warnings,
+    SpecError, WrittenJob, parse_misfire, parse_written_job, time_warnings,
 };
 use cronclave_jobs::model::options::MANAGER_LEN_MAX;
 use cronclave_jobs::model::options::table::MisfireView;
@@ -59,13 +59,13 @@ impl Reader<'_> {
     }
 
     /// Returns the warnings about the nodes of a job that is new, or has other tags.
-    fn about_nodes(&self, spec: &JobSpec, entry: &Value) -> Vec<String> {
+    fn about_nodes(&self, spec: &JobSpec, job: &WrittenJob) -> Vec<String> {
         let tags = |it: &JobSpec| Vec::from_iter(it.tasks().map(|it| it.1.tags.clone()));
         let stored = self.state.job(&spec.name).filter(|it| self.role.covers(&it.spec));
         if !self.role.covers(spec) || stored.is_some_and(|it| tags(&it.spec) == tags(spec)) {
             return Vec::new();
         }
-        job_warnings::of_written(spec, entry, |task| Some(self.state.nodes_for(task).count()))
+        job_warnings::of_nodes(spec, job, |task| Some(self.state.nodes_for(task).count()))
     }
 
     /// Returns the job or setting of an entry, with warnings.
@@ -87,14 +87,14 @@ impl Reader<'_> {
         let of_spec = |(SpecError::Payload(text) | SpecError::Invalid(text))| wrong(text);
         let (definition, owner) = match kind {
             DefinitionKind::Job => {
-                let read = parse_job_with_plugins(text.as_bytes(), self.plugins, &|spec| {
+                let read = parse_written_job(text.as_bytes(), self.plugins, &|spec| {
                     valid::check_schedule_in(spec, self.state.zones())
                 });
-                let (mut spec, unknown) = read.map_err(of_spec)?;
+                let (mut spec, as_written) = read.map_err(of_spec)?;
                 keep_confined(self.state, &mut spec, entry);
-                let mut warnings = job_warnings::of(&spec, &unknown);
+                let mut warnings = job_warnings::of_parsed(&spec, &as_written);
                 warnings.extend(self.old_ambiguity(&spec)?);
-                warnings.extend(self.about_nodes(&spec, entry));
+                warnings.extend(self.about_nodes(&spec, &as_written));
                 warnings.extend(time_warnings(entry).into_iter().chain(repeated));
                 // An earlier version may have stored the same job with other spellings.
                 let stored = self.state.job(&spec.name).map(|job| Arc::clone(&job.spec));

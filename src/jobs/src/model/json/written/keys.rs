@@ -21,7 +21,7 @@ pub enum ShortKey {
 }
 
 /// The keys that people know from other schedulers.
-pub(super) const OTHER_KEYS: [(&str, ShortKey); 8] = [
+const OTHER_KEYS: [(&str, ShortKey); 8] = [
     ("enabled", ShortKey::Switch(false)),
     ("paused", ShortKey::Switch(true)),
     ("suspend", ShortKey::Switch(true)),
@@ -38,9 +38,13 @@ impl ShortKey {
         if key.get(..2).is_some_and(|start| start.eq_ignore_ascii_case("x-")) {
             return Some(Self::Extension);
         }
+        Self::all().find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, meaning)| meaning)
+    }
+
+    /// Returns the table of all keys, with their meanings.
+    pub(super) fn all() -> impl Iterator<Item = (&'static str, Self)> {
         let aliases = JobOption::SYNONYMS.map(|(other, own)| (other, Self::Alias(own)));
         let settings = JobOption::SHORT_SETTINGS.map(|name| (name, Self::Setting));
-        let mut all = aliases.into_iter().chain(settings).chain(OTHER_KEYS);
-        all.find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, meaning)| meaning)
+        aliases.into_iter().chain(settings).chain(OTHER_KEYS)
     }
 }

@@ -1,8 +1,7 @@
-//! The short form `nodes`, which is stored as the number in a tag: [`Nodes`].
+//! The short form `nodes`, which is stored as the number in a tag: [`Nodes`] and [`Tags`].
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{Object, given};
 use crate::model::json_fields::{SpecError, expected};
 use crate::values::{text_of, whole_number};
 
@@ -30,63 +29,57 @@ impl Nodes {
         let is_zero = value.as_str().is_some_and(|it| ["", "0"].contains(&it.trim()));
         value.is_number() || is_zero || Self::read(value).is_ok()
     }
-
-    /// Moves `nodes` of a job into its tags, and returns it.
-    pub(super) fn take_of_job(job: &mut Object) -> Result<Option<Self>, SpecError> {
-        let nodes = job.remove("nodes").as_ref().map(Self::read).transpose()?;
-        nodes.map_or(Ok(()), |nodes| write(job, nodes, &Value::Null)).map(|()| nodes)
-    }
-
-    /// Moves `nodes` of a step into its tags, which are by default the `tags` of its job. A step
-    /// that sets only tags, without a number, gets the number `of_job`.
-    pub(super) fn take_of_step(
-        step: &mut Object,
-        of_job: Option<Self>,
-        tags: &Value,
-    ) -> Result<(), SpecError> {
-        let own = step.remove("nodes").filter(|it| !it.is_null());
-        let has_count = |tag: &Value| tag.as_str().is_some_and(|it| it.contains(':'));
-        let own_tags = step.get("tags").and_then(Value::as_object);
-        let inherits = own_tags.is_some_and(|it| !it.values().any(has_count))
-            && given(step, "for_each").is_none()
-            && of_job != Some(Self::All);
-        let inherited = if inherits { of_job } else { None };
-        let nodes = own.as_ref().map(Self::read).transpose()?.or(inherited);
-        nodes.map_or(Ok(()), |nodes| write(step, nodes, tags))
-    }
 }
 
-/// Writes the number into the tags of a job or a step. One without tags gets the `inherited` ones.
-fn write(fields: &mut Object, nodes: Nodes, inherited: &Value) -> Result<(), SpecError> {
-    let count = match nodes {
-        Nodes::All => None,
-        Nodes::Count(count) => Some(count),
-    };
-    if count != Some(1) && given(fields, "for_each").is_some() {
-        let text = "each item of for_each runs on one node: remove nodes, or write at_once";
-        return Err(SpecError::Invalid(text.to_owned()));
-    }
-    let own = fields.get("tags").filter(|it| !it.is_null());
-    let tags = own.unwrap_or(inherited);
-    if !tags.is_null() && !tags.is_object() {
-        return Err(expected("tags", "an object of strings", tags));
-    }
-    let mut tags = tags.as_object().cloned().unwrap_or_default();
-    if tags.is_empty() {
-        // Every node has this role.
-        tags.insert("role".to_owned(), json!("cronclave"));
-    }
-    let mut suffix = count.map(|count| format!(":{count}"));
-    for (key, value) in &mut tags {
-        let text = if value.is_null() { Some(String::new()) } else { text_of(value) };
-        let text = text.ok_or_else(|| expected(&format!("tags.{key}"), "a string", value))?;
-        let (name, other) = text.split_once(':').unwrap_or((&text, ""));
-        if own.is_some() && text.contains(':') && other.parse().map(Some) != Ok(count) {
-            let text = format!("nodes differs from the number in the tag {key}: remove one");
-            return Err(SpecError::Invalid(text));
+/// The keys and values of tags. A value can end with a number of nodes, as in `web:2`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Tags(Vec<(String, String)>);
+
+impl Tags {
+    pub(super) fn read(value: &Value) -> Result<Self, SpecError> {
+        let all =
+            value.as_object().ok_or_else(|| expected("tags", "an object of strings", value))?;
+        let mut tags = Vec::new();
+        for (key, value) in all {
+            let text = if value.is_null() { Some(String::new()) } else { text_of(value) };
+            let text = text.ok_or_else(|| expected(&format!("tags.{key}"), "a string", value))?;
+            tags.push((key.clone(), text));
         }
-        *value = json!(format!("{name}{}", suffix.take().unwrap_or_default()));
+        Ok(Self(tags))
     }
-    fields.insert("tags".to_owned(), tags.into());
-    Ok(())
+
+    /// Returns the tags that every node has.
+    pub(super) fn of_all_nodes() -> Self {
+        Self(vec![("role".to_owned(), "cronclave".to_owned())])
+    }
+
+    pub(super) fn has_count(&self) -> bool {
+        self.0.iter().any(|(_, value)| value.contains(':'))
+    }
+
+    /// Checks that no tag has another number of nodes.
+    pub(super) fn check_count(&self, nodes: Nodes) -> Result<(), SpecError> {
+        let differs = |count: &str| count.parse().map(Nodes::Count) != Ok(nodes);
+        let mut all = self.0.iter();
+        match all.find(|(_, value)| value.split_once(':').is_some_and(|it| differs(it.1))) {
+            Some((key, _)) => Err(SpecError::Invalid(format!(
+                "nodes differs from the number in the tag {key}: remove one"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the field `tags`, with `nodes` in the first tag in place of all other numbers.
+    pub(super) fn with_count(&self, nodes: Nodes) -> Value {
+        let mut suffix = match nodes {
+            Nodes::All => String::new(),
+            Nodes::Count(count) => format!(":{count}"),
+        };
+        let mut tags = Value::Null;
+        for (key, value) in &self.0 {
+            let name = value.split_once(':').map_or(value.as_str(), |(name, _)| name);
+            tags[key] = format!("{name}{}", std::mem::take(&mut suffix)).into();
+        }
+        tags
+    }
 }

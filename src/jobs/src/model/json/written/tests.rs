@@ -88,6 +88,9 @@ fn conflicts_and_mistakes_are_refused() {
         (json!({ "env": [{ "variable": "A", "value": 1 }] }), "write env: { NAME: value }"),
         (json!({ "nodes": 1, "tags": { "a": "b:2" } }), "differs from the number in the tag a"),
         (json!({ "args": ["--dry-run"] }), "write them in command"),
+        (json!({ "paused": true, "enabled": true }), "enabled: true contradicts paused: true"),
+        (json!({ "suspend": "no", "enabled": "no" }), "suspend: false contradicts enabled: false"),
+        (json!({ "user": "ada", "su": "bob" }), "su and user mean the same"),
         (json!({ "paused": "maybe" }), "paused must be true or false"),
         (json!({ "tags": ["daily"] }), "labels: { team: ops } groups jobs"),
         (json!({ "env": [{ "name": "A", "valueFrom": {} }] }), "write env: { NAME: value }"),
@@ -131,7 +134,9 @@ fn fields_of_other_schedulers_mean_what_they_say() {
         (json!({ "Nodes": "All", "tags": { "a": 1 } }), json!({ "tags": { "a": "1" } })),
         (json!({ "nodes": "2", "tags": { "a": "b" } }), json!({ "tags": { "a": "b:2" } })),
         (json!({ "user": "ada" }), json!({ "executor_config": { "su": "ada" } })),
-        (json!({ "paused": true, "enabled": true }), json!({ "disabled": true })),
+        (json!({ "paused": true, "disabled": false }), json!({ "disabled": true })),
+        (json!({ "paused": false, "disabled": true }), json!({ "disabled": true })),
+        (json!({ "enabled": false, "success_count": 3 }), json!({ "disabled": true })),
         (json!({ "enabled": "no" }), json!({ "disabled": true })),
         (json!({ "enabled": true, "suspend": false }), json!({})),
         (json!({ "paused": true, "success_count": 3 }), json!({})),
@@ -165,16 +170,48 @@ fn short_forms_mean_the_same_with_each_executor_and_dkrons_format_keeps_its_mean
         (job["executor"], job["executor_config"]) = (json!(executor), json!({ key: value }));
         parse_job_and_rest(job.to_string().as_bytes(), &valid::check_new)
     };
-    let fields = json!({ "enabled": false, "retry": 2, "tz": "Asia/Tokyo" });
-    let (spec, rest) = parse("http", fields.clone()).unwrap();
-    assert_eq!((spec.disabled, spec.retries, spec.timezone.as_str()), (true, 2, "Asia/Tokyo"));
-    assert!(rest.is_empty(), "{rest:?}");
-    let own_data = json!({ "enabled": "by Ada", "retry": "never", "tz": 1 });
-    for (executor, fields) in [("shell", fields), ("http", own_data)] {
+    for executor in ["shell", "exec", "http"] {
+        let fields = json!({ "enabled": false, "retry": 2, "tz": "Asia/Tokyo" });
         let (spec, rest) = parse(executor, fields).unwrap();
-        assert_eq!((spec.disabled, spec.retries, rest.len()), (false, 0, 3), "{executor}");
-        assert!(parse(executor, json!({ "nodes": 0 })).is_err());
+        assert_eq!((spec.disabled, spec.retries, spec.timezone.as_str()), (true, 2, "Asia/Tokyo"));
+        assert!(rest.is_empty(), "{rest:?}");
+        let (spec, rest) = parse(executor, json!({ "enabled": true })).unwrap();
+        assert!(!spec.disabled && rest.is_empty(), "{rest:?}");
+        let own_data = json!({ "enabled": "by Ada", "retry": "never", "tz": 1, "user": "ada" });
+        let (spec, rest) = parse(executor, own_data).unwrap();
+        assert_eq!((spec.disabled, spec.retries, rest.len()), (false, 0, 4), "{executor}");
+        for wrong in [json!({ "nodes": 0 }), json!({ "enabled": true, "disabled": true })] {
+            assert!(parse(executor, wrong).is_err(), "{executor}");
+        }
     }
+}
+
+#[test]
+fn empty_value_in_a_step_inherits() {
+    let with = |mut step: Value| {
+        (step["name"], step["command"]) = (json!("s"), json!("a"));
+        let defaults = json!({ "user": "" });
+        let job = json!({ "user": "ada", "tags": { "db": "shop" }, "step_defaults": defaults,
+            "steps": [step] });
+        read(job).unwrap()
+    };
+    for step in [
+        json!({ "tags": {} }),
+        json!({ "user": "" }),
+        json!({ "su": " " }),
+        json!({ "executor_config": { "su": "" } }),
+    ] {
+        assert_eq!(with(step), with(json!({})));
+    }
+    assert_eq!(with(json!({ "tags": {}, "nodes": 2 })), with(json!({ "nodes": 2 })));
+}
+
+#[test]
+fn stored_step_with_empty_tags_comes_back_from_a_backup_on_any_one_node() {
+    let steps = json!([{ "name": "s", "executor_config": { "command": "a" }, "tags": {} }]);
+    let spec = read(json!({ "success_count": 0, "tags": { "db": "shop" }, "steps": steps }));
+    let spec = spec.unwrap();
+    assert_eq!(json!(spec.tasks().next().unwrap().1.tags), json!({ "role": "cronclave:1" }));
 }
 
 #[test]
