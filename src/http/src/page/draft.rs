@@ -1,6 +1,7 @@
 //! Calls for the YAML editor: the check of a text while it is typed, and the schema for completion.
 //!
-//! They read nothing of the cluster. The plan before a save checks the rest, such as parent jobs.
+//! They read only the time zones of the cluster. The plan before a save checks the rest, such as
+//! parent jobs.
 
 use std::sync::LazyLock;
 
@@ -10,6 +11,8 @@ use axum::response::Response;
 use cronclave_formats::yaml::{self, Fault};
 use cronclave_formats::yaml_outline::Outline;
 use cronclave_formats::{job_errors, job_remarks, job_schema, job_source};
+use cronclave_jobs::model::valid;
+use cronclave_schedule::Zones;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -51,7 +54,7 @@ impl Remark {
 }
 
 impl Draft {
-    fn check(&self) -> Checked {
+    fn check(&self, zones: &Zones) -> Checked {
         let text = self.yaml.trim_start_matches('\u{feff}');
         let job = match yaml::parse(text) {
             Ok(job) => job,
@@ -65,9 +68,13 @@ impl Draft {
             line: line.map(|line| line as u64 + 1),
             text,
         };
-        let parse = |job: &Value| single_job::parse(job.to_string().as_bytes(), None);
+        let parse = |job: &Value| {
+            let (spec, _, warnings) = single_job::parse(job.to_string().as_bytes(), None)?;
+            valid::check_schedule_in(&spec, zones).map_err(ApiError::Job)?;
+            Ok::<_, ApiError>((spec, warnings))
+        };
         let (mut remarks, preview): (Vec<Remark>, _) = match parse(&job) {
-            Ok((spec, _, warnings)) => {
+            Ok((spec, warnings)) => {
                 let lines =
                     warnings.into_iter().map(|it| (job_remarks::line_of(&root, &job, &it), it));
                 let preview = spec.is_workflow().then(|| Preview::new(&spec, &self.scenario));
@@ -88,7 +95,8 @@ impl Draft {
 /// `POST /editor/check`: returns the errors and warnings of a draft, and the graph of its steps.
 pub(super) async fn check(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let draft: Draft = read(&asked, body).await?;
-    Ok(asked.answer(StatusCode::OK, &aside(move || draft.check()).await))
+    let state = asked.api.local_state().await;
+    Ok(asked.answer(StatusCode::OK, &aside(move || draft.check(state.zones())).await))
 }
 
 /// `GET /editor/schema`: returns what `cronclave schema` prints.

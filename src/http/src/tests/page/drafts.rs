@@ -46,6 +46,7 @@ async fn mistake_is_reported_in_its_line() {
         ("flow", "My Flow"),
         ("'@manually'", "@manually"),
         ("'@manually'", "0 99 * * *"),
+        ("UTC", "Mars"),
         ("owner", "onwer"),
         ("type: date", "type: datum"),
         ("param: regions", "param: lands"),
