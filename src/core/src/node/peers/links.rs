@@ -7,7 +7,7 @@
 //!
 //! **Invariants**
 //! - A node is refused if it belongs to another cluster, if a live node has its name, or if its
-//!   boot was seen before.
+//!   boot was seen before. A node is not live if a new one answers at its address.
 //! - A node is informed that its disk was reset to an earlier state only by a server of its own
 //!   cluster that has seen, at the same address, a later boot of it, or an earlier boot in which it
 //!   held more. A live copy at another address is only refused.
@@ -539,6 +539,9 @@ impl Links {
         }
         if objection.is_none() {
             events.extend(self.claim_in(session, &hello).map(LinkEvent::Claim));
+            if let Some(dead) = self.session_of_predecessor(session, &hello) {
+                events.extend(self.close(now, dead));
+            }
         }
         let objection = objection.or_else(|| self.objection(&hello, known(hello.id)));
         self.note_older_copy(&hello, objection.as_ref());

@@ -2,7 +2,7 @@
 
 use super::Links;
 use crate::consensus::Promise;
-use crate::id::{Boot, NodeId};
+use crate::id::{Boot, NodeId, SessionId};
 use crate::node::io::Identity;
 use crate::node::peers::message::{Hello, Message};
 use crate::node::replica::{Admitted, Known};
@@ -104,6 +104,27 @@ impl Links {
             ));
         }
         None
+    }
+
+    /// Returns the half-open session of the node that the sender of `hello` has replaced. This node
+    /// has connected to its address, and another one with its name has answered from its machine.
+    pub(super) fn session_of_predecessor(
+        &self,
+        session: SessionId,
+        hello: &Hello,
+    ) -> Option<SessionId> {
+        let entry = self.sessions.get(&session).filter(|it| it.peer.is_none())?;
+        let dial = self.dials.get(&entry.dialed?)?;
+        // Several servers can answer behind the proxy of an agent that dials out.
+        if self.me.dials_out || dial.addr != hello.peer_addr || self.stranger(hello).is_some() {
+            return None;
+        }
+        let is_replaced =
+            |it: &Hello| it.id != hello.id && it.name == hello.name && it.peer_addr == dial.addr;
+        let ip = entry.remote.addr.ip();
+        let replaced = self.peers.values().filter(|peer| is_replaced(&peer.hello));
+        let mut sessions = replaced.filter_map(|peer| peer.session);
+        sessions.find(|old| self.sessions.get(old).is_some_and(|it| it.remote.addr.ip() == ip))
     }
 
     /// Checks whether a live node has the name in a Hello.

@@ -401,3 +401,27 @@ fn a_rejected_namesake_is_reported_only_while_both_nodes_live() {
         assert_eq!(links.namesakes(at(12)).len(), 1, "an idle agent sends nothing");
     }
 }
+
+#[test]
+fn new_node_that_answers_at_the_address_of_its_namesake_ends_the_half_open_session() {
+    let old = hello("a", 1, 1);
+    let (incarnation, id) = (Incarnation(2), NodeId::derive(&old.name, Incarnation(2)));
+    let wiped = Hello { incarnation, id, ..hello("a", 1, 2) };
+    for (new, is_dialed, takes_over) in [
+        (wiped.clone(), true, true),
+        (wiped.clone(), false, false),
+        (Hello { peer_addr: "other:6868".to_owned(), ..wiped.clone() }, true, false),
+        (Hello { cluster: Some(ClusterId(8)), ..wiped.clone() }, true, false),
+    ] {
+        let (now, mut events) = (Mono::from_micros(1), Vec::new());
+        let mut links = Links::new(hello("b", 1, 9), BTreeMap::new(), 1);
+        links.on_connected(now, SessionId(1), None, somebody());
+        links.on_hello(now, SessionId(1), old.clone(), &|_| Known::default(), &mut Vec::new());
+        links.want(now, BTreeMap::from([(id, new.peer_addr.clone())]));
+        links.on_timeout(now);
+        links.on_connected(now, SessionId(2), is_dialed.then_some(DialId(1)), somebody());
+        links.on_hello(now, SessionId(2), new, &|_| Known::default(), &mut events);
+        assert_eq!(is_up(&events), takes_over, "{events:?}");
+        assert_eq!(links.session_of(old.id).is_none(), takes_over);
+    }
+}
