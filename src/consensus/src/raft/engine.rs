@@ -158,9 +158,9 @@ pub(crate) struct Upkeep {
     pub(super) history_until: Mono,
     /// Whether the disk is full. The driver deals with that.
     pub(super) is_disk_full: bool,
-    /// The session, sender and request of the last snapshot that was dropped without an answer,
-    /// because it could not be written. The answer is sent when the disk has room again.
-    pub(super) unanswered_snapshot: Option<(u64, NodeId, RpcId)>,
+    /// For each sender, the session and request of its last snapshot that was dropped without an
+    /// answer, because it could not be written. The answers are sent when the disk has room again.
+    pub(super) unanswered_snapshots: BTreeMap<NodeId, (u64, RpcId)>,
     /// Earliest time of the next attempt to complete a joint membership.
     pub(super) next_joint_retry: Mono,
     /// Whether openraft's heartbeat timer is stopped, because there is no other server.

@@ -196,8 +196,8 @@ impl<M: Machine> Engine<M> {
         if let Err(reason) = result {
             // Without an answer the sender waits for a while before it tries again, which is right
             // for a full disk.
-            self.upkeep.unanswered_snapshot =
-                incoming.sender().map(|it| (it.session, it.peer, it.rpc));
+            let sender = incoming.sender().map(|it| (it.peer, (it.session, it.rpc)));
+            self.upkeep.unanswered_snapshots.extend(sender);
             tracing::warn!(reason, "cannot write a received snapshot");
             self.drop_incoming();
             return;

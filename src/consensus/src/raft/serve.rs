@@ -88,7 +88,7 @@ impl<M: Machine> Engine<M> {
                 if let Message::SnapshotBegin { rpc, .. } | Message::SnapshotChunk { rpc, .. } =
                     message
                 {
-                    self.upkeep.unanswered_snapshot = Some((session, peer, rpc));
+                    self.upkeep.unanswered_snapshots.insert(peer, (session, rpc));
                 }
             }
         } else if self.held.len() < HELD_MAX {

@@ -116,7 +116,7 @@ impl<M: Machine> Engine<M> {
         self.upkeep.is_disk_full = false;
         // A snapshot was dropped without an answer while the disk was full. The quorum may need
         // this server, so the sender should try again now and not wait for its timeout.
-        if let Some((session, peer, rpc)) = self.upkeep.unanswered_snapshot.take() {
+        for (peer, (session, rpc)) in std::mem::take(&mut self.upkeep.unanswered_snapshots) {
             self.net.send_in(session, peer, Message::SnapshotReply { rpc, installed: None });
         }
     }

@@ -84,6 +84,23 @@ fn leader_is_not_blamed_for_the_gap_after_a_dropped_chunk() {
 }
 
 #[test]
+fn each_sender_of_a_dropped_snapshot_is_answered_when_the_disk_has_room() {
+    let mut follower = Follower::boot();
+    follower.receive(PEER, heartbeat(leader(1, PEER)));
+    follower.engine.on_disk_full();
+    // The message of the deposed leader arrives last.
+    for vote in [leader(2, id(3)), leader(1, PEER)] {
+        let [(sender, begin), _] = transfer(vote);
+        follower.receive(sender, begin);
+    }
+    follower.sent.clear();
+    follower.engine.on_disk_free();
+    follower.sync();
+    let is_refusal = |it: &&Message| matches!(it, Message::SnapshotReply { installed: None, .. });
+    assert_eq!(follower.sent.iter().filter(is_refusal).count(), 2);
+}
+
+#[test]
 fn with_a_full_disk_only_a_leader_counts_as_heard() {
     let mut follower = Follower::boot();
     follower.receive(PEER, heartbeat(leader(1, PEER)));
