@@ -159,6 +159,14 @@ impl Queue {
         Some(command)
     }
 
+    /// Takes the first request of another server, ahead of its turn.
+    pub(super) fn pop_request_of_peer(&self) -> Option<RepairTask> {
+        let mut inner = self.lock();
+        let is_request = |it: &Command| matches!(it, Command::Repair(RepairTask::Serve(..)));
+        let at = inner.commands.iter().position(is_request)?;
+        if let Command::Repair(task) = inner.commands.remove(at)? { Some(task) } else { None }
+    }
+
     /// Waits for a command, at most for `patience` if it is set.
     pub(super) fn wait(&self, patience: Option<Duration>) -> Next {
         let mut inner = self.lock();

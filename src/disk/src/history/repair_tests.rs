@@ -128,3 +128,26 @@ fn changes_wait_for_a_transfer_and_a_snapshot_only_interrupts_it() {
     // Twice a first block, four of records, and a last one.
     assert_eq!((own, steps), (whole, 7));
 }
+
+#[test]
+fn server_with_a_full_volume_offers_the_history_that_it_has() {
+    let [mut own, mut full] = [(); 2].map(|()| Server::start(&MemoryFs::default()));
+    (1..=3).for_each(|claim| full.add(claim));
+    full.worker.on_idle(Duration::ZERO).unwrap();
+    let path = files::path_in(&full.fs.path("/data"));
+    let fs = full.fs.clone();
+    let resize = |len| fs.set_faults(Faults { capacity: Some(len), ..Faults::default() });
+    resize(1 << 30);
+    resize((1 << 30) - path.free_space().unwrap() + 1);
+    full.add(4);
+    assert_eq!(full.worker.store().rows(), 3, "the change waits for room");
+    own.add(3);
+    own.perform(RepairTask::DistrustHistory);
+    let mut wanted = own.fetch(&mut full, None);
+    for _ in 0..10 {
+        if wanted != Wanted::Nothing {
+            wanted = own.fetch(&mut full, Some(wanted));
+        }
+    }
+    assert_eq!((own.worker.store().rows(), own.worker.store().gap().is_empty()), (3, true));
+}

@@ -371,7 +371,7 @@ impl Worker {
     }
 
     /// Returns whether the disk has space for `command`. If not, reads are answered from the store
-    /// and the held changes.
+    /// and the held changes, and other servers get what the store has.
     fn fits(&mut self, command: &Command) -> Result<bool, HistoryError> {
         let changes = match command {
             Command::Apply { changes, .. } => &changes[..],
@@ -387,6 +387,9 @@ impl Worker {
         };
         let Room::Short(reason) = self.look_for_room(len_of(changes))? else { return Ok(true) };
         self.read_ahead(changes, Some(&format!("the disk is full: {reason}")))?;
+        while let Some(task) = self.queue.pop_request_of_peer() {
+            self.perform(&task)?;
+        }
         Ok(false)
     }
 
