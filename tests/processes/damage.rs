@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -12,7 +12,7 @@ use redb::ReadableTable;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, wait};
+use crate::cluster::{Cluster, Role, wait};
 use crate::lives::{data, id, job, replaced};
 use crate::lost_files::{assert_has, exit_code, files, fill_history};
 
@@ -182,6 +182,20 @@ fn histories_with_different_damage_are_merged_and_a_common_gap_is_reported() {
     assert_eq!([0, 1, 2].map(|node| id(&cluster, node)), ids);
     cluster.post(0, "/v1/jobs/marked-0/run", "");
     wait("a new run", || (read(&cluster, 1, &path(0))[0]["success"] == true).then_some(()));
+
+    // A new server does not make the others wait for an absent voter again, which takes 30 s.
+    cluster.kill(2);
+    let (new, join) = (cluster.add("s3", Role::Server), cluster.addr_of(0).to_string());
+    cluster.nodes[new]
+        .args
+        .extend(FLAGS.into_iter().chain(["--retry-join", &join]).map(String::from));
+    cluster.spawn(new);
+    wait("its state", || cluster.get(new, "/v1/jobs/marked-1?stale").filter(|it| it.status == 200));
+    // The others look for new sources twice a second.
+    std::thread::sleep(Duration::from_secs(1));
+    let begun = Instant::now();
+    assert_eq!(read(&cluster, 0, &path(1)), marked[1]);
+    assert!(begun.elapsed() < Duration::from_secs(8), "{:?}", begun.elapsed());
 }
 
 #[test]

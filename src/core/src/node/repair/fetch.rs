@@ -47,6 +47,8 @@ pub(super) struct Fetch {
     interrupted: Option<NodeId>,
     /// Since when no server with whole data is connected.
     alone_since: Option<Mono>,
+    /// Whether the present gap has been final. Absent voters are not awaited again then.
+    was_final: bool,
     /// The time at which the search continues; `None` while nothing is missing.
     pub(super) due: Option<Mono>,
     /// The rules for snapshots that the engine knows.
@@ -104,6 +106,7 @@ impl Repair {
         self.health.has_gap = has_gap;
         self.accept_gap(false);
         self.fetch.asked.clear();
+        self.fetch.was_final = false;
     }
 
     pub(super) fn run_fetch(&mut self, now: Mono, peers: &Peers, replica: &Replica) {
@@ -150,7 +153,11 @@ impl Repair {
     fn search(&mut self, now: Mono, peers: &Peers, replica: &Replica) {
         let (fetch, needs_snapshot, raft) =
             (&mut self.fetch, self.health.lacks_snapshot, replica.raft());
-        let servers = || linked_servers(peers);
+        // Each transfer stops the reads of the history. So a final gap is not opened again for a
+        // new server that has no entries yet. One of 0.7.0 gets a snapshot only after it was asked.
+        let was_final = fetch.was_final;
+        let is_new = |it: &Hello| it.footing.last.is_none() && merges(peers, it.id);
+        let servers = || linked_servers(peers).filter(move |it| !(was_final && is_new(it)));
         let sources = |has_gap: bool| {
             let able = servers()
                 .filter_map(|it| Some((it.id, it.storage?)))
@@ -164,7 +171,8 @@ impl Repair {
         let has_waited = fetch.alone_since.is_some_and(|since| now >= since + PATIENCE);
         let knows_all = raft.voters.iter().all(|id| *id == peers.id() || partial.contains(id));
         // A whole copy is better than a merge, and may be on a voter that is about to connect.
-        let gives_up = chosen.is_empty() && raft.leader.is_some() && (knows_all || has_waited);
+        let awaits_nobody = knows_all || has_waited || was_final;
+        let gives_up = chosen.is_empty() && raft.leader.is_some() && awaits_nobody;
         if gives_up {
             let is_open = |id: &NodeId| fetch.asked.get(id) != Some(&Asked::Merged);
             chosen.extend(partial.into_iter().filter(is_open));
@@ -194,6 +202,7 @@ impl Repair {
     }
 
     fn accept_gap(&mut self, is_final: bool) {
+        self.fetch.was_final |= is_final;
         if std::mem::replace(&mut self.health.is_gap_final, is_final) != is_final {
             self.task(RepairTask::AcceptGap(is_final));
         }
