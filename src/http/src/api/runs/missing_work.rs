@@ -137,9 +137,13 @@ pub(crate) async fn plan_time(
     }
     let (given, terms) = (options.params.clone(), terms_of(asked));
     let is_named = asked.params.flag("whole");
+    let passes_active = is_forced || job.spec.concurrency == Concurrency::Replace;
     let planned = compute(move || {
         let work = if is_named { Ok(None) } else { past.of_time(time, &given, &terms) };
-        (work, past.whole(time, &given, &terms).map(drop))
+        match past.whole(time, &given, &terms) {
+            Err(RepeatError::Active) if passes_active => (work, Ok(())),
+            whole => (work, whole.map(drop)),
+        }
     });
     let work = match planned.await.expect("a plan only reads") {
         // `?again` asks for a whole run, but does not say that the user knows of finished work.
@@ -153,11 +157,7 @@ pub(crate) async fn plan_time(
             let warning = "this time was done before, and runs again";
             return Ok(whole.map(|()| Some(warning.to_owned()))?);
         }
-        (Err(RepeatError::Active), whole)
-            if is_forced || job.spec.concurrency == Concurrency::Replace =>
-        {
-            return Ok(whole.map(|()| None)?);
-        }
+        (Err(RepeatError::Active), whole) if passes_active => return Ok(whole.map(|()| None)?),
         (Err(why), Ok(())) => {
             return Err(ApiError::Conflict(format!("{why}. To run all of it: --whole")));
         }

@@ -149,7 +149,8 @@ impl Past {
     /// Returns a run with all work of a time, and with all its child jobs.
     ///
     /// # Errors
-    /// If some of that is lost, and the terms do not include it.
+    /// If the terms do not include lost work, and some of that is lost or can still get lost. The
+    /// latter is [`RepeatError::Active`].
     pub fn whole(&self, time: Wall, given: &Values, terms: &Terms) -> Result<Work, RepeatError> {
         let (accounts, named) = self.accounts_with(given)?;
         self.whole_of(&accounts.with_records(time, &named), terms)
@@ -157,7 +158,15 @@ impl Past {
 
     pub(crate) fn whole_of(&self, time: &TimeRecords, terms: &Terms) -> Result<Work, RepeatError> {
         let work = Work::whole(&self.state, &self.job, time, terms).complete()?;
-        self.check_lost_children(time.account.time, terms).map(|()| work)
+        let time = time.account.time;
+        self.check_lost_children(time, terms)?;
+        // An active run can lose its work after this check.
+        let followers = self.followed.get(&time).into_iter().flat_map(BTreeMap::keys);
+        let mut jobs = followers.filter_map(|it| self.state.job(it)).map(|it| &**it);
+        let is_active = self.state.is_at_work(&self.job, time)
+            || self.is_late(time)
+            || jobs.any(|job| self.state.is_at_work(job, time));
+        if is_active && !terms.includes_lost { Err(RepeatError::Active) } else { Ok(work) }
     }
 
     /// Checks that no lost job would follow a run that spares none of its children.

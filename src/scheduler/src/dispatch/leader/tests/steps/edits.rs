@@ -176,6 +176,58 @@ fn no_way_to_ask_for_everything_includes_lost_work() {
     }
 }
 
+/// Returns whether a whole run of the night is accepted without and with consent to lost work.
+fn accepts_whole(cluster: &Cluster) -> [bool; 2] {
+    let (at, given) = (time(NIGHT), Values::new());
+    [false, true].map(|lost| cluster.past((at, at)).whole(at, &given, &Terms::new(lost)).is_ok())
+}
+
+#[test]
+fn whole_run_needs_consent_while_the_job_or_its_child_can_lose_work() {
+    let mut cluster = night(&[daily("job", 13), child("next", &["job"])]);
+    for active in ["job", "next"] {
+        assert_eq!(accepts_whole(&cluster), [false, true], "{active}");
+        cluster.succeed(active);
+    }
+    assert_eq!(accepts_whole(&cluster), [true, true]);
+}
+
+#[test]
+fn whole_run_needs_consent_for_the_lost_work_of_a_run_with_other_values() {
+    for outcome in [Outcome::Failed, Outcome::Lost] {
+        let mut job = daily("job", 13);
+        job["params"] = json!({ "mode": "old" });
+        let mut cluster = night(&[job]);
+        cluster.succeed("job");
+        cluster.ask(&json!({ "for": NIGHT, "params": { "mode": "new" } }));
+        assert_eq!(cluster.finish(|_| outcome), ["job"]);
+        assert_eq!(accepts_whole(&cluster), [outcome != Outcome::Lost, true]);
+    }
+}
+
+#[test]
+fn work_that_is_lost_beside_a_newer_run_needs_consent() {
+    for overlaps in [false, true] {
+        let mut cluster = night(&[with_steps(json!([{ "name": "pay" }]))]);
+        let execution = cluster.running.remove(0).0.execution;
+        let lose = |cluster: &mut Cluster| {
+            let result = RunResult::new(Outcome::Lost, String::new());
+            cluster.apply(Command::Finished { execution, result });
+        };
+        if !overlaps {
+            lose(&mut cluster);
+        }
+        cluster.pass(Duration::from_secs(1));
+        cluster.ask(&json!({ "for": NIGHT, "force": true }));
+        cluster.pass(Duration::from_secs(1));
+        if overlaps {
+            lose(&mut cluster);
+        }
+        cluster.fail("pay");
+        assert_eq!(accepts_whole(&cluster), [!overlaps, true]);
+    }
+}
+
 #[test]
 fn night_without_steps_keeps_its_time_and_its_date_after_a_new_zone() {
     for command in ["rerun", "backfill", "run --for"] {
