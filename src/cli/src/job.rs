@@ -252,6 +252,7 @@ pub(crate) fn run(
             }
             let done = client.change(&Method::POST, &["v1", "jobs", job, "done"], Some(&body))?;
             client.show(&done, || format!("{} of {job} is marked as done\n", text(&done, "time")));
+            warn(&done);
             Ok(())
         }
         JobCommand::Backfill(args) => backfill::create(args, client),

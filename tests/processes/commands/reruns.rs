@@ -106,7 +106,14 @@ fn a_child_is_repaired_alone_and_never_gets_an_empty_result() {
     let mark = "job mark-done fetch --for 2026-01-01 --note copied";
     let refusal = nights.check(mark, 1, &[]);
     assert!(refusal.contains("--result"), "{refusal}");
-    nights.check(&format!("{mark} --result file=a.csv"), 0, &["load a.csv"]);
+    assert_eq!(nights.check(&format!("{mark} --result file=a.csv"), 0, &["load a.csv"]), "");
+
+    nights.check(&backfill("2024-01-01"), 1, &["fetch"]);
+    nights.shell.say(&["job", "clear-history", "load"]);
+    let mark = "job mark-done fetch --for 2024-01-01 --note copied --result file=b.csv";
+    let warning = nights.check(mark, 0, &[]);
+    let advice = warning.split_once("use cronclave ").expect("it warns").1;
+    nights.check(advice.trim(), 0, &["load"]);
 }
 
 #[test]

@@ -10,14 +10,17 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::node::request::Write;
 use cronclave_jobs::history::query::Select;
+use cronclave_jobs::model::access::Role;
+use cronclave_jobs::model::options::RunOn;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::missing_work::Terms;
 use cronclave_scheduler::dispatch::run_times::period;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::planning::reruns::Selection;
 use cronclave_scheduler::planning::reruns::marks::{Decision, NOTE_LEN_MAX};
+use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::Reject;
-use cronclave_scheduler::state::run_command::RunCommand;
+use cronclave_scheduler::state::run_command::{MarkDone, RunCommand};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -70,6 +73,9 @@ pub(crate) struct MarkedTime {
     job: String,
     /// The scheduled time.
     time: String,
+    /// The child jobs that do not follow although no record shows that they have run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// `POST /v1/jobs/:job/done`: marks a scheduled time as done, or with `?dry_run` only finds it.
@@ -111,8 +117,10 @@ pub(crate) async fn time(
         let (time, job) = (mark.request.time.unwrap_or_default(), find(&view.state, &name)?);
         let past = missing_work::read_time(&asked, &view.state, job, time).await?;
         Arc::make_mut(&mut mark.request).spared = past.followers(time);
-        let time = time.to_string();
-        let answer = asked.answer(StatusCode::OK, &MarkedTime { job: name.to_string(), time });
+        let (time, warnings) =
+            (time.to_string(), left_behind(&view.state, &asked.caller.role, &mark));
+        let marked = MarkedTime { job: name.to_string(), time, warnings };
+        let answer = asked.answer(StatusCode::OK, &marked);
         if asked.params.flag("dry_run") {
             return Ok(answer);
         }
@@ -124,6 +132,22 @@ pub(crate) async fn time(
         }
     }
     Err(ApiError::Conflict("the job or its runs have changed meanwhile: try again".to_owned()))
+}
+
+/// Returns a warning for each child that neither follows a mark nor is known to have run. The
+/// history may have deleted its record, so it is not started.
+fn left_behind(state: &State, role: &Role, mark: &MarkDone) -> Vec<String> {
+    let time = mark.request.time.unwrap_or_default();
+    let children = mark.decided.iter().filter(|it| !mark.request.spared.contains(it));
+    let children = children.filter_map(|it| state.job(it)).map(|it| &it.spec);
+    let warning = |job: &JobName| {
+        format!(
+            "the child job {job} does not follow, because no record shows that it was skipped for \
+             this time: if it has not run, use cronclave job run {job} --for {time}"
+        )
+    };
+    let children = children.filter(|it| role.covers(it) && it.rules().run_on == RunOn::Success);
+    children.map(|it| warning(&it.name)).collect()
 }
 
 /// `POST /v1/jobs/:job/runs/:run/steps/:step/done`: marks a failed step as done, and runs the steps
