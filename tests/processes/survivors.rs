@@ -141,8 +141,10 @@ fn run_of_a_deleted_job_is_shown_and_given_up() {
         Some(cluster.get(0, "/v1/busy")?.json()[0]["id"].as_str()?.to_owned())
     });
     run(&cluster, "job delete a --yes");
-    let said = run(&cluster, &format!("run cancel {id}"));
-    assert!(said.starts_with("cancelling"), "{said}");
+    for cancel in [format!("job cancel a run-{id}"), format!("run cancel {id}")] {
+        let said = run(&cluster, &cancel);
+        assert!(said.starts_with("cancelling"), "{cancel}: {said}");
+    }
     wait("the problem", || problem(&cluster, "process_survives"));
     let said = run(&cluster, &format!("run show {id} --job a"));
     assert!(said.contains(&format!("cannot end process {}", process.pid)), "{said}");

@@ -404,7 +404,9 @@ fn cancel(
     // An execution that has just ended may have left a retry, so the run is listed again.
     let mut has_changed = true;
     while std::mem::take(&mut has_changed) {
-        let mut active = executions::named(client, job, id)?;
+        let active = executions::named(client, job, id);
+        let mut active =
+            active.or_else(|error| executions::of_run(client, job, id).ok_or(error))?;
         let is_open = active.iter().any(|row| row["step"].is_null() && executions::is_active(row));
         // A lost execution may still run, also when its run has ended.
         active.retain(|row| executions::is_active(row) || row["outcome"] == "lost");

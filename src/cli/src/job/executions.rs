@@ -55,6 +55,13 @@ pub(super) fn named(client: &ClusterClient, job: &str, id: &str) -> Result<Vec<V
     Ok(found)
 }
 
+/// Returns the executions of a run that belong to no step. Unlike the history, this also has those
+/// that are still active after their job was deleted.
+pub(super) fn of_run(client: &ClusterClient, job: &str, id: &str) -> Option<Vec<Value>> {
+    let mut run = client.get(&["v1", "jobs", job, "runs", id], &[]).ok()?;
+    run.get_mut("executions")?.as_array_mut().map(std::mem::take)
+}
+
 /// Returns whether an execution has not ended.
 pub(super) fn is_active(row: &Value) -> bool {
     matches!(row["outcome"].as_str(), Some("waiting" | "claimed" | "running"))
