@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, wait};
 
+mod backups;
 mod first_job;
 mod jobs;
 mod reruns;

@@ -17,7 +17,7 @@ use cronclave_jobs::backup::lacks_expelled_agents;
 use cronclave_process::exit::ExitError;
 use hyper::body::{Body, Frame};
 use reqwest::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::backup_files::{Directory, read_back};
 use crate::cluster_client::{ClusterClient, plain, table, text};
@@ -112,6 +112,7 @@ pub(crate) fn backup(args: &BackupArgs, client: &ClusterClient) -> Result<(), Ex
     if is_file {
         // The backups of scripts have to work as ever, also with older servers.
         let _ = record(&received, client);
+        client.show(&received.summary(&args.file, 0), String::new);
     }
     Ok(())
 }
@@ -130,7 +131,11 @@ fn into_directory(
     if let Err(error) = record(&received, client) {
         crate::complain(&format!("warning: status does not count this backup: {error}\n"));
     }
-    let Some(keep) = args.keep else { return Ok(()) };
+    let show = |deleted| client.show(&received.summary(&dir.path_of(&name), deleted), String::new);
+    let Some(keep) = args.keep else {
+        show(0);
+        return Ok(());
+    };
     if lacks_expelled_agents(&received.missing) {
         let text = "older backups stay: --keep needs the role admin for the whole cluster";
         return Err(ExitError::Environment(text.to_owned()));
@@ -147,6 +152,7 @@ fn into_directory(
             counted(deleted, "older backup", "older backups")
         ));
     }
+    show(deleted);
     Ok(())
 }
 
@@ -172,6 +178,12 @@ struct Received {
 }
 
 impl Received {
+    /// Returns the result for `--json`. `deleted` is the number of older backups that are gone.
+    fn summary(&self, path: &Path, deleted: usize) -> Value {
+        let file = path.display().to_string();
+        json!({ "file": file, "bytes": self.len, "missing": self.missing, "deleted": deleted })
+    }
+
     fn report(&self, path: &Path) {
         let (shown, len, lacks) = (path.display(), self.len, lacks(&self.missing));
         crate::complain(&format!("backup written to {shown} ({len} bytes)\n{lacks}"));
