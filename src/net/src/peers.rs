@@ -575,6 +575,7 @@ async fn receive(shared: Arc<Shared>, gossip: Arc<UdpSocket>) {
                 let bytes = Bytes::copy_from_slice(&buffer[..len]);
                 if let Some(bytes) = shared.trust.open_seal(bytes) {
                     shared.trust.understood(from);
+                    shared.trust.note_replaced_node(from, &buffer[..len], &bytes);
                     shared.report(NetEvent::Datagram { from, bytes }).await;
                 } else if let Some(notice) = shared.reject_datagram(from, &buffer[..len]) {
                     // A lost notice is sent again for the next datagram.
@@ -591,6 +592,10 @@ async fn receive(shared: Arc<Shared>, gossip: Arc<UdpSocket>) {
 
 async fn send_datagrams(shared: Arc<Shared>, gossip: Arc<UdpSocket>, mut outgoing: Datagrams) {
     while let Some(Some((to, bytes))) = outgoing.recv().await {
+        // The copy goes first, so that its receiver still reports the different keys.
+        if let Some(copy) = shared.trust.seal_for_replaced_node(to, &bytes) {
+            let _ = gossip.send_to(&copy, to).await;
+        }
         if gossip.send_to(&shared.trust.seal(bytes), to).await.is_err() {
             shared.datagrams_dropped.fetch_add(1, Ordering::Relaxed);
         }

@@ -18,6 +18,7 @@
 //! | `authority`, `node_keys`, `key_files` | keys: how they are derived, held and stored |
 //! | `join_token`, `join_messages`, `applicant`, `issuer` | how a node gets its certificate |
 //! | `rotation`, `early_key` | how a node gets the other key of a rotation |
+//! | `replaced_nodes` | how a replaced cluster with an older key finds its successor |
 //! | the others | what keys protect: sessions, gossip, secrets, names |
 
 mod applicant;
@@ -35,6 +36,7 @@ mod node_keys;
 mod node_names;
 mod peer_stream;
 mod peer_tls;
+mod replaced_nodes;
 mod rotation;
 mod secret_encryption;
 
@@ -79,6 +81,7 @@ use self::node_keys::{NodeKeys, read_tls};
 use self::node_names::NodeNames;
 pub(crate) use self::peer_stream::{Caller, HANDSHAKE, Wire};
 use self::peer_tls::Tls;
+use self::replaced_nodes::ReplacedNodes;
 pub use self::secret_encryption::Vault;
 use crate::tunnel::Dialer;
 
@@ -234,6 +237,7 @@ pub struct Trust {
     /// The node whose state decides about applicants. Without one, their signatures decide.
     node: OnceLock<Client>,
     mismatches: Mismatches,
+    replaced_nodes: ReplacedNodes,
     vault: Option<Vault>,
     /// Tokens and roles of the cluster, which also say whose certificates are no longer accepted.
     access: RwLock<Arc<Access>>,

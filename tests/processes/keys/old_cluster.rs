@@ -5,8 +5,8 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::lockouts::{await_text, start, start_with_key, wipe};
-use super::{OLD_KEY, assert_has, assert_works, run};
-use crate::cluster::{Cluster, lines, wait};
+use super::{NEW_KEY, OLD_KEY, assert_has, assert_works, run};
+use crate::cluster::{Cluster, Role, lines, wait};
 
 /// Saves a job on the agent, which notes its start and runs until the file `end` exists.
 fn save(cluster: &Cluster, name: &str, lease: Option<&str>) {
@@ -85,4 +85,24 @@ fn replaced_servers_stand_down_and_give_the_advice_of_their_successor() {
     }
     cluster.settle(3, 0);
     assert_works(cluster, "s2");
+}
+
+#[test]
+fn replaced_server_stands_down_for_a_successor_that_has_its_key_as_the_second_one() {
+    let cluster = &mut start(1, 0);
+    run(cluster, 0, "backup ../saved").unwrap();
+    cluster.kill(0);
+    let new = cluster.add("s1", Role::Server);
+    let flags = ["--bootstrap-expect=1".to_owned(), format!("--encrypt-also={OLD_KEY}")];
+    cluster.nodes[new].args.extend(flags);
+    start_with_key(cluster, new, NEW_KEY);
+    wait("the restore", || run(cluster, new, "restore ../saved").ok());
+    let join = format!("--retry-join={}", cluster.addr_of(new));
+    cluster.nodes[0].args.push(join);
+    cluster.spawn(0);
+    wait("the advice", || {
+        remedy(cluster, 0).filter(|it| remedy(cluster, new).as_ref() == Some(it))
+    });
+    wait("no leader", || run(cluster, 0, "status").err().filter(|it| it.contains("no leader")));
+    run(cluster, new, "status").unwrap();
 }

@@ -174,6 +174,12 @@ pub(super) fn unwrap(bytes: &[u8]) -> Result<(Option<ClusterId>, &[u8]), Datagra
     Ok(((cluster != ClusterId(0)).then_some(cluster), message))
 }
 
+/// Returns the cluster of the sender of any datagram, if it has one.
+#[doc(hidden)]
+pub fn cluster_of(bytes: &[u8]) -> Option<ClusterId> {
+    unwrap(bytes).map_or_else(|_| Some(unwrap_holdings(bytes)?.0), |(cluster, _)| cluster)
+}
+
 /// Returns a datagram that reports the data of a node in `cluster`.
 pub(super) fn wrap_holdings(cluster: ClusterId, holdings: &Holdings) -> Bytes {
     let mut bytes = BytesMut::new();

@@ -12,8 +12,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, TlsStream};
 
 use super::issuer::Applicant;
-use super::peer_tls::{JOIN, Tls, connect};
-use super::{Stance, Trust};
+use super::peer_tls::{JOIN, Tls, connect, connect_to, host_of};
+use super::{Role, Stance, Trust};
 use crate::tls::Connection;
 use crate::tunnel::Channel;
 
@@ -160,7 +160,9 @@ impl Trust {
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
             return Ok(Caller::Applicant(Applicant { stream: Box::new(stream), shown }));
         }
-        let stream = begun.into_stream(Arc::clone(&tls.server)).await.map_err(failed)?;
+        let for_replaced = self.tls_for_replaced_server(hello.server_name());
+        let config = for_replaced.map_or_else(|| Arc::clone(&tls.server), |it| it.server);
+        let stream = begun.into_stream(config).await.map_err(failed)?;
         let (_, session) = stream.get_ref();
         let identity = tls.identity(session.peer_certificates())?;
         if session.peer_certificates().is_none() {
@@ -178,7 +180,13 @@ impl Trust {
         stream.set_nodelay(true).map_err(|error| error.to_string())?;
         let tls = self.tls().filter(|_| self.stance != Stance::Accept);
         let Some(tls) = tls else { return Ok((Wire::Plain(stream), None)) };
-        let stream = connect(Arc::clone(&tls.client), stream).await;
+        // A server names its key, so that a successor with a newer one can prove itself.
+        let is_server = self.local.as_ref().is_some_and(|it| it.role == Role::Server);
+        let (config, set) = (Arc::clone(&tls.client), self.keys().set);
+        let stream = match set {
+            Some(set) if is_server => connect_to(host_of(set.in_use), config, stream).await,
+            Some(_) | None => connect(config, stream).await,
+        };
         let stream = stream.map_err(|error| format!("TLS: {error}"))?;
         let identity = tls.identity(stream.get_ref().1.peer_certificates())?;
         identity

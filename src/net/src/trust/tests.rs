@@ -389,3 +389,24 @@ async fn only_the_next_key_gets_the_one_in_use() {
         assert_eq!(node.has_only_configured_key(), !gets_it);
     }
 }
+
+#[tokio::test]
+async fn only_a_replaced_cluster_is_answered_with_the_second_key() {
+    use cronclave_core::id::ClusterId;
+
+    let old = keyed(b"old", Stance::Require, "old", Role::Server).await;
+    let (dir, second) = (tempfile::tempdir().unwrap(), SecondKey(b"old".to_vec()));
+    let (config, own) = (by_key(b"new", Stance::Require), name("new"));
+    let new = Trust::open_with(&config, Some(&second), dir.path(), &own, Role::Server).await;
+    let (new, mut access) = (new.unwrap(), Access::default());
+    access.predecessors.add(ClusterId(7), None);
+    new.learn(&Arc::new(access));
+    let addr = "127.0.0.1:1".parse().unwrap();
+    for (cluster, is_answered) in [(8, false), (7, true), (8, false)] {
+        let gossip = Bytes::from(vec![0xc1, cluster, 0, 0, 0, 0, 0, 0, 0]);
+        new.note_replaced_node(addr, &old.seal(gossip.clone()), &gossip);
+        let answer = new.seal_for_replaced_node(addr, b"news").and_then(|it| old.open_seal(it));
+        assert_eq!(answer.is_some(), is_answered);
+        assert_eq!(meet(&old, &new).await.0.ok().flatten(), is_answered.then(|| is("new", true)));
+    }
+}
