@@ -341,7 +341,7 @@ settings! {
     /// 16, 24 or 32 bytes in base64, as in Dkron. `cronclave keygen` prints one.
     encrypt: EncryptionKey, is_secret = true;
     /// Second key that this node accepts while the cluster changes its key.
-    /// The node decrypts with it, and never encrypts with it. See security.md.
+    /// The node decrypts with it, and encrypts with it only for a replaced cluster. See keys.md.
     encrypt_also: EncryptionKey, is_secret = true;
     /// accept, send or require: steps for encrypting a running cluster.
     /// accept: accepts plain and encrypted traffic, and sends plain. send: accepts both, and sends

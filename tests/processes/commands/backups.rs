@@ -11,21 +11,21 @@ use crate::cluster::Cluster;
 fn backup_prints_json_and_only_an_admin_deletes_older_ones() {
     let cluster = Cluster::start(1, 0);
     let (shell, dir) = (Shell { addr: cluster.url(0, "") }, cluster.path("backups"));
-    let [admin, editor] = ["admin", "editor"].map(|role| cluster.path(role).display().to_string());
-    fs::write(&admin, shell.say(&["token", "create", "ada", "--role", "admin"])).unwrap();
-    let create = ["token", "create", "bob", "--role", "editor", "--token-file", &admin];
-    fs::write(&editor, shell.say(&create)).unwrap();
+    let admin = shell.say(&["token", "create", "ada", "--role", "admin"]).trim().to_owned();
+    let token =
+        |name, role| shell.say(&["token", "create", name, "--role", role, "--token", &admin]);
+    let editor = token("bob", "editor").trim().to_owned();
     let backup = ["backup", "--dir", dir.to_str().unwrap(), "--keep", "1", "--json"];
 
-    let said = shell.say(&[&backup[..], &["--token-file", &admin]].concat());
+    let said = shell.say(&[&backup[..], &["--token", &admin]].concat());
     let said: Value = serde_json::from_str(&said).unwrap();
     let file = said["file"].as_str().unwrap();
     let len = fs::metadata(file).unwrap().len();
     assert_eq!(said, json!({ "file": file, "bytes": len, "missing": [], "deleted": 0 }));
 
     // Another entry gives the next backup another name within the same second.
-    shell.say(&["token", "create", "eve", "--role", "viewer", "--token-file", &admin]);
-    let refusal = shell.fail(&[&backup[..], &["--token-file", &editor]].concat(), 1);
+    token("eve", "viewer");
+    let refusal = shell.fail(&[&backup[..], &["--token", &editor]].concat(), 1);
     assert!(refusal.contains("--keep needs the role admin"), "{refusal}");
     assert_eq!((fs::read_dir(&dir).unwrap().count(), fs::exists(file).unwrap()), (2, true));
 }
