@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::authority::{Authority, Role, fingerprint_of, id_of};
-use super::join_messages::{Ask, Given, PATIENCE, hear, is_key_retired, is_undecided, say};
+use super::join_messages::{Ask, JoinGrant, PATIENCE, hear, is_key_retired, is_undecided, say};
 use super::join_token::JoinToken;
 use super::key_files::HeldKeys;
 use super::node_keys::NodeKeys;
@@ -105,7 +105,7 @@ impl Local {
         token: &JoinToken,
         servers: &[String],
         hosts: &[String],
-    ) -> Result<Given, TrustError> {
+    ) -> Result<JoinGrant, TrustError> {
         if self.role != token.role() {
             return Err(TrustError::Refused(String::from(match self.role {
                 Role::Server => {
@@ -130,7 +130,7 @@ impl Local {
         application: &Application,
         servers: &[String],
         hosts: &[String],
-    ) -> Result<Given, TrustError> {
+    ) -> Result<JoinGrant, TrustError> {
         let refused = |place: &str, reason| TrustError::Refused(format!("{place}: {reason}"));
         if let Some(dialer) = &self.dialer {
             let reached =
@@ -165,7 +165,7 @@ impl Local {
 
 impl Application {
     /// Returns the decision of the server at the other end of `stream`, if it makes one.
-    async fn send(&self, stream: impl Connection) -> Result<Result<Given, String>, DialError> {
+    async fn send(&self, stream: impl Connection) -> Result<Result<JoinGrant, String>, DialError> {
         let talk = async {
             let stream = connect_to(host_of(self.key), Arc::clone(&self.config), stream).await;
             let mut stream = stream.map_err(|error| DialError {
@@ -179,7 +179,7 @@ impl Application {
                 return Err(DialError::from(text.to_owned()));
             }
             say(&mut stream, &self.ask).await?;
-            match hear::<Result<Given, String>>(&mut stream).await? {
+            match hear::<Result<JoinGrant, String>>(&mut stream).await? {
                 Err(reason) if is_undecided(&reason) => Err(DialError::from(reason)),
                 decision => Ok(decision),
             }

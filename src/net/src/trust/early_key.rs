@@ -12,7 +12,7 @@ use cronclave_scheduler::state::trust::Proof;
 
 use super::applicant::Application;
 use super::authority::{Authority, Role};
-use super::join_messages::{Ask, Given, NOT_NOW};
+use super::join_messages::{Ask, JoinGrant, NOT_NOW};
 use super::key_files::HeldKeys;
 use super::node_keys::NodeKeys;
 use super::{Trust, TrustError};
@@ -58,11 +58,13 @@ impl Trust {
 }
 
 /// Returns the key in use for a node that has signed its own certificate with the next key.
-pub(super) fn answer(keys: &NodeKeys, proof: &Proof) -> Result<Given, String> {
+pub(super) fn answer(keys: &NodeKeys, proof: &Proof) -> Result<JoinGrant, String> {
     let has_next = matches!(proof, Proof::Certificate { signer: Some(key), issued: None, .. }
         if keys.next() == Some(*key));
     match keys.accepted.first() {
-        Some(old) if has_next => Ok(Given { secret: Some(old.secret()), ..Given::default() }),
+        Some(old) if has_next => {
+            Ok(JoinGrant { secret: Some(old.secret()), ..JoinGrant::default() })
+        }
         Some(_) | None => Err(format!("{NOT_NOW}no rotation leads to the key of this node")),
     }
 }

@@ -26,7 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::authority::{Authority, Role, sha256};
-use super::join_messages::{Ask, Given, NOT_NOW, OtherKey, PATIENCE, hear, is_undecided, say};
+use super::join_messages::{Ask, JoinGrant, NOT_NOW, OtherKey, PATIENCE, hear, is_undecided, say};
 use super::node_keys::{NodeKeys, issue_tls};
 use super::peer_tls::{Tls, check_issuer, key_in_host};
 use super::{Names, Trust, early_key, identity_of, now};
@@ -88,7 +88,7 @@ impl Trust {
         ask: &Ask,
         shown: Option<&CertificateDer<'_>>,
         remote: SocketAddr,
-    ) -> Result<Given, String> {
+    ) -> Result<JoinGrant, String> {
         let name = NodeName::new(&ask.name).map_err(text)?;
         if ask.is_for_old_key() {
             let keys = self.keys();
@@ -120,7 +120,7 @@ impl Trust {
             None => self.decide(&Registry::default(), &self.access(), &request, now())?,
         };
         let given = sign(&self.keys(), &request.node, &key, &certificate)?;
-        Ok(Given { is_unrecorded: !is_recorded, ..given })
+        Ok(JoinGrant { is_unrecorded: !is_recorded, ..given })
     }
 
     /// Returns the state with all acknowledged revocations, and brings the keys up to it.
@@ -220,7 +220,7 @@ fn sign(
     name: &NodeName,
     key: &SubjectPublicKeyInfo,
     Certificate { is_server, team, signer, expires, .. }: &Certificate,
-) -> Result<Given, String> {
+) -> Result<JoinGrant, String> {
     let accepted = keys.accepted.split_first().filter(|(first, _)| first.id() == *signer);
     let (signer, others) = accepted.ok_or(format!("{NOT_NOW}the key has just changed"))?;
     let role = if *is_server { Role::Server } else { Role::Agent };
@@ -233,7 +233,7 @@ fn sign(
     let cert =
         signer.issue(key, name, role, team.as_deref(), Some(*expires)).map_err(text)?.to_vec();
     let also = others.iter().map(other).collect();
-    Ok(Given { cert, authority, gossip, secret, set: keys.set, also, is_unrecorded: false })
+    Ok(JoinGrant { cert, authority, gossip, secret, set: keys.set, also, is_unrecorded: false })
 }
 
 fn not_now(reply: &Reply) -> String {

@@ -1,4 +1,4 @@
-//! The request for a certificate, and its answer: [`Ask`], [`Given`].
+//! The request for a certificate, and its answer: [`Ask`], [`JoinGrant`].
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ impl Ask {
 
 /// Answer to an admitted node.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Given {
+pub(super) struct JoinGrant {
     pub(super) cert: Vec<u8>,
     pub(super) authority: Vec<u8>,
     pub(super) gossip: [u8; 32],
@@ -81,7 +81,7 @@ pub(super) struct Given {
     pub(super) is_unrecorded: bool,
 }
 
-/// The same fields as in [`Given`], for another key.
+/// The same fields as in [`JoinGrant`], for another key.
 #[derive(Serialize, Deserialize)]
 pub(super) struct OtherKey {
     pub(super) authority: Vec<u8>,

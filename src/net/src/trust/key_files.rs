@@ -31,7 +31,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::authority::{Authority, Role};
-use super::join_messages::Given;
+use super::join_messages::JoinGrant;
 use super::{CA_FILE, CERT_FILE, KEY_FILE, SECRET_FILE, TRUST_DIR, TrustError, at, unusable};
 
 const GOSSIP_FILE: &str = "gossip";
@@ -168,7 +168,7 @@ impl KeyFiles {
 
     pub(super) fn keep_given(
         &self,
-        given: &Given,
+        given: &JoinGrant,
         replaces: Option<KeyId>,
     ) -> Result<(), TrustError> {
         // The caller reads `node.key` next.

@@ -12,7 +12,7 @@ use tokio::runtime::{Builder, Runtime};
 use super::Applicant;
 use crate::trust::Trust;
 use crate::trust::authority::{Authority, Role};
-use crate::trust::join_messages::{Ask, Given, hear, say};
+use crate::trust::join_messages::{Ask, JoinGrant, hear, say};
 use crate::trust::join_token::{JoinToken, ServerAddrs};
 use crate::trust::key_files::HeldKeys;
 use crate::trust::node_keys::NodeKeys;
@@ -64,7 +64,7 @@ pub fn fuzz_join(bytes: &[u8]) {
     let stream = tokio::io::join(&request[..], &mut answer);
     let served =
         RUNTIME.block_on(SERVER.enrol(Applicant { stream, shown }, SocketAddr::from(([0; 4], 0))));
-    let read = |mut bytes: &[u8]| RUNTIME.block_on(hear::<Result<Given, String>>(&mut bytes));
+    let read = |mut bytes: &[u8]| RUNTIME.block_on(hear::<Result<JoinGrant, String>>(&mut bytes));
     let given = served.and_then(|()| read(&answer).expect("the node can read the answer"));
     let (is_invited, may_renew) = (has_token && !is_expired, has_certificate && !is_server);
     match given {

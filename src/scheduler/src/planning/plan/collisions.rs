@@ -15,7 +15,7 @@ use chrono::NaiveDate;
 
 use super::edits::Plan;
 use super::runs::{Durations, JobRuns, RUNS_MAX, affected};
-use super::times::{Times, Timetable, duration};
+use super::times::{PlannedStarts, Timetable, duration};
 use crate::collections::string_map::StringMap;
 use crate::dispatch::timing::{Schedules, time_zone_of};
 use crate::id::{JobName, NodeName};
@@ -280,7 +280,7 @@ impl Search<'_> {
     /// scheduled time and the wait of each one that has to wait.
     fn waits(
         &self,
-        jobs: &[(&Job, Times)],
+        jobs: &[(&Job, PlannedStarts)],
         (max, needs): (u32, impl Fn(&Job) -> u32),
         until: Wall,
     ) -> Vec<(Wall, Duration)> {

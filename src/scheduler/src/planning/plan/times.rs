@@ -33,14 +33,14 @@ pub(super) fn duration(usual: &BTreeMap<JobName, Duration>, job: &JobName) -> Du
 
 /// The runs of one job.
 #[derive(Debug)]
-pub(super) struct Times {
+pub(super) struct PlannedStarts {
     /// The starts, ascending.
     pub(super) starts: Vec<Wall>,
     /// The time up to which the list is complete.
     pub(super) until: Wall,
 }
 
-impl Times {
+impl PlannedStarts {
     /// Returns the starts up to and including `until`.
     pub(super) fn up_to(&self, until: Wall) -> &[Wall] {
         &self.starts[..self.starts.partition_point(|at| *at <= until)]
@@ -89,19 +89,19 @@ impl<'a> Timetable<'a> {
     }
 
     /// Returns the runs of a job; none if it does not exist.
-    pub(super) fn of(&mut self, name: &JobName) -> Times {
+    pub(super) fn of(&mut self, name: &JobName) -> PlannedStarts {
         let may_run = |job: &&Arc<Job>| !job.spec.is_child() || self.may_follow(job).is_some();
         let Some(job) = self.state.job(name).filter(|job| !job.spec.disabled).filter(may_run)
         else {
-            return Times { starts: Vec::new(), until: self.until };
+            return PlannedStarts { starts: Vec::new(), until: self.until };
         };
         if self.left == 0 {
-            return Times { starts: Vec::new(), until: self.from };
+            return PlannedStarts { starts: Vec::new(), until: self.from };
         }
         let mut times = if job.spec.is_child() {
             let (decided, until) = self.after_parents(job, 0);
             let starts = decided.into_iter().filter_map(|(at, starts, _)| starts.then_some(at));
-            Times { starts: starts.collect(), until }
+            PlannedStarts { starts: starts.collect(), until }
         } else {
             self.scheduled(job)
         };
@@ -115,7 +115,7 @@ impl<'a> Timetable<'a> {
     }
 
     /// Returns the scheduled times of a job that are in no pause.
-    pub(super) fn scheduled(&self, job: &Job) -> Times {
+    pub(super) fn scheduled(&self, job: &Job) -> PlannedStarts {
         let (mut schedules, mut starts) = (Schedules::default(), Vec::new());
         let mut after = self.unpaused(job);
         while let Some(at) = after.and_then(|after| schedules.next_after(self.state, job, after)) {
@@ -123,12 +123,12 @@ impl<'a> Timetable<'a> {
                 break;
             }
             if starts.len() == self.max {
-                return Times { starts, until: at - TICK };
+                return PlannedStarts { starts, until: at - TICK };
             }
             starts.push(at);
             after = Some(at);
         }
-        Times { starts, until: self.until }
+        PlannedStarts { starts, until: self.until }
     }
 
     /// Returns the time after which a job is not paused, or `None` if a pause has no end.
@@ -158,7 +158,7 @@ impl<'a> Timetable<'a> {
         let (mut all, until) = if job.spec.is_child() {
             self.after_parents(job, depth)
         } else {
-            let (Times { starts, until }, none) = (self.scheduled(job), Arc::default());
+            let (PlannedStarts { starts, until }, none) = (self.scheduled(job), Arc::default());
             (starts.into_iter().map(|at| (at, true, Arc::clone(&none))).collect(), until)
         };
         let (takes, is_shared) = (duration(self.usual, name), self.is_shared(name));

@@ -190,7 +190,7 @@ fn the_log_that_all_share_knows_a_later_boot() {
 }
 
 #[test]
-fn at_another_address_nothing_is_certain() {
+fn lower_boot_from_another_address_is_refused() {
     for seen_at in [Some("elsewhere:6868".to_owned()), None] {
         let mut pair = Pair::new(hello("a", 5, 1), hello("b", 1, 1));
         pair.known.admitted = Some(Admitted { boot: Boot(9), addr: seen_at });
