@@ -1,10 +1,10 @@
 //! A simulated file that loses unsynced writes in a crash: [`MemoryBackend`].
 //!
-//! The simulator uses it for the file of the history store, as it uses
-//! `MemoryDisk` for the log. After a crash the file has
-//! everything that was synced. Of each page that was written since then, it has a beginning whose
-//! length the simulator chooses. So writes can be lost, torn, or reordered. The length of the file
-//! is one that it has had since the last sync, because file systems change a length in one step.
+//! Tests use it for the file of the history store. The simulator uses `MemoryFs` instead.
+//! After a crash the file has everything that was synced. Of each page that was written since then,
+//! it has a beginning whose length the test chooses. So writes can be lost, torn, or reordered. The
+//! length of the file is one that it has had since the last sync, because file systems change a
+//! length in one step.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
