@@ -15,7 +15,7 @@ fn backup_prints_json_and_only_an_admin_deletes_older_ones() {
     let token =
         |name, role| shell.say(&["token", "create", name, "--role", role, "--token", &admin]);
     let editor = token("bob", "editor").trim().to_owned();
-    let backup = ["backup", "--dir", dir.to_str().unwrap(), "--keep", "1", "--json"];
+    let backup = ["backup", "--dir", dir.to_str().unwrap(), "--keep", "1", "--history", "--json"];
 
     let said = shell.say(&[&backup[..], &["--token", &admin]].concat());
     let said: Value = serde_json::from_str(&said).unwrap();

@@ -1,5 +1,6 @@
 //! Tests of long-running calls: when they end, and that they leave connections for other calls.
 
+use cronclave_core::node::io::Event;
 use cronclave_process::process_limits::connections_max;
 
 use super::access::Guarded;
@@ -102,6 +103,30 @@ async fn waiting_caller_without_a_token_learns_nothing_of_the_run() {
     let ((status, said), ()) =
         timeout(SOON * 3, async { tokio::join!(run, revoke) }).await.unwrap();
     assert_eq!((status, &said["executions"]), (202, &Value::Null), "the run itself goes on");
+}
+
+#[tokio::test]
+async fn waiting_caller_gets_202_if_the_run_goes_on_or_its_result_cannot_be_read() {
+    for (mood, status) in [(Mood::Works, 200_u16), (Mood::HistoryStalls, 202)] {
+        let bench = Bench::start().await;
+        bench.put("a", json!({})).await;
+        let open = || bench.fake.lock().jobs.open().next().cloned();
+        let end = async {
+            while open().is_none() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            let execution = open().unwrap();
+            let result = RunResult::new(Outcome::Succeeded, String::new());
+            bench.fake.feel(mood);
+            bench.fake.apply(Command::Finished { execution: execution.id, result });
+            bench.feed.publish(Event::RunEnded(execution));
+        };
+        let run = bench.call(Method::POST, "/v1/jobs/a/run?wait=60s");
+        let (answer, ()) = timeout(SOON * 20, async { tokio::join!(run, end) }).await.unwrap();
+        assert_eq!(answer.status.as_u16(), status, "{}", answer.text);
+        let unfinished = bench.call(Method::POST, "/v1/jobs/a/run?wait=50ms").await;
+        assert_eq!(unfinished.status.as_u16(), 202, "{}", unfinished.text);
+    }
 }
 
 #[tokio::test]
