@@ -162,7 +162,10 @@ impl State {
                 && !self.runs.groups().contains_key(&called)
             {
                 let result = match turn.called_ends.remove(&called) {
-                    Some(end) => self.result_of_call(&step, &end),
+                    Some(end) => {
+                        self.leave_missed_to_caller(turn, &end);
+                        self.result_of_call(&step, &end)
+                    }
                     None => RunResult::new(
                         Outcome::Failed,
                         format!("{}: the job was deleted", step.reason),

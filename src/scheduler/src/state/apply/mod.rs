@@ -108,7 +108,7 @@ impl State {
                 }
             },
         };
-        self.notice_missed(turn.stamp, &turn.changes);
+        self.notice_missed(&turn);
         self.count_ends(index, &turn.changes);
         self.record_problems(&turn);
         self.count_skips(&turn);

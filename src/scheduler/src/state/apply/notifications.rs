@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use super::old_levels::execution_before_verdicts;
 use super::run_ends::RunEnd;
+use super::turn::Turn;
 use crate::history::change::Change;
 use crate::id::{ExecutionId, JobName};
 use crate::model::execution::{Execution, Marks, Outcome};
@@ -37,6 +38,15 @@ struct RunEvent<'a> {
     /// The failures in a row of the job, at the end of a run. `None` for a pause and for the result
     /// of a backfill, which no further failure would follow.
     failures: Option<u32>,
+    /// The rules that do not get the event.
+    except: &'a [String],
+}
+
+impl<'a> RunEvent<'a> {
+    /// Returns an event that is not the result of a run.
+    fn new(spec: &'a JobSpec, row: &'a Execution, occasions: &'a [Occasion]) -> Self {
+        Self { spec, row, occasions, is_done: false, failures: None, except: &[] }
+    }
 }
 
 impl State {
@@ -49,15 +59,13 @@ impl State {
         execution: &Execution,
         occasions: &[Occasion],
     ) {
-        self.publish(
-            now,
-            &RunEvent { spec, row: execution, occasions, is_done: false, failures: None },
-        );
+        self.publish(now, &RunEvent::new(spec, execution, occasions));
     }
 
     fn publish(&mut self, now: Wall, event: &RunEvent<'_>) {
         let RunEvent { spec, row, .. } = *event;
         let rules = self.outlets().filter(|(name, _)| self.may_notify(name, &spec.name));
+        let rules = rules.filter(|(name, _)| !event.except.contains(name));
         let found = rules.filter_map(|(name, queue)| {
             let is_left_to_caller = self.is_reported_by_caller(name, &queue.rule, event);
             let (occasion, alert) = self.reaction(queue, event, is_left_to_caller);
@@ -112,7 +120,8 @@ impl State {
         event: &RunEvent<'_>,
         is_left_to_caller: bool,
     ) -> (Option<Occasion>, Option<OpenAlert>) {
-        let (RunEvent { spec, row, occasions, is_done, failures }, rule) = (*event, &queue.rule);
+        let (RunEvent { spec, row, occasions, is_done, failures, .. }, rule) =
+            (*event, &queue.rule);
         let (open, rerun_for) = (queue.alerts.get(&spec.name).copied(), self.rerun_time(row));
         let stays = open.filter(|alert| !is_done || rerun_for.is_some_and(|it| it < alert.time));
         let hears_recovery = rule.is_pager() || rule.on.contains(&Occasion::Recovery);
@@ -240,16 +249,8 @@ impl State {
             JobStatus::Untriggered => &[],
         };
         let failures = Some(job.recent.failed_in_row);
-        self.publish(
-            now,
-            &RunEvent {
-                spec: &job.spec,
-                row: execution,
-                occasions,
-                is_done: end.is_done,
-                failures,
-            },
-        );
+        let event = RunEvent::new(&job.spec, execution, occasions);
+        self.publish(now, &RunEvent { is_done: end.is_done, failures, ..event });
     }
 
     /// Adds notifications for marks that an execution did not have before.
@@ -269,17 +270,30 @@ impl State {
         }
     }
 
+    /// Notes the rules that will report a missed called run through its caller. That has to be
+    /// decided while the calling step is open.
+    pub(super) fn leave_missed_to_caller(&self, turn: &mut Turn, end: &Execution) {
+        let (Some(job), Outcome::Missed) = (self.job(&end.job), end.outcome) else { return };
+        let event = RunEvent { failures: Some(0), ..RunEvent::new(&job.spec, end, &[]) };
+        let rules =
+            self.outlets().filter(|(name, it)| self.is_reported_by_caller(name, &it.rule, &event));
+        turn.left_to_callers.insert(end.group, rules.map(|(name, _)| name.clone()).collect());
+    }
+
     /// Adds notifications for the missed runs among the changes of the history.
-    pub(super) fn notice_missed(&mut self, now: Wall, changes: &[Change]) {
+    pub(super) fn notice_missed(&mut self, turn: &Turn) {
         if self.alerts.queues().is_empty() {
             return;
         }
-        for change in changes {
+        for change in &turn.changes {
             if let Change::Put(execution) = change
                 && execution.outcome == Outcome::Missed
                 && let Some(job) = self.job(&execution.job).cloned()
             {
-                self.notice(now, &job.spec, execution, &[Occasion::Missed]);
+                let except =
+                    turn.left_to_callers.get(&execution.group).map_or(&[][..], Vec::as_slice);
+                let event = RunEvent::new(&job.spec, execution, &[Occasion::Missed]);
+                self.publish(turn.stamp, &RunEvent { except, ..event });
             }
         }
     }

@@ -53,6 +53,8 @@ pub(crate) struct Turn {
     pub(super) calls: BTreeSet<ExecutionId>,
     /// The called runs that have ended, each as one record with the outcome on all its nodes.
     pub(super) called_ends: BTreeMap<ExecutionId, Execution>,
+    /// For each missed called run, the rules that report the failure of its caller instead.
+    pub(super) left_to_callers: BTreeMap<ExecutionId, Vec<String>>,
     /// The jobs whose parents have changed, until their first jobs are updated.
     pub(super) rewired: BTreeSet<JobName>,
     /// The result of an update of the first jobs that a rename has brought forward.

@@ -103,6 +103,23 @@ fn failed_call_alerts_once() {
 }
 
 #[test]
+fn missed_call_alerts_once() {
+    for (may_fail, alert) in
+        [(false, ("job", Occasion::Failure)), (true, ("load", Occasion::Missed))]
+    {
+        let mut step = call("load");
+        step["may_fail"] = json!(may_fail);
+        let mut cluster = Cluster::new(json!({ "steps": [step] }));
+        cluster.put(json!({ "name": "load", "node_wait": "1m", "tags": { "dc": "none:1" } }));
+        cluster.run();
+        (0..3).for_each(|_| cluster.pass(MINUTE));
+        let waiting = cluster.bench.state.outlet("all").unwrap().waiting.iter();
+        let alerts = waiting.filter(|it| it.occasion != Occasion::Success);
+        assert_eq!(Vec::from_iter(alerts.map(|it| (it.job.as_str(), it.occasion))), [alert]);
+    }
+}
+
+#[test]
 fn waiting_run_yields_a_limit_that_is_set_during_its_wait() {
     let wait = json!({ "name": "wait", "executor": "wait", "executor_config": { "job": "load" } });
     let mut cluster = Cluster::new(json!({ "metadata": { "db": "a" }, "steps": [wait] }));
