@@ -103,8 +103,8 @@ replay: ## Show the log of one simulation of `make sim` (SEED=7), or of a plan (
 simulator: ## Build the optimised simulator, target/debug/cronclave-sim
 	sim/simulator.sh
 
-engine-replay: ## Show the trace of one simulation of `make engine` (SEED=7)
-	$(KV) replay $(SEED)
+engine-replay: ## Show the trace of one simulation of `make engine` (SEED=7, or the PLAN that it prints)
+	$(KV) replay $(or $(PLAN),$(SEED))
 
 # The first half runs what ships. The second one continues with assertions, and prints the branches that it has not reached.
 HUNT = hunt --minutes $(shell expr \( $(MINUTES) + 1 \) / 2) --jobs $(JOBS)

@@ -41,6 +41,8 @@ pub mod raft;
 #[cfg(any(test, feature = "sim"))]
 pub mod simulator;
 
+/// The type of commands and snapshots. With this export, a user needs no dependency on `bytes`.
+pub use bytes::Bytes;
 use cronclave_base::planted;
 pub use cronclave_base::{id, time};
 

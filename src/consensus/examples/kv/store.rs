@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use cronclave_consensus::Bytes;
 use cronclave_consensus::codec::{DecodeError, decode, encode};
 use cronclave_consensus::id::{LogIndex, Term};
 use cronclave_consensus::raft::Machine;
@@ -61,6 +61,10 @@ impl Machine for Store {
         let Ok(Request { id, key, operation }) = decode("request", payload) else {
             return Reply::Ignored;
         };
+        #[cfg(test)]
+        if crate::bugs::is_planted(crate::bugs::Bug::RetryAppliedTwice) {
+            self.sessions.retain(|client, last| (*client, last.seq) != (id.client, id.seq));
+        }
         match self.sessions.get(&id.client) {
             Some(last) if id.seq < last.seq => return Reply::Ignored,
             Some(last) if id.seq == last.seq => {

@@ -1,25 +1,37 @@
-//! The store in the simulator: clients that retry, and the invariant that each request takes effect
-//! once.
+//! The store in the simulator: clients that read and retry, and the invariant that each request
+//! takes effect once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
+use cronclave_consensus::Bytes;
 use cronclave_consensus::codec::{decode, encode};
-use cronclave_consensus::simulator::Workload;
+use cronclave_consensus::simulator::{Outcome, Workload};
 
 use crate::store::{Operation, Reply, Request, RequestId, Store};
 
-const CLIENTS: u64 = 3;
 const KEYS: u64 = 4;
 
-/// A retry repeats one of this many recent requests, so some arrive after their client's next one.
-const RETRIED_AMONG: u64 = 4;
+/// The network repeats one of this many recent requests, so some arrive after their client's next.
+const REPEATED_AMONG: u64 = 4;
 
-#[derive(Default)]
+/// Each client sends one request until it is accepted. If all are busy, a new client joins.
 pub(crate) struct Clients {
+    /// Whether the network repeats requests. Otherwise only clients do, after a failure.
+    pub(crate) has_duplicates: bool,
+    /// The request for which each client waits.
+    waiting: Vec<Option<RequestId>>,
+    /// The requests that were refused, or whose outcome is unknown.
+    retries: VecDeque<Bytes>,
     sent: Vec<Bytes>,
     /// The requests that have taken effect, in that order.
     effective: Vec<Request>,
+}
+
+impl Default for Clients {
+    fn default() -> Self {
+        let (waiting, retries, sent, effective) = Default::default();
+        Self { has_duplicates: true, waiting, retries, sent, effective }
+    }
 }
 
 impl Workload for Clients {
@@ -31,13 +43,23 @@ impl Workload for Clients {
             random /= bound;
             choice
         };
-        let earlier = self.sent.iter().rev().nth(below(RETRIED_AMONG) as usize);
-        if let Some(earlier) = earlier
-            && below(3) == 0
+        if below(4) != 0
+            && let Some(retry) = self.retries.pop_front()
+        {
+            return retry;
+        }
+        if self.has_duplicates
+            && below(5) == 0
+            && let Some(earlier) = self.sent.iter().rev().nth(below(REPEATED_AMONG) as usize)
         {
             return earlier.clone();
         }
-        let id = RequestId { client: below(CLIENTS), seq: self.sent.len() as u64 };
+        let client = self.waiting.iter().position(Option::is_none).unwrap_or_else(|| {
+            self.waiting.push(None);
+            self.waiting.len() - 1
+        });
+        let id = RequestId { client: client as u64, seq: self.sent.len() as u64 };
+        self.waiting[client] = Some(id);
         let operation = match below(5) {
             0 => Operation::Delete,
             1 | 2 => Operation::Put(id.seq.to_string()),
@@ -46,6 +68,38 @@ impl Workload for Clients {
         let command = encode(&Request { id, key: format!("k{}", below(KEYS)), operation });
         self.sent.push(command.clone());
         command
+    }
+
+    fn on_outcome(&mut self, command: &[u8], outcome: Outcome<'_, Reply>) -> Result<(), String> {
+        let Request { id, .. } = decode("request", command).map_err(|error| error.to_string())?;
+        let waiting = &mut self.waiting[id.client as usize];
+        if *waiting != Some(id) {
+            return Ok(());
+        }
+        self.retries.retain(|it| it != command);
+        let Outcome::Accepted(reply) = outcome else {
+            // The retry keeps its id, because a request with an unknown outcome may be committed.
+            self.retries.push_back(Bytes::copy_from_slice(command));
+            return Ok(());
+        };
+        *waiting = None;
+        if *reply == Reply::Ignored {
+            return Err(format!("{id:?} is ignored, although its client waits for it"));
+        }
+        Ok(())
+    }
+
+    fn query(&mut self, random: u64) -> Option<String> {
+        Some(format!("k{}", random % KEYS))
+    }
+
+    fn answer(&self, key: &str, store: &Store) -> String {
+        format!("{:?}", store.values.get(key))
+    }
+
+    #[cfg(test)]
+    fn read_mode(&self, _: &str) -> cronclave_consensus::simulator::ReadMode {
+        crate::bugs::read_mode()
     }
 
     fn check(&mut self, command: &[u8], reply: &Reply, store: &Store) -> Result<(), String> {

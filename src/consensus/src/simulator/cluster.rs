@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::clients::Clients;
 use super::delays::Delays;
 use super::disk::{Disk, LOG, TRANSFERS};
 use super::fixtures::Chance;
@@ -119,8 +120,9 @@ pub(crate) struct Cluster<W: Workload> {
     pub(super) is_checked: bool,
     pub(super) workload: W,
     pub(crate) chance: Chance,
-    /// The generator of the workload, whose choices have no effect on those of the faults.
-    workload_chance: Chance,
+    pub(super) clients: Clients,
+    /// Whether a violation that concerns the workload bypasses the panic hook.
+    pub(super) is_quiet: bool,
     /// The event for which the cluster runs, until it occurs.
     pub(super) awaited: Option<Event>,
     /// The server of the last step or awaited event.
@@ -157,7 +159,8 @@ impl<W: Workload> Cluster<W> {
             is_checked: true,
             workload,
             chance: Chance(setup.seed),
-            workload_chance: Chance(!setup.seed),
+            clients: Clients::new(setup.seed),
+            is_quiet: false,
             awaited: None,
             focus: 0,
             has_autopilot: setup.gossip.is_some(),
@@ -223,13 +226,12 @@ impl<W: Workload> Cluster<W> {
         self.safety.leaders.last_key_value().map_or(0, |(_, id)| slot_of(*id))
     }
 
-    /// Proposes the next command of the workload, if the server is up.
-    pub(super) fn propose(&mut self, slot: usize, len: usize) {
-        if self.is_up(slot) {
-            let id = CommandId { seq: self.safety.proposals.len() as u64, ..CommandId::default() };
-            let command = self.workload.command(self.workload_chance.next(), len);
-            self.submit(slot, id, command);
+    /// Ends the run with a violation.
+    pub(super) fn fail(&self, reason: String) -> ! {
+        if self.is_quiet {
+            std::panic::resume_unwind(Box::new(reason));
         }
+        panic!("{reason}");
     }
 
     pub(crate) fn submit(&mut self, slot: usize, id: CommandId, command: Bytes) {
@@ -302,6 +304,7 @@ impl<W: Workload> Cluster<W> {
         if self.servers[slot].process.take().is_some() {
             self.counts.crashes += 1;
             self.trace.event(self.now, format_args!("server {} stops", self.servers[slot].id.0));
+            self.abandon_clients(slot);
         }
         self.gossip.rosters[slot] = None;
         for other in self.slots() {
@@ -445,6 +448,7 @@ impl<W: Workload> Cluster<W> {
         self.trace.status(self.now, id, &before, &status);
         if self.is_checked {
             self.check_turn(slot, &effects);
+            self.answer_clients(slot, &effects);
         }
         if has_news {
             for peer in self.slots() {

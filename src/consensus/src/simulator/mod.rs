@@ -2,8 +2,9 @@
 //!
 //! It needs the feature `sim`. Implement [`Workload`], and call [`run`] with many seeds. A cluster
 //! runs on the calling thread, in simulated time, and with the real formats of the log and the
-//! snapshots. So a [`Failure`] repeats exactly from its seed. [`tolerated_losses`] measures the
-//! size of the quorum. `examples/kv` uses both.
+//! snapshots. So a [`Failure`] repeats exactly from its seed. [`shrink`] turns it into a small
+//! [`Plan`], which [`replay`] runs again. [`tolerated_losses`] measures the size of the quorum.
+//! `examples/kv` uses all of them.
 //!
 //! # Faults
 //!
@@ -19,6 +20,7 @@
 //! | source | checks |
 //! |---|---|
 //! | `replicas.rs` | the invariant; equal replies and states on all servers, also after snapshots |
+//! | `clients.rs` | the reads of the workload are linearizable |
 //! | `safety.rs` | the safety properties of Raft; durable commits; no stale read index |
 //! | `cluster.rs` | no server halts, or rejects a correct peer |
 //! | `disk.rs` | a start finds all that was synced, or refuses |
@@ -31,8 +33,9 @@
 //! - The simulator drives the engines itself, so it tests your machine, but not your driver.
 //! - A failure begins as a panic, which the panic hook prints. With `panic = "abort"` it ends the
 //!   process.
-//! - Another version of this crate may choose other faults for the same seed.
+//! - Another version of this crate may choose other faults for the same seed or plan.
 
+mod clients;
 mod cluster;
 #[cfg(feature = "model-checker")]
 #[doc(hidden)]
@@ -49,15 +52,19 @@ mod gossip;
 pub mod manual;
 mod members;
 mod network;
+mod plan;
 mod replicas;
 mod runs;
 mod safety;
 mod setup;
+mod shrinking;
 mod steps;
 mod tolerance;
 mod trace;
 mod workload;
 
-pub use runs::{Failure, Report, run};
+pub use plan::{InvalidPlan, Plan};
+pub use runs::{Failure, Report, replay, run};
+pub use shrinking::shrink;
 pub use tolerance::tolerated_losses;
-pub use workload::Workload;
+pub use workload::{Outcome, ReadMode, Workload};

@@ -10,8 +10,8 @@ use crate::raft::{Effect, Machine};
 
 pub(super) struct Reference<M: Machine> {
     /// The empty state, and the state after each committed command.
-    states: Vec<M>,
-    replies: Vec<M::Reply>,
+    pub(super) states: Vec<M>,
+    pub(super) replies: Vec<M::Reply>,
 }
 
 impl<M: Machine> Default for Reference<M> {
@@ -32,7 +32,7 @@ impl<W: Workload> Cluster<W> {
                 self.trace.event(self.now, format_args!("entry {index}: {command} -> {reply:?}"));
             }
             if let Err(reason) = self.workload.check(command, &reply, &state) {
-                panic!("invariant: entry {index}: {reason}");
+                self.fail(format!("invariant: entry {index}: {reason}"));
             }
             states.push(state);
             replies.push(reply);
@@ -46,24 +46,21 @@ impl<W: Workload> Cluster<W> {
             let Effect::Applied { index, reply } = effect else { continue };
             let at = self.safety.commands.binary_search_by_key(index, |((index, _), _)| *index);
             let expected = &replies[at.expect("state machine safety: applied, but not committed")];
-            assert!(
-                reply == expected,
-                "replicas: server {} answers entry {index} with {reply:?}, not with {expected:?}",
-                id.0
-            );
+            if reply != expected {
+                let what = format!("entry {index} with {reply:?}, not with {expected:?}");
+                self.fail(format!("replicas: server {} answers {what}", id.0));
+            }
         }
         let Some(process) = &mut self.servers[slot].process else { return };
         let applied = process.engine.machine.applied().map(|it| LogIndex(it.index));
         let before = std::mem::replace(&mut process.seen.compared, applied);
         let Some(index) = applied.filter(|it| Some(*it) != before) else { return };
         let expected = &states[self.safety.commands_through(index)];
-        process.engine.read_machine(|state| {
-            assert!(
-                state == expected,
-                "replicas: after entry {index}, server {} has {state:?}, not {expected:?}",
-                id.0
-            );
-        });
+        let differs = |state: &W::Machine| (state != expected).then(|| format!("{state:?}"));
+        if let Some(state) = process.engine.read_machine(differs) {
+            let what = format!("server {} has {state}, not {expected:?}", id.0);
+            self.fail(format!("replicas: after entry {index}, {what}"));
+        }
     }
 }
 

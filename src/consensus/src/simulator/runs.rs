@@ -1,9 +1,11 @@
 //! Seeded runs under random faults, and their results.
 
+use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::cluster::{Cluster, SERVERS_MAX};
 use super::fixtures::Chance;
+use super::plan::Plan;
 use super::setup::Setup;
 use super::trace::Trace;
 use super::workload::Workload;
@@ -14,6 +16,8 @@ use super::workload::Workload;
 pub struct Report {
     /// Number of committed commands.
     pub commands: usize,
+    /// Number of answered reads.
+    pub reads: usize,
     /// Number of times that the process of a server has ended.
     pub crashes: usize,
     /// Number of terms that had a leader.
@@ -26,13 +30,12 @@ pub struct Report {
     /// faults went beyond what Raft survives without an operator, such as the loss of a majority of
     /// the disks. Any other cluster that does not recover is a [`Failure`].
     pub has_recovered: bool,
-    /// The faults, elections and commands, one on each line, with their simulated times.
+    /// The faults, elections and requests, one on each line, with their simulated times.
     pub trace: Vec<String>,
 }
 
-/// A run that has failed. The same call with the same seed fails in the same way.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("seed {seed} fails in a cluster of {servers}: {reason}")]
+/// A run that has failed. The same call with the same seed or plan fails in the same way.
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Failure {
     /// The seed of the run.
@@ -43,7 +46,24 @@ pub struct Failure {
     pub reason: String,
     /// The [trace](Report::trace) up to the failure.
     pub trace: Vec<String>,
+    /// The input for [`replay`], if the seed alone does not repeat the run. That is so after
+    /// [`shrink`](super::shrink).
+    pub plan: Option<Box<Plan>>,
 }
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { seed, servers, reason, plan, .. } = self;
+        let Some(plan) = plan else {
+            return write!(f, "seed {seed} fails in a cluster of {servers}: {reason}");
+        };
+        let (steps, plural) = (plan.steps(), if plan.steps() == 1 { "" } else { "s" });
+        writeln!(f, "a plan of {steps} step{plural} fails in a cluster of {servers}: {reason}")?;
+        write!(f, "replay it in a test: simulator::replay(workload, &\"{plan}\".parse()?)")
+    }
+}
+
+impl std::error::Error for Failure {}
 
 /// Runs a workload on 1 to 7 servers under random faults, and then lets the cluster recover.
 ///
@@ -52,13 +72,35 @@ pub struct Failure {
 /// # Errors
 /// If a check fails, the workload or its machine panics, or `servers` is out of range.
 pub fn run<W: Workload>(workload: W, servers: usize, seed: u64) -> Result<Report, Failure> {
+    run_plan(workload, &random_plan::<W>(check_size(servers, seed)?, seed), false)
+}
+
+/// Runs a workload under the faults of a plan, and then lets the cluster recover.
+///
+/// # Errors
+/// If a check fails, or the workload or its machine panics.
+pub fn replay<W: Workload>(workload: W, plan: &Plan) -> Result<Report, Failure> {
+    run_plan(workload, plan, false).map_err(|it| Failure { plan: Some(plan.clone().into()), ..it })
+}
+
+pub(super) fn random_plan<W: Workload>(servers: usize, seed: u64) -> Plan {
     let mut chance = Chance(seed);
-    let setup = Setup::random(check_size(servers, seed)?, seed, &mut chance);
-    let steps = Cluster::<W>::random_steps(servers, &mut chance);
+    let settings = chance.next().to_le_bytes();
+    Plan { servers, seed, settings, steps: Cluster::<W>::random_steps(servers, &mut chance) }
+}
+
+pub(super) fn run_plan<W: Workload>(
+    workload: W,
+    plan: &Plan,
+    is_quiet: bool,
+) -> Result<Report, Failure> {
+    let setup = Setup::sized(plan.servers, plan.seed, plan.settings);
     let mut cluster = Cluster::new(setup, workload, Trace::Events(Vec::new()));
-    let has_recovered = cluster.catch_failure(|it| it.run_steps(&steps))?;
+    cluster.is_quiet = is_quiet;
+    let has_recovered = cluster.catch_failure(|it| it.run_steps(&plan.steps))?;
     Ok(Report {
         commands: cluster.safety.commands.len(),
+        reads: cluster.clients.reads_answered,
         crashes: cluster.counts.crashes,
         elections: cluster.safety.leaders.len(),
         snapshots_installed: cluster.counts.snapshots_installed,
@@ -73,7 +115,7 @@ pub(super) fn check_size(servers: usize, seed: u64) -> Result<usize, Failure> {
         return Ok(servers);
     }
     let reason = format!("the number of servers has to be from 1 to {SERVERS_MAX}");
-    Err(Failure { seed, servers, reason, trace: Vec::new() })
+    Err(Failure { seed, servers, reason, trace: Vec::new(), plan: None })
 }
 
 impl<W: Workload> Cluster<W> {
@@ -92,6 +134,7 @@ impl<W: Workload> Cluster<W> {
                 servers: self.setup.servers,
                 reason: text.unwrap_or("a panic without a message").to_owned(),
                 trace: self.trace.take_events(),
+                plan: None,
             }
         })
     }
@@ -103,6 +146,7 @@ mod tests {
 
     use super::*;
     use crate::simulator::fixtures::{Tally, Texts};
+    use crate::simulator::shrink;
 
     /// Allows no more than three commands.
     #[derive(Default)]
@@ -135,6 +179,17 @@ mod tests {
         assert!(failure.reason.ends_with("4 are too many"), "{failure}");
         assert!(failure.trace.last().unwrap().ends_with("-> 4"), "{:#?}", failure.trace);
         assert_eq!(run(Limited::default(), failure.servers, failure.seed), Err(failure));
+    }
+
+    #[test]
+    fn a_shrunk_failure_is_repeated_by_its_plan() {
+        let failure = run(Limited::default(), 3, 1).unwrap_err();
+        let shrunk = shrink(Limited::default, failure.clone());
+        let plan = shrunk.plan.clone().unwrap();
+        assert!(shrunk.servers == 1 && plan.steps() <= 3, "{shrunk}");
+        assert!(shrunk.to_string().contains(&format!("\"{plan}\"")), "{shrunk}");
+        assert_eq!(replay(Limited::default(), &plan.to_string().parse().unwrap()), Err(shrunk));
+        assert_eq!(shrink(Texts::default, failure.clone()), failure, "this workload passes");
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::fixtures::Chance;
 use crate::id::NodeId;
 use crate::membership::Profile;
 use crate::raft::{EngineConfig, LogBounds};
@@ -71,9 +70,8 @@ impl Setup {
         }
     }
 
-    /// Returns random settings for this number of servers.
-    pub(super) fn random(servers: usize, seed: u64, chance: &mut Chance) -> Self {
-        let mut bytes = chance.next().to_le_bytes();
+    /// Returns the settings that `bytes` choose for this number of servers.
+    pub(super) fn sized(servers: usize, seed: u64, mut bytes: [u8; SETUP_LEN]) -> Self {
         let size = SIZES.iter().position(|it| *it == servers).expect("the size was checked");
         bytes[0] = bytes[0] - bytes[0] % SIZES.len() as u8 + size as u8;
         Self { seed, ..Self::read(bytes) }

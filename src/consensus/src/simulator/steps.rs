@@ -23,6 +23,19 @@ const CALM_AFTER: Duration = Duration::from_millis(20);
 /// Number of turns after which the remaining steps are left out, so that no run is slow.
 const TURNS_MAX: u64 = 1_500;
 
+/// Returns the steps that are like `step` in all but one part, which does less: without its action,
+/// without commands and reads beside it, on the leader, with the first details, or without a wait.
+pub(super) fn simpler_steps(step: [u8; STEP_LEN]) -> [[u8; STEP_LEN]; 5] {
+    let [action, server, details, then] = step;
+    [
+        [u8::MAX, server, details, then],
+        [action, server & !1, details, then],
+        [action, server & 1, details, then],
+        [action, server, 0, then],
+        [action, server, details, 0],
+    ]
+}
+
 type Action<W> = fn(&mut Cluster<W>, usize, &mut Choices);
 
 const EVENTS: [Event; 16] = {
@@ -129,6 +142,9 @@ impl<W: Workload> Cluster<W> {
             if has_load && self.leads(slot) {
                 self.propose(slot, 30);
             }
+            if has_load && (self.leads(slot) || slot == self.focus) {
+                self.query(slot);
+            }
         }
         let soon = self.now + CALM_AFTER;
         match then.below(4) {
@@ -168,6 +184,7 @@ impl<W: Workload> Cluster<W> {
         if self.is_up(slot) {
             let id = self.chance.below(u64::MAX);
             self.read_index(slot, id);
+            self.query(slot);
         }
     }
 
@@ -225,6 +242,7 @@ impl<W: Workload> Cluster<W> {
             self.propose(self.leader(), 600);
         }
         self.run_for(8);
+        self.query(slot);
         self.heal(slot);
         self.servers[slot].disk.held = held;
         self.await_event(with.of(&[Event::Offer, Event::Chunk, Event::Verify, Event::Install]), 20);
