@@ -8,7 +8,7 @@ use std::time::Instant;
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
 /// Number of steps after which a search fails, so that a wrong bound cannot use up the memory.
-const STEPS_MAX: usize = 1_000_000_000;
+pub(crate) const STEPS_MAX: usize = 1_000_000_000;
 
 /// The steps from an initial state to a state that has or violates a property.
 pub(crate) struct Trace<M: Model> {
@@ -35,13 +35,23 @@ where
     M::State: Clone + Hash + PartialEq + Send + Sync,
     M::Action: Clone + Debug + PartialEq,
 {
+    search_up_to(STEPS_MAX, name, model)
+}
+
+/// Like [`search`], but fails after `steps_max` steps.
+pub(crate) fn search_up_to<M>(steps_max: usize, name: &str, model: impl Fn() -> M) -> Outcome<M>
+where
+    M: Model + Send + Sync + 'static,
+    M::State: Clone + Hash + PartialEq + Send + Sync,
+    M::Action: Clone + Debug + PartialEq,
+{
     let begun = Instant::now();
-    let mut outcome = search_within(model(), usize::MAX);
+    let mut outcome = search_within(model(), usize::MAX, steps_max);
     let until = if outcome.counterexample.is_some() { ", up to a violation" } else { "" };
     println!("{name}: {} states in {:.1?}{until}", outcome.states, begun.elapsed());
     // Stateright goes on for a while after a violation, and keeps the last one.
     while let Some(len) = outcome.counterexample.as_ref().map(|it| it.steps.len())
-        && let Some(shorter) = search_within(model(), len + 1).counterexample
+        && let Some(shorter) = search_within(model(), len + 1, steps_max).counterexample
     {
         outcome.counterexample = Some(shorter);
     }
@@ -49,15 +59,14 @@ where
 }
 
 /// Visits the states whose traces have fewer than `depth` states.
-fn search_within<M>(model: M, depth: usize) -> Outcome<M>
+fn search_within<M>(model: M, depth: usize, steps_max: usize) -> Outcome<M>
 where
     M: Model + Send + Sync + 'static,
     M::State: Clone + Hash + PartialEq + Send + Sync,
     M::Action: Clone + Debug + PartialEq,
 {
     let builder = model.checker().finish_when(HasDiscoveries::AnyFailures).target_max_depth(depth);
-    let checker = builder.target_state_count(STEPS_MAX).spawn_bfs().join();
-    assert!(checker.state_count() < STEPS_MAX, "the bounds are too wide for a search");
+    let checker = builder.target_state_count(steps_max).spawn_bfs().join();
     let states = checker.unique_state_count();
     let mut outcome = Outcome { states, counterexample: None, examples: BTreeMap::new() };
     for (property, path) in BTreeMap::from_iter(checker.discoveries()) {
@@ -67,6 +76,11 @@ where
             Expectation::Always | Expectation::Eventually => outcome.counterexample = Some(trace),
         }
     }
+    assert!(
+        checker.state_count() < steps_max || outcome.counterexample.is_some(),
+        "the search is incomplete: it has reached its limit of {steps_max} steps after {states} \
+         states, so the bounds have to be smaller"
+    );
     outcome
 }
 

@@ -3,7 +3,7 @@
 use super::log::Set;
 use super::state::Budget;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounds {
     /// Number of servers that found the cluster.
     pub(super) voters: u8,
@@ -21,6 +21,10 @@ pub(super) struct Bounds {
     /// Whether a cut spares the first entry of each term, as it does in the real log. Otherwise a
     /// search needs no commands to have entries that can be cut.
     pub(super) seals_terms: bool,
+    /// Whether a leader syncs as late as it can: a crash can take each committed entry for which it
+    /// has counted a quorum without itself. Otherwise that quorum has to have the entry still, and
+    /// has to be one of the membership before the last one too.
+    pub(super) syncs_late: bool,
     /// Greatest number of servers that gain or lose their vote in one change.
     pub(super) moved_voters: u32,
     /// Whether replies can be lost. Requests always can.
@@ -42,6 +46,7 @@ impl Bounds {
         terms: 2,
         lost_entries: 1,
         seals_terms: false,
+        syncs_late: false,
         moved_voters: 1,
         loses_replies: false,
         budget: NONE,

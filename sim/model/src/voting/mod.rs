@@ -6,6 +6,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`bounds`] | the numbers of servers, terms and faults |
+//! | [`pairs`] | the dimensions of those bounds, and a search of each pair of them |
 //! | [`log`], [`state`] | the state |
 //! | [`symmetry`] | which states count as the same |
 //! | [`steps`] | the steps that are possible in a state |
@@ -18,6 +19,7 @@
 
 mod bounds;
 mod log;
+mod pairs;
 mod properties;
 mod raft;
 mod replay;

@@ -3,6 +3,7 @@
 use stateright::Property;
 
 use super::Voting;
+use super::bounds::NONE;
 use super::log::{Entry, Id, Log, Set};
 use super::rules::View;
 use super::state::{Decision, Role, State};
@@ -21,6 +22,9 @@ pub(super) const COPY_RECOGNIZED: &str = "an older copy is recognized";
 pub(super) const COPY_ACCEPTED: &str = "an older copy with another log keeps its id";
 pub(super) const BEYOND_REPAIR: &str = "all voters lose a committed entry";
 pub(super) const REPLACED: &str = "a new id replaces a voter that has lost its disk";
+pub(super) const BOUNDS_REACHED: &str = "one trace has all events and a leader in the last term";
+pub(super) const TAKEN_BACK: &str =
+    "a leader has left four voters by an acknowledgement that a cut has taken back";
 
 pub(super) fn all() -> Vec<Property<Voting>> {
     fn decided(state: &State, decision: Decision) -> bool {
@@ -41,6 +45,8 @@ pub(super) fn all() -> Vec<Property<Voting>> {
         Property::sometimes(COPY_ACCEPTED, |_, it| decided(it, Decision::CopyAccepted)),
         Property::sometimes(BEYOND_REPAIR, |_, state: &State| state.is_beyond_repair),
         Property::sometimes(REPLACED, is_replaced),
+        Property::sometimes(BOUNDS_REACHED, has_reached_bounds),
+        Property::sometimes(TAKEN_BACK, is_taken_back),
     ]
 }
 
@@ -55,6 +61,24 @@ fn is_replaced(model: &Voting, state: &State) -> bool {
     let (first, now) = (model.first_membership().voters(), state.committed.membership().voters());
     !first.includes(now)
         && first.ids().any(|id| !now.has(id) && state.server(id).role == Role::Gone)
+}
+
+fn has_reached_bounds(model: &Voting, state: &State) -> bool {
+    state.budget == NONE && state.copy.is_none() && state.elected >> model.bounds.terms != 0
+}
+
+/// Returns whether a leader has committed its own removal, which no quorum of the others has.
+fn is_taken_back(model: &Voting, state: &State) -> bool {
+    let has_left = |id: Id| {
+        let server = state.server(id);
+        let Role::Leader { commit, .. } = server.role else { return false };
+        let Some((index, membership)) = server.log.memberships().next() else { return false };
+        let has_it = |it: Id| state.server(it).log.common(&server.log) > index;
+        commit > index
+            && !membership.voters().has(id)
+            && !membership.is_quorum(membership.voters().filter(has_it))
+    };
+    model.bounds.voters == 4 && model.bounds.servers().ids().any(has_left)
 }
 
 impl Voting {

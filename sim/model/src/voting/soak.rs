@@ -1,6 +1,7 @@
 //! The large bounds of the voting rules, which `make test-model` searches.
 
 use super::bounds::{Bounds, NONE};
+use super::pairs::{DIMENSIONS, search_chosen, search_pairs};
 use super::properties as is;
 use super::samples::replay_random_traces;
 use super::state::Budget;
@@ -55,6 +56,28 @@ fn two_changes() {
 fn four_voters() {
     let bounds = Bounds { voters: 4, budget: CHANGE_AND_CUT, ..PLAIN };
     check("four voters", bounds, &[is::SETTLED_BY_LEADER]);
+}
+
+/// The leader's own log is no part of the quorum that commits its removal, and with four voters,
+/// two of the three others are no majority of the old voters.
+#[test]
+#[ignore = "longer: make soak"]
+fn acknowledgement_taken_back() {
+    let four = Bounds { voters: 4, syncs_late: true, budget: CHANGE_AND_CUT, ..PLAIN };
+    let bounds = Bounds { lost_entries: 2, loses_replies: true, ..four };
+    check("acknowledgement taken back", bounds, &[is::TAKEN_BACK]);
+    let bounds = Bounds { budget: CHANGE_AND_TWO_CUTS, ..four };
+    check("acknowledgement taken back, two cuts", bounds, &[is::TAKEN_BACK]);
+}
+
+/// With `DIMENSIONS=cut,command,late-messages`, this searches only that one combination.
+#[test]
+#[ignore = "longer: make soak"]
+fn all_pairs() {
+    match std::env::var("DIMENSIONS") {
+        Ok(names) if !names.trim().is_empty() => search_chosen(&names),
+        Ok(_) | Err(_) => search_pairs(&Vec::from_iter(DIMENSIONS)),
+    }
 }
 
 #[test]

@@ -194,10 +194,14 @@ impl Voting {
         if let Role::Leader { matched, commit } = server.role {
             let is_unsynced = |index: &u8| {
                 // A committed entry is unsynced only if a quorum has it without the leader.
-                let held =
-                    |it: Id| matched[it as usize].min(state.server(it).log.common(&server.log));
-                let holders = self.bounds.servers().filter(|it| held(it) > *index);
-                let mut memberships = server.log.memberships().take(2);
+                let syncs_late = self.bounds.syncs_late;
+                let holds = |it: Id| state.server(it).log.common(&server.log) > *index;
+                let counts = |it: Id| matched[it as usize] > *index && (syncs_late || holds(it));
+                let holders = self.bounds.servers().filter(counts);
+                // An entry before the last membership may have been committed under the one before.
+                let is_last = server.log.memberships().next().is_some_and(|(at, _)| at <= *index);
+                let count = if syncs_late && is_last { 1 } else { 2 };
+                let mut memberships = server.log.memberships().take(count);
                 server.log.entries()[*index as usize].term() == server.term
                     && (*index >= commit || memberships.all(|(_, it)| it.is_quorum(holders)))
             };

@@ -11,14 +11,25 @@ use super::samples::replay_random_traces;
 use super::state::Budget;
 use super::steps::{Fate, Step};
 use super::{Voting, weakened};
-use crate::search::{Trace, search};
+use crate::search::{STEPS_MAX, Trace, search, search_up_to};
 
 const PLAIN: Bounds = Bounds::PLAIN;
 
 /// Searches with the real rules, and replays what it finds: a counterexample, or the examples of
 /// the `sometimes` properties.
 pub(super) fn check(name: &str, bounds: Bounds, sometimes: &[&str]) {
-    let (outcome, model) = (search(name, || Voting::new(bounds, REAL)), Voting::new(bounds, REAL));
+    check_up_to(STEPS_MAX, name, bounds, sometimes);
+}
+
+/// Like [`check`], but fails after `steps_max` steps. Returns the number of states.
+pub(super) fn check_up_to(
+    steps_max: usize,
+    name: &str,
+    bounds: Bounds,
+    sometimes: &[&str],
+) -> usize {
+    let outcome = search_up_to(steps_max, name, || Voting::new(bounds, REAL));
+    let model = Voting::new(bounds, REAL);
     if let Some(trace) = &outcome.counterexample {
         panic!("{}", confirm(&model, trace).1);
     }
@@ -28,6 +39,7 @@ pub(super) fn check(name: &str, bounds: Bounds, sometimes: &[&str]) {
             panic!("{what}\nin the example of {}", trace.describe());
         }
     }
+    outcome.states
 }
 
 /// Replays a counterexample. Returns whether real engines do better, and a description.
@@ -155,6 +167,30 @@ fn a_removed_server_has_to_restart_if_all_remaining_voters_lose_its_removal() {
         }
         assert_eq!(replay.elects(Set::first(2)), restarts);
     }
+}
+
+/// Only server 2 keeps the committed removal of server 0, so no leader may be elected without it.
+#[test]
+fn a_removal_survives_if_a_cut_takes_back_an_acknowledgement_and_the_leader_has_not_synced() {
+    let budget = Budget { changes: 1, cuts: 1, ..NONE };
+    let model = Voting::new(Bounds { voters: 4, syncs_late: true, budget, ..PLAIN }, REAL);
+    let append = |to| Step::Append { from: 0, to, fate: Fate::Answered };
+    let removal = Step::ChangeVoters { leader: 0, voters: Set::first(4).without(0) };
+    let (cut, crash) = (Step::Cut { id: 1, len: 3 }, Step::Crash { id: 0, len: 3 });
+    for (absent, elects) in [(2, false), (0, true)] {
+        let mut replay = Replay::new(&model);
+        replay.take_all(&[removal, append(1), append(2), append(1), cut, append(2)]).unwrap();
+        assert_eq!(replay.state.committed.len(), 4);
+        assert!(model.next_steps(&replay.state).iter().any(|(step, _)| *step == crash));
+        replay.take(crash).unwrap();
+        assert_eq!(replay.elects(Set::first(4).without(absent)), elects);
+    }
+}
+
+#[test]
+#[should_panic(expected = "the search is incomplete")]
+fn a_search_that_reaches_its_limit_fails() {
+    check_up_to(100, "a limit", TWO_ELECTIONS_AND_CUTS, &[]);
 }
 
 mod finds {
