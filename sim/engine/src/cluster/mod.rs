@@ -52,6 +52,7 @@ mod blocked_threads;
 mod bulk_jobs;
 mod clients;
 pub(crate) mod clock;
+#[path = "../check/cluster/copies.rs"]
 mod copies;
 mod credentials;
 mod damage;
@@ -59,45 +60,60 @@ mod disaster;
 mod ending;
 mod engine_work;
 mod expectations;
+#[path = "../check/cluster/time_bounds/failover.rs"]
 mod failover;
 mod faults;
 pub mod fleet_cost;
+#[path = "../check/cluster/health.rs"]
 mod health;
+#[path = "../check/cluster/history_queries.rs"]
 mod history_queries;
 mod history_thread;
 mod interactive;
 mod job_processes;
+#[path = "../check/cluster/last_copies.rs"]
 mod last_copies;
 mod leases;
 mod log_events;
 mod log_writer;
 mod machine;
 pub(crate) mod machine_view;
+#[path = "../check/cluster/member_requests.rs"]
 mod member_requests;
 pub(crate) mod network;
+#[path = "../check/cluster/node_checks.rs"]
 mod node_checks;
 mod observers;
 mod old_cluster;
+#[path = "../check/cluster/reports.rs"]
 mod operator;
 mod past_bugs;
 mod probes;
+#[path = "../check/cluster/time_bounds/promptness.rs"]
 mod promptness;
+#[path = "../check/cluster/protocol.rs"]
 mod protocol;
 mod receiver;
 pub mod rehearsed;
+#[path = "../check/cluster/time_bounds/resumption.rs"]
 mod resumption;
 mod rollouts;
 mod running_node;
 mod send_queue;
 pub(crate) mod sessions;
 mod situations;
+#[path = "../check/cluster/time_bounds/slow_commits.rs"]
 mod slow_commits;
 mod snapshots;
 mod startup;
+#[path = "../check/cluster/survivors.rs"]
 mod survivors;
+#[path = "../check/cluster/tolerance.rs"]
 mod tolerance;
 mod tunnels;
+#[path = "../check/cluster/voter_changes.rs"]
 mod voter_changes;
+#[path = "../check/cluster/wasted_traffic.rs"]
 mod wasted_traffic;
 pub(crate) mod workload;
 
