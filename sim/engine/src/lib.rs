@@ -13,6 +13,7 @@
 //! | [`rehearsed`] | a cluster whose caller runs the processes, for rehearsals |
 //! | [`fleet_cost`] | measures what many agents cost their leader |
 //! | `cluster` | the simulated cluster |
+//! | `clock` | the true time, and the clocks of a machine |
 //! | `heap`, `madsim_world` | the two worlds that move it; madsim needs the feature `sim` |
 //! | [`random`] | independent streams of random numbers |
 //! | `requests` | the requests that a plan spells out |
@@ -33,6 +34,7 @@ compile_error!(
 );
 
 pub mod check;
+mod clock;
 mod cluster;
 mod heap;
 pub mod live_run;

@@ -17,7 +17,7 @@ use madsim::runtime::{Handle, Runtime};
 use madsim::task::{NodeId as Machine, spawn_local};
 use madsim::time::{TimeHandle, sleep};
 
-use crate::cluster::clock::MONO_BEGIN;
+use crate::clock::MONO_BEGIN;
 use crate::cluster::network::Fate;
 use crate::cluster::sessions::{PEER_PORT, Packet, addr_of, host_of};
 use crate::cluster::{Control, Event, Sent, Sim, Todo};

@@ -61,16 +61,16 @@ use crate::check::raft::log_entries::{Comparison, LogEntries, Mark, Work, hash};
 use crate::check::raft::log_matching::LogMatching;
 use crate::check::raft::membership::Membership;
 use crate::check::runs::deadlines::Deadlines;
+use crate::check::runs::duties::Service;
 use crate::check::runs::happenings::Happenings;
 use crate::check::runs::job_counters::JobCounters;
 use crate::check::runs::job_rules::JobRules;
 use crate::check::runs::ledger::Ledger;
 use crate::check::runs::next_run_times::NextRunTimes;
 use crate::check::runs::notifications::Notifications;
+use crate::check::runs::pauses_and_retries::PausesAndRetries;
 use crate::check::runs::planned_runs::PlannedRuns;
-use crate::check::runs::promises::Promises;
 use crate::check::runs::reasons::Reasons;
-use crate::check::runs::service::Service;
 use crate::check::runs::started_commands::StartedCommands;
 use crate::check::runs::targets::Targets;
 use crate::check::teams::TeamRules;
@@ -118,7 +118,7 @@ pub struct Checkers {
     audit_log: AuditLog,
     happenings: Happenings,
     notifications: Notifications,
-    promises: Promises,
+    pauses_and_retries: PausesAndRetries,
     requests: Requests,
     runs: Runs,
     verdicts: Verdicts,
@@ -175,7 +175,7 @@ impl Checkers {
             audit_log: AuditLog::new(),
             happenings: Happenings::default(),
             notifications: Notifications::new(),
-            promises: Promises::new(),
+            pauses_and_retries: PausesAndRetries::new(),
             requests: Requests::new(),
             runs: Runs::new(),
             verdicts: Verdicts::new(),
@@ -457,7 +457,7 @@ impl Checkers {
                 self.teams.verdict(judge),
                 self.fleet.verdict(judge),
             ]);
-            verdicts.extend(self.promises.verdicts(judge));
+            verdicts.extend(self.pauses_and_retries.verdicts(judge));
             verdicts.push(self.owners.verdict(judge));
             verdicts.extend(self.job_rules.verdicts(judge));
             verdicts.extend(self.planned_runs.verdict(judge));

@@ -3,12 +3,9 @@
 use std::time::Duration;
 
 use cronclave_core::history::retention::Limits;
-use cronclave_core::time::{Mono, Wall};
+use cronclave_core::time::Mono;
 
 use super::observations::Load;
-
-/// 2026-11-23T02:00:00Z, the start of every simulation.
-pub(crate) const BEGIN: Wall = Wall::from_secs(1_795_399_200);
 
 /// What the checkers have to know about a run before it begins.
 #[derive(Clone, Debug, PartialEq, Eq)]

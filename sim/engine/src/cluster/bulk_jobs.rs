@@ -12,10 +12,10 @@ use cronclave_core::jobs::options::{Rules, RunOn};
 use cronclave_core::node::request::{Request, Write};
 
 use super::clients::{FIRST_AFTER, Requester};
-use super::clock::true_wall;
 use super::{Event, Sim};
 use crate::check::coverage::Situation;
 use crate::check::observations::OpId;
+use crate::clock::true_wall;
 use crate::plan::Options;
 
 /// Number of clients that create them, one request at a time each.
@@ -81,8 +81,8 @@ impl BulkJobs {
 }
 
 impl Sim {
-    pub(super) fn begin_stock(&mut self) {
-        for loader in 0..LOADERS.min(self.stock.wanted) {
+    pub(super) fn begin_bulk_jobs(&mut self) {
+        for loader in 0..LOADERS.min(self.bulk_jobs.wanted) {
             self.after(FIRST_AFTER, Event::Loader(loader));
         }
     }
@@ -92,8 +92,8 @@ impl Sim {
         if self.now >= self.end {
             return;
         }
-        let Some(number) = self.stock.next() else { return };
-        self.stock.open.insert(loader, number);
+        let Some(number) = self.bulk_jobs.next() else { return };
+        self.bulk_jobs.open.insert(loader, number);
         let via = self.some_server();
         self.ask(Requester::Loader(loader), via, |sim, op| {
             if let Some(number) = number.checked_sub(sim.options.stock) {
@@ -122,14 +122,14 @@ impl Sim {
 
     /// A client got the answer to its request.
     pub(super) fn loader_answered(&mut self, loader: usize, is_granted: bool) {
-        let Some(number) = self.stock.open.remove(&loader) else { return };
+        let Some(number) = self.bulk_jobs.open.remove(&loader) else { return };
         if is_granted {
-            self.stock.granted += 1;
-            if self.stock.granted == MANY {
+            self.bulk_jobs.granted += 1;
+            if self.bulk_jobs.granted == MANY {
                 self.checkers.note(Situation::ManyJobs);
             }
         } else {
-            self.stock.failed.push_back(number);
+            self.bulk_jobs.failed.push_back(number);
         }
         self.after(if is_granted { NEXT_AFTER } else { AGAIN_AFTER }, Event::Loader(loader));
     }

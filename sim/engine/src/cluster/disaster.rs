@@ -28,11 +28,11 @@ use cronclave_core::time::Wall;
 use cronclave_disk::{DataDir, Offline, RecoverPlan};
 
 use super::clients::{Requester, TICK};
-use super::clock::MONO_BEGIN;
 use super::machine::{Image, host_name};
 use super::{Event, Sim, observers};
 use crate::check::observations::FinalState;
 use crate::check::{Checkers, OldWork};
+use crate::clock::MONO_BEGIN;
 use crate::plan::{Plan, RECOVERY, WHOLE};
 use crate::random::RandomStream;
 

@@ -83,7 +83,7 @@ impl Sim {
         }
         if self.is_over {
             self.own_checks.compared("settles", 1);
-            self.own_checks.compared("spins", self.spins.compared());
+            self.own_checks.compared("spins", self.busy_loops.compared());
             self.own_checks.compared("levels", 1);
             self.judge_workload();
             if let Some(host) = self.members().pop().filter(|_| self.is_watched) {

@@ -23,12 +23,12 @@ use cronclave_disk::fs::{DiskPath, Faults, MemoryFs};
 use cronclave_scheduler::dispatch::start_record::StartRecord;
 
 use super::addresses::Address;
-use super::clock::Clock;
 use super::damage::HarmDone;
 use super::job_processes::Process;
 use super::past_bugs::Past;
 use super::running_node::RunningNode;
 use super::sessions::{GOSSIP_PORT, PEER_PORT, addr_of};
+use crate::clock::Clock;
 use crate::plan::{Keep, Options, Part, Setting};
 use crate::random::RandomStream;
 

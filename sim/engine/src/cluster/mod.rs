@@ -8,7 +8,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `machine`, `clock` | what outlives a node: disk, clocks, processes |
+//! | `machine` | what outlives a node: disk, clocks, processes |
 //! | `running_node` | one boot of a node, a [`World`](cronclave_core::driver::World) |
 //! | `log_writer`, `snapshots`, `history_thread` | how long disks take, and their faults |
 //! | `engine_work` | how long reads of old entries and large changes take |
@@ -51,7 +51,6 @@ mod bandwidth;
 mod blocked_threads;
 mod bulk_jobs;
 mod clients;
-pub(crate) mod clock;
 #[path = "../check/cluster/copies.rs"]
 mod copies;
 mod credentials;
@@ -129,7 +128,6 @@ use cronclave_core::time::Mono;
 
 use self::bulk_jobs::BulkJobs;
 use self::clients::Clients;
-use self::clock::MONO_BEGIN;
 use self::machine::Machine;
 use self::network::Net;
 pub(crate) use self::observers::ClusterChecks;
@@ -139,6 +137,7 @@ use self::sessions::Packet;
 use self::situations::Situations;
 use crate::check::Checkers;
 use crate::check::nodes::busy_loops::BusyLoops;
+use crate::clock::MONO_BEGIN;
 use crate::plan::{Action, During, Keep, Options, Plan, Step, Trigger};
 use crate::planted::Layer;
 use crate::random::RandomStream;
@@ -392,7 +391,7 @@ pub(crate) struct Sim {
     draws: Streams,
     clients: Clients,
     workload: workload::Workload,
-    stock: BulkJobs,
+    bulk_jobs: BulkJobs,
     probes: Probes,
     keys: credentials::KeyStores,
     operator: operator::Operator,
@@ -401,7 +400,7 @@ pub(crate) struct Sim {
     streaks: receiver::Streaks,
     pub(crate) checkers: Checkers,
     pub(crate) own_checks: ClusterChecks,
-    spins: BusyLoops,
+    busy_loops: BusyLoops,
     /// A planted fault around the nodes, if there is one.
     layer: Layer,
     /// Number of samples in which the tolerated number of servers was lost, and one more.
@@ -473,7 +472,7 @@ impl Sim {
             hung: vec![vec![false; count]; count],
             clients: Clients::new(&options),
             workload: workload::Workload::default(),
-            stock: BulkJobs::of(&options),
+            bulk_jobs: BulkJobs::of(&options),
             probes: Probes::default(),
             keys: credentials::KeyStores::new(&options),
             operator: operator::Operator::default(),
@@ -482,7 +481,7 @@ impl Sim {
             streaks: receiver::Streaks::new(),
             checkers: observers::checkers(plan),
             own_checks: ClusterChecks::default(),
-            spins: BusyLoops::new(count),
+            busy_loops: BusyLoops::new(count),
             layer: observers::layer(plan),
             held: [0; 2],
             situations: Situations::default(),
@@ -544,7 +543,7 @@ impl Sim {
             self.boot(host);
         }
         self.begin_clients();
-        self.begin_stock();
+        self.begin_bulk_jobs();
         self.on_guests();
         self.watch_pauses();
         self.plan_disaster();

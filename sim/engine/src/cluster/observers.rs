@@ -8,13 +8,13 @@ use cronclave_core::state::State;
 use cronclave_core::time::{Mono, Wall};
 
 use super::Sim;
-use super::clock::{MONO_BEGIN, true_wall};
 use super::machine::{Machine, host_name};
 use super::running_node::RunningNode;
 use super::sessions::Packet;
 use crate::check::coverage::Situation;
 use crate::check::observations::{Load, Observation};
 use crate::check::{Checkers, Setup};
+use crate::clock::{MONO_BEGIN, true_wall};
 use crate::plan::{Action, Clock, Disk, Options, Plan, Target, Way};
 use crate::planted::Layer;
 use crate::story::{Moment, Story, What};

@@ -296,7 +296,7 @@ impl Sim {
             }
         };
         let (is_over, stops) = (host.is_over, host.stops);
-        if self.spins.on_turn(index, is_idle) {
+        if self.busy_loops.on_turn(index, is_idle) {
             self.spinning(index, next);
         }
         self.send_all(index);

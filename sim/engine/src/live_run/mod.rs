@@ -20,7 +20,7 @@ pub use self::frame::{Frame, Verdict};
 use self::frame::{LogLine, Message};
 use self::outages::Outages;
 use self::score::Mark;
-use crate::cluster::clock::MONO_BEGIN;
+use crate::clock::MONO_BEGIN;
 use crate::cluster::{Detail, Event, Sim};
 use crate::heap::Heap;
 use crate::plan::{Plan, Step, Target};

@@ -13,8 +13,8 @@ use serde::Serialize;
 
 use crate::check::RunKey;
 use crate::check::observations::Start;
+use crate::clock::{MONO_BEGIN, true_wall};
 use crate::cluster::Sim;
-use crate::cluster::clock::{MONO_BEGIN, true_wall};
 
 /// A run is on time if it starts this close to its scheduled time. It counts when it starts or when
 /// this time is over, so that the score of a healthy cluster has no waiting runs.

@@ -102,7 +102,7 @@ impl Checkers {
         let happenings = self.happenings.of_entry((before, &made), command, world);
         self.notifications.on_entry(judge, coverage, (&self.model, &made), (command, &happenings));
         self.deadlines.on_entry(judge, state, entry.stamp);
-        self.promises.on_entry(judge, before, &made);
+        self.pauses_and_retries.on_entry(judge, before, &made);
         self.situations.past_bugs.on_entry(coverage, (before, &made), (entry, judge.wall));
         self.event_streams.on_entry((before, &made), (command, &self.steps));
         if let Command::SetClock { to } = entry.command {

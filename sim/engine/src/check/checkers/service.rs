@@ -10,7 +10,7 @@ use cronclave_scheduler::planning::reruns::result::RerunPlan;
 use super::Checkers;
 use crate::check::OldWork;
 use crate::check::exemptions::Exemption;
-use crate::check::runs::service::{Duty, InService, duties};
+use crate::check::runs::duties::{Duty, InService, duties};
 
 impl Checkers {
     /// A machine has been in service for long enough that no earlier fault excuses it any more.

@@ -2,7 +2,7 @@
 //!
 //! The machines *in service* run, have no fault, reach each other, and include a quorum of the
 //! voters. The other machines may be broken in any way. After [`RECOVERY`], the machines in service
-//! have to do all that users wait for: see [`service`](crate::check::runs::service). A quorum
+//! have to do all that users wait for: see [`service`](crate::check::runs::duties). A quorum
 //! that is only slow has [longer bounds](super::slow_commits).
 
 use std::time::Duration;
@@ -12,10 +12,10 @@ use cronclave_core::node::request::{Reply, RequestError};
 use cronclave_core::time::Mono;
 
 use super::Sim;
-use super::clock::MONO_BEGIN;
 use super::machine::Machine;
 use crate::check::observations::Answer;
-use crate::check::runs::service::InService;
+use crate::check::runs::duties::InService;
+use crate::clock::MONO_BEGIN;
 
 /// Time for a machine to find the others again, and for servers to elect a leader. It grows with
 /// the timeouts of Raft.

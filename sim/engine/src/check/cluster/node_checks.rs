@@ -18,10 +18,10 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
 use super::Sim;
-use super::clock::true_wall;
 use super::machine::{Machine, host_name};
 use super::observers::skew_max;
 use crate::check::coverage::Situation;
+use crate::clock::true_wall;
 
 /// The greatest error of the cluster's clock while those of all servers are right.
 const CLOCK_OFF_MAX: Duration = Duration::from_secs(30);

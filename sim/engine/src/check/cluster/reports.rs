@@ -17,11 +17,11 @@ use cronclave_core::time::Mono;
 
 use super::Sim;
 use super::clients::Requester;
-use super::clock::MONO_BEGIN;
 use super::health::RECOVERY;
 use super::job_processes::OUTPUT;
 use super::machine::{Machine, host_name};
 use crate::check::observations::{Answer, OpId};
+use crate::clock::MONO_BEGIN;
 
 const CHECKER: &str = "reports";
 

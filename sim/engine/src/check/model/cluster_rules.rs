@@ -17,8 +17,8 @@ use cronclave_core::jobs::teams::Teams;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
-use crate::check::setup::BEGIN;
 use crate::check::terms::{covers, has_interval, has_label, is_under};
+use crate::clock::BEGIN;
 
 /// How late a run may start if no rule says otherwise.
 const MISFIRE_GRACE: Duration = Duration::from_secs(3_600);

@@ -3,7 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `ledger`, `ledger_end` | every scheduled time runs once, and no result is lost |
-//! | `service` | what users wait for happens in time while a quorum is well |
+//! | `duties` | the claims, starts and results that users wait for |
 //! | `targets` | the nodes of a run |
 //! | `reasons` | why runs are late, missed or skipped |
 //! | `deadlines` | a scheduled run that has waited starts within its misfire grace |
@@ -13,7 +13,7 @@
 //! | `planned_runs` | batches, and the runs that their plans promise |
 //! | `started_commands` | the command and the secrets of a process |
 //! | `job_counters` | counters and status of a job |
-//! | `promises` | what is paused never runs, and a failed attempt is retried |
+//! | `pauses_and_retries` | what is paused never runs, and a failed attempt is retried |
 //! | `notifications`, `happenings` | notifications about the events of runs |
 //! | `stopped_jobs` | a job that has stopped running is reported |
 //! | `retention` | the limits of the execution history |
@@ -23,6 +23,7 @@
 pub(crate) mod clock_changes;
 pub(crate) mod deadlines;
 pub(crate) mod decision_context;
+pub(crate) mod duties;
 mod failures_in_row;
 pub(crate) mod happenings;
 pub(crate) mod job_counters;
@@ -32,11 +33,10 @@ pub(crate) mod ledger_end;
 pub(crate) mod next_run_times;
 pub(crate) mod notifications;
 mod open_alerts;
+pub(crate) mod pauses_and_retries;
 pub(crate) mod planned_runs;
-pub(crate) mod promises;
 pub(crate) mod reasons;
 pub(crate) mod retention;
-pub(crate) mod service;
 pub(crate) mod started_commands;
 mod stopped_jobs;
 pub(crate) mod targets;

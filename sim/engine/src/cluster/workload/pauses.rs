@@ -12,8 +12,8 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
 use super::Client;
+use crate::clock::true_wall;
 use crate::cluster::clients::Requester;
-use crate::cluster::clock::true_wall;
 use crate::cluster::{Event, Sim};
 use crate::plan::Features;
 

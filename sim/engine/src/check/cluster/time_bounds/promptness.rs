@@ -14,8 +14,8 @@ use cronclave_core::time::Mono;
 
 use super::Sim;
 use super::clients::TICK;
-use super::clock::true_wall;
 use super::health::RECOVERY;
+use crate::clock::true_wall;
 
 const CHECKER: &str = "promptness";
 

@@ -18,7 +18,7 @@ use super::machine::{Machine, host_name};
 use super::running_node::LINKS_EVERY;
 use super::sessions::ConnId;
 use crate::check::exemptions::Exemption;
-use crate::check::runs::service::Duty;
+use crate::check::runs::duties::Duty;
 
 const CHECKER: &str = "resumption";
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use cronclave_core::time::{Mono, Now, Wall};
 
-use crate::check::setup::BEGIN;
+/// 2026-11-23T02:00:00Z, the start of every simulation.
+pub(crate) const BEGIN: Wall = Wall::from_secs(1_795_399_200);
 
 /// Monotonic clocks do not start at zero, as in production.
 pub(crate) const MONO_BEGIN: Mono = Mono::from_micros(1_000_000);

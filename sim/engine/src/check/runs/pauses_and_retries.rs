@@ -18,12 +18,12 @@ use crate::check::terms::{is_paused, pauses_of};
 use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]
-pub(crate) struct Promises {
+pub(crate) struct PausesAndRetries {
     pauses: Count,
     retries: Count,
 }
 
-impl Promises {
+impl PausesAndRetries {
     pub(crate) fn new() -> Self {
         Self { pauses: Count::new("paused never runs"), retries: Count::new("retry follows") }
     }
