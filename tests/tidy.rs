@@ -53,7 +53,9 @@ const APART: [(&str, &[&str]); 11] = [
 ];
 
 /// Folders whose modules do not import each other in a loop.
-const WITHOUT_LOOPS: [&str; 24] = [
+const WITHOUT_LOOPS: [&str; 26] = [
+    "sim/engine/src/check/cluster",
+    "sim/engine/src/check/cluster/time_bounds",
     "src/agent/src",
     "src/cli/src",
     "src/base/src/collections",

@@ -1,6 +1,6 @@
 //! The checkers of the simulator judge the product, so they do not ask it.
 
-use super::{File, files, report, without_comment};
+use super::{File, files, report, used_modules, without_comment};
 
 const CHECKERS: &str = "sim/engine/src/check/";
 
@@ -60,6 +60,20 @@ fn checkers_do_not_decide_by_the_product() {
     }
     let rule = "A checker shares no bug with the product";
     report(rule, "Compute the answer from the records, as check/terms.rs does", &broken);
+}
+
+#[test]
+fn checkers_cannot_reach_the_simulated_cluster() {
+    let mut broken = Vec::new();
+    for file in files().iter().filter(|it| it.path.starts_with(CHECKERS)) {
+        for (at, line) in file.production() {
+            if used_modules(without_comment(line)).contains(&"cluster") {
+                broken.push(format!("{}:{at}", file.path));
+            }
+        }
+    }
+    let rule = "A checker cannot change what it judges";
+    report(rule, "Add what it needs to the view in check/cluster/view.rs", &broken);
 }
 
 #[test]

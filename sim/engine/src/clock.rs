@@ -18,6 +18,11 @@ pub(crate) fn true_wall(at: Mono) -> Wall {
     BEGIN + at.saturating_since(MONO_BEGIN)
 }
 
+/// Returns the time since the start of the run, as plans count it.
+pub(crate) fn since_begin(at: Mono) -> Mono {
+    Mono::ZERO + at.saturating_since(MONO_BEGIN)
+}
+
 /// A monotonic clock that may run fast or slow, and a wall clock that may also be wrong.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {

@@ -44,7 +44,8 @@ pub(crate) struct Heap {
 }
 
 impl Heap {
-    /// Handles the next event. Returns false if there is none.
+    /// Queues the orders of the last event, and handles the next one. The time jumps to it, so idle
+    /// periods cost nothing. Returns false if there is none.
     pub(crate) fn advance(&mut self, sim: &mut Sim) -> bool {
         self.take(sim);
         let Some(Reverse(Due { at, event, .. })) = self.heap.pop() else { return false };
@@ -55,6 +56,7 @@ impl Heap {
     fn take(&mut self, sim: &mut Sim) {
         let mut todo = std::mem::take(&mut self.todo);
         sim.take(&mut todo);
+        // `Sim` itself drops the events of a dead node, and `Net` the packets of a cut link.
         todo.control.clear();
         for (at, event) in todo.due.drain(..) {
             self.push(at, event);
@@ -71,6 +73,7 @@ impl Heap {
                 self.push(now + by, Event::Packet { from, to, packet });
             }
         }
+        // Kept, so that the next event reuses its memory.
         self.todo = todo;
     }
 
@@ -85,6 +88,7 @@ impl Heap {
     }
 
     fn push(&mut self, at: Mono, event: Event) {
+        // The number breaks ties. Without it, their order would depend on the shape of the heap.
         self.number += 1;
         self.heap.push(Reverse(Due { at, number: self.number, event }));
     }

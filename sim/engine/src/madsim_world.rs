@@ -179,9 +179,11 @@ impl World {
         }
     }
 
+    /// Handles an event, and carries out its orders.
     fn handle(&self, event: Event) {
         let is_finished = {
             let mut sim = self.sim.borrow_mut();
+            // Other tasks still wake up between the last event and the end of the runtime.
             let Some(sim) = sim.as_mut().filter(|sim| !sim.is_finished()) else { return };
             sim.handle(now(), event);
             sim.is_finished()
@@ -198,10 +200,12 @@ impl World {
         let mut sim = self.sim.borrow_mut();
         let Some(sim) = sim.as_mut() else { return };
         sim.take(&mut todo);
+        // First, because the start of a machine discards the orders that wait for it.
         for control in todo.control {
             self.control(sim, control);
         }
         for (at, event) in todo.due {
+            // An event of a node waits in a task of its machine, which a crash ends.
             match event.owner() {
                 Some((host, _)) => self.orders[host].push(Order::At(at, event)),
                 None => self.outside.push(Order::At(at, event)),

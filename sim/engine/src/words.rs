@@ -9,6 +9,11 @@ use cronclave_core::state::claim::Claim;
 use cronclave_core::state::command::Command;
 use cronclave_core::time::{Mono, Wall};
 
+/// Returns the name of a machine and its node.
+pub(crate) fn host_name(host: usize) -> String {
+    format!("n{}", host + 1)
+}
+
 /// The most claims of one entry that are described.
 const CLAIMS_SHOWN: usize = 3;
 

@@ -61,7 +61,6 @@ use crate::check::raft::log_entries::{Comparison, LogEntries, Mark, Work, hash};
 use crate::check::raft::log_matching::LogMatching;
 use crate::check::raft::membership::Membership;
 use crate::check::runs::deadlines::Deadlines;
-use crate::check::runs::duties::Service;
 use crate::check::runs::happenings::Happenings;
 use crate::check::runs::job_counters::JobCounters;
 use crate::check::runs::job_rules::JobRules;
@@ -107,7 +106,6 @@ pub struct Checkers {
     reasons: Reasons,
     deadlines: Deadlines,
     job_rules: JobRules,
-    service: Service,
     step_runs: StepRuns,
     teams: TeamRules,
     fleet: Fleet,
@@ -164,7 +162,6 @@ impl Checkers {
             reasons: Reasons::new(),
             deadlines: Deadlines::new(),
             job_rules: JobRules::new(),
-            service: Service::new(),
             step_runs: StepRuns::new(),
             teams: TeamRules::new(),
             fleet: Fleet::new(),
@@ -436,7 +433,6 @@ impl Checkers {
                 self.durability.verdict(judge),
                 self.linearizability.verdict(judge),
                 self.ledger.verdict(judge),
-                self.service.verdict(judge),
                 self.targets.verdict(judge),
                 self.reasons.verdict(judge),
                 self.next_run_times.verdict(judge),

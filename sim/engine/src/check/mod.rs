@@ -16,7 +16,6 @@
 //! | `lists of executions` | a list that is out of date, or that was never right |
 //! | `what clients have done` | an audit log with a wrong, missing or repeated record |
 //! | `run ledger` | a run that starts twice, too early or never; a lost scheduled time or result |
-//! | `service` | a run, a result or a write that takes too long while a quorum is well |
 //! | `targets` | a run on the wrong nodes, on too few or on too many |
 //! | `never too late` | a scheduled run that has waited, and starts after its misfire grace |
 //! | `reasons` | a run that is missed, skipped or late without the reason that it states |
@@ -47,6 +46,7 @@
 //! | `raft` | checkers of Raft's rules, and copies of all logs that were ever written |
 //! | `runs` | checkers of runs |
 //! | `step_runs`, `teams`, `fleet` | the checkers of jobs with steps, of teams, and of slots |
+//! | `cluster` | checkers that know machines, links and clocks, such as those of time bounds |
 //! | `twins` | checkers that compare the product with itself |
 //! | `clients` | checkers of the answers that clients get |
 //! | `promises` | what each request promises |
@@ -56,15 +56,14 @@
 //! | [`exemptions`] | the exceptions to rules that the manual allows |
 //! | [`coverage`] | situations that a campaign must have met |
 //!
-//! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
-//! `protocol`, `voter changes`, `member requests`, `resumption`,
-//! `spins`, `levels`, `workload`, `failover`, `promptness`, `reports`, `history queries`, `copies`,
-//! `dialling out`, `cluster clock`, `failed syncs`, `slow commits`, `wasted traffic`, `stops` and
-//! `last copies`.
+//! The first table leaves out the checkers in `cluster`, which that module lists. The parts of the
+//! simulation that send requests of their own also judge the answers: the expectations of a plan,
+//! `credentials`, `recovery`, `settles` and `workload`.
 
 mod applied_entry;
 mod checkers;
 pub(crate) mod clients;
+pub(crate) mod cluster;
 pub mod coverage;
 pub mod exemptions;
 pub(crate) mod fleet;

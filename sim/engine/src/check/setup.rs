@@ -7,6 +7,9 @@ use cronclave_core::time::Mono;
 
 use super::observations::Load;
 
+/// The job that every run has, so that something is always due.
+pub(crate) const TICK: &str = "tick";
+
 /// What the checkers have to know about a run before it begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setup {

@@ -61,7 +61,7 @@ impl Sim {
                 || (self.machines[it].lost_disks == 0 && !self.machines[it].disk_faults.is_corrupt)
         };
         !self.options.is_server(host)
-            || (self.status_of(host).is_some_and(|it| it.voters.len() >= 3 && !it.is_joint)
+            || (self.view().status_of(host).is_some_and(|it| it.voters.len() >= 3 && !it.is_joint)
                 && (0..self.machines.len()).all(is_intact)
                 && !self.steps.iter().any(|it| loses(&it.action)))
     }

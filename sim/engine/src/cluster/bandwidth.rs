@@ -76,7 +76,11 @@ impl Sim {
         // Messages are compared with the state in which their sender has made them.
         let payloads = frames.iter().map(|(_, payload)| payload.clone()).collect();
         self.check_packet(host, peer, &Packet::Data { conn, number: 0, frames: payloads });
-        frames.iter().for_each(|frame| self.check_repeats(id, peer, frame));
+        for frame in &frames {
+            self.check(|it, view, sink| {
+                it.wasted_traffic.check_repeats(view, sink, id, peer, frame)
+            });
+        }
         let new = || Flow { peer, queue: SendQueue::default(), rate: 0 };
         let queue = &mut self.bandwidth.flows.entry(id).or_insert_with(new).queue;
         queue.push(frames);
@@ -103,14 +107,16 @@ impl Sim {
         flows.retain(|&(host, conn), flow| {
             let node = self.machines[host].host.as_mut();
             let Some(node) = node.filter(|it| it.links.has(conn)) else {
-                self.wasted_traffic.on_end((host, conn));
+                self.cluster_checkers().wasted_traffic.on_end((host, conn));
                 return false;
             };
             let departed = flow.queue.transmit(flow.rate, elapsed);
-            for (lane, _) in &departed {
-                self.wasted_traffic.on_departure((host, conn), *lane);
+            let lanes = Vec::from_iter(departed.iter().map(|(lane, _)| *lane));
+            let packet = node.links.packet_of(now, conn, departed);
+            for lane in lanes {
+                self.cluster_checkers().wasted_traffic.on_departure((host, conn), lane);
             }
-            if let Some((to, packet)) = node.links.packet_of(now, conn, departed) {
+            if let Some((to, packet)) = packet {
                 self.send(host, to, packet);
             }
             flow.queue.len() > 0

@@ -13,7 +13,9 @@ use cronclave_core::state::command_result::Applied;
 use cronclave_core::time::Mono;
 
 use super::{Counts, Event, Sim};
+use crate::check::cluster::time_bounds::promptness::check_wait;
 use crate::check::observations::{Answer, Observation, OpId};
+pub(super) use crate::check::setup::TICK;
 use crate::plan::{Options, Range, Trigger};
 use crate::story::What;
 use crate::words;
@@ -30,10 +32,7 @@ const TRY_NEXT: Duration = Duration::from_millis(50);
 /// The most servers that are tried during one pause of a client.
 const TRIES_MAX: u32 = 100;
 
-/// The job that every run has, so that something is always due.
-pub(crate) const TICK: &str = "tick";
-
-/// Its interval at the beginning, in seconds.
+/// The interval of the job `tick` at the beginning, in seconds.
 const TICK_SECS: u32 = 1;
 
 /// Number of jobs that a burst of writes uses.
@@ -274,7 +273,9 @@ impl Sim {
         self.clients.writes += u64::from(is_workload && could_succeed);
         self.see(&Observation::Answered { op, answer });
         if is_write {
-            self.see_write_answer((via, at), answer);
+            self.check(|it, view, sink| {
+                it.service.check_write_answer(view, sink, (via, at), answer)
+            });
         }
         self.trace_event(via, || What::Client(format!("op-{}: {}", op.0, describe_answer(answer))));
         let is_granted = match answer {
@@ -287,7 +288,8 @@ impl Sim {
         let is_put = |applied: &Applied| matches!(applied, Applied::Put { .. });
         let is_put = matches!(answer, Answer::Reply(Reply::Written(it)) if is_put(it));
         if is_granted && matches!(requester, Requester::Client(_)) && (is_put || !is_write) {
-            self.check_wait(at, || format!("op-{} is answered", op.0));
+            let what = || format!("op-{} is answered", op.0);
+            self.check(|_, view, sink| check_wait(view, sink, at, &what));
         }
         if is_granted && is_write {
             self.clients.granted += u64::from(is_workload);

@@ -26,9 +26,9 @@ use cronclave_scheduler::state::trust::{Certificate, Enrolment, Proof, TrustChan
 
 use self::guests::{Guests, Secret};
 use super::clients::{Requester, author};
-use super::health::RECOVERY;
 use super::machine::host_name;
 use super::{Event, Sim};
+use crate::check::cluster::health::RECOVERY;
 use crate::check::coverage::Situation;
 use crate::check::observations::{Answer, OpId};
 use crate::plan::{CERTIFICATES, Options, Range};
@@ -175,13 +175,13 @@ impl Sim {
     fn renew(&mut self, host: usize) {
         let reaches = |it: &usize| {
             let machine = &self.machines[*it];
-            machine.config.is_server() && machine.host.is_some() && self.is_linked(host, *it)
+            machine.config.is_server() && machine.host.is_some() && self.view().is_linked(host, *it)
         };
         let mut servers = Vec::from_iter((0..self.machines.len()).filter(reaches));
         // The real one tries them in turn, and so finds one that works.
-        if servers.iter().any(|it| self.health.serves(*it) && Some(*it) == self.leader()) {
+        if servers.iter().any(|it| self.facts.health.serves(*it) && Some(*it) == self.leader()) {
             servers.retain(|it| {
-                self.health.serves(*it)
+                self.facts.health.serves(*it)
                     && (Some(*it) == self.leader() || self.calm_since().is_some())
             });
         }
@@ -307,7 +307,7 @@ impl Sim {
                 let is_valid = issued == stored.issued
                     && stored.is_confirmed
                     && stored.expires > Some(self.wall() + LIFETIME / 6)
-                    && self.has_right_clocks(self.now - self.lifetime());
+                    && self.view().has_right_clocks(self.now - self.lifetime());
                 self.promise(!(is_member && is_valid), || {
                     format!("n{} is locked out: {refusal}", host + 1)
                 });
@@ -327,14 +327,15 @@ impl Sim {
             return;
         };
         let (wall, slack) = (self.wall(), self.lifetime() * 2 / 3);
-        let is_plain = self.has_right_clocks(self.now - self.lifetime())
+        let is_plain = self.view().has_right_clocks(self.now - self.lifetime())
             && (self.options.loss, self.options.tail) == (0, 0);
         let agents = self.options.servers..self.options.servers + self.options.agents;
         for host in agents.clone() {
             let is_expired = self.keys.stored[host].expires.is_some_and(|end| end <= wall);
-            let since = self.health.serves_since(host);
+            let since = self.facts.health.serves_since(host);
             if is_plain
-                && since.is_some_and(|it| it + RECOVERY * self.slowness() + slack <= self.now)
+                && since
+                    .is_some_and(|it| it + RECOVERY * self.view().slowness() + slack <= self.now)
             {
                 self.promise(!is_expired, || {
                     format!(

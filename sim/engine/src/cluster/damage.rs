@@ -1,5 +1,5 @@
-//! Takes files away from a machine or damages them, and the checker `repairs`: at the end of a run,
-//! `log verify` finds nothing on a damaged machine.
+//! Takes files away from a machine or damages them. A run does not settle until `log verify`
+//! finds nothing on a damaged machine.
 
 use std::io;
 use std::time::Duration;
@@ -180,41 +180,19 @@ impl Sim {
             let recovered = machine.read_disk();
             self.show_disk(host, recovered.as_ref(), Loss::Disk);
         }
-        if part == Part::History {
-            self.note_last_copies();
+        if part == Part::History && self.check(|it, view, _| it.last_copies.on_damage(view)) {
+            self.checkers.let_histories_differ();
         }
         self.trace_event(host, || What::Event(format!("{} is damaged at byte {at}", path.name())));
     }
 
-    /// Checks that a node has found no damage, and no difference from another server, unless the
-    /// plan has given it a reason: its own files were touched, or the servers have lost their log.
-    pub(super) fn check_false_alarms(&mut self, host: usize) {
-        let Some(node) = self.machines[host].host.as_ref().and_then(|it| it.node.as_deref()) else {
-            return;
-        };
-        let (counts, name) = (node.repair_counts(), host_name(host));
-        let is_touched =
-            |it: &Machine| it.lost_disks > 0 || it.disk_faults.is_corrupt || it.harm.was_any;
-        if counts.files.found > 0 && !is_touched(&self.machines[host]) {
-            self.violated(
-                "repairs",
-                &format!("{name} finds damage in files that nobody has touched"),
-            );
-        } else if counts.differences > 0
-            && (self.checkers.has_log() || !self.machines.iter().any(is_touched))
-            && self.machines[host].lost_disks == 0
-            && !self.machines[host].disk_faults.is_corrupt
-        {
-            self.violated("repairs", &format!("{name} has other digests than another server"));
-        }
-    }
-
     /// Returns the damage that `log verify` still finds on a machine that was damaged.
     pub(super) fn unrepaired(&mut self, host: usize) -> Option<String> {
+        let may_have_gap = self.cluster_checkers().last_copies.may_have_gap;
         let machine = &mut self.machines[host];
         let is_final = machine.host.as_ref().is_some_and(|it| it.archive.accepts_gap);
         if machine.store().is_some_and(|it| !it.gap().is_empty())
-            && !Exemption::HistoryLost.allows(is_final && self.end_checks.last_copies.may_have_gap)
+            && !Exemption::HistoryLost.allows(is_final && may_have_gap)
         {
             return Some(format!("the history of {} has a gap", host_name(host)));
         }

@@ -14,9 +14,9 @@ use cronclave_core::state::State;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
-use super::last_copies::LastCopies;
-use super::protocol::is_majority;
 use super::{Event, Sim};
+use crate::check::cluster::protocol::is_majority;
+use crate::check::cluster::time_bounds::service;
 use crate::check::exemptions::Exemption;
 use crate::check::observations::FinalState;
 use crate::plan::{Action, Setting};
@@ -48,7 +48,6 @@ pub(super) struct EndChecks {
     was_blocked: bool,
     states: BTreeMap<usize, State>,
     histories: BTreeMap<usize, Rows>,
-    pub(super) last_copies: LastCopies,
 }
 
 impl Sim {
@@ -58,7 +57,7 @@ impl Sim {
             self.correct_bootstrap_expect();
             self.end_checks.was_blocked = self.checkers.committed().is_none();
             self.act(&Action::HealAll);
-            (self.failover.changed, self.failover.faulted) = (self.now, self.now);
+            self.facts.on_fault(self.now);
         }
 
         let since = *self.end_checks.since.get_or_insert(self.now);
@@ -83,14 +82,12 @@ impl Sim {
         }
         if self.is_over {
             self.own_checks.compared("settles", 1);
-            self.own_checks.compared("spins", self.busy_loops.compared());
+            self.check(|it, _, sink| sink.compared("spins", it.busy_loops.compared()));
             self.own_checks.compared("levels", 1);
             self.judge_workload();
-            if let Some(host) = self.members().pop().filter(|_| self.is_watched) {
-                self.check_history_queries(host);
-            }
             if self.is_watched {
-                self.members().into_iter().for_each(|host| self.check_last_copies(host));
+                self.check_histories(&self.members());
+                self.check(|_, view, sink| service::on_end(view, sink));
             }
             self.begin_disaster();
         }
@@ -127,12 +124,13 @@ impl Sim {
     fn repair_members(&mut self, passed: Duration) {
         for host in self.members() {
             // A removal, a failed sync or a new level can still stop a server.
+            let was_unwanted = self.cluster_checkers().member_requests.was_unwanted(host);
             let machine = &self.machines[host];
             let halts = [machine.sync_failed, machine.was_too_old];
-            if self.was_unwanted(host) || halts.contains(&Some(machine.boots)) {
+            if was_unwanted || halts.contains(&Some(machine.boots)) {
                 self.boot(host);
             }
-            if self.is_too_old(host) {
+            if self.view().is_too_old(host) {
                 self.exit(host, "it is upgraded");
                 self.machines[host].configure(Setting::Level(Level::KNOWN.0));
                 self.boot(host);
@@ -160,7 +158,7 @@ impl Sim {
         });
         (has_shrunk_too_far || hosts.any(|host| host.status().doubt.is_some()))
             && self.has_voter_without_disk()
-            && !self.has_quorum(&members)
+            && !self.view().has_quorum(&members)
     }
 
     fn has_disk(&self, id: NodeId) -> bool {

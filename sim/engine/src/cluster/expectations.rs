@@ -39,7 +39,7 @@ impl Sim {
         self.mark = Mark {
             // A generated plan marks the leader, if there is one.
             leader: leader.or(self.mark.leader),
-            starts: self.starts,
+            starts: self.totals.starts,
             coverage: self.checkers.coverage().clone(),
             reported: BTreeSet::new(),
         };
@@ -72,7 +72,7 @@ impl Sim {
             Expect::ReadOnly(targets) => self.begin_probe(Expectation::ReadOnly, targets),
             Expect::Writes(targets) => self.begin_probe(Expectation::Writes, targets),
             Expect::Survivors => {
-                let survivors = std::mem::take(&mut self.tolerance.survivors);
+                let survivors = std::mem::take(&mut self.spared);
                 if !survivors.is_empty() {
                     self.begin_probe(Expectation::Progress, &survivors);
                 }
@@ -97,11 +97,11 @@ impl Sim {
                 self.expected(!is_reported, expect, || format!("n{} has reported it", index + 1));
             }
             Expect::Starts(count) => {
-                let starts = self.starts - self.mark.starts;
+                let starts = self.totals.starts - self.mark.starts;
                 self.expected(starts >= *count, expect, || format!("{starts} processes started"));
             }
             Expect::NoStarts => {
-                let starts = self.starts - self.mark.starts;
+                let starts = self.totals.starts - self.mark.starts;
                 self.expected(starts == 0, expect, || format!("{starts} processes started"));
             }
             Expect::Situation(situation) => {

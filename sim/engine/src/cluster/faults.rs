@@ -50,9 +50,7 @@ impl Sim {
         self.workload.usage.on_step(action);
         self.act(action);
         self.transmit();
-        self.note_delays();
-        self.update_health();
-        self.failover.on_action(self.now, action);
+        self.note_action(action);
     }
 
     /// Returns the machine that a target names.
@@ -147,13 +145,28 @@ impl Sim {
     }
 
     fn stop(&mut self, host: usize) {
-        self.time_planned_stop(host);
         self.note_stop(host, DRAIN);
         if let Some(host) = &mut self.machines[host].host {
             host.stops = Some(AfterStop::StayDown);
         }
         let is_live = self.options.live_restore && self.draws.boot.chance(LIVE_STOPS);
         self.give(host, if is_live { Input::Detach } else { Input::Shutdown { drain: DRAIN } });
+    }
+
+    /// Kills a node. The operating system closes its connections.
+    pub(super) fn kill_and_reset(&mut self, host: usize) {
+        let Some(node) = &self.machines[host].host else { return };
+        let (resets, voters) = (node.links.resets(), self.healthy_voters(host));
+        self.exit(host, "it is killed");
+        let mut way = Duration::from_micros(self.options.latency.to);
+        for (to, packet) in resets {
+            let (to, packet) = self.tunnels.route(host, to, packet);
+            if let Some(by) = self.net.fate(host, to, &packet).first {
+                way = way.max(by);
+                self.after(by, Event::Packet { from: host, to, packet });
+            }
+        }
+        self.await_election(voters, way);
     }
 
     /// The power of a machine fails.
@@ -212,7 +225,7 @@ impl Sim {
             self.kill_and_reset(host);
         }
         self.act(&action);
-        (self.failover.changed, self.failover.faulted) = (self.now, self.now);
+        self.facts.on_fault(self.now);
     }
 
     /// Without power, nothing runs on a machine, and it does not answer.
@@ -358,7 +371,7 @@ impl Sim {
         // What has begun on a slow disk still takes its time.
         let rest =
             Duration::from_micros(self.options.sync.to) * self.machines[host].disk_faults.slow;
-        self.protocol.on_repair(host, self.now + rest);
+        self.check(|it, view, _| it.protocol.on_repair(host, view.now + rest));
         let machine = &mut self.machines[host];
         let is_corrupt = machine.disk_faults.is_corrupt;
         machine.disk_faults = super::machine::DiskFaults { is_corrupt, ..Default::default() };
@@ -369,13 +382,13 @@ impl Sim {
 
     fn cut(&mut self, from: usize, to: usize) {
         self.net.cut(from, to);
-        self.control.push(Control::Link(from, to));
+        self.todo.control.push(Control::Link(from, to));
     }
 
     fn mend(&mut self, from: usize, to: usize) {
         self.net.mend(from, to);
-        self.release_answers(from, to);
-        self.control.push(Control::Link(from, to));
+        self.check(|it, view, _| it.protocol.release_answers(view, from, to));
+        self.todo.control.push(Control::Link(from, to));
         if std::mem::take(&mut self.hung[to][from])
             && let Some(host) = &mut self.machines[to].host
         {
@@ -479,17 +492,17 @@ impl Sim {
     }
 
     fn leave(&mut self, host: usize) {
-        self.node_checks.has_leavers = true;
+        self.facts.has_leavers = true;
         if self.machines[host].host.is_some() {
             self.see_leave(host);
-            self.health.calm_leave = self.calm_since().map(|_| (host, self.steps_done));
+            self.facts.calm_leave = self.calm_since().map(|_| (host, self.steps_done));
             self.ask(Requester::Leaver, host, |_, _| Request::Leave);
             self.machines[host].has_left = true;
         }
     }
 
     fn remove(&mut self, host: usize, is_forced: bool) {
-        self.node_checks.has_leavers = true;
+        self.facts.has_leavers = true;
         let runs = |&other: &usize| {
             other != host && self.options.is_server(other) && self.machines[other].host.is_some()
         };

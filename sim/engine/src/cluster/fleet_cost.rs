@@ -72,9 +72,9 @@ pub fn measure(
 
     fleet.save_job("@every 1s");
     fleet.pass(Duration::from_secs(2))?;
-    let starts = fleet.sim.starts;
+    let starts = fleet.sim.totals.starts;
     let busy_traffic = fleet.traffic()?;
-    let starts = fleet.sim.starts - starts;
+    let starts = fleet.sim.totals.starts - starts;
     if starts < agents as u64 * (SPAN_SECS - 1) {
         return Err(format!("only {starts} runs have started in {SPAN_SECS} s"));
     }
@@ -131,7 +131,7 @@ impl Fleet {
         while self.sim.now < begun + WAIT_MAX {
             self.sim.ask(Requester::Operator, self.leader, |_, _| Request::Members);
             self.pass(Duration::from_millis(50))?;
-            let members = self.sim.operator.members.remove(&self.leader).unwrap_or_default();
+            let members = self.sim.cluster_checkers().reports.take_members(self.leader);
             if members.iter().filter(|it| it.status == MemberStatus::Alive).count() == count {
                 return Ok(self.sim.now.saturating_since(begun));
             }

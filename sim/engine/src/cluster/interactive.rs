@@ -14,7 +14,7 @@ use crate::story::Moment;
 impl Sim {
     /// Removes the events for the steps of the plan. The caller has to deliver them.
     pub(crate) fn unschedule_steps(&mut self) {
-        self.due.retain(|(_, event)| !matches!(event, Event::Step(_)));
+        self.todo.due.retain(|(_, event)| !matches!(event, Event::Step(_)));
     }
 
     /// Returns the number of completed steps.

@@ -9,16 +9,13 @@ use cronclave_core::dispatch::output::{Answer, Part, Position, Question, Stage};
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::{Outcome, RunResult};
 use cronclave_core::node::io::{Input, Reader};
-use cronclave_core::state::level::Level;
-use cronclave_core::time::Mono;
 
-use super::leases::Supervised;
-use super::machine::host_name;
 use super::survivors::Survival;
 use super::{Event, Sim};
+use crate::check::cluster::time_bounds::promptness;
+use crate::check::cluster::view::Supervised;
 use crate::check::fleet::NO_PROGRAM;
 use crate::check::observations::{Observation, Start};
-use crate::check::runs::ledger_end::BOOKED_MAX;
 use crate::plan::{Range, Trigger};
 use crate::story::What;
 
@@ -52,9 +49,6 @@ pub(crate) struct Process {
     /// The later life of the machine in which a node waits for its end.
     pub(super) awaited: Option<u64>,
     pub(super) survival: Option<Survival>,
-    /// Whether the cluster has recorded its cancel, and since when its node could have ended it.
-    is_cancelled: bool,
-    overdue_since: Option<Mono>,
     /// Whether it belongs to a step, and so gives results.
     is_step: bool,
 }
@@ -82,13 +76,15 @@ impl Sim {
             at,
             wall,
         };
-        self.starts += 1;
+        self.totals.starts += 1;
         self.offer_to_aim(Trigger::Start, host);
-        self.check_start(spec);
+        self.check(|_, view, sink| promptness::check_start(view, sink, spec));
         self.check_start_after_recovery(host, spec);
         self.check_start_beside_old(host, spec);
-        self.check_lease_at_start(host, spec);
-        self.check_deleted_job_at_start(spec);
+        self.check(|it, view, sink| {
+            it.leases.check_lease_at_start(view, sink, &it.survivors, host, spec);
+            it.leases.check_deleted_job_at_start(view, sink, spec);
+        });
         self.note_usage(host, spec);
         self.see(&Observation::Started(&start));
         self.checkers.on_launch(spec, host);
@@ -108,8 +104,6 @@ impl Sim {
             lease: self.supervise(host, spec, serial),
             awaited: None,
             survival: None,
-            is_cancelled: false,
-            overdue_since: None,
             is_step,
         };
         self.machines[host].processes.insert(execution, process);
@@ -145,29 +139,6 @@ impl Sim {
             let takes = self.draws.run.span(range);
             self.after(takes, event);
         }
-    }
-
-    /// Checks that cancelled executions end on the machines `hosts`, which are in service.
-    pub(super) fn check_cancels(&mut self, hosts: &[usize]) {
-        let Some(state) = self.newest_state() else { return };
-        let (now, bound) = (self.now, BOOKED_MAX + Duration::from_secs(self.slowness().into()));
-        let mut overdue = None;
-        for (host, machine) in self.machines.iter_mut().enumerate() {
-            // An older version cannot end an execution.
-            let can_end = hosts.contains(&host) && machine.level >= Level::RULES;
-            for (id, process) in &mut machine.processes {
-                let execution = state.open_execution(*id);
-                process.is_cancelled |= execution.is_some_and(|it| it.course.cancelled.is_some());
-                let goes_on = process.is_cancelled && process.killed.is_none();
-                let is_due =
-                    goes_on && can_end && process.life == machine.life && state.awaits_end(*id);
-                process.overdue_since = is_due.then(|| process.overdue_since.unwrap_or(now));
-                if process.overdue_since.is_some_and(|since| since + bound < now) {
-                    overdue = Some(format!("{id} is cancelled, but runs on {}", host_name(host)));
-                }
-            }
-        }
-        overdue.iter().for_each(|text| self.violated("service", text));
     }
 
     /// A restarted node ends the processes that are left of an execution.

@@ -110,7 +110,7 @@ impl Sim {
         machine.write_last += 1;
         let number = machine.write_last;
         self.see(&Observation::Written { host: index, write: number, records: &records });
-        self.check_doubt(index, &records);
+        self.check(|it, view, sink| it.protocol.check_doubt(view, sink, index, &records));
         if let Some(host) = &mut self.machines[index].host {
             host.writer.queue.push_back(Write { write, number, records });
         }

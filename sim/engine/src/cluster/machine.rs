@@ -31,6 +31,7 @@ use super::sessions::{GOSSIP_PORT, PEER_PORT, addr_of};
 use crate::clock::Clock;
 use crate::plan::{Keep, Options, Part, Setting};
 use crate::random::RandomStream;
+pub(super) use crate::words::host_name;
 
 /// The data directory on each disk.
 pub(super) const DATA_DIR: &str = "/data";
@@ -413,11 +414,6 @@ pub(crate) fn kept(keep: Keep, draws: &mut RandomStream, unsynced: usize) -> Ran
             _ => 0..unsynced,
         },
     }
-}
-
-/// Returns the name of a machine and its node.
-pub(crate) fn host_name(host: usize) -> String {
-    format!("n{}", host + 1)
 }
 
 fn config(options: &Options, host: usize, draws: &mut RandomStream) -> NodeConfig {

@@ -1,10 +1,29 @@
 //! A simulated cluster as one state machine: [`Sim`]. It has machines, a network, clients and a
 //! plan.
 //!
-//! A world moves it: it takes out what has to happen later ([`Sim::take`]), and returns each event
-//! when its time has come ([`Sim::handle`]). There are two worlds: a plain event heap
-//! ([`crate::heap`]) and madsim (`crate::madsim_world`). Both run the same nodes in the same
-//! production loop over the same disks, with the same plan and the same checkers.
+//! `Sim` never waits, and has no queue of events. A *world* owns the queue, and repeats two calls
+//! until the run is finished:
+//!
+//! 1. [`Sim::take`] hands it the orders of the last event: later events, packets that leave now,
+//!    and machines or links that go down or come up.
+//! 2. [`Sim::handle`] gets the next event back when its time has come, and carries it out.
+//!
+//! So a handler takes no simulated time. It models a duration, such as that of a sync, by an event
+//! for its end. The central event is the *turn* of a node (`running_node`): the production loop
+//! gets the inputs that have arrived, and each of its outputs becomes a packet or a later event,
+//! which in the end gives the node its next input.
+//!
+//! There are two worlds. The plain event heap ([`crate::heap`]) keeps simultaneous events in the
+//! order in which they were scheduled. madsim (`crate::madsim_world`) orders them by a scheduler of
+//! its own, and carries packets over its own network. So each gives another run of the same plan,
+//! with the same nodes, disks and checkers.
+//!
+//! - A *host* is the number of a machine. The *life* of a machine rises when its node starts or
+//!   goes down, and voids the events that belong to the earlier node.
+//! - All chance comes from named streams of the seed. A part with a stream of its own can draw more
+//!   numbers without changing the choices of the others.
+//! - Checkers are in [`crate::check`]. They get a copy of each observation (`observers`), or a
+//!   read-only view (`checks`).
 //!
 //! | module | contents |
 //! |---|---|
@@ -16,7 +35,6 @@
 //! | `bandwidth`, `send_queue` | the time that frames take on narrow links |
 //! | `blocked_threads` | the threads that wait for a hanging volume |
 //! | `startup`, `damage`, `addresses` | the start of a node; damaged files; changes of addresses |
-//! | `last_copies` | the checker of the records that survive damage |
 //! | `tunnels` | the way of agents that only dial out |
 //! | `job_processes` | processes of jobs, which outlive their node |
 //! | `leases`, `survivors` | processes that their leases end, and those that nothing ends |
@@ -24,16 +42,11 @@
 //! | `clients`, `workload`, `bulk_jobs` | the requests of clients |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
 //! | `faults`, `aims` | what a plan does, at a time or at an event |
-//! | `protocol`, `voter_changes`, `member_requests` | checkers of messages, voters and leadership |
 //! | `rollouts` | a folder of jobs and settings that is changed in batches |
 //! | `credentials` | join tokens, certificates and keys, with their checker |
 //! | `copies` | copies of data directories |
-//! | `failover`, `promptness`, `node_checks` | checkers that know machines, links and clocks |
-//! | `resumption` | the checker of the first election, commit and start after a fault |
-//! | `slow_commits`, `wasted_traffic` | checkers of clusters with slow disks and narrow links |
-//! | `operator`, `history_queries` | whether nodes report the truth, and answer each query |
-//! | `tolerance` | whether the cluster can lose as many servers as it says |
-//! | `health` | which machines are well, and so have to work |
+//! | `operator` | requests for the status of nodes, and the step `lose-spare` |
+//! | `checks`, `view` | the calls of the checkers that need a view, and that view |
 //! | `abstract_states` | what a run has reached, as feedback for a search |
 //! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
 //! | `observers` | what the checkers and the log of the run are shown |
@@ -50,8 +63,8 @@ mod aims;
 mod bandwidth;
 mod blocked_threads;
 mod bulk_jobs;
+mod checks;
 mod clients;
-#[path = "../check/cluster/copies.rs"]
 mod copies;
 mod credentials;
 mod damage;
@@ -59,61 +72,34 @@ mod disaster;
 mod ending;
 mod engine_work;
 mod expectations;
-#[path = "../check/cluster/time_bounds/failover.rs"]
-mod failover;
 mod faults;
 pub mod fleet_cost;
-#[path = "../check/cluster/health.rs"]
-mod health;
-#[path = "../check/cluster/history_queries.rs"]
-mod history_queries;
 mod history_thread;
 mod interactive;
 mod job_processes;
-#[path = "../check/cluster/last_copies.rs"]
-mod last_copies;
 mod leases;
 mod log_events;
 mod log_writer;
 mod machine;
 pub(crate) mod machine_view;
-#[path = "../check/cluster/member_requests.rs"]
-mod member_requests;
 pub(crate) mod network;
-#[path = "../check/cluster/node_checks.rs"]
-mod node_checks;
 mod observers;
 mod old_cluster;
-#[path = "../check/cluster/reports.rs"]
 mod operator;
 mod past_bugs;
 mod probes;
-#[path = "../check/cluster/time_bounds/promptness.rs"]
-mod promptness;
-#[path = "../check/cluster/protocol.rs"]
-mod protocol;
 mod receiver;
 pub mod rehearsed;
-#[path = "../check/cluster/time_bounds/resumption.rs"]
-mod resumption;
 mod rollouts;
 mod running_node;
 mod send_queue;
 pub(crate) mod sessions;
 mod situations;
-#[path = "../check/cluster/time_bounds/slow_commits.rs"]
-mod slow_commits;
 mod snapshots;
 mod startup;
-#[path = "../check/cluster/survivors.rs"]
 mod survivors;
-#[path = "../check/cluster/tolerance.rs"]
-mod tolerance;
 mod tunnels;
-#[path = "../check/cluster/voter_changes.rs"]
-mod voter_changes;
-#[path = "../check/cluster/wasted_traffic.rs"]
-mod wasted_traffic;
+mod view;
 pub(crate) mod workload;
 
 use std::time::Duration;
@@ -130,15 +116,17 @@ use self::bulk_jobs::BulkJobs;
 use self::clients::Clients;
 use self::machine::Machine;
 use self::network::Net;
-pub(crate) use self::observers::ClusterChecks;
 pub use self::observers::Detail;
 use self::probes::Probes;
 use self::sessions::Packet;
 use self::situations::Situations;
 use crate::check::Checkers;
-use crate::check::nodes::busy_loops::BusyLoops;
+use crate::check::cluster::ClusterCheckers;
+use crate::check::cluster::facts::Facts;
+use crate::check::cluster::sink::Sink;
+use crate::check::cluster::view::SAMPLE_EVERY;
 use crate::clock::MONO_BEGIN;
-use crate::plan::{Action, During, Keep, Options, Plan, Step, Trigger};
+use crate::plan::{Action, During, Keep, Options, Plan, Step, Target, Trigger};
 use crate::planted::Layer;
 use crate::random::RandomStream;
 use crate::run::Look;
@@ -212,7 +200,7 @@ pub(crate) enum Event {
     Round(&'static str, u32),
     /// The time for the election after the death of a leader may be over.
     Failover,
-    /// The load of all nodes is sampled.
+    /// The periodic checks run, and the load of all nodes is sampled.
     Sample,
     /// The plan is over. It is checked repeatedly whether the cluster has settled.
     Settle,
@@ -362,91 +350,92 @@ pub struct Counts {
 
 /// A simulated cluster. See the [module](self).
 pub(crate) struct Sim {
+    // The plan, and how far it has come.
     options: Options,
     steps: Vec<Step>,
     /// Number of completed steps of the plan.
     steps_done: usize,
+    /// The time at which the plan ends, and the cluster has to settle.
     end: Mono,
-    now: Mono,
-    machines: Vec<Machine>,
-    net: Net,
-    bandwidth: bandwidth::Bandwidth,
-    tunnels: tunnels::Tunnels,
-    /// The bytes that each machine has sent and received.
-    traffic: Vec<u64>,
-    /// For each machine, the machines whose packets it does not deliver because sessions hang.
-    hung: Vec<Vec<bool>>,
     /// The situation in which the next server crashes, and what its disk keeps: see `ambush` in
     /// plans.
     ambush: Option<(During, Keep)>,
+    aims: aims::Aims,
     /// The length of the output that processes leave: see `output` in plans.
     output_len: usize,
     /// The state at the plan's last `mark`.
     mark: expectations::Mark,
+    /// The healthy servers that were left by the last `lose-spare`.
+    spared: Vec<Target>,
     /// Whether an expectation of the plan is about events of nodes.
     hears_events: bool,
-    due: Vec<(Mono, Event)>,
-    sent: Vec<Sent>,
-    control: Vec<Control>,
+    /// A planted fault around the nodes, if there is one.
+    layer: Layer,
+
+    // Time and chance.
+    /// The true time. Each machine has clocks of its own, which may differ from it.
+    now: Mono,
+    /// The orders for the world since the last [`Sim::take`].
+    todo: Todo,
     draws: Streams,
+    /// The last number that a connection or a process has got.
+    serial: u64,
+
+    // Machines and links.
+    machines: Vec<Machine>,
+    /// Ids that nodes had, and the machines on which they ran, oldest first.
+    ids: Vec<(NodeId, usize)>,
+    keys: credentials::KeyStores,
+    /// The time between two checks of all files, and between two comparisons of digests.
+    scrub_interval: Duration,
+    net: Net,
+    bandwidth: bandwidth::Bandwidth,
+    tunnels: tunnels::Tunnels,
+    /// For each machine, the machines whose packets it does not deliver because sessions hang.
+    hung: Vec<Vec<bool>>,
+
+    // Users.
     clients: Clients,
     workload: workload::Workload,
     bulk_jobs: BulkJobs,
     probes: Probes,
-    keys: credentials::KeyStores,
-    operator: operator::Operator,
-    tolerance: tolerance::Tolerance,
     pauses: workload::Pauses,
     streaks: receiver::Streaks,
+
+    // Checkers.
+    /// Whether the checkers get observations.
+    pub(crate) is_watched: bool,
+    /// The checkers of observations.
     pub(crate) checkers: Checkers,
-    pub(crate) own_checks: ClusterChecks,
-    busy_loops: BusyLoops,
-    /// A planted fault around the nodes, if there is one.
-    layer: Layer,
-    /// Number of samples in which the tolerated number of servers was lost, and one more.
-    held: [u32; 2],
+    /// The checkers that need a view of the cluster. `None` only during [`Sim::check`].
+    cluster_checkers: Option<Box<ClusterCheckers>>,
+    facts: Facts,
+    /// The reports of all checks outside of `checkers`.
+    pub(crate) own_checks: Sink,
+
+    // Records of the run.
     situations: Situations,
     states: abstract_states::AbstractStates,
-    health: health::Health,
-    leases: leases::Leases,
-    failover: failover::Failover,
-    resumption: resumption::Resumption,
-    slow_commits: slow_commits::SlowCommits,
-    /// The time between two checks of all files, and between two comparisons of digests.
-    scrub_interval: Duration,
-    wasted_traffic: wasted_traffic::WastedTraffic,
-    aims: aims::Aims,
-    protocol: protocol::Protocol,
-    voter_changes: voter_changes::VoterChanges,
-    member_requests: member_requests::MemberRequests,
-    node_checks: node_checks::NodeChecks,
     detail: Detail,
     story: Story,
     traced: Option<Trace>,
-    /// Whether the checkers get observations.
-    pub(crate) is_watched: bool,
+    /// The totals, without those that `clients` and `aims` count.
+    totals: Counts,
+    /// The bytes that each machine has sent and received.
+    traffic: Vec<u64>,
     /// In a rehearsal, the outputs that it carries out itself, each with its machine.
     diverted: Option<Vec<(usize, Output)>>,
     /// In a live run, all starts of processes, each with the id of its run.
     launches: Option<Vec<(crate::check::observations::Start, ExecutionId)>>,
-    serial: u64,
-    /// Ids that nodes had, and the machines on which they ran, oldest first.
-    ids: Vec<(NodeId, usize)>,
-    events: u64,
-    turns: u64,
-    packets: u64,
-    starts: u64,
-    snapshots_built: u64,
-    snapshots_installed: u64,
+
+    // The end of the run.
+    /// Whether the plan is over, and the cluster has to come to rest.
     is_settling: bool,
     end_checks: ending::EndChecks,
     disaster: Option<Box<disaster::Disaster>>,
     old_cluster: old_cluster::OldCluster,
     pub(crate) is_over: bool,
 }
-
-/// How often the load of all nodes is sampled.
-const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
 impl Sim {
     pub(crate) fn new(plan: &Plan, look: Look) -> Self {
@@ -475,29 +464,20 @@ impl Sim {
             bulk_jobs: BulkJobs::of(&options),
             probes: Probes::default(),
             keys: credentials::KeyStores::new(&options),
-            operator: operator::Operator::default(),
-            tolerance: tolerance::Tolerance::default(),
             pauses: workload::Pauses::default(),
             streaks: receiver::Streaks::new(),
             checkers: observers::checkers(plan),
-            own_checks: ClusterChecks::default(),
-            busy_loops: BusyLoops::new(count),
+            cluster_checkers: Some(Box::new(ClusterCheckers::new(count))),
+            facts: Facts::default(),
+            own_checks: Sink::default(),
+            spared: Vec::new(),
+            todo: Todo::default(),
+            totals: Counts::default(),
             layer: observers::layer(plan),
-            held: [0; 2],
             situations: Situations::default(),
             states: abstract_states::AbstractStates::default(),
-            health: health::Health::default(),
-            leases: leases::Leases::default(),
-            failover: failover::Failover::default(),
-            resumption: resumption::Resumption::default(),
-            slow_commits: slow_commits::SlowCommits::default(),
             scrub_interval: damage::scrub_interval(plan),
-            wasted_traffic: wasted_traffic::WastedTraffic::default(),
             aims: aims::Aims::default(),
-            protocol: protocol::Protocol::default(),
-            voter_changes: voter_changes::VoterChanges::default(),
-            member_requests: member_requests::MemberRequests::default(),
-            node_checks: node_checks::NodeChecks::default(),
             story: observers::story(plan),
             options,
             steps: plan.steps.clone(),
@@ -508,9 +488,6 @@ impl Sim {
             output_len: 0,
             mark: expectations::Mark::default(),
             hears_events: expectations::hears_events(plan),
-            due: Vec::new(),
-            sent: Vec::new(),
-            control: Vec::new(),
             draws,
             detail: look.detail,
             traced: None,
@@ -519,12 +496,6 @@ impl Sim {
             launches: None,
             serial: 0,
             ids: Vec::new(),
-            events: 0,
-            turns: 0,
-            packets: 0,
-            starts: 0,
-            snapshots_built: 0,
-            snapshots_installed: 0,
             is_settling: false,
             end_checks: ending::EndChecks::default(),
             disaster: disaster::Disaster::of(plan),
@@ -533,12 +504,15 @@ impl Sim {
         }
     }
 
+    /// Schedules the whole plan, and starts the nodes and the clients. Periodic events then
+    /// schedule their own successors.
     fn begin(&mut self) {
         for (number, step) in self.steps.iter().enumerate() {
-            self.due.push((MONO_BEGIN + step.at, Event::Step(number)));
+            self.todo.due.push((MONO_BEGIN + step.at, Event::Step(number)));
         }
-        self.due.push((self.end, Event::Settle));
-        self.due.push((MONO_BEGIN + SAMPLE_EVERY, Event::Sample));
+        self.todo.due.push((self.end, Event::Settle));
+        self.todo.due.push((MONO_BEGIN + SAMPLE_EVERY, Event::Sample));
+        // Spare machines stay off until the plan starts them.
         for host in 0..self.options.servers + self.options.agents {
             self.boot(host);
         }
@@ -554,11 +528,15 @@ impl Sim {
         self.now
     }
 
-    /// Moves everything that has to happen later into `todo`.
+    /// Moves everything that has to happen later into `todo`. A world calls it once at the start,
+    /// and after each event.
+    ///
+    /// A packet has no time of arrival yet, because madsim decides that itself. The heap has no
+    /// machines or links of its own, and ignores `control`.
     pub(crate) fn take(&mut self, todo: &mut Todo) {
-        todo.due.append(&mut self.due);
-        todo.sent.append(&mut self.sent);
-        todo.control.append(&mut self.control);
+        todo.due.append(&mut self.todo.due);
+        todo.sent.append(&mut self.todo.sent);
+        todo.control.append(&mut self.todo.control);
     }
 
     /// Returns the network, for a world that asks it about packets.
@@ -583,15 +561,8 @@ impl Sim {
 
     /// Returns the totals.
     pub(crate) fn counts(&self) -> Counts {
-        Counts {
-            turns: self.turns,
-            events: self.events,
-            packets: self.packets,
-            passed: self.aims.passed,
-            starts: self.starts,
-            snapshots: (self.snapshots_built, self.snapshots_installed),
-            ..self.clients.counts()
-        }
+        let Counts { acked, read, asked, .. } = self.clients.counts();
+        Counts { acked, read, asked, passed: self.aims.passed, ..self.totals }
     }
 
     /// Returns a hash of all random numbers, and of all outputs and states if the run is traced.
@@ -600,18 +571,31 @@ impl Sim {
         traced ^ self.draws.hash().rotate_left(17) ^ self.net.hash()
     }
 
-    /// Handles an event.
+    /// Advances the time to `at`, and carries out an event with all that follows at once.
     pub(crate) fn handle(&mut self, at: Mono, event: Event) {
+        // An event may be scheduled for a time that has passed. The clock never goes back for it.
         self.now = self.now.max(at);
+        // The timers and the disk operations of a node end with it. They are dropped here, so
+        // that no world has to search its queue for them.
         if let Some((host, life)) = event.owner()
             && self.machines[host].life != life
         {
             return;
         }
-        self.events += 1;
+        self.totals.events += 1;
+        // Before the event, so that a fault which is aimed at it can prevent it: the packet is
+        // lost, or the node dies before its sync is done.
         if self.is_struck_down(&event) {
             return;
         }
+        self.dispatch(event);
+        // The power can fail at a file operation, in the middle of the storage code. That code has
+        // returned now, so its node can be taken down.
+        self.crash_unpowered();
+    }
+
+    /// Passes an event to the part that has scheduled it.
+    fn dispatch(&mut self, event: Event) {
         match event {
             Event::Step(number) => self.on_step(number),
             Event::Reached(trigger, host) => _ = self.count_for_aim(trigger, host, None),
@@ -646,21 +630,20 @@ impl Sim {
             Event::Probe(probe) => self.on_probe(probe),
             Event::Pauses => self.on_pauses(),
             Event::Round(features, left) => self.write_rounds(features, left),
-            Event::Failover => self.on_failover(),
+            Event::Failover => self.check(|it, view, sink| it.failover.check(view, sink)),
             Event::Sample => self.on_sample(),
             Event::Settle => self.on_settle(),
             Event::Disaster(stage) => self.on_disaster(&stage),
         }
-        self.crash_unpowered();
     }
 
     /// Schedules an event for a given time.
     fn at(&mut self, at: Mono, event: Event) {
-        self.due.push((at, event));
+        self.todo.due.push((at, event));
     }
 
     /// Schedules an event after a delay.
     fn after(&mut self, by: Duration, event: Event) {
-        self.due.push((self.now + by, event));
+        self.todo.due.push((self.now + by, event));
     }
 }

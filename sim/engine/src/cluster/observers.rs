@@ -1,6 +1,6 @@
 //! What the checkers and the log of a run are shown.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cronclave_core::node::io::Output;
@@ -8,13 +8,13 @@ use cronclave_core::state::State;
 use cronclave_core::time::{Mono, Wall};
 
 use super::Sim;
-use super::machine::{Machine, host_name};
+use super::machine::host_name;
 use super::running_node::RunningNode;
 use super::sessions::Packet;
 use crate::check::coverage::Situation;
 use crate::check::observations::{Load, Observation};
 use crate::check::{Checkers, Setup};
-use crate::clock::{MONO_BEGIN, true_wall};
+use crate::clock::{MONO_BEGIN, since_begin, true_wall};
 use crate::plan::{Action, Clock, Disk, Options, Plan, Target, Way};
 use crate::planted::Layer;
 use crate::story::{Moment, Story, What};
@@ -25,9 +25,6 @@ const CLOCK_OFF_MAX: Duration = Duration::from_secs(4);
 /// If most clocks are wrong, the cluster's clock can be this far off.
 const CLOCK_FREE: Duration = Duration::from_secs(3 * 3_600);
 
-/// Number of samples for which faults have to last to count as held.
-const HELD: u32 = 10;
-
 /// How much of a run is recorded for its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Detail {
@@ -37,35 +34,6 @@ pub enum Detail {
     Short,
     /// Everything.
     Full,
-}
-
-/// The checks that the simulated cluster makes itself: numbers of comparisons, and violations.
-#[derive(Debug, Default)]
-pub(crate) struct ClusterChecks {
-    compared: BTreeMap<&'static str, u64>,
-    failed: Vec<FailedCheck>,
-}
-
-/// A violation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FailedCheck {
-    pub(crate) checker: &'static str,
-    pub(crate) at: Mono,
-    pub(crate) text: String,
-}
-
-impl ClusterChecks {
-    pub(crate) fn compared(&mut self, checker: &'static str, count: u64) {
-        *self.compared.entry(checker).or_default() += count;
-    }
-
-    pub(crate) fn failed(&self) -> &[FailedCheck] {
-        &self.failed
-    }
-
-    pub(crate) fn comparisons(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.compared.iter().map(|(&checker, &count)| (checker, count))
-    }
 }
 
 pub(super) fn story(plan: &Plan) -> Story {
@@ -187,8 +155,7 @@ fn may_lose(plan: &Plan) -> bool {
 impl Sim {
     /// Shows an observation to the checkers.
     pub(super) fn see(&mut self, seen: &Observation<'_>) {
-        if self.is_watched && !self.check_copies(seen) {
-            self.note_member_request(seen);
+        if self.is_watched && self.check_observation(seen) {
             self.recall(seen);
             self.checkers.observe(self.since_begin(), self.wall(), seen);
         }
@@ -196,21 +163,12 @@ impl Sim {
 
     /// Returns the time since the start of the run, as plans count it.
     pub(crate) fn since_begin(&self) -> Mono {
-        Mono::ZERO + self.now.saturating_since(MONO_BEGIN)
+        since_begin(self.now)
     }
 
     /// Returns the true time.
     pub(super) fn wall(&self) -> Wall {
         true_wall(self.now)
-    }
-
-    /// Records a violation of a rule that the simulated cluster checks itself.
-    pub(super) fn violated(&mut self, checker: &'static str, text: &str) {
-        if self.is_in_disaster() && checker != crate::plan::RECOVERY {
-            return;
-        }
-        let failed = FailedCheck { checker, at: self.since_begin(), text: text.to_owned() };
-        self.own_checks.failed.push(failed);
     }
 
     /// Adds something that happened on a machine to the log of the run.
@@ -339,7 +297,7 @@ impl Sim {
         }
         match action {
             Action::HealAll => {
-                let staying: Vec<usize> = all.filter(|it| !self.is_departing(*it)).collect();
+                let staying: Vec<usize> = all.filter(|it| !self.view().is_departing(*it)).collect();
                 staying.into_iter().for_each(|host| self.checkers.calm(now, host));
             }
             Action::Loss(_) | Action::Partition(_) | Action::Isolate(..) | Action::Narrow(..) => {
@@ -366,40 +324,20 @@ impl Sim {
         leaders.max().map(|(_, index)| index)
     }
 
-    /// Counts for how long how many servers are lost.
-    fn note_lost(&mut self) {
-        let servers = self.options.servers;
-        let is_lost = |machine: &Machine| machine.host.is_none() || machine.is_paused;
-        let lost = self.machines[..servers].iter().filter(|machine| is_lost(machine)).count();
-        let tolerated = servers - (servers / 2 + 1);
-        for (at_least, place) in [(tolerated.max(1), 0), (tolerated + 1, 1)] {
-            self.held[place] = if lost >= at_least { self.held[place] + 1 } else { 0 };
-        }
-        if self.held[0] == HELD && tolerated > 0 {
-            self.checkers.note(Situation::ToleratedHeld);
-        }
-        if self.held[1] == HELD {
-            self.checkers.note(Situation::BeyondToleratedHeld);
-        }
-    }
-
     /// Samples how much every node holds.
     pub(super) fn on_sample(&mut self) {
-        self.note_lost();
         self.look_around();
         self.check_cluster_clock();
         if self.is_watched {
-            self.update_health();
-            self.check_service();
-            self.check_slow_commits();
-            self.check_changes_end();
-            self.check_tunnels();
+            let in_service = self.check_sample();
             self.check_credentials();
             self.sample_state();
             self.keep_alerts();
             if self.options.has_operator {
                 self.watch();
             }
+            // Last, so that a verdict names a checker with a narrower rule first.
+            self.check(|it, view, sink| it.service.check_duties(view, sink, &in_service));
         }
         for index in 0..self.machines.len() {
             let machine = &self.machines[index];

@@ -19,6 +19,7 @@ use cronclave_scheduler::state::admission::{AdmissionView, Hold};
 
 use super::machine::host_name;
 use super::{Event, Sim};
+use crate::check::cluster::leases::has_clock_unfit_for;
 use crate::plan::RECOVERY;
 use crate::random::RandomStream;
 
@@ -127,7 +128,7 @@ impl Sim {
         let collides = |((on, old), left): &(&(usize, ExecutionId), &Left)| {
             let is_leased = left.lease.is_some_and(|length| {
                 Some(length) <= own.spec.rules().lease
-                    && !self.has_clock_unfit_for(*on, left.started, length)
+                    && !has_clock_unfit_for(&self.view(), *on, left.started, length)
                     && self.machines[*on].processes.get(old).is_some_and(|it| it.survival.is_none())
             });
             let is_taken_along = *on == host

@@ -79,7 +79,7 @@ impl Sim {
                 (PROGRESS_ATTEMPTS, PROGRESS_SPAN / each)
             }
         };
-        let (since, starts) = (self.since_begin(), self.starts);
+        let (since, starts) = (self.since_begin(), self.totals.starts);
         let tallies = BTreeMap::new();
         let probe = Probe {
             wanted,
@@ -140,7 +140,7 @@ impl Sim {
     /// The plan changes something about the machines: see [`Probe::starts_over`].
     pub(super) fn something_befalls(&mut self) {
         for probe in self.probes.all.iter_mut().filter(|probe| probe.judged_at.is_none()) {
-            probe.starts_over.get_or_insert(self.starts);
+            probe.starts_over.get_or_insert(self.totals.starts);
         }
     }
 
@@ -175,7 +175,7 @@ impl Sim {
         let works_elsewhere = self.probes.works_elsewhere(number);
         let was_paused = self.pauses.cluster_since(self.probes.all[number].since);
         let can_start = !was_paused && self.agents_work(&self.probes.all[number].hosts);
-        let (now, starts) = (self.since_begin(), self.starts);
+        let (now, starts) = (self.since_begin(), self.totals.starts);
         let probe = &mut self.probes.all[number];
         probe.judged_at = Some(now);
         let wanted = probe.wanted;

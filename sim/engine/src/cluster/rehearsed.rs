@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     fn record_packets(&mut self) {
-        let sent = self.sim.sent.iter().filter(|sent| self.recorded.contains(&sent.to));
+        let sent = self.sim.todo.sent.iter().filter(|sent| self.recorded.contains(&sent.to));
         for Sent { from, to, packet } in sent {
             let (payloads, is_gossip) = match packet {
                 Packet::Datagram { payload } => (std::slice::from_ref(payload), true),

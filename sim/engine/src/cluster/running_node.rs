@@ -21,6 +21,9 @@ use super::machine::host_name;
 use super::network::Kind;
 use super::sessions::{GOSSIP_PORT, Links, Packet};
 use super::{Event, NewIdentity, Sim};
+use crate::check::cluster::time_bounds::promptness;
+pub(super) use crate::check::cluster::view::LINKS_EVERY;
+use crate::check::cluster::{copies, leases, node_checks, repairs};
 use crate::check::coverage::Situation;
 use crate::check::exemptions::Exemption;
 use crate::check::observations::{Answer, Observation, OpId};
@@ -30,9 +33,6 @@ use crate::words;
 
 /// Duration of a name lookup.
 const RESOLVE: Range = Range::micros(1_000, 5_000);
-
-/// How often sessions are checked.
-pub(super) const LINKS_EVERY: Duration = Duration::from_millis(250);
 
 /// The state of a server is compared with the log after this many entries, and at the end of a run.
 const COMPARED_EVERY: u64 = 128;
@@ -189,8 +189,8 @@ impl Sim {
         // The store writes when it is dropped, which a process that dies does not.
         machine.fs.end_process();
         machine.apply_changes();
-        self.voter_changes.on_down(host);
-        self.control.push(super::Control::Down(host));
+        self.cluster_checkers().voter_changes.on_down(host);
+        self.todo.control.push(super::Control::Down(host));
         self.trace_event(host, || What::Down { why: why.to_owned() });
         self.note_broken_off(&dead);
         self.see_fall(host, dead.shown.role == Some(Role::Leader));
@@ -266,11 +266,13 @@ impl Sim {
         }
     }
 
-    /// Runs one turn of the production loop.
+    /// Runs one turn of the production loop. Its outputs are carried out while it runs: see
+    /// [`Port`].
     pub(super) fn turn(&mut self, index: usize) {
         let Some(host) = &mut self.machines[index].host else { return };
+        // Taken out, because each of its outputs changes the cluster that holds it.
         let Some(mut node) = host.node.take() else { return };
-        self.turns += 1;
+        self.totals.turns += 1;
         let mut port = Port { sim: self, index, acted: false, has_ended: false, work: 0 };
         // The checkers apply entries too.
         take_spent();
@@ -283,6 +285,7 @@ impl Sim {
         let clock = &machine.clock;
         let Some(host) = &mut machine.host else { return };
         host.node = Some(node);
+        // The turn has taken no simulated time. Its duration delays the next one instead.
         host.busy_until = now + works;
         let mut is_idle = false;
         let again = match next {
@@ -296,16 +299,17 @@ impl Sim {
             }
         };
         let (is_over, stops) = (host.is_over, host.stops);
-        if self.busy_loops.on_turn(index, is_idle) {
+        if self.cluster_checkers().busy_loops.on_turn(index, is_idle) {
             self.spinning(index, next);
         }
+        // After the turn, so that all its frames for one session share a packet.
         self.send_all(index);
         self.trace_voters(index);
         self.show_status(index);
         self.show_applied(index);
-        self.check_false_alarms(index);
-        self.check_voters(index);
-        self.check_member_replies(index);
+        self.check(|_, view, sink| repairs::check_false_alarms(view, sink, index));
+        // After the status, because a reply is judged by the commits of its turn.
+        self.check_members(index);
         self.spring_ambush(index);
         if is_over {
             self.exit(index, "it has stopped");
@@ -355,15 +359,14 @@ impl Sim {
         let before = std::mem::replace(&mut host.shown, shown);
         let (id, is_over) = (host.id, host.is_over);
         let level = node.level().unwrap_or_default();
-        if level > self.machines[index].level && !is_over {
-            let name = host_name(index);
-            let text =
-                format!("{name} continues at level {level}, which its version does not know");
-            return self.violated("levels", &text);
+        if !is_over
+            && !self.check(|_, view, sink| node_checks::check_own_level(view, sink, index, level))
+        {
+            return;
         }
         self.check_level(index, level);
         if shown.role == Some(Role::Leader) && before.role != shown.role {
-            self.on_elected();
+            self.check(|it, view, sink| it.failover.on_elected(view, sink));
         }
         let Some(host) = &mut self.machines[index].host else { return };
         // Taken out, so that the checkers can borrow it.
@@ -441,9 +444,9 @@ impl Sim {
 
     pub(super) fn send(&mut self, from: usize, to: usize, packet: Packet) {
         let (to, packet) = self.tunnels.route(from, to, packet);
-        self.packets += 1;
+        self.totals.packets += 1;
         self.traffic[from] += packet.payload_len() as u64;
-        self.sent.push(super::Sent { from, to, packet });
+        self.todo.sent.push(super::Sent { from, to, packet });
     }
 
     pub(super) fn on_packet(&mut self, from: usize, to: usize, packet: Packet) {
@@ -477,7 +480,7 @@ impl Sim {
             }
         }
         self.recall_inputs(to, &inputs);
-        self.note_rejections(to, conn, &inputs);
+        self.check(|it, view, _| it.wasted_traffic.note_rejections(view, to, conn, &inputs));
         self.give_all(to, inputs);
         self.send_all(to);
     }
@@ -521,7 +524,7 @@ impl Sim {
         }
         self.note_reported(index, event);
         if let NodeEvent::RunEnded(execution) = event {
-            self.check_choice_of_node(execution);
+            self.check(|_, view, sink| leases::check_choice_of_node(view, sink, execution));
         }
         if let (NodeEvent::VotersChanged { .. }, Some(node)) =
             (event, &mut self.machines[index].host)
@@ -587,11 +590,7 @@ impl Sim {
                 }
             }
             Output::Event(event) => self.hear(index, &event),
-            Output::Stopped => {
-                self.check_leaver(index);
-                self.check_end(index, false);
-                self.end(index);
-            }
+            Output::Stopped => self.on_stopped(index),
             Output::Reincarnate { reason, cluster, join } => {
                 self.reincarnate(index, &reason, cluster, join);
             }
@@ -607,9 +606,19 @@ impl Sim {
         }
     }
 
+    fn on_stopped(&mut self, index: usize) {
+        self.check(|it, view, sink| {
+            promptness::check_leaver(view, sink, index);
+            it.member_requests.check_end(view, sink, index, false);
+        });
+        self.end(index);
+    }
+
     fn reincarnate(&mut self, index: usize, reason: &str, cluster: ClusterId, join: Vec<String>) {
-        self.check_data_kept(index, reason);
-        self.check_end(index, true);
+        self.check(|it, view, sink| {
+            copies::check_data_kept(view, sink, index, reason);
+            it.member_requests.check_end(view, sink, index, true);
+        });
         self.end(index);
         self.trace_event(index, || {
             What::Event(format!("it starts again with an empty disk: {reason}"))
@@ -631,7 +640,7 @@ impl Sim {
     }
 
     fn halt(&mut self, index: usize, reason: &str) {
-        let level = self.highest_level();
+        let level = self.view().highest_level();
         let machine = &mut self.machines[index];
         let has_failed = machine.sync_failed == Some(machine.boots);
         let is_too_old = machine.level < level;

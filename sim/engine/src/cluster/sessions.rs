@@ -21,6 +21,7 @@ use cronclave_core::node::io::{CONNECT_TIMEOUT, DialId, Input, KEEP_ALIVE, SILEN
 use cronclave_core::node::message::Message;
 use cronclave_core::time::Mono;
 
+pub(super) use crate::check::cluster::view::ConnId;
 use crate::plan::Traffic;
 
 /// Port for gossip on every node.
@@ -31,9 +32,6 @@ pub(crate) const PEER_PORT: u16 = 6868;
 
 /// How long a missing packet is awaited.
 const OVERTAKEN_MAX: Duration = Duration::from_millis(50);
-
-/// Id of a connection, unique in the simulation.
-pub(crate) type ConnId = u64;
 
 /// Payloads of frames, each with its lane.
 pub(crate) type Frames = Vec<(Lane, Bytes)>;

@@ -14,6 +14,7 @@ use cronclave_core::time::Mono;
 
 use super::Sim;
 use super::clients::PATIENCE;
+use super::machine::Machine;
 use crate::check::coverage::Situation;
 
 /// A node that went down no longer ago than this may still count as alive.
@@ -47,6 +48,9 @@ const SAME_JOB: usize = 5;
 /// Two leaders that die within this time are lost at once.
 const AT_ONCE: Duration = Duration::from_millis(100);
 
+/// Number of samples for which faults have to last to count as held.
+const HELD: u32 = 10;
+
 /// What has to be remembered to detect these situations.
 #[derive(Debug, Default)]
 pub(super) struct Situations {
@@ -58,6 +62,8 @@ pub(super) struct Situations {
     leader_fell: Option<Mono>,
     /// When a second leader went down right after the first, if there has been none since.
     second_fell: Option<Mono>,
+    /// Number of samples in which the tolerated number of servers was lost, and one more.
+    held: [u32; 2],
     /// The leader at the last check.
     leader: Option<usize>,
     /// Since when there is no leader.
@@ -231,6 +237,7 @@ impl Sim {
 
     /// Checks who leads, which clocks are wrong, and which servers are cut off.
     pub(super) fn look_around(&mut self) {
+        self.note_lost();
         self.look_at_clocks();
         let (now, leader) = (self.now, self.leader());
         let Some(leader) = leader else {
@@ -254,6 +261,24 @@ impl Sim {
             self.on_other_leader();
         }
         self.look_for_cut_off(leader);
+    }
+
+    /// Counts for how long how many servers are lost.
+    fn note_lost(&mut self) {
+        let servers = self.options.servers;
+        let is_lost = |machine: &Machine| machine.host.is_none() || machine.is_paused;
+        let lost = self.machines[..servers].iter().filter(|machine| is_lost(machine)).count();
+        let tolerated = servers - (servers / 2 + 1);
+        for (at_least, place) in [(tolerated.max(1), 0), (tolerated + 1, 1)] {
+            self.situations.held[place] =
+                if lost >= at_least { self.situations.held[place] + 1 } else { 0 };
+        }
+        if self.situations.held[0] == HELD && tolerated > 0 {
+            self.checkers.note(Situation::ToleratedHeld);
+        }
+        if self.situations.held[1] == HELD {
+            self.checkers.note(Situation::BeyondToleratedHeld);
+        }
     }
 
     fn look_at_clocks(&mut self) {

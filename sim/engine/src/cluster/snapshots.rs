@@ -13,6 +13,7 @@ use super::history_thread::Task;
 use super::running_node::RunningNode;
 use super::situations::Origin;
 use super::{Event, Sim};
+use crate::check::cluster::protocol::check_snapshot_voters;
 use crate::check::coverage::Situation;
 use crate::check::observations::Observation;
 use crate::plan::{Part, Trigger};
@@ -65,7 +66,9 @@ impl Sim {
                 self.give_result(index, Thread::Snapshots, Input::SnapshotDone { id, done });
             }
             Ok(Performed::ToBuild(source)) => {
-                self.check_snapshot_voters(index, source.index, &source.meta);
+                self.check(|_, view, sink| {
+                    check_snapshot_voters(view, sink, index, source.index, &source.meta)
+                });
                 self.push_archive(index, Task::Export { id, source });
             }
             // If the node dies before the history is replaced, the next node does that.
@@ -164,7 +167,7 @@ impl Sim {
         if matches!(done, SnapshotDone::BuiltWithoutHistory(_)) {
             self.checkers.note(Situation::SnapshotWithoutHistory);
         }
-        self.snapshots_built += 1;
+        self.totals.snapshots.0 += 1;
         self.check_state(index);
         self.see_snapshot(index, Origin::Built);
         self.give_result(index, Thread::Build, Input::SnapshotDone { id, done });
@@ -182,7 +185,7 @@ impl Sim {
     }
 
     pub(super) fn installed(&mut self, index: usize, id: TaskId, last: LogIndex) {
-        self.snapshots_installed += 1;
+        self.totals.snapshots.1 += 1;
         self.checkers.on_installed(index);
         self.see_snapshot(index, Origin::Installed);
         self.trace_event(index, || {

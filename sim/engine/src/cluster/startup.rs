@@ -1,9 +1,7 @@
-//! Starts the node of a machine from its data directory, with the code that ships, and the checker
-//! `lost files`: a node that starts under its old id has all that it had before a loss.
+//! Starts the node of a machine from its data directory, with the code that ships.
 
 use cronclave_core::codec::log::LogLimits;
 use cronclave_core::codec::record::Recovered;
-use cronclave_core::consensus::survey;
 use cronclave_core::id::{Boot, ClusterId};
 use cronclave_core::node::Node;
 use cronclave_core::node::config::NodeConfig;
@@ -12,15 +10,14 @@ use cronclave_core::time::Mono;
 use cronclave_disk::{DataDir, DataDirError, Reserve, Started};
 
 use super::history_thread::Archive;
-use super::machine::{Machine, host_name};
+use super::machine::Machine;
 use super::running_node::{AfterStop, LINKS_EVERY, RunningNode};
 use super::{Event, Sim};
+use crate::check::cluster::{lost_files, node_checks};
 use crate::check::coverage::Situation;
 use crate::check::exemptions::Exemption;
 use crate::check::observations::{Loss, NodeProfile, Observation};
 use crate::story::What;
-
-const CHECKER: &str = "lost files";
 
 impl Machine {
     /// Carries out `work` with the faults that a starting process meets.
@@ -97,7 +94,9 @@ impl Sim {
         self.trace_event(host, || What::Up { boot: boots });
         self.note_id(host, id);
         // A server acknowledges nothing before it has stored a vote.
-        self.protocol.on_boot(host, recovered.doubt.is_some() && recovered.vote.is_some());
+        self.cluster_checkers()
+            .protocol
+            .on_boot(host, recovered.doubt.is_some() && recovered.vote.is_some());
 
         let machine = &mut self.machines[host];
         machine.host =
@@ -106,7 +105,7 @@ impl Sim {
         self.note_mixed(host);
         self.see_boot(host);
         self.load_credentials(host);
-        self.control.push(super::Control::Up(host));
+        self.todo.control.push(super::Control::Up(host));
         self.after(LINKS_EVERY, Event::Links { host, life: self.machines[host].life });
         self.turn(host);
         if let Some(node) = &mut self.machines[host].host {
@@ -166,7 +165,7 @@ impl Sim {
         &mut self,
         host: usize,
     ) -> Result<(Started, Archive, Recovered), String> {
-        self.note_dropped_pages(host);
+        self.check(|_, view, sink| node_checks::note_dropped_pages(view, sink, host));
         let machine = &self.machines[host];
         let (config, dir) = (&machine.config, machine.dir());
         let segment_len = u64::from(self.options.segment_kb) * 1_024;
@@ -203,7 +202,7 @@ impl Sim {
         // Without space, the next start fills it.
         drop(Reserve::at(&dir).refill());
         let recovered = machine.read_disk().ok_or("the log that it has accepted cannot be read")?;
-        self.check_repairs(host, &recovered);
+        self.check(|_, view, sink| node_checks::check_repairs(view, sink, host, &recovered));
         self.check_loss(host, &recovered);
         Ok((started, archive, recovered))
     }
@@ -225,28 +224,16 @@ impl Sim {
         self.trace_event(host, || {
             What::Event(format!("it starts again with an empty disk: {reason}"))
         });
-        if !Exemption::RejoinAfterLoss.allows(is_excused) {
-            let name = host_name(host);
-            self.violated(
-                CHECKER,
-                &format!("{name} gives up its vote and its intact log: {reason}"),
-            );
-        }
+        self.check(|_, _, sink| lost_files::check_rejoin(sink, host, reason, is_excused));
     }
 
     fn check_loss(&mut self, host: usize, recovered: &Recovered) {
         let harm = &mut self.machines[host].harm;
-        // A server in doubt fetches its last entries again before it votes.
-        let may_lack_end = !std::mem::take(&mut harm.is_truncated) && recovered.doubt.is_some();
+        let is_truncated = std::mem::take(&mut harm.is_truncated);
         harm.may_lack_last_second = false;
         let Some(before) = harm.before_loss.take() else { return };
-        self.own_checks.compared(CHECKER, 1);
-        let last = |log| survey(log).ok().and_then(|it| it.last).map(|it| (it.term, it.index));
-        let term = |log| survey(log).ok().and_then(|it| it.term);
-        if term(recovered) < term(&before) || (last(recovered) < last(&before) && !may_lack_end) {
-            let text = format!("{} starts under its old id with less than it had", host_name(host));
-            self.violated(CHECKER, &text);
-        }
+        let logs = (&*before, recovered);
+        self.check(|_, _, sink| lost_files::check_log(sink, host, logs, is_truncated));
     }
 
     /// Does the periodic work of the storage, and tries again what has found no space.

@@ -1,23 +1,14 @@
-//! Agents that only dial out, and the checker `dialling out`.
+//! Agents that only dial out.
 //!
 //! Such an agent has one tunnel, to the next server that accepts it. The packets of its sessions
 //! with the other servers travel through that one, and so meet the faults of both links.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use cronclave_core::node::io::ANY_SERVER;
-use cronclave_core::time::Mono;
 
 use super::Sim;
-use super::health::RECOVERY;
-use super::machine::host_name;
 use super::sessions::{ConnId, Packet};
-
-const CHECKER: &str = "dialling out";
-
-/// The time that an agent may spend on one server that leads it nowhere.
-const DEAD_END_MAX: Duration = Duration::from_secs(16);
 
 /// A server that relays, with the life of its node.
 type Relay = (usize, u64);
@@ -29,8 +20,6 @@ pub(super) struct Tunnels {
     last: BTreeMap<usize, (Relay, u64)>,
     /// The server through which each connection to another one runs.
     relayed: BTreeMap<ConnId, Relay>,
-    /// Since when each agent could have a session with the leader, and has none.
-    astray: BTreeMap<usize, Mono>,
 }
 
 impl Tunnels {
@@ -130,31 +119,5 @@ impl Sim {
                 && node.is_some_and(|node| node.links.reaches(*relay))
         };
         !self.options.dials_out(host) || self.tunnels.last.get(&host).is_some_and(is_open)
-    }
-
-    /// Checks that an agent finds the leader if it reaches the servers in service, whatever is
-    /// wrong with the others.
-    pub(super) fn check_tunnels(&mut self) {
-        let before = std::mem::take(&mut self.tunnels.astray);
-        let Some(leader) = self.leader().filter(|it| self.health.serves(*it)) else { return };
-        let servers = (0..self.machines.len()).filter(|it| self.options.is_server(*it));
-        let (good, bad): (Vec<usize>, Vec<usize>) = servers.partition(|it| self.health.serves(*it));
-        let bound = RECOVERY * self.slowness() + DEAD_END_MAX * bad.len() as u32;
-        for host in self.options.servers..self.options.servers + self.options.dial_out {
-            if !self.is_well(host) || !good.iter().all(|server| self.is_linked(host, *server)) {
-                continue;
-            }
-            self.own_checks.compared(CHECKER, 1);
-            if self.machines[host].host.as_ref().is_some_and(|node| node.links.reaches(leader)) {
-                continue;
-            }
-            let since = before.get(&host).copied().unwrap_or(self.now).max(self.failover.changed);
-            self.tunnels.astray.insert(host, since);
-            if since + bound < self.now {
-                let (agent, leader) = (host_name(host), host_name(leader));
-                let text = format!("{agent} has not found the leader {leader} for {bound:?}");
-                self.violated(CHECKER, &text);
-            }
-        }
     }
 }

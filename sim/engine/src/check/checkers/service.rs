@@ -1,4 +1,4 @@
-//! What the simulated cluster tells the checker `service`: which machines are well.
+//! The machines that the simulated cluster reports as well, and their duties.
 
 use std::time::Duration;
 
@@ -57,11 +57,9 @@ impl Checkers {
         duties
     }
 
-    /// Checks what users wait for at this moment.
+    /// Checks the requests and the slots that wait for the machines in service.
     pub(crate) fn on_service(&mut self, (at, wall): (Mono, Wall), in_service: &InService) {
         (self.judge.at, self.judge.wall) = (at, wall);
-        let duties = self.duties_of(&in_service.hosts, wall);
-        self.service.on_duties(&mut self.judge, in_service, duties);
         if self.has_log() {
             let cluster = (&self.model.actual.after, &self.availability);
             self.requests.check_answers(&mut self.judge, cluster, in_service.calm.map(|it| it.0));
@@ -70,12 +68,6 @@ impl Checkers {
             let nodes = self.availability.up().map(|(id, _)| id).filter(|id| is_in(*id));
             self.fleet.on_service(&mut self.judge, &self.model, nodes.collect(), in_service.calm);
         }
-    }
-
-    /// The server on `host` has acknowledged a write, or was unavailable for it.
-    pub(crate) fn on_write_answer(&mut self, at: Mono, host: usize, has_failed: bool) {
-        self.judge.at = at;
-        self.service.on_write_answer(&mut self.judge, host, has_failed);
     }
 
     /// A client with `state` has planned a rerun of all jobs from `since` on.

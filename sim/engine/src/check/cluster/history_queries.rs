@@ -9,7 +9,8 @@ use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::time::Wall;
 
-use super::Sim;
+use super::sink::Sink;
+use super::view::View;
 
 const CHECKER: &str = "history queries";
 
@@ -25,20 +26,18 @@ const OUTPUT_LEN: usize = 6;
 
 type Rows = Vec<Arc<Execution>>;
 
-impl Sim {
-    /// Checks the store of a server.
-    pub(super) fn check_history_queries(&mut self, host: usize) {
-        let Some(store) = self.machines[host].store() else { return };
-        let all = all_rows(store);
-        let samples = all.iter().step_by(all.len().div_ceil(SAMPLES).max(1));
-        let wrong = samples
-            .filter(|_| all.len() <= ROWS_MAX)
-            .map(|execution| wrong_about(store, &all, execution));
-        let wrong: Vec<Option<String>> = wrong.collect();
-        self.own_checks.compared(CHECKER, wrong.len() as u64);
-        if let Some(text) = wrong.into_iter().flatten().next() {
-            self.violated(CHECKER, &format!("n{}: {text}", host + 1));
-        }
+/// Checks the store of a server.
+pub(crate) fn check(view: &View<'_>, sink: &mut Sink, host: usize) {
+    let Some(store) = view.machine(host).node.and_then(|it| it.history) else { return };
+    let all = all_rows(store);
+    let samples = all.iter().step_by(all.len().div_ceil(SAMPLES).max(1));
+    let wrong = samples
+        .filter(|_| all.len() <= ROWS_MAX)
+        .map(|execution| wrong_about(store, &all, execution));
+    let wrong: Vec<Option<String>> = wrong.collect();
+    sink.compared(CHECKER, wrong.len() as u64);
+    if let Some(text) = wrong.into_iter().flatten().next() {
+        sink.violated(CHECKER, &format!("n{}: {text}", host + 1));
     }
 }
 

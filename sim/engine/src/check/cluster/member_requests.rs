@@ -15,9 +15,9 @@ use cronclave_core::planted::stress::Limit;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
-use super::Sim;
-use super::protocol::{Ruling, require};
-use super::voter_changes::{ANSWER_LEASES, KNOWN_AFTER};
+use super::protocol::{ANSWER_LEASES, KNOWN_AFTER, Protocol};
+use super::sink::{Ruling, Sink, require};
+use super::view::View;
 use crate::check::observations::{Answer, Observation, OpId};
 
 const CHECKER: &str = "member requests";
@@ -28,16 +28,21 @@ const HOP_MAX: u64 = 20_000;
 
 /// All requests about members so far.
 #[derive(Debug, Default)]
-pub(super) struct MemberRequests {
+pub(crate) struct MemberRequests {
     asked: BTreeMap<OpId, Asked>,
     /// The replies of the present turn. They are judged when its commits are known.
     replies: Vec<(OpId, Reply)>,
     /// The server that has to lead soon, and the time of the request.
     successor: Option<(usize, Mono)>,
-    /// The start of each machine in which its node has left.
-    left: BTreeMap<usize, u64>,
-    /// The start of each machine in which its server was removed.
-    removed: BTreeMap<usize, u64>,
+}
+
+/// The departures that the replies of a node have confirmed.
+#[derive(Debug, Default)]
+pub(crate) struct Departures {
+    /// Whether that node has left.
+    pub(crate) has_left: bool,
+    /// The machines whose servers were removed.
+    pub(crate) removed: Vec<usize>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -60,79 +65,89 @@ enum Wish {
     Lead,
 }
 
-impl Sim {
-    /// Takes note of the requests about members, and of their replies.
+impl MemberRequests {
+    /// Takes note of the requests about members, and of their replies. The roles and the members
+    /// have not changed since `steady_since`.
     #[expect(clippy::wildcard_enum_match_arm, reason = "most requests are none of these")]
-    pub(super) fn note_member_request(&mut self, seen: &Observation<'_>) {
+    pub(crate) fn note_member_request(
+        &mut self,
+        view: &View<'_>,
+        protocol: &Protocol,
+        steady_since: Mono,
+        seen: &Observation<'_>,
+    ) {
         if let Observation::Answered { op, answer: Answer::Reply(reply) } = *seen
-            && self.member_requests.asked.contains_key(&op)
+            && self.asked.contains_key(&op)
         {
-            self.member_requests.replies.push((op, reply.clone()));
+            self.replies.push((op, reply.clone()));
         }
         let Observation::Asked { op, via, request } = *seen else { return };
         let (wish, name) = match request {
-            Request::Leave => (Wish::Leave, Some(self.machines[via].config.name.as_str())),
+            Request::Leave => (Wish::Leave, Some(view.machine(via).config.name.as_str())),
             Request::Remove { member, is_forced } => {
                 (Wish::Remove { is_forced: *is_forced }, Some(member.as_str()))
             }
             Request::HandOver { to } => (Wish::Lead, to.as_deref()),
             _ => return,
         };
-        let subject = name.and_then(|name| self.host_named(name));
-        let is_plain = self.machines[via].host.is_some()
-            && self.options.is_server(via)
+        let subject = name.and_then(|name| host_named(view, name));
+        let is_plain = view.machine(via).node.is_some()
+            && view.options.is_server(via)
             && name.is_some() == subject.is_some();
-        let expected = is_plain.then(|| self.expected_answer(wish, via, subject)).flatten();
-        self.member_requests.asked.values_mut().for_each(|it| it.expected = None);
-        self.member_requests.successor = None;
-        let (at, committed) = (self.now, self.checkers.committed());
-        self.member_requests.asked.insert(
+        let expected = is_plain
+            .then(|| self.expected_answer(view, protocol, steady_since, wish, via, subject))
+            .flatten();
+        self.asked.values_mut().for_each(|it| it.expected = None);
+        self.successor = None;
+        let (at, committed) = (view.now, view.log.committed());
+        self.asked.insert(
             op,
             Asked { wish, subject, at, committed, expected, is_answered: false, is_refused: false },
         );
     }
 
-    fn host_named(&self, name: &str) -> Option<usize> {
-        self.machines
-            .iter()
-            .position(|it| it.config.name.as_str() == name || it.config.id().to_string() == name)
-    }
-
     /// Returns whether a request has to be granted or refused, if the cluster leaves no doubt.
-    fn expected_answer(&self, wish: Wish, via: usize, subject: Option<usize>) -> Option<bool> {
-        let is_ill = |host: usize| host != via && self.is_known_unhealthy(host);
+    fn expected_answer(
+        &self,
+        view: &View<'_>,
+        protocol: &Protocol,
+        steady_since: Mono,
+        wish: Wish,
+        via: usize,
+        subject: Option<usize>,
+    ) -> Option<bool> {
+        let is_ill = |host: usize| host != via && protocol.is_known_unhealthy(view, host);
         let (leader, running, options) =
-            (self.leader()?, self.sound_servers(is_ill)?, &self.options);
-        let status = self.status_of(leader)?;
-        let asked = self.member_requests.asked.values().map(|it| it.at);
-        let changed = asked.fold(self.voter_changes.changed.max(self.failover.changed), Mono::max);
+            (view.leader()?, view.sound_servers(is_ill)?, view.options);
+        let status = view.status_of(leader)?;
+        let asked = self.asked.values().map(|it| it.at);
+        let changed = asked.fold(steady_since.max(view.facts.changed), Mono::max);
         let is_ready = |host: &usize| {
-            let (machine, (since, until)) = (&self.machines[*host], self.protocol.streak(*host));
-            let reaches = |other: &usize| {
-                other == host || machine.host.as_ref().is_some_and(|it| it.links.reaches(*other))
-            };
-            let answers = since + KNOWN_AFTER <= until && self.now <= until + self.lease_max();
+            let (since, until) = protocol.streak(*host);
+            let reaches = |other: &usize| other == host || view.has_session(*host, *other);
+            let answers =
+                since + KNOWN_AFTER <= until && view.now <= until + protocol.lease_max(view);
             (*host == leader || answers)
                 && running.values().all(reaches)
-                && machine.level >= Level::RULES
+                && view.machine(*host).level >= Level::RULES
         };
         let healthy = running.values().filter(|it| !is_ill(**it)).count();
-        let is_certain = changed.max(self.voter_changes.unled)
-            + self.lease_max() * (ANSWER_LEASES + 1)
-            <= self.now
+        let is_certain = changed
+            + protocol.lease_max(view) * (ANSWER_LEASES + 1)
+            <= view.now
             && (options.loss, options.tail, options.work) == (0, 0, 0)
             && options.sync.to.max(options.latency.to) <= HOP_MAX
             // With a small backlog, a follower can refuse entries for seconds.
             && !options.stress.limits.contains_key(&Limit::BacklogBytes)
             && !status.is_joint
             // A new leader answers nothing until a quorum has stored its first entry.
-            && (self.checkers.has_commit_in(status.term) || healthy > status.voters.len() / 2)
+            && (view.log.has_commit_in(status.term) || healthy > status.voters.len() / 2)
             && running.iter().all(|(id, host)| status.voters.contains(id) && is_ready(host));
         if !is_certain {
             return None;
         }
         let Some(host) = subject else { return Some(healthy > 1) };
-        let id = self.machines[host].config.id();
+        let id = view.machine(host).config.id();
         let is_alive = running.contains_key(&id);
         let is_healthy = is_alive && !is_ill(host);
         let is_spare = healthy > status.voters.len() / 2
@@ -148,9 +163,16 @@ impl Sim {
     }
 
     /// Judges the replies that the node on `via` has given in its turn.
-    pub(super) fn check_member_replies(&mut self, via: usize) {
-        for (op, reply) in std::mem::take(&mut self.member_requests.replies) {
-            let Some(asked) = self.member_requests.asked.get_mut(&op) else { continue };
+    pub(crate) fn check_member_replies(
+        &mut self,
+        view: &View<'_>,
+        sink: &mut Sink,
+        protocol: &Protocol,
+        via: usize,
+    ) -> Departures {
+        let mut departures = Departures::default();
+        for (op, reply) in std::mem::take(&mut self.replies) {
+            let Some(asked) = self.asked.get_mut(&op) else { continue };
             asked.is_refused = matches!(
                 reply,
                 Reply::Failed(RequestError::ServerNeeded(_) | RequestError::ServerAlive(_))
@@ -158,56 +180,73 @@ impl Sim {
             asked.is_answered = true;
             let asked = *asked;
             if asked.wish == Wish::Leave && !matches!(reply, Reply::Failed(_)) {
-                self.member_requests.left.insert(via, self.machines[via].life);
+                departures.has_left = true;
             }
             if let (Reply::Removed, Some(host)) = (&reply, asked.subject) {
-                self.member_requests.removed.insert(host, self.machines[host].life);
-                self.checkers.disturb(self.since_begin(), host);
+                departures.removed.push(host);
             }
-            let ruling = self.check_member_reply(asked, &reply);
-            self.rule_on(CHECKER, via, ruling, || format!("{:?}: {reply:?}", asked.wish));
+            let ruling = self.check_member_reply(view, protocol, asked, &reply);
+            sink.rule_on(view, CHECKER, via, ruling, || format!("{:?}: {reply:?}", asked.wish));
         }
-        let is_due = |at: Mono| at + self.lease_max() * ANSWER_LEASES <= self.now;
-        let last = self.member_requests.asked.values().next_back().filter(|it| !it.is_answered);
+        self.check_open_request(view, sink, protocol, via);
+        departures
+    }
+
+    /// Checks that the last request is refused in time, or has its effect.
+    fn check_open_request(
+        &mut self,
+        view: &View<'_>,
+        sink: &mut Sink,
+        protocol: &Protocol,
+        via: usize,
+    ) {
+        let is_due = |at: Mono| at + protocol.lease_max(view) * ANSWER_LEASES <= view.now;
+        let last = self.asked.values().next_back().filter(|it| !it.is_answered);
         if let Some(&Asked { wish, at, expected: Some(false), .. }) = last
-            && at + KNOWN_AFTER <= self.now
-            && self.is_unchanged_since(at)
+            && at + KNOWN_AFTER <= view.now
+            && is_unchanged_since(view, at)
         {
             let ruling = Err("waits with a request that it has to refuse");
-            return self
-                .rule_on(CHECKER, self.leader().unwrap_or(via), ruling, || format!("{wish:?}"));
-        }
-        if let Some((host, at)) = self.member_requests.successor.filter(|it| is_due(it.1)) {
-            self.member_requests.successor = None;
-            let leads = self.leader() == Some(host) || !self.is_unchanged_since(at);
-            self.rule_on(CHECKER, host, require(leads, "does not lead after a transfer"), || {
-                format!("asked at {at}")
+            return sink.rule_on(view, CHECKER, view.leader().unwrap_or(via), ruling, || {
+                format!("{wish:?}")
             });
         }
+        if let Some((host, at)) = self.successor.filter(|it| is_due(it.1)) {
+            self.successor = None;
+            let leads = view.leader() == Some(host) || !is_unchanged_since(view, at);
+            sink.rule_on(
+                view,
+                CHECKER,
+                host,
+                require(leads, "does not lead after a transfer"),
+                || format!("asked at {at}"),
+            );
+        }
     }
 
-    /// Returns whether nothing but a request has happened to the machines at `at` or later.
-    fn is_unchanged_since(&self, at: Mono) -> bool {
-        self.failover.faulted < at
-    }
-
-    fn check_member_reply(&mut self, asked: Asked, reply: &Reply) -> Ruling {
-        let expected = asked.expected.filter(|_| self.is_unchanged_since(asked.at));
+    fn check_member_reply(
+        &mut self,
+        view: &View<'_>,
+        protocol: &Protocol,
+        asked: Asked,
+        reply: &Reply,
+    ) -> Ruling {
+        let expected = asked.expected.filter(|_| is_unchanged_since(view, asked.at));
         if let Reply::Failed(_) = reply {
             return require(expected != Some(true), "refuses a request without a reason");
         }
         require(expected != Some(false), "grants a request that it has to refuse")?;
         if let Reply::HandsOver(name) = reply {
-            let next = self.host_named(name.as_str()).ok_or("hands over to an unknown server")?;
-            self.member_requests.successor = expected.map(|_| (next, asked.at));
+            let next = host_named(view, name.as_str()).ok_or("hands over to an unknown server")?;
+            self.successor = expected.map(|_| (next, asked.at));
             require(asked.subject.is_none_or(|it| it == next), "hands over to another server")?;
             let is_unhealthy =
-                self.now <= asked.at + KNOWN_AFTER / 2 && self.is_known_unhealthy(next);
+                view.now <= asked.at + KNOWN_AFTER / 2 && protocol.is_known_unhealthy(view, next);
             return require(!is_unhealthy, "hands over to a server that is not healthy");
         }
         // Of two identities of a machine, a removal takes the dead one.
-        let ids: Vec<_> = self.ids.iter().filter(|it| Some(it.1) == asked.subject).collect();
-        let is_out = self.checkers.committed_configs_since(asked.committed).iter().any(|config| {
+        let ids: Vec<_> = view.ids.iter().filter(|it| Some(it.1) == asked.subject).collect();
+        let is_out = view.log.committed_configs_since(asked.committed).iter().any(|config| {
             let voters = || config.halves.iter().flatten();
             let is_alone = asked.wish == Wish::Leave && voters().count() == 1;
             is_alone || ids.iter().any(|it| voters().all(|voter| *voter != it.0))
@@ -219,48 +258,51 @@ impl Sim {
     }
 
     /// Returns whether a client has asked to take a server out of the cluster.
-    pub(super) fn was_unwanted(&self, host: usize) -> bool {
+    pub(crate) fn was_unwanted(&self, host: usize) -> bool {
         self.removals_of(host).next().is_some()
     }
 
-    /// Returns whether the running node of a machine has answered that it has left.
-    pub(super) fn has_confirmed_leave(&self, host: usize) -> bool {
-        self.member_requests.left.get(&host) == Some(&self.machines[host].life)
-    }
-
-    /// Returns whether the node of a machine may be waiting for its last runs, because it has left
-    /// or was removed.
-    pub(super) fn is_departing(&self, host: usize) -> bool {
-        let machine = &self.machines[host];
-        let is_removed = self.member_requests.removed.get(&host) == Some(&machine.life);
-        machine.host.is_some() && (machine.has_left || is_removed)
-    }
-
     fn removals_of(&self, host: usize) -> impl Iterator<Item = &Asked> {
-        let asked = self.member_requests.asked.values();
+        let asked = self.asked.values();
         asked.filter(move |it| it.subject == Some(host) && it.wish != Wish::Lead)
     }
 
     /// Returns the time of the oldest request that may still take the vote of a server.
-    pub(super) fn unwanted_since(&self, host: usize) -> Option<Mono> {
+    pub(crate) fn unwanted_since(&self, view: &View<'_>, host: usize) -> Option<Mono> {
         // A fault can delay a request for as long as it lasts.
         let is_open = |it: &&Asked| {
-            self.now <= it.at.max(self.failover.faulted) + REQUEST_LIFE
-                || self.sound_servers(|_| false).is_none()
+            view.now <= it.at.max(view.facts.faulted) + REQUEST_LIFE
+                || view.sound_servers(|_| false).is_none()
         };
         self.removals_of(host).filter(|it| !it.is_refused).find(is_open).map(|it| it.at)
     }
 
     /// The node on `host` ends by itself: for good, or to start with an empty disk.
-    pub(super) fn check_end(&mut self, host: usize, drops_disk: bool) {
-        let machine = &self.machines[host];
+    pub(crate) fn check_end(
+        &self,
+        view: &View<'_>,
+        sink: &mut Sink,
+        host: usize,
+        drops_disk: bool,
+    ) {
+        let machine = view.machine(host);
         let ruling = if drops_disk {
-            let has_lost = machine.lost_disks > 0 || machine.disk_faults.is_corrupt;
+            let has_lost = machine.lost_disks > 0 || machine.disk.is_corrupt;
             require(has_lost, "gives up a disk that has lost nothing")
         } else {
-            let is_stopped = machine.host.as_ref().is_some_and(|it| it.stops.is_some());
+            let is_stopped = machine.node.is_some_and(|it| it.is_stopping);
             require(is_stopped || self.was_unwanted(host), "stops unasked")
         };
-        self.rule_on(CHECKER, host, ruling, || "its node ends".to_owned());
+        sink.rule_on(view, CHECKER, host, ruling, || "its node ends".to_owned());
     }
+}
+
+fn host_named(view: &View<'_>, name: &str) -> Option<usize> {
+    view.machines()
+        .position(|it| it.config.name.as_str() == name || it.config.id().to_string() == name)
+}
+
+/// Returns whether nothing but a request has happened to the machines at `at` or later.
+fn is_unchanged_since(view: &View<'_>, at: Mono) -> bool {
+    view.facts.faulted < at
 }

@@ -8,22 +8,17 @@ use cronclave_core::consensus::{Role, Status};
 use cronclave_core::id::{LogIndex, NodeId};
 use cronclave_core::time::Mono;
 
-use super::Sim;
-use super::protocol::{Ruling, is_majority, require};
-use crate::plan::Trigger;
+use super::member_requests::MemberRequests;
+use super::protocol::{ANSWER_LEASES, KNOWN_AFTER, Protocol, is_majority};
+use super::sink::{Ruling, Sink, require};
+use super::view::View;
 
 const CHECKER: &str = "voter changes";
-/// A leader relies on an answer for this many leases.
-pub(super) const ANSWER_LEASES: u32 = 4;
 /// A voter is replaced after five seconds of silence. Its last answers may have been lost.
 const REPLACED_AFTER: Duration = Duration::from_secs(4);
-/// A leader knows what a server has been telling it for this long.
-pub(super) const KNOWN_AFTER: Duration = Duration::from_millis(600);
-/// A server whose write takes longer is not healthy.
-pub(super) const STALLED_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(super) struct VoterChanges {
+pub(crate) struct VoterChanges {
     /// The status of each running server at its last change of role, term or members.
     statuses: BTreeMap<usize, Status>,
     /// The last committed entry when each server became a learner.
@@ -33,9 +28,9 @@ pub(super) struct VoterChanges {
     /// The change of each leader that has not reached its disk yet.
     begun: BTreeMap<usize, BTreeMap<NodeId, Member>>,
     /// When a server last changed its role, term or members.
-    pub(super) changed: Mono,
+    changed: Mono,
     /// When a leader was last without its lease. It then begins anew to watch its voters.
-    pub(super) unled: Mono,
+    unled: Mono,
 }
 
 /// A member at the moment at which a change begins.
@@ -53,61 +48,81 @@ struct Member {
 }
 
 impl VoterChanges {
-    pub(super) fn on_down(&mut self, host: usize) {
+    /// Returns since when the leader has its lease, and no server has changed its role, term or
+    /// members.
+    pub(crate) fn steady_since(&self) -> Mono {
+        self.changed.max(self.unled)
+    }
+
+    pub(crate) fn on_down(&mut self, host: usize) {
         self.statuses.remove(&host);
         self.begun.remove(&host);
     }
-}
 
-impl Sim {
-    /// Checks what the server on `host` has changed in its turn.
-    pub(super) fn check_voters(&mut self, host: usize) {
-        if !(self.is_watched && self.options.is_server(host)) || self.machines[host].is_copy() {
-            return;
+    /// Checks what the server on `host` has changed in its turn. Returns whether that is its
+    /// role, its term or the members.
+    pub(crate) fn check_voters(
+        &mut self,
+        view: &View<'_>,
+        sink: &mut Sink,
+        protocol: &Protocol,
+        requests: &MemberRequests,
+        host: usize,
+    ) -> bool {
+        if !(view.is_watched && view.options.is_server(host)) || view.machine(host).is_copy {
+            return false;
         }
-        let (id, (since, until)) = (self.machines[host].config.id(), self.protocol.streak(host));
+        let (id, (since, until)) = (view.machine(host).config.id(), protocol.streak(host));
         if since + KNOWN_AFTER <= until {
-            self.voter_changes.steady.insert(id, until);
+            self.steady.insert(id, until);
         }
-        if self.status_of(host).is_some_and(|it| it.role == Role::Leader && it.leader.is_none()) {
-            self.voter_changes.unled = self.now;
+        if view.status_of(host).is_some_and(|it| it.role == Role::Leader && it.leader.is_none()) {
+            self.unled = view.now;
         }
-        let Some(now) = self.status_of(host) else { return };
+        let Some(now) = view.status_of(host) else { return false };
         let is_same = |it: &Status| {
             (it.role, it.term, it.is_joint, &it.voters, &it.learners)
                 == (now.role, now.term, now.is_joint, &now.voters, &now.learners)
         };
-        if !self.voter_changes.statuses.get(&host).is_some_and(is_same) {
+        let has_changed = !self.statuses.get(&host).is_some_and(is_same);
+        if has_changed {
             let now = now.clone();
-            self.voter_changes.changed = self.now;
-            self.offer_to_aim(Trigger::Change, host);
-            if let Some(before) = self.voter_changes.statuses.insert(host, now.clone()) {
-                let ruling = self.check_status(host, &before, &now);
-                self.rule_on(CHECKER, host, ruling, || {
+            self.changed = view.now;
+            if let Some(before) = self.statuses.insert(host, now.clone()) {
+                let ruling = self.check_status(view, protocol, requests, host, &before, &now);
+                sink.rule_on(view, CHECKER, host, ruling, || {
                     format!("{:?} after {:?}", now.voters, before.voters)
                 });
             }
         }
         // A status does not tell the old voters from the new ones, but the log does.
-        if let Some((_, config)) = self.checkers.written_log(host).config()
+        if let Some((_, config)) = view.log.written_log(host).config()
             && let [old, new] = &config.halves[..]
-            && self.status_of(host).is_some_and(|it| config.is_of(&it.voters, it.is_joint))
-            && let Some(members) = self.voter_changes.begun.remove(&host)
+            && view.status_of(host).is_some_and(|it| config.is_of(&it.voters, it.is_joint))
+            && let Some(members) = self.begun.remove(&host)
         {
-            let (ruling, text) =
-                (self.check_change(&members, old, new), format!("{old:?} to {new:?}"));
-            self.rule_on(CHECKER, host, ruling, || text);
+            let (ruling, text) = (check_change(&members, old, new), format!("{old:?} to {new:?}"));
+            sink.rule_on(view, CHECKER, host, ruling, || text);
         }
+        has_changed
     }
 
-    fn check_status(&mut self, host: usize, before: &Status, now: &Status) -> Ruling {
-        self.voter_changes.begun.remove(&host);
+    fn check_status(
+        &mut self,
+        view: &View<'_>,
+        protocol: &Protocol,
+        requests: &MemberRequests,
+        host: usize,
+        before: &Status,
+        now: &Status,
+    ) -> Ruling {
+        self.begun.remove(&host);
         if before.voters.is_empty() && now.role == Role::Candidate && now.term.0 == 1 {
-            let expected = Some(self.options.bootstrap_expect).filter(|it| *it > 0);
+            let expected = Some(view.options.bootstrap_expect).filter(|it| *it > 0);
             let is_complete =
-                self.is_settling || now.voters.len() == expected.unwrap_or(self.options.servers);
+                view.is_settling || now.voters.len() == expected.unwrap_or(view.options.servers);
             require(
-                is_complete && self.protocol.are_pledged(&now.voters),
+                is_complete && protocol.are_pledged(&now.voters),
                 "bootstraps without the pledges of all expected servers",
             )?;
         }
@@ -115,8 +130,8 @@ impl Sim {
             return Ok(());
         }
         for id in now.learners.difference(&before.learners) {
-            self.voter_changes.joined.insert(*id, now.committed);
-            let is_server = self.host_with_id(*id).is_none_or(|it| self.options.is_server(it));
+            self.joined.insert(*id, now.committed);
+            let is_server = view.host_with_id(*id).is_none_or(|it| view.options.is_server(it));
             require(is_server, "makes an agent a learner")?;
         }
         let mut newcomers = now.voters.difference(&before.voters);
@@ -125,8 +140,12 @@ impl Sim {
             "gives a vote to a server that was no learner",
         )?;
         if now.is_joint && !before.is_joint {
-            let members = now.voters.iter().map(|id| (*id, self.member(host, *id))).collect();
-            self.voter_changes.begun.insert(host, members);
+            let members = now
+                .voters
+                .iter()
+                .map(|id| (*id, self.member(view, protocol, requests, host, *id)))
+                .collect();
+            self.begun.insert(host, members);
         }
         require(
             now.is_joint || before.is_joint || now.voters == before.voters,
@@ -134,107 +153,84 @@ impl Sim {
         )
     }
 
-    fn member(&self, leader: usize, id: NodeId) -> Member {
-        let host = self.host_with_id(id);
+    fn member(
+        &self,
+        view: &View<'_>,
+        protocol: &Protocol,
+        requests: &MemberRequests,
+        leader: usize,
+        id: NodeId,
+    ) -> Member {
+        let host = view.host_with_id(id);
         let is_leader = host == Some(leader);
-        let joined = self.voter_changes.joined.get(&id).copied().flatten();
-        let steady = self
-            .voter_changes
-            .steady
-            .get(&id)
-            .filter(|at| host.is_some() && self.has_right_clocks(**at));
+        let joined = self.joined.get(&id).copied().flatten();
+        let steady =
+            self.steady.get(&id).filter(|at| host.is_some() && view.has_right_clocks(**at));
         Member {
             is_leader,
             answered: if is_leader {
-                Some(self.now)
+                Some(view.now)
             } else {
-                self.answered_within(leader, id, ANSWER_LEASES)
+                protocol.answered_within(view, leader, id, ANSWER_LEASES)
             },
-            is_unhealthy: host.is_some_and(|it| self.is_known_unhealthy(it)),
-            has_caught_up: joined.is_none_or(|index| self.checkers.had_durably(id, index)),
-            silence: steady.map_or(Duration::MAX, |at| self.now.saturating_since(*at)),
-            unwanted: host.and_then(|it| self.unwanted_since(it)),
+            is_unhealthy: host.is_some_and(|it| protocol.is_known_unhealthy(view, it)),
+            has_caught_up: joined.is_none_or(|index| view.log.had_durably(id, index)),
+            silence: steady.map_or(Duration::MAX, |at| view.now.saturating_since(*at)),
+            unwanted: host.and_then(|it| requests.unwanted_since(view, it)),
         }
-    }
-
-    fn check_change(
-        &self,
-        members: &BTreeMap<NodeId, Member>,
-        old: &BTreeSet<NodeId>,
-        new: &BTreeSet<NodeId>,
-    ) -> Ruling {
-        let mut wanted = Mono::ZERO;
-        for gone in old.difference(new).map(|id| members[id]) {
-            require(!gone.is_leader, "removes itself without handing over")?;
-            let is_dead = gone.silence >= REPLACED_AFTER;
-            require(is_dead || gone.unwanted.is_some(), "takes the vote of a live server unasked")?;
-            if !is_dead {
-                wanted = gone.unwanted.unwrap_or(wanted);
-            }
-        }
-        let supports =
-            |id: NodeId| members[&id].answered >= Some(wanted) && !members[&id].is_unhealthy;
-        for id in new.difference(old) {
-            require(supports(*id), "gives a vote to a server that is silent or not healthy")?;
-            require(members[id].has_caught_up, "gives a vote to a server that has not caught up")?;
-        }
-        let all_answer = members.values().all(|it| it.answered.is_some());
-        require(all_answer || new.len() <= old.len(), "adds a vote beside a silent voter")?;
-        require(
-            is_majority(old, supports) && is_majority(new, supports),
-            "begins a change without fresh answers of healthy majorities",
-        )
-    }
-
-    /// Returns whether the leader has had time to learn that a server's disk is full or stalled.
-    pub(super) fn is_known_unhealthy(&self, host: usize) -> bool {
-        let since =
-            self.machines[host].host.as_ref().and_then(|it| it.writer.blocked_since(STALLED_AFTER));
-        let (from, until) = self.protocol.streak(host);
-        since
-            .zip(self.right_clocks_since())
-            .is_some_and(|(since, right)| since.max(from).max(right) + KNOWN_AFTER <= until)
     }
 
     /// Checks that a leader completes what it has to, while all servers that run are well.
-    pub(super) fn check_changes_end(&mut self) {
-        let (Some(leader), Some(running)) = (self.leader(), self.sound_servers(|_| false)) else {
+    pub(crate) fn check_changes_end(&self, view: &View<'_>, sink: &mut Sink, protocol: &Protocol) {
+        let (Some(leader), Some(running)) = (view.leader(), view.sound_servers(|_| false)) else {
             return;
         };
-        let Some(status) = self.status_of(leader) else { return };
-        let idle = self.now.saturating_since(
-            self.voter_changes.changed.max(self.failover.changed).max(self.voter_changes.unled),
-        );
+        let Some(status) = view.status_of(leader) else { return };
+        let idle = view.now.saturating_since(self.steady_since().max(view.facts.changed));
         let is_recent = |leases: u32, secs: u32| {
-            idle < self.lease_max() * leases + Duration::from_secs(secs.into())
+            idle < protocol.lease_max(view) * leases + Duration::from_secs(secs.into())
         };
         let is_dead = |id: &NodeId| !running.contains_key(id);
         let ruling = require(!status.is_joint || is_recent(4, 2), "stays in a joint configuration")
             .and(require(
                 running
                     .iter()
-                    .all(|(id, host)| status.voters.contains(id) || self.is_too_old(*host))
+                    .all(|(id, host)| status.voters.contains(id) || view.is_too_old(*host))
                     || is_recent(20, 15),
                 "gives no vote to a server that is well",
             ))
             .and(require(
                 !status.members.keys().any(is_dead)
-                    || is_recent(20, self.options.grace.saturating_add(30)),
+                    || is_recent(20, view.options.grace.saturating_add(30)),
                 "keeps a dead server beyond its grace period",
             ));
-        self.rule_on(CHECKER, leader, ruling, || format!("for {idle:?}"));
+        sink.rule_on(view, CHECKER, leader, ruling, || format!("for {idle:?}"));
     }
+}
 
-    /// Returns the servers that run, if all of them are well or excused, and reach each other.
-    pub(super) fn sound_servers(
-        &self,
-        is_excused: impl Fn(usize) -> bool,
-    ) -> Option<BTreeMap<NodeId, usize>> {
-        let runs = |it: &usize| self.options.is_server(*it) && self.machines[*it].host.is_some();
-        let running = || (0..self.machines.len()).filter(runs);
-        let is_sound = running()
-            .all(|a| (self.is_well(a) || is_excused(a)) && running().all(|b| self.is_linked(a, b)));
-        (is_sound && self.net.loss() <= self.options.loss)
-            .then(|| running().map(|it| (self.machines[it].config.id(), it)).collect())
+fn check_change(
+    members: &BTreeMap<NodeId, Member>,
+    old: &BTreeSet<NodeId>,
+    new: &BTreeSet<NodeId>,
+) -> Ruling {
+    let mut wanted = Mono::ZERO;
+    for gone in old.difference(new).map(|id| members[id]) {
+        require(!gone.is_leader, "removes itself without handing over")?;
+        let is_dead = gone.silence >= REPLACED_AFTER;
+        require(is_dead || gone.unwanted.is_some(), "takes the vote of a live server unasked")?;
+        if !is_dead {
+            wanted = gone.unwanted.unwrap_or(wanted);
+        }
     }
+    let supports = |id: NodeId| members[&id].answered >= Some(wanted) && !members[&id].is_unhealthy;
+    for id in new.difference(old) {
+        require(supports(*id), "gives a vote to a server that is silent or not healthy")?;
+        require(members[id].has_caught_up, "gives a vote to a server that has not caught up")?;
+    }
+    let all_answer = members.values().all(|it| it.answered.is_some());
+    require(all_answer || new.len() <= old.len(), "adds a vote beside a silent voter")?;
+    require(
+        is_majority(old, supports) && is_majority(new, supports),
+        "begins a change without fresh answers of healthy majorities",
+    )
 }

@@ -18,14 +18,16 @@ use cronclave_core::node::io::Input;
 use cronclave_core::node::message::Message;
 use cronclave_core::planted::stress::Rare;
 
-use super::Sim;
-use super::bandwidth::FlowId;
-use super::machine::host_name;
-use super::sessions::ConnId;
+use super::sink::Sink;
+use super::view::{ConnId, View};
 use crate::check::coverage::Situation;
 use crate::check::exemptions::Exemption;
+use crate::words::host_name;
 
 const CHECKER: &str = "wasted traffic";
+
+/// One direction of a session: its sender and its connection.
+type FlowId = (usize, ConnId);
 
 /// Something that a session has to carry only once in a term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,7 +149,7 @@ impl Queued {
 
 /// The messages that wait for narrow links. See the [module](self).
 #[derive(Debug, Default)]
-pub(super) struct WastedTraffic {
+pub(crate) struct WastedTraffic {
     sessions: BTreeMap<FlowId, Queued>,
     /// The latest term that another node has announced to each machine.
     terms: BTreeMap<usize, u64>,
@@ -155,14 +157,14 @@ pub(super) struct WastedTraffic {
 
 impl WastedTraffic {
     /// Notes that a frame has left its machine.
-    pub(super) fn on_departure(&mut self, id: FlowId, lane: Lane) {
+    pub(crate) fn on_departure(&mut self, id: FlowId, lane: Lane) {
         if let Some(queued) = self.sessions.get_mut(&id) {
             queued.pop(lane);
         }
     }
 
     /// Forgets a session that has ended with frames in its queue.
-    pub(super) fn on_end(&mut self, id: FlowId) {
+    pub(crate) fn on_end(&mut self, id: FlowId) {
         self.sessions.remove(&id);
     }
 }
@@ -171,28 +173,35 @@ fn messages(payload: &Bytes) -> Vec<Message> {
     decode_envelope(payload).map(|it| it.messages).unwrap_or_default()
 }
 
-impl Sim {
+impl WastedTraffic {
     /// Checks a frame that is queued for a narrow link.
-    pub(super) fn check_repeats(&mut self, id: FlowId, peer: usize, frame: &(Lane, Bytes)) {
+    pub(crate) fn check_repeats(
+        &mut self,
+        view: &View<'_>,
+        sink: &mut Sink,
+        id: FlowId,
+        peer: usize,
+        frame: &(Lane, Bytes),
+    ) {
         let ((host, _), (lane, payload)) = (id, frame);
-        if !self.is_watched {
+        if !view.is_watched {
             return;
         }
-        let own = self.status_of(host).map(|status| status.term.0);
+        let own = view.status_of(host).map(|status| status.term.0);
         // A server that lags hears of a term before it enters it. The sum changes with either.
-        let term = own.iter().chain(self.wasted_traffic.terms.get(&host)).sum();
-        let queued = self.wasted_traffic.sessions.entry(id).or_default();
+        let term = own.iter().chain(self.terms.get(&host)).sum();
+        let queued = self.sessions.entry(id).or_default();
         let items: Vec<Sent> =
             messages(payload).iter().flat_map(|it| queued.items_of(term, it)).collect();
         match items.first() {
             Some((_, Item::Entry(_))) if queued.has_entries() => {
-                self.checkers.note(Situation::EntriesQueued);
+                sink.note(Situation::EntriesQueued);
             }
-            Some((_, Item::Snapshot(_, Some(_)))) => self.checkers.note(Situation::SnapshotQueued),
+            Some((_, Item::Snapshot(_, Some(_)))) => sink.note(Situation::SnapshotQueued),
             Some(_) | None => {}
         }
-        self.own_checks.compared(CHECKER, 1);
-        let provoked = &self.options.stress.rare;
+        sink.compared(CHECKER, 1);
+        let provoked = &view.options.stress.rare;
         let is_waste = |item: &Item| {
             item.provoked_by().is_none_or(|it| !provoked.contains(&it))
                 && !Exemption::ShortResultRepeated.allows(matches!(item, Item::Result(_, _, true)))
@@ -200,17 +209,23 @@ impl Sim {
         if let Some(item) = queued.push(*lane, items).into_iter().find(is_waste) {
             let (from, to) = (host_name(host), host_name(peer));
             let text = format!("{from} sends {item} to {to} again, though it is still on its way");
-            self.violated(CHECKER, &text);
+            sink.violated(CHECKER, &text);
         }
     }
 
     /// Notes the reasons to repeat something among the inputs that a node gets from a connection.
     #[expect(clippy::wildcard_enum_match_arm, reason = "most messages are none of these")]
-    pub(super) fn note_rejections(&mut self, host: usize, conn: Option<ConnId>, inputs: &[Input]) {
-        let Some(conn) = conn.filter(|_| self.net.has_bottleneck() && self.is_watched) else {
+    pub(crate) fn note_rejections(
+        &mut self,
+        view: &View<'_>,
+        host: usize,
+        conn: Option<ConnId>,
+        inputs: &[Input],
+    ) {
+        let Some(conn) = conn.filter(|_| view.has_bottleneck() && view.is_watched) else {
             return;
         };
-        let WastedTraffic { sessions, terms } = &mut self.wasted_traffic;
+        let Self { sessions, terms } = self;
         for input in inputs {
             let Input::Frame { payload, .. } = input else { continue };
             for message in messages(payload) {

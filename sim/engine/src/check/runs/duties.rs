@@ -1,11 +1,9 @@
-//! The checker `service`: while a quorum is well, users do not wait for long, whatever is broken
-//! elsewhere.
+//! Lists all that users wait for: [`Duty`]. The checkers `service` and `resumption` time them.
 //!
-//! It lists all that users wait for ([`Duty`]), once a second and by the true time. A duty that
-//! stays on the list for longer than its bound is a violation. It knows no rule of the scheduler
-//! beyond what the reference model says may start.
+//! The list goes by the true time. It knows no rule of the scheduler beyond what the reference
+//! model says may start.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -14,26 +12,17 @@ use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::time::{Mono, Wall};
 
-use super::job_rules::{JobRules, PLACED_MAX};
+use super::job_rules::JobRules;
 use super::ledger::Ledger;
-use super::ledger_end::BOOKED_MAX;
 use crate::check::model::state::Model;
 use crate::check::nodes::availability::Availability;
 use crate::check::schedule::Next;
-use crate::check::violations::{Count, Judge, Verdict};
-
-/// This many failed writes in a row, over the bound of a duty, show that a server takes none.
-const FAILED_WRITES_MAX: u32 = 5;
 
 /// The machines that have been well for long enough, with a quorum among them.
 #[derive(Debug)]
 pub(crate) struct InService {
     /// The machines; empty if there is no such quorum.
     pub(crate) hosts: Vec<usize>,
-    /// Factor for the timeouts of Raft.
-    pub(crate) slowness: u32,
-    /// Time without an answer of its node after which an execution is lost.
-    pub(crate) lost_after: Duration,
     /// Since when nothing at all is wrong with the cluster, and the bound that applies then.
     pub(crate) calm: Option<(Mono, Duration)>,
 }
@@ -59,24 +48,6 @@ pub(crate) enum Duty {
     Settle(ExecutionId),
 }
 
-impl Duty {
-    fn bound(&self, in_service: &InService) -> Duration {
-        // Lost packets can cost an election at any time.
-        let election = Duration::from_secs(1) * in_service.slowness;
-        election
-            + match self {
-                Self::Claim(..)
-                | Self::Start(_)
-                | Self::Record(_)
-                | Self::List(_)
-                | Self::Settle(_) => BOOKED_MAX,
-                Self::Place(_) | Self::Recover(_) => PLACED_MAX,
-                // A new leader waits again.
-                Self::GiveUp(_) => in_service.lost_after * 2 + PLACED_MAX,
-            }
-    }
-}
-
 impl fmt::Display for Duty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -88,62 +59,6 @@ impl fmt::Display for Duty {
             Self::Settle(id) => write!(f, "{id} neither starts nor ends on a node that is back"),
             Self::GiveUp(id) => write!(f, "{id} stays open on a node that is down"),
         }
-    }
-}
-
-/// See the [module](self).
-#[derive(Debug)]
-pub(crate) struct Service {
-    count: Count,
-    /// The duties at the last check, and since when each is on the list.
-    duties: BTreeMap<Duty, Mono>,
-    /// The servers in service, each with the times of the writes that it has failed in a row.
-    failed_writes: BTreeMap<usize, Option<(Mono, u32)>>,
-}
-
-impl Service {
-    pub(crate) fn new() -> Self {
-        Self {
-            count: Count::new("service"),
-            duties: BTreeMap::new(),
-            failed_writes: BTreeMap::new(),
-        }
-    }
-
-    /// Checks the duties of this moment.
-    pub(crate) fn on_duties(&mut self, judge: &mut Judge, in_service: &InService, all: Vec<Duty>) {
-        let (now, hosts) = (judge.at, &in_service.hosts);
-        self.failed_writes.retain(|host, _| hosts.contains(host));
-        for host in hosts {
-            self.failed_writes.entry(*host).or_default();
-        }
-        let before = std::mem::take(&mut self.duties);
-        for duty in all {
-            let since = before.get(&duty).copied().unwrap_or(now);
-            let calm =
-                in_service.calm.filter(|_| !matches!(duty, Duty::Recover(_) | Duty::GiveUp(_)));
-            let is_prompt = calm.is_none_or(|(calm, bound)| now <= since.max(calm) + bound);
-            self.count.check(judge, is_prompt && now <= since + duty.bound(in_service), || {
-                let names: Vec<String> = hosts.iter().map(|it| format!("n{}", it + 1)).collect();
-                format!("{duty} since {since}, though {} are well", names.join(","))
-            });
-            self.duties.insert(duty, since);
-        }
-    }
-
-    /// A server has acknowledged a write, or was unavailable for it.
-    pub(crate) fn on_write_answer(&mut self, judge: &mut Judge, host: usize, has_failed: bool) {
-        let Some(failed) = self.failed_writes.get_mut(&host) else { return };
-        let (since, count) = failed.unwrap_or((judge.at, 0));
-        *failed = has_failed.then_some((since, count + 1));
-        let is_out = has_failed && count >= FAILED_WRITES_MAX && since + BOOKED_MAX < judge.at;
-        self.count.check(judge, !is_out, || {
-            format!("n{} has failed each write since {since}, though a quorum is well", host + 1)
-        });
-    }
-
-    pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
-        self.count.verdict(judge)
     }
 }
 
@@ -233,50 +148,4 @@ fn after_absence(model: &Model, ledger: &Ledger, is_well: impl Fn(NodeId) -> boo
         (lines.insert((&expected.job, expected.node)) && !may_wait).then_some(Duty::Settle(id))
     });
     duties.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn in_service(hosts: &[usize]) -> InService {
-        let lost_after = Duration::from_secs(60);
-        InService { hosts: hosts.to_vec(), slowness: 1, lost_after, calm: None }
-    }
-
-    /// Returns the first of 100 seconds with a violation.
-    fn first_violation(mut at: impl FnMut(&mut Service, &mut Judge, u64)) -> Option<u64> {
-        let (mut service, mut judge) = (Service::new(), Judge::default());
-        (0..100).find(|second| {
-            judge.at = Mono::ZERO + Duration::from_secs(*second);
-            at(&mut service, &mut judge, *second);
-            !judge.violations.is_empty()
-        })
-    }
-
-    #[test]
-    fn due_run_is_overdue_only_if_it_waits_without_a_break() {
-        let waits = |is_due: fn(u64) -> bool| {
-            first_violation(|service, judge, second| {
-                let duty = Duty::Claim(JobName::new("backup").unwrap(), Wall::EPOCH);
-                let duties = is_due(second).then_some(duty).into_iter().collect();
-                service.on_duties(judge, &in_service(&[0, 1]), duties);
-            })
-        };
-        assert_eq!(waits(|second| second >= 20), Some(34));
-        assert_eq!(waits(|second| second % 10 != 0), None);
-    }
-
-    #[test]
-    fn failed_writes_count_only_in_a_row_at_a_server_in_service() {
-        let writes = |host: usize, fails: fn(u64) -> bool| {
-            first_violation(|service, judge, second| {
-                service.on_duties(judge, &in_service(&[0, 1]), Vec::new());
-                service.on_write_answer(judge, host, fails(second));
-            })
-        };
-        assert_eq!(writes(0, |second| second >= 20), Some(33));
-        assert_eq!(writes(0, |second| second % 10 != 0), None);
-        assert_eq!(writes(2, |_| true), None);
-    }
 }

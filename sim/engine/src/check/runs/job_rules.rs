@@ -35,7 +35,7 @@ use crate::check::violations::{Count, Judge, Verdict};
 
 /// Without faults, a run that can start does so within this time if a node matches. A node that was
 /// unavailable gets some seconds to report what it still runs.
-pub(super) const PLACED_MAX: Duration = Duration::from_secs(45);
+pub(crate) const PLACED_MAX: Duration = Duration::from_secs(45);
 
 /// The rule that applies to an execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

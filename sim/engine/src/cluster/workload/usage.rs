@@ -73,7 +73,7 @@ impl Sim {
             options.live_restore && self.machines[host].boots > 1,
             !options.stress.limits.is_empty(),
             !options.stress.rare.is_empty(),
-            self.snapshots_built > 0,
+            self.totals.snapshots.0 > 0,
         ];
         usage.used.extend(NODES.into_iter().zip(has).filter(|it| it.1).map(|it| it.0));
     }
