@@ -21,7 +21,7 @@ pub use self::file::File;
 pub(crate) use self::file::{Stream, at};
 pub(crate) use self::interface::Lock;
 pub use self::interface::{Mode, Stat};
-pub use self::memory::{Faults, Harm, MemoryFs};
+pub use self::memory::{Faults, Harm, Incidents, MemoryFs};
 pub(crate) use self::observer::{Observing, observe};
 pub use self::path::DiskPath;
 

@@ -111,3 +111,48 @@ fn each_volume_fills_up_and_hangs_by_itself() {
     drop(small);
     assert_eq!(fs.path("/small").free_space().unwrap(), 8_192);
 }
+
+/// Returns a disk with a synced file of two pages of sevens, and that file.
+fn two_pages() -> (MemoryFs, File) {
+    let fs = MemoryFs::default();
+    let file = fs.path("file").open(Mode::Create).unwrap();
+    file.write_all_at(&[7; 8_192], 0).and_then(|()| file.sync_all()).unwrap();
+    (fs, file)
+}
+
+#[test]
+fn the_page_cache_hides_damage_until_the_page_leaves_it_or_is_written() {
+    let (fs, file) = two_pages();
+    for at in [0, 4_096] {
+        fs.harm_behind_cache("file".as_ref(), at, Harm::Bit(0));
+    }
+    assert_eq!(file.read_part(0, 8_192).unwrap(), [7; 8_192]);
+    file.write_all_at(&[7], 5_000).and_then(|()| file.sync_all()).unwrap();
+    fs.evict();
+    assert_eq!([0, 4_096].map(|at| file.read_part(at, 1).unwrap()[0]), [6, 7]);
+    assert!(fs.take_incidents().has_shown_damage);
+}
+
+#[test]
+fn only_a_whole_page_heals_a_pending_sector_and_nothing_a_dead_one() {
+    for (harm, heals) in [(Harm::PendingSector, true), (Harm::DeadSector, false)] {
+        let (fs, file) = two_pages();
+        fs.harm("file".as_ref(), 600, harm);
+        assert!(file.read_part(0, 1).is_err() && file.read_part(4_096, 1).is_ok());
+        assert!(file.write_all_at(&[1; 512], 512).is_err());
+        file.write_all_at(&[1; 4_096], 0).and_then(|()| file.sync_all()).unwrap();
+        assert_eq!(file.read_part(600, 1).unwrap(), [1]);
+        assert_eq!(file.read_uncached(0, 1).is_ok(), heals);
+    }
+}
+
+#[test]
+fn with_late_allocation_the_sync_finds_the_disk_full() {
+    let (fs, file) = two_pages();
+    fs.set_faults(Faults { capacity: Some(8_192), allocates_late: true, ..Faults::default() });
+    file.write_all_at(&[1; 100], 0).and_then(|()| file.sync_all()).unwrap();
+    assert_eq!(file.allocate(9_000).unwrap_err().kind(), ErrorKind::StorageFull);
+    file.write_all_at(&[1; 9_000], 8_192).unwrap();
+    assert_eq!(file.sync_all().unwrap_err().kind(), ErrorKind::StorageFull);
+    assert!(fs.has_dropped_pages() && fs.take_incidents().has_synced_without_space);
+}

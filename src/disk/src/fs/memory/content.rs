@@ -20,6 +20,12 @@ pub enum Harm {
     ZeroedSector,
     /// A sector cannot be read until it is written again.
     BadSector,
+    /// A sector makes its whole page unreadable, until that page is written and synced. A write to
+    /// a part of the page fails unless the page is cached, because the system has to read the rest.
+    PendingSector,
+    /// Like `PendingSector`, but no write heals it, although the disk confirms each one. It ends
+    /// when the file is cut before it, or removed.
+    DeadSector,
 }
 
 /// A sparse file. Copies share the pages that they have not changed.
@@ -76,6 +82,10 @@ pub(super) struct Content {
     /// The shortest length to which the file was cut since the last sync.
     cut_to: Option<usize>,
     bad_sectors: BTreeSet<usize>,
+    /// The pages with a pending or a dead sector, each with that harm.
+    bad_pages: BTreeMap<usize, Harm>,
+    /// Cached pages that hide damage on the disk.
+    hiding: BTreeSet<usize>,
     /// The number of pages at the start whose space was taken in advance.
     reserved: usize,
     /// The end of the last byte that was ever written.
@@ -102,6 +112,33 @@ impl Content {
         pages.filter(|it| self.cache.pages.get(*it).is_none_or(Option::is_none)).count() * PAGE_LEN
     }
 
+    pub(super) fn is_dirty(&self) -> bool {
+        !self.dirty.is_empty()
+    }
+
+    /// Returns whether the next sync needs space that the file does not have on the disk.
+    pub(super) fn syncs_new_pages(&self) -> bool {
+        let mut pages = self.dirty.range(self.reserved..).map(|it| *it.0);
+        pages.any(|it| self.disk.pages.get(it).is_none_or(Option::is_none))
+    }
+
+    /// Returns whether a page has to come from the disk, which cannot read it.
+    fn is_unreadable(&self, page: usize) -> bool {
+        self.bad_pages.contains_key(&page)
+            && !self.dirty.contains_key(&page)
+            && !self.dropped.contains(&page)
+            && !self.hiding.contains(&page)
+    }
+
+    /// Returns whether a write to `range` would have to keep a part of an unreadable page.
+    pub(super) fn refuses(&self, range: Range<usize>) -> bool {
+        split(range, PAGE_LEN).any(|part| {
+            let is_whole = part.len() == PAGE_LEN
+                || (part.start.is_multiple_of(PAGE_LEN) && part.end >= self.len());
+            !is_whole && self.is_unreadable(part.start / PAGE_LEN)
+        })
+    }
+
     /// Returns the number of bytes that were read; `None` at a bad sector.
     pub(super) fn read(&self, out: &mut [u8], at: usize) -> Option<usize> {
         let end = self.len().min(at + out.len()).max(at);
@@ -110,6 +147,9 @@ impl Content {
             return None;
         }
         for part in split(at..end, PAGE_LEN) {
+            if self.is_unreadable(part.start / PAGE_LEN) {
+                return None;
+            }
             let page = &self.cache.get(part.start / PAGE_LEN)[part.start % PAGE_LEN..];
             out[part.start - at..part.end - at].copy_from_slice(&page[..part.len()]);
         }
@@ -136,6 +176,8 @@ impl Content {
             self.cut_to = Some(self.cut_to.map_or(len, |known| known.min(len)));
             self.dirty.retain(|page, _| page * PAGE_LEN < len);
             self.bad_sectors.retain(|sector| sector * SECTOR_LEN < len);
+            self.bad_pages.retain(|page, _| page * PAGE_LEN < len);
+            self.hiding.retain(|page| page * PAGE_LEN < len);
             self.reserved = self.reserved.min(len.div_ceil(PAGE_LEN));
         }
         self.cache.set_len(len);
@@ -155,6 +197,12 @@ impl Content {
         self.sync_len();
         for page in std::mem::take(&mut self.dirty).into_keys() {
             self.disk.slot(page).clone_from(self.cache.slot(page));
+            if self.bad_pages.get(&page) == Some(&Harm::DeadSector) {
+                self.hiding.insert(page);
+            } else {
+                self.bad_pages.remove(&page);
+                self.hiding.remove(&page);
+            }
         }
     }
 
@@ -183,10 +231,21 @@ impl Content {
         !self.dropped.is_empty()
     }
 
-    pub(super) fn forget_cached(&mut self) {
-        for page in std::mem::take(&mut self.dropped) {
+    /// Removes the clean pages that begin in `range` from the cache. Returns whether one of them
+    /// has hidden damage.
+    pub(super) fn evict(&mut self, range: Range<usize>, keeps_dropped: bool) -> bool {
+        let differing = self.dropped.union(&self.hiding).copied();
+        let evicted = Vec::from_iter(differing.filter(|page| {
+            let stays = keeps_dropped && self.dropped.contains(page);
+            range.contains(&(page * PAGE_LEN)) && !self.dirty.contains_key(page) && !stays
+        }));
+        let mut shows_damage = false;
+        for page in evicted {
+            self.dropped.remove(&page);
+            shows_damage |= self.hiding.remove(&page);
             self.cache.slot(page).clone_from(self.disk.slot(page));
         }
+        shows_damage
     }
 
     pub(super) fn lose_power(&mut self, keep: Keep<'_>) {
@@ -197,20 +256,33 @@ impl Content {
         (self.cache, self.cut_to) = (self.disk.clone(), None);
         self.reserved = self.reserved.min(self.len().div_ceil(PAGE_LEN));
         self.dropped.clear();
+        self.hiding.clear();
     }
 
-    pub(super) fn harm(&mut self, at: usize, harm: Harm) {
-        for pages in [&mut self.cache, &mut self.disk].into_iter().filter(|it| at < it.len) {
+    /// Damages the byte `at`. If that `is_hidden`, the cache keeps the page as it was.
+    pub(super) fn harm(&mut self, at: usize, harm: Harm, is_hidden: bool) {
+        let copies = [&mut self.cache, &mut self.disk].into_iter().skip(usize::from(is_hidden));
+        for pages in copies.filter(|it| at < it.len) {
             let (page, at) = (pages.get_mut(at / PAGE_LEN), at % PAGE_LEN);
             match harm {
                 Harm::Bit(bit) => page[at] ^= 1 << (bit % 8),
-                Harm::ZeroedSector | Harm::BadSector => {
+                Harm::ZeroedSector | Harm::BadSector | Harm::PendingSector | Harm::DeadSector => {
                     page[at - at % SECTOR_LEN..][..SECTOR_LEN].fill(0);
                 }
             }
         }
-        if harm == Harm::BadSector && at < self.len() {
-            self.bad_sectors.insert(at / SECTOR_LEN);
+        if at >= self.len() {
+            return;
+        }
+        match harm {
+            Harm::Bit(_) | Harm::ZeroedSector => {}
+            Harm::BadSector if !is_hidden => _ = self.bad_sectors.insert(at / SECTOR_LEN),
+            Harm::BadSector | Harm::PendingSector | Harm::DeadSector => {
+                self.bad_pages.insert(at / PAGE_LEN, harm);
+            }
+        }
+        if is_hidden {
+            self.hiding.insert(at / PAGE_LEN);
         }
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! It promises no more than POSIX does. A power failure can come at any operation, and keeps any
 //! part of what was not synced: bytes of a sector, the length of a file, a change of a name.
+//! The page cache can differ from the disk, as on Linux: it has what is not synced yet, what a
+//! failed sync has dropped, and the good copy of a damaged page.
+//!
 //! Operations take no time: the owner decides when the storage does its next piece of work. An
 //! operation on a hanging volume is only noted, and the owner stops the thread that has called it.
 
@@ -21,7 +24,7 @@ use bytes::Bytes;
 use self::content::Content;
 pub use self::content::Harm;
 use self::names::Inode;
-pub use self::state::Faults;
+pub use self::state::{Faults, Incidents};
 use self::state::{State, covers};
 use super::interface::{FileSystem, Lock, Mode, OpenFile, Stat};
 use super::path::DiskPath;
@@ -114,11 +117,40 @@ impl MemoryFs {
         self.state().files.values().any(Content::has_dropped_pages)
     }
 
+    /// Returns whether the file `path` has writes that are only in the page cache.
+    pub fn has_unsynced_pages(&self, path: &Path) -> bool {
+        let mut state = self.state();
+        state.names.find(path).and_then(|inode| state.file(inode)).is_ok_and(|it| it.is_dirty())
+    }
+
+    /// Returns the rare events since the last call.
+    pub fn take_incidents(&self) -> Incidents {
+        std::mem::take(&mut self.state().incidents)
+    }
+
     /// Damages the file `path` at the offset `at`, if it has such a byte.
     pub fn harm(&self, path: &Path, at: u64, harm: Harm) {
+        self.harm_file(path, at, harm, false);
+    }
+
+    /// Like [`MemoryFs::harm`], but only on the disk. Reads return the good page until it leaves
+    /// the page cache, and a write that is synced before that repairs it.
+    pub fn harm_behind_cache(&self, path: &Path, at: u64, harm: Harm) {
+        self.harm_file(path, at, harm, true);
+    }
+
+    fn harm_file(&self, path: &Path, at: u64, harm: Harm, is_hidden: bool) {
         let mut state = self.state();
         if let Ok(file) = state.names.find(path).and_then(|inode| state.file(inode)) {
-            file.harm(at as usize, harm);
+            file.harm(at as usize, harm, is_hidden);
+        }
+    }
+
+    /// Removes all clean pages from the page cache, as a system does that needs the memory.
+    pub fn evict(&self) {
+        let State { files, incidents, .. } = &mut *self.state();
+        for file in files.values_mut() {
+            incidents.has_shown_damage |= file.evict(0..usize::MAX, false);
         }
     }
 
@@ -301,8 +333,7 @@ impl OpenFile for MemoryFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        let len = len as usize;
-        self.writable()?.write_to(self.inode, &self.path, 0..len).map(|file| file.allocate(len))
+        self.writable()?.allocate(self.inode, &self.path, len as usize)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -317,11 +348,12 @@ impl OpenFile for MemoryFile {
         Ok(self.state()?.stat(self.inode, &self.path))
     }
 
-    fn forget_cached(&self, _at: u64, _len: u64) -> io::Result<()> {
+    fn forget_cached(&self, at: u64, len: u64) -> io::Result<()> {
         let mut state = self.state()?;
-        if !covers(state.faults.stays_cached.as_ref(), &self.path) {
-            state.file(self.inode)?.forget_cached();
-        }
+        let range = at as usize..if len == 0 { usize::MAX } else { (at + len) as usize };
+        let keeps_dropped = covers(state.faults.stays_cached.as_ref(), &self.path);
+        let shows_damage = state.file(self.inode)?.evict(range, keeps_dropped);
+        state.incidents.has_shown_damage |= shows_damage;
         Ok(())
     }
 }

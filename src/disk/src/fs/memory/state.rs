@@ -28,7 +28,8 @@ pub struct Faults {
     pub failing_writes: Option<PathBuf>,
     /// The file or directory in which syncs fail, and drop a part of their data.
     pub failing_syncs: Option<PathBuf>,
-    /// The file or directory that stays in the page cache against advice, as a mapped file does.
+    /// The file or directory in which the pages that a failed sync has dropped stay in the page
+    /// cache against advice, as those of a mapped file do.
     pub stays_cached: Option<PathBuf>,
     /// The volumes that have a size of their own, in bytes.
     pub sizes: BTreeMap<PathBuf, u64>,
@@ -37,6 +38,25 @@ pub struct Faults {
     pub hanging: Option<PathBuf>,
     /// Whether no file or directory can be created, although there may be free space.
     pub has_no_inodes: bool,
+    /// Whether a write takes its space only when it is synced, as on NFS or a thin volume. On a
+    /// full disk, writes then succeed, and their sync fails and drops a part of them.
+    pub allocates_late: bool,
+}
+
+/// Rare events that a simulated disk has had.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Incidents {
+    /// Whether a sync has failed for lack of space.
+    pub has_synced_without_space: bool,
+    /// Whether a write has failed at an unreadable sector.
+    pub has_refused_write: bool,
+    /// Whether a page that hid damage has left the page cache.
+    pub has_shown_damage: bool,
+}
+
+fn no_space() -> io::Error {
+    io::Error::new(ErrorKind::StorageFull, "no space is left on a simulated disk")
 }
 
 /// Returns whether a fault with this scope concerns `path`.
@@ -64,6 +84,7 @@ pub(super) struct State {
     pub(super) is_off: bool,
     /// Whether an operation has met the hanging volume.
     pub(super) has_blocked: bool,
+    pub(super) incidents: Incidents,
     pub(super) random: u64,
     pub(super) now: Duration,
 }
@@ -111,14 +132,28 @@ impl State {
         used.map(|(_, file)| file.allocated() as u64).sum()
     }
 
+    /// Returns the size and the used bytes of the volume that has `path`, if it has a size.
+    fn size_and_use(&self, path: &Path) -> Option<(u64, u64)> {
+        let own = self.faults.sizes.iter().rfind(|(dir, _)| path.starts_with(dir));
+        let size = own.map(|(_, size)| *size).or(self.faults.capacity)?;
+        Some((size, self.used(own.map(|(dir, _)| dir.as_path()))))
+    }
+
     /// Returns the free space of the volume that has `path`.
     pub(super) fn free(&self, path: &Path) -> u64 {
-        let own = self.faults.sizes.iter().rfind(|(dir, _)| path.starts_with(dir));
-        match own.map(|(_, size)| *size).or(self.faults.capacity) {
-            _ if self.faults.is_full => 0,
-            Some(size) => size.saturating_sub(self.used(own.map(|(dir, _)| dir.as_path()))),
-            None => UNLIMITED,
+        if self.faults.is_full {
+            return 0;
         }
+        self.size_and_use(path).map_or(UNLIMITED, |(size, used)| size.saturating_sub(used))
+    }
+
+    /// Returns whether the volume has no space for the next sync of a file.
+    fn lacks_space_to_sync(&self, inode: Inode, path: &Path) -> bool {
+        let Some(file) = self.files.get(&inode) else { return false };
+        let is_overfull = || self.size_and_use(path).is_some_and(|(size, used)| used > size);
+        self.faults.allocates_late
+            && file.is_dirty()
+            && (self.faults.is_full || (file.syncs_new_pages() && is_overfull()))
     }
 
     /// Begins a write to `range` of a file, and returns the file.
@@ -128,23 +163,47 @@ impl State {
         path: &Path,
         range: Range<usize>,
     ) -> io::Result<&mut Content> {
+        self.begin_write(path)?;
+        if !self.faults.allocates_late {
+            self.check_space(inode, path, range.clone())?;
+        }
+        if self.file(inode)?.refuses(range) {
+            self.incidents.has_refused_write = true;
+            return Err(io::Error::other("the rest of a page with a bad sector cannot be read"));
+        }
+        self.file(inode)
+    }
+
+    /// Takes the space for the first `len` bytes of a file at once.
+    pub(super) fn allocate(&mut self, inode: Inode, path: &Path, len: usize) -> io::Result<()> {
+        self.begin_write(path)?;
+        self.check_space(inode, path, 0..len)?;
+        self.file(inode).map(|file| file.allocate(len))
+    }
+
+    fn begin_write(&mut self, path: &Path) -> io::Result<()> {
         self.operate()?;
         self.wait_for(path);
         if covers(self.faults.failing_writes.as_ref(), path) {
             return Err(io::Error::other("a simulated write failed"));
         }
+        Ok(())
+    }
+
+    fn check_space(&mut self, inode: Inode, path: &Path, range: Range<usize>) -> io::Result<()> {
         let needed = self.file(inode)?.space_for(range) as u64;
         if self.faults.is_full || (needed > 0 && needed > self.free(path)) {
-            let text = "no space is left on a simulated disk";
-            return Err(io::Error::new(ErrorKind::StorageFull, text));
+            return Err(no_space());
         }
-        self.file(inode)
+        Ok(())
     }
 
     pub(super) fn sync(&mut self, inode: Inode, path: &Path) -> io::Result<()> {
         self.operate()?;
         self.wait_for(path);
-        if covers(self.faults.failing_syncs.as_ref(), path) {
+        let lacks_space = self.lacks_space_to_sync(inode, path);
+        self.incidents.has_synced_without_space |= lacks_space;
+        if lacks_space || covers(self.faults.failing_syncs.as_ref(), path) {
             let mut bits = self.draw();
             if let Some(file) = self.files.get_mut(&inode) {
                 file.fail_sync(&mut |len| {
@@ -152,7 +211,8 @@ impl State {
                     0..[0, (bits >> 40) as usize % (len + 1), len][(bits % 3) as usize]
                 });
             }
-            return Err(io::Error::other("a simulated sync failed"));
+            let other = || io::Error::other("a simulated sync failed");
+            return Err(if lacks_space { no_space() } else { other() });
         }
         match self.files.get_mut(&inode) {
             Some(file) => file.sync(),
