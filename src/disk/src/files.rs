@@ -11,6 +11,9 @@ pub(super) const TEMPORARY: &str = "tmp";
 /// Extension of segments.
 pub(super) const SEGMENT: &str = "log";
 
+/// The unit in which the system reads and writes a file.
+const PAGE_LEN: u64 = 4_096;
+
 /// Creates the directory `path` and its parents with access for the owner only, and syncs its name.
 pub(super) fn create_dir(path: &DiskPath) -> io::Result<()> {
     if path.is_dir() {
@@ -75,6 +78,27 @@ pub(super) fn damage(reason: impl ToString) -> io::Error {
 pub(super) fn read_start(path: &DiskPath, len_max: u64) -> io::Result<Option<Vec<u8>>> {
     path.read(len_max)
         .or_else(|error| if is_damage(&error) { Ok(Some(Vec::new())) } else { Err(error) })
+}
+
+/// Writes `bytes` at the offset `at`, also into a page that cannot be read. Returns whether there
+/// was such a page. Its other bytes are zeros then.
+///
+/// The system reads a page before it changes a part of it, so a bad sector fails that write. A
+/// whole page needs no read, and lets the disk replace the sector.
+pub(super) fn write_over_damage(file: &File, bytes: &[u8], at: u64) -> io::Result<bool> {
+    let error = match file.write_all_at(bytes, at) {
+        Err(error) if !is_full(&error) && !bytes.is_empty() => error,
+        written => return written.map(|()| false),
+    };
+    let (file_len, mut has_damage) = (file.stat()?.len, false);
+    for start in [at, at + bytes.len() as u64 - 1].map(|it| it - it % PAGE_LEN) {
+        let len = file_len.saturating_sub(start).min(PAGE_LEN);
+        if file.read_part(start, len).is_err_and(|error| is_damage(&error)) {
+            file.write_all_at(&vec![0; len as usize], start)?;
+            has_damage = true;
+        }
+    }
+    if has_damage { file.write_all_at(bytes, at).map(|()| true) } else { Err(error) }
 }
 
 /// Creates the file `path` with access for the owner only, or empties it.

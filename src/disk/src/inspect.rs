@@ -22,10 +22,10 @@ use serde::Serialize;
 use super::error::DataDirError;
 use super::examination::Examination;
 use super::files::SEGMENT;
-use super::fs::DiskPath;
+use super::fs::{DiskPath, Mode};
 use super::history::{ArchiveError, Depth, HISTORY_FILE, HistorySummary, inspect_at};
 use super::log_files::SPARE;
-use super::names::{HISTORY_DIR, LOCK_FILE, LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
+use super::names::{HISTORY_DIR, LOCK_FILE, LOG_DIR, NODE_FILE, SNAPSHOT_DIR, SUPERBLOCK_FILE};
 use super::node_file::{self, NodeFacts};
 use super::snapshot_files::{self, Keep, SNAPSHOT};
 use super::{atomic_renames, contents, files, format_check, log_files};
@@ -280,6 +280,9 @@ impl Inspection {
     ) -> Result<Self, DataDirError> {
         let path = directory(path)?;
         let used_by = user_of(&path)?;
+        if matches!(depth, Depth::Whole) {
+            forget_cached(&path);
+        }
         Self::of(&path, used_by, depth, visit)
     }
 
@@ -446,6 +449,18 @@ impl Inspection {
                 let log = Path::new(&self.path).join(LOG_DIR);
                 self.damage.push(place(&log, error.to_string()));
             }
+        }
+    }
+}
+
+/// Drops the files of a data directory from the page cache, which may hide damage on the disk.
+fn forget_cached(dir: &DiskPath) {
+    let parts = [LOG_DIR, SNAPSHOT_DIR, HISTORY_DIR].map(|it| dir.join(it).list());
+    let top = [NODE_FILE, SUPERBLOCK_FILE].map(|it| dir.join(it));
+    for path in parts.into_iter().flatten().flatten().chain(top) {
+        // Another entry could be a pipe, whose opening blocks. Errors show when a file is read.
+        if path.stat().is_ok_and(|it| !it.is_dir && it.len > 0) {
+            drop(path.open(Mode::Read).and_then(|file| file.forget_cached(0, 0)));
         }
     }
 }

@@ -308,14 +308,14 @@ impl LogFiles {
         match step {
             Step::Create { segment, len, header } => {
                 self.take_space(*len, 0, |files, len| files.create(*segment, len))?;
-                self.on_file(*segment, |file| file.write_all_at(header, 0))
+                self.write_at(*segment, header, 0)
             }
             // One buffer and one call: a group has hundreds of records with some hundred bytes
             // each. Their checksums read all bytes anyway, so copying them into one buffer costs
             // less than a system call with so many slices.
             Step::Write { segment, at, bytes } => {
                 self.extend(*segment, at + bytes.len() as u64)?;
-                self.on_file(*segment, |file| file.write_all_at(bytes, *at))?;
+                self.write_at(*segment, bytes, *at)?;
                 #[cfg(target_os = "linux")]
                 self.counters.log.bytes.add(bytes.len() as u64);
                 Ok(())
@@ -335,6 +335,19 @@ impl LogFiles {
             Step::SyncDir => self.sync_dir(),
             Step::Remove { segment } => self.remove(*segment),
         }
+    }
+
+    /// Writes to a segment. A bad sector there is damage like any other: the node has its records
+    /// in memory, and a halt would lose them.
+    fn write_at(&mut self, segment: SegmentNumber, bytes: &[u8], at: u64) -> io::Result<()> {
+        let is_damaged = self.on_file(segment, |file| files::write_over_damage(file, bytes, at))?;
+        if is_damaged
+            && self.reader.damage().is_none_or(|known| known.0 < segment)
+            && self.reader.note_damage(segment)
+        {
+            self.findings.note(&format_args!("segment {} has a bad sector", segment.0));
+        }
+        Ok(())
     }
 
     /// Calls `take` with the length `whole`. If the disk is too full for that, tries the advance

@@ -1,6 +1,7 @@
 //! The file of the [superblock](cronclave_core::codec::superblock): [`SuperblockFile`].
 
 use std::io;
+use std::ops::Range;
 
 use cronclave_core::codec::log::LogWriter;
 use cronclave_core::codec::superblock::{SuperblockWrite, SuperblockWriter};
@@ -19,6 +20,10 @@ pub(super) struct SuperblockFile {
     writer: SuperblockWriter,
     /// The bytes that the file has to have.
     bytes: Vec<u8>,
+    /// The part of `bytes` that was written last.
+    last: Range<usize>,
+    /// Whether the last sync has failed, so that the system may have dropped that part.
+    has_failed_sync: bool,
     is_damaged: bool,
 }
 
@@ -33,7 +38,17 @@ impl SuperblockFile {
         let (writer, bytes) = SuperblockWriter::new(log, boot, file_len);
         files::write_beside(&path, &bytes)?;
         let file = path.open(Mode::Write)?;
-        Ok(Self { file, held: HeldFile::open(path)?, boot, writer, bytes, is_damaged: false })
+        let (held, last) = (HeldFile::open(path)?, 0..0);
+        Ok(Self {
+            file,
+            held,
+            boot,
+            writer,
+            bytes,
+            last,
+            has_failed_sync: false,
+            is_damaged: false,
+        })
     }
 
     /// Records how far the log is synced.
@@ -52,8 +67,11 @@ impl SuperblockFile {
 
     /// Compares the disk with what was written. Returns whether the file is damaged.
     pub(super) fn check(&mut self) -> bool {
-        self.is_damaged =
-            !self.file.read_uncached(0, self.bytes.len() as u64).is_ok_and(|it| it == self.bytes);
+        self.is_damaged = !self.has_failed_sync
+            && !self
+                .file
+                .read_uncached(0, self.bytes.len() as u64)
+                .is_ok_and(|it| it == self.bytes);
         self.is_damaged
     }
 
@@ -63,20 +81,34 @@ impl SuperblockFile {
             *self = Self::create(self.held.path.clone(), self.boot, log, file_len)?;
         }
         if !self.writer.is_synced() {
-            self.file.sync_data()?;
+            self.sync()?;
             self.writer.on_synced();
         }
         Ok(())
     }
 
     fn write(&mut self, mut writer: SuperblockWriter, write: &SuperblockWrite) -> io::Result<()> {
-        self.file.write_all_at(&write.bytes, write.at as u64)?;
-        self.bytes[write.at..][..write.bytes.len()].copy_from_slice(&write.bytes);
+        // A slot has a page of its own, whose rest is zeros.
+        files::write_over_damage(&self.file, &write.bytes, write.at as u64)?;
+        self.last = write.at..write.at + write.bytes.len();
+        self.bytes[self.last.clone()].copy_from_slice(&write.bytes);
         if write.needs_sync {
-            self.file.sync_data()?;
+            self.sync()?;
             writer.on_synced();
         }
         self.writer = writer;
         Ok(())
+    }
+
+    /// Syncs the last write. A sync that has found the disk full is tried again later, and would
+    /// then succeed without writing anything. So the write is repeated first.
+    fn sync(&mut self) -> io::Result<()> {
+        if self.has_failed_sync {
+            let (bytes, at) = (&self.bytes[self.last.clone()], self.last.start as u64);
+            files::write_over_damage(&self.file, bytes, at)?;
+        }
+        let synced = self.file.sync_data();
+        self.has_failed_sync = synced.is_err();
+        synced
     }
 }

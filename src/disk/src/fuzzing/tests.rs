@@ -1,6 +1,7 @@
 //! Cuts the power at every file operation of a start, and of each repair.
 
 mod conditions;
+mod sectors;
 mod volumes;
 
 use cronclave_core::codec::snapshot::Origin;

@@ -8,6 +8,7 @@
 //! **Invariants**
 //! - The header is written only after all pages and their checksums are synced. The database never
 //!   overwrites a page that its header leads to, so after a crash all of those are right.
+//! - After a failed sync, no header is written any more: the system may have dropped its pages.
 //! - Unused pages can have wrong checksums after a crash.
 
 use std::io;
@@ -19,7 +20,7 @@ use redb::StorageBackend;
 use super::checksums::{Checksums, PAGE_LEN, UNUSED, sum_of};
 use super::overlay::Overlay;
 use super::waiting_file::{Patience, WaitingFile};
-use crate::files::{self, damage, is_damage};
+use crate::files::{self, damage, is_damage, is_full};
 use crate::findings::locked;
 use crate::fs::{DiskPath, File, Mode};
 
@@ -47,6 +48,7 @@ struct State {
     header: Vec<u8>,
     synced_header: Vec<u8>,
     has_unsynced_pages: bool,
+    has_failed_sync: bool,
     damage: Option<String>,
 }
 
@@ -149,10 +151,30 @@ impl CheckedFile {
             synced_header.clone_from(header);
             (sums.take_changes(), header.clone())
         };
-        changes.iter().try_for_each(|(at, bytes)| self.waiting(file).write(*at, bytes))?;
-        file.sync_data()?;
+        let write = |changes: Vec<(u64, Vec<u8>)>| {
+            changes.iter().try_for_each(|(at, bytes)| self.waiting(file).write(*at, bytes))
+        };
+        write(changes).or_else(|error| {
+            if is_full(&error) {
+                return Err(error);
+            }
+            // A bad sector fails a write to a part of its page, but not one of the whole file.
+            tracing::warn!(%error, "writes all checksums of the execution history again");
+            locked(&self.state).sums.change_all();
+            let all = locked(&self.state).sums.take_changes();
+            write(all)
+        })?;
+        self.sync(file)?;
         self.waiting(&self.pages).write(0, &header)?;
-        self.pages.sync_data()
+        self.sync(&self.pages)
+    }
+
+    /// Syncs one of the two files, unless an earlier sync has failed.
+    fn sync(&self, file: &File) -> io::Result<()> {
+        if locked(&self.state).has_failed_sync {
+            return Err(io::Error::other("an earlier sync of the execution history has failed"));
+        }
+        file.sync_data().inspect_err(|_| locked(&self.state).has_failed_sync = true)
     }
 }
 
@@ -202,7 +224,7 @@ impl StorageBackend for CheckedFile {
     fn sync_data(&self) -> io::Result<()> {
         let has_unsynced_pages = std::mem::take(&mut locked(&self.state).has_unsynced_pages);
         if has_unsynced_pages {
-            self.pages.sync_data()?;
+            self.sync(&self.pages)?;
         }
         self.write_header()
     }
@@ -274,6 +296,15 @@ impl PageCheck {
             wrong.into_iter().for_each(|page| sums.set(page, UNUSED));
             sums.change_all();
         }
-        Ok(file.sync_data()?)
+        file.sync_data()?;
+        if self.suspects.contains(&0) {
+            // The header and the checksums have fixed places. If a sector there stays bad, only new
+            // files help.
+            file.pages.read_uncached(0, PAGE_LEN as u64)?;
+            if let Some(sums) = &file.sums {
+                sums.read_uncached(0, sums.stat()?.len)?;
+            }
+        }
+        Ok(())
     }
 }
