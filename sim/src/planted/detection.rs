@@ -312,6 +312,9 @@ impl From<Fault> for Detection {
                     .plan("scenarios/leased_jobs_are_deleted_and_come_back")
                     .seen_in(CRONCLAVE)
             }
+            Fault::CallWithoutLease | Fault::StepWithoutLease | Fault::RetriesNotInherited => {
+                by(&["what is started"]).plan("scenarios/steps_and_calls_inherit_options")
+            }
             Fault::SurvivorReportedOnce
             | Fault::SurvivorNotAwaited
             | Fault::GiveUpIgnored

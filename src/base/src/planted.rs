@@ -290,6 +290,12 @@ faults! {
         DeletedLeaseForgotten = "deleted-lease-forgotten",
         /// A called job goes to a node that cannot enforce the lease of its caller.
         InheritedLeaseIgnored = "inherited-lease-ignored",
+        /// A called job runs without the lease of its caller.
+        CallWithoutLease = "call-without-lease",
+        /// A step runs without the lease of its workflow.
+        StepWithoutLease = "step-without-lease",
+        /// A step without `retries` of its own has none, whatever its job says.
+        RetriesNotInherited = "retries-not-inherited",
         /// A node reports a survivor only once, also if no leader has heard that.
         SurvivorReportedOnce = "survivor-reported-once",
         /// A leader takes the silence of a node for the end of a known survivor.

@@ -520,6 +520,7 @@ impl Checkers {
         if let Some(node) = node.filter(|_| self.has_log()) {
             self.teams.on_launch(&mut self.judge, spec, node.name.as_str());
             self.step_runs.on_launch(&mut self.judge, spec);
+            self.started_commands.on_launch(&mut self.judge, &self.model, spec);
             let has_all = self.known_limits() == Default::default();
             self.step_runs.check_repair(&mut self.judge, spec.execution, &self.setup, has_all);
             self.verdicts.on_launch(&mut self.judge, spec);

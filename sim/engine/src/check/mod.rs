@@ -29,7 +29,7 @@
 //! | `cancelled runs`, `lost runs` | a cancelled run that starts or is retried; wrong retries |
 //! | `marks` | an execution that is wrongly marked as late or overdue, or not marked |
 //! | `next instants` | a job that shows a wrong next scheduled time |
-//! | `what is started` | a process with another command or other secrets than its job has |
+//! | `what is started` | a process without the command, secrets, lease or options of its job |
 //! | `job counters` | counters and a status of a job that its executions do not add up to |
 //! | `notices` | a notification that is lost, invented or sent too often |
 //! | `views`, `events` | a job, forecast or explanation that is shown wrongly; a missing event |

@@ -12,6 +12,7 @@
 //! | `next_run_times` | the next scheduled time that a job shows |
 //! | `planned_runs` | batches, and the runs that their plans promise |
 //! | `started_commands` | the command and the secrets of a process |
+//! | `saved_options` | the lease and the inherited options of a process |
 //! | `job_counters` | counters and status of a job |
 //! | `pauses_and_retries` | what is paused never runs, and a failed attempt is retried |
 //! | `notifications`, `happenings` | notifications about the events of runs |
@@ -37,6 +38,7 @@ pub(crate) mod pauses_and_retries;
 pub(crate) mod planned_runs;
 pub(crate) mod reasons;
 pub(crate) mod retention;
+mod saved_options;
 pub(crate) mod started_commands;
 mod stopped_jobs;
 pub(crate) mod targets;

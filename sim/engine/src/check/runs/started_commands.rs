@@ -4,17 +4,20 @@
 //! revisions of a job, and different jobs of one name. A process must have an executor and settings
 //! that its job had at some time between claim and start, not those of an earlier or later job of
 //! the same name. Its attempt must be the right one. It must get the secrets that the settings name
-//! and its job can use, and no others.
+//! and its job can use, and no others. Its lease and its other options have to be the
+//! [saved](super::saved_options) ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::executors::secret_refs::names;
 use cronclave_core::id::{JobName, LogIndex};
 use cronclave_core::jobs::secrets::Secret;
 use cronclave_core::jobs::wildcard::matches;
 
+use super::saved_options::SavedOptions;
 use crate::check::exemptions::Exemption;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{RuleEffect, Step};
@@ -30,6 +33,7 @@ pub(crate) struct StartedCommands {
     defined: BTreeMap<JobName, Vec<Defined>>,
     /// The values of each secret, ascending.
     secrets: BTreeMap<String, Vec<Since>>,
+    options: SavedOptions,
 }
 
 /// The value of a secret from a log entry on; `None` if there was none.
@@ -55,11 +59,17 @@ fn hash_of(executor: &str, config: &BTreeMap<String, String>) -> u64 {
 impl StartedCommands {
     pub(crate) fn new() -> Self {
         let (defined, secrets) = (BTreeMap::new(), BTreeMap::new());
-        Self { count: Count::new("what is started"), defined, secrets }
+        Self {
+            count: Count::new("what is started"),
+            defined,
+            secrets,
+            options: SavedOptions::default(),
+        }
     }
 
     /// The entry at `index` was applied to the reference model.
     pub(crate) fn on_steps(&mut self, model: &Model, index: LogIndex, steps: &[Step]) {
+        self.options.on_entry(model, steps.iter().any(|it| matches!(it, Step::Defined { .. })));
         for step in steps {
             if let Step::Defined { job, revision: Some(_) } = step
                 && let Some(now) = model.jobs.get(job)
@@ -109,6 +119,14 @@ impl StartedCommands {
         });
         self.count.check(judge, expected.attempt == start.attempt, || {
             format!("{start:?} is attempt {} according to the log", expected.attempt)
+        });
+    }
+
+    /// A process starts with these instructions.
+    pub(crate) fn on_launch(&mut self, judge: &mut Judge, model: &Model, spec: &LaunchSpec) {
+        let wrong = self.options.on_launch(model, spec);
+        self.count.check(judge, wrong.is_none(), || {
+            format!("{} of {} {}", spec.execution, spec.job, wrong.unwrap_or_default())
         });
     }
 
