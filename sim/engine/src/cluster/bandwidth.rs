@@ -18,12 +18,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cronclave_core::codec::frame::Lane;
+use cronclave_core::planted::stress::take_full_window;
 use cronclave_core::time::Mono;
 
 use super::network::Bottleneck;
 use super::send_queue::SendQueue;
 use super::sessions::{ConnId, Packet};
 use super::{Event, Sim};
+use crate::check::coverage::Situation;
 
 /// The rate at which a queue empties when its link is no longer narrow, in bytes per second.
 const UNLIMITED: u64 = 1 << 50;
@@ -55,6 +57,9 @@ pub(super) struct Bandwidth {
 impl Sim {
     /// Moves the new frames of a node to their queues, if their sessions cross a narrow link.
     pub(super) fn queue_frames(&mut self, host: usize) {
+        if take_full_window() {
+            self.checkers.note(Situation::SendWindowFull);
+        }
         if !self.net.has_bottleneck() && self.bandwidth.flows.is_empty() {
             return;
         }

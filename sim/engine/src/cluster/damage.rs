@@ -14,6 +14,7 @@ use cronclave_disk::history::Depth;
 use super::Sim;
 use super::log_events::last_entry;
 use super::machine::{DATA_DIR, Machine, host_name};
+use crate::check::coverage::Situation;
 use crate::check::exemptions::Exemption;
 use crate::check::observations::Loss;
 use crate::plan::{Action, Disk, Files, Flaw, Keep, Part, Place, Plan, Setting};
@@ -164,10 +165,19 @@ impl Sim {
         let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
         let at = used.get(draws.index(used.len().max(1))).map_or(0, |at| *at as u64);
         let harm = |harm| machine.fs.harm(path.as_path(), at, harm);
+        // A machine without power has no cache.
+        let hide = |it| match machine.is_off {
+            true => harm(it),
+            false => machine.fs.harm_behind_cache(path.as_path(), at, it),
+        };
         match flaw {
             Flaw::Bit => harm(Harm::Bit(draws.index(8) as u8)),
             Flaw::Zeros => harm(Harm::ZeroedSector),
             Flaw::BadSector => harm(Harm::BadSector),
+            Flaw::PendingSector => harm(Harm::PendingSector),
+            Flaw::DeadSector => harm(Harm::DeadSector),
+            Flaw::HiddenBit => hide(Harm::Bit(draws.index(8) as u8)),
+            Flaw::HiddenSector => hide(Harm::PendingSector),
             Flaw::Cut => drop(path.open(Mode::Write).and_then(|file| file.set_len(at))),
             Flaw::Missing => drop(path.remove_file()),
         }
@@ -177,13 +187,36 @@ impl Sim {
             self.checkers.on_damaged_snapshot(machine.config.id(), last_entry_in(path));
         }
         if machine.host.is_none() && !part.is_derived() {
-            let recovered = machine.read_disk();
+            let recovered = match matches!(flaw, Flaw::HiddenBit | Flaw::HiddenSector) {
+                true => machine.read_disk_without_power(),
+                false => machine.read_disk(),
+            };
             self.show_disk(host, recovered.as_ref(), Loss::Disk);
         }
         if part == Part::History && self.check(|it, view, _| it.last_copies.on_damage(view)) {
             self.checkers.let_histories_differ();
         }
         self.trace_event(host, || What::Event(format!("{} is damaged at byte {at}", path.name())));
+    }
+
+    /// Counts the rare events that the disk of a machine has had.
+    pub(super) fn note_disk_incidents(&mut self, host: usize) {
+        let had = self.machines[host].fs.take_incidents();
+        let all = [
+            (had.has_synced_without_space, Situation::SyncWithoutSpace),
+            (had.has_refused_write, Situation::WriteAtBadSector),
+            (had.has_shown_damage, Situation::HiddenDamageShown),
+        ];
+        all.into_iter().filter(|it| it.0).for_each(|it| self.checkers.note(it.1));
+    }
+
+    /// Counts a start that is going to read records which only the page cache has.
+    pub(super) fn note_unsynced_log(&mut self, host: usize) {
+        let machine = &self.machines[host];
+        if machine.files_of(Part::Log).iter().any(|it| machine.fs.has_unsynced_pages(it.as_path()))
+        {
+            self.checkers.note(Situation::UnsyncedLogRead);
+        }
     }
 
     /// Returns the damage that `log verify` still finds on a machine that was damaged.
@@ -200,11 +233,12 @@ impl Sim {
             return None;
         }
         self.own_checks.compared("repairs", 1);
-        let found =
-            match Inspection::read_at(&machine.fs.copy().path(DATA_DIR), Depth::Whole, |_| ()) {
-                Ok(found) => found.damage.first().map(|place| place.describe()),
-                Err(error) => Some(error.to_string()),
-            };
+        let disk = machine.fs.copy();
+        disk.evict();
+        let found = match Inspection::read_at(&disk.path(DATA_DIR), Depth::Whole, |_| ()) {
+            Ok(found) => found.damage.first().map(|place| place.describe()),
+            Err(error) => Some(error.to_string()),
+        };
         machine.harm.is_any = found.is_some();
         found.map(|damage| format!("{} has not repaired its files: {damage}", host_name(host)))
     }

@@ -352,6 +352,8 @@ impl Sim {
             Disk::FailSync => disk_faults.fails_sync = true,
             Disk::FailRead => disk_faults.fails_read = true,
             Disk::FailExec => disk_faults.fails_exec = true,
+            Disk::LateSpace => disk_faults.allocates_late = true,
+            Disk::Evict => fs.evict(),
             Disk::Free(kb) => disk_faults.capacity = Some(fs.used() + u64::from(kb) * 1_024),
             Disk::FreeIn(part, kb) => {
                 let used = fs.used_in(&super::machine::path_of(part));

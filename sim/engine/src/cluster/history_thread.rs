@@ -230,6 +230,7 @@ impl Sim {
 
     /// Lets the scrubber do the steps that are due before `until`.
     pub(super) fn scrub(&mut self, index: usize, until: Mono) {
+        self.note_disk_incidents(index);
         let machine = &mut self.machines[index];
         let Some(host) = &mut machine.host else { return };
         let Some((scrubber, at)) = host.archive.scrubber.as_mut().filter(|it| it.1 < until) else {

@@ -1,12 +1,12 @@
 //! The supervisors that end processes with a lease.
 //!
-//! A supervisor has the product's `Lease`, the clock of its machine, and no use for its node.
+//! A supervisor has the product's [`Lease`], the clock of its machine, and no use for its node.
 
 use std::time::Duration;
 
 use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::id::ExecutionId;
-use cronclave_scheduler::dispatch::lease::LeaseRequest;
+use cronclave_scheduler::dispatch::lease::{Lease, LeaseRequest};
 
 use super::{Event, Sim};
 use crate::check::cluster::leases::{check_end_by_lease, check_recorded_end};
@@ -15,6 +15,9 @@ use crate::check::coverage::Situation;
 
 /// A supervisor looks at its clock at least this often, since the plan may change its rate.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// A grant that takes this long is counted as late.
+const LATE_GRANT: Duration = Duration::from_secs(2);
 
 impl Sim {
     /// Returns the lease of a process that starts now, and begins to watch it.
@@ -32,7 +35,12 @@ impl Sim {
     pub(super) fn renew_lease(&mut self, host: usize, id: ExecutionId, request: LeaseRequest) {
         let machine = &mut self.machines[host];
         if let Some(it) = machine.processes.get_mut(&id).and_then(|it| it.lease.as_mut()) {
-            it.lease.renew(machine.clock.mono(self.now), request);
+            let now = machine.clock.mono(self.now);
+            it.lease.renew(now, request);
+            // A lease of no length ends at the time of its request.
+            if Lease::new(Duration::ZERO, None, Some(request)).kill_at() + LATE_GRANT <= now {
+                self.checkers.note(Situation::LateGrant);
+            }
         }
     }
 

@@ -183,6 +183,7 @@ impl Sim {
 
     /// A file cannot be written. As in production, that is final: the node has to halt.
     pub(super) fn disk_failed(&mut self, index: usize, error: &dyn Display) {
+        self.note_disk_incidents(index);
         let machine = &mut self.machines[index];
         let Some(host) = &mut machine.host else { return };
         host.writer.has_failed = true;

@@ -114,6 +114,8 @@ pub(crate) struct DiskFaults {
     /// The part whose file operations block, although the others work.
     pub(crate) hanging: Option<Part>,
     pub(crate) hangs: bool,
+    /// Whether a lack of space fails syncs instead of writes.
+    pub(crate) allocates_late: bool,
     /// Factor by which syncs are slower; 0 for none.
     pub(crate) slow: u32,
     pub(crate) fails_sync: bool,
@@ -131,6 +133,7 @@ impl DiskFaults {
         let mut faults = Faults::default();
         (faults.is_full, faults.capacity) = (self.is_full, self.capacity);
         faults.sizes.extend(self.sized.map(|(part, size)| (path_of(part), size)));
+        faults.allocates_late = self.allocates_late;
         faults.hanging = self.hanging.map(path_of);
         faults.failing_syncs = self.fails_sync.then(|| DATA_DIR.into());
         // The log has to be safe even if the advice to drop its pages is ignored.

@@ -166,6 +166,7 @@ impl Sim {
         host: usize,
     ) -> Result<(Started, Archive, Recovered), String> {
         self.check(|_, view, sink| node_checks::note_dropped_pages(view, sink, host));
+        self.note_unsynced_log(host);
         let machine = &self.machines[host];
         let (config, dir) = (&machine.config, machine.dir());
         let segment_len = u64::from(self.options.segment_kb) * 1_024;

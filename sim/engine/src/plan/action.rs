@@ -63,6 +63,11 @@ pub enum Disk {
     HangIn(Part),
     /// The power fails after this many more file operations, also in the middle of a start.
     PowerCut(u32),
+    /// Writes take their space only when they are synced. If the disk is full, that sync fails.
+    LateSpace,
+    /// The page cache loses its clean pages: what a failed sync has dropped, and the good copies of
+    /// damaged pages.
+    Evict,
     /// No fault: the disk works normally.
     Well,
 }
@@ -465,5 +470,13 @@ words! {
         Cut = "cut",
         /// The file is deleted.
         Missing = "missing",
+        /// A sector cannot be read, and fails a write to a part of its page.
+        PendingSector = "pending-sector",
+        /// The same, and it stays bad when its page is written.
+        DeadSector = "dead-sector",
+        /// One bit is flipped on the disk, while the page cache has the good page.
+        HiddenBit = "hidden-bit",
+        /// A sector is pending, while the page cache has the good page.
+        HiddenSector = "hidden-sector",
     }
 }

@@ -19,6 +19,9 @@ const HISTORIES_PPM: u32 = 300_000;
 /// The time in which servers compare their digests at least twice.
 const COMPARED: Duration = Duration::from_secs(25);
 
+/// The flaws that periods draw. [`harsh_disks`](super::harsh_disks) turns some into others.
+const FLAWS: [Flaw; 5] = [Flaw::Bit, Flaw::Zeros, Flaw::BadSector, Flaw::Cut, Flaw::Missing];
+
 /// Groups of steps, each with the pause after it.
 type Period = Vec<(Vec<Action>, Duration)>;
 
@@ -110,7 +113,7 @@ fn last_copy(options: &mut Options, draws: &mut RandomStream) -> Period {
     let mut damage = Vec::from_iter(others().map(Action::Kill));
     for it in others() {
         // Each step hits one of two files.
-        let flaw = [Flaw::Missing, Flaw::ALL[draws.index(Flaw::ALL.len())]][draws.index(2)];
+        let flaw = [Flaw::Missing, FLAWS[draws.index(FLAWS.len())]][draws.index(2)];
         damage.extend([(); 2].map(|()| Action::Damage(it, Part::History, flaw)));
     }
     damage.extend(others().map(Action::Restart));
@@ -132,7 +135,7 @@ fn period(options: &Options, draws: &mut RandomStream) -> Period {
     let (part, derived) =
         (Part::ALL[draws.index(8) % 5], [Part::History, Part::Snapshot][draws.index(2)]);
     let while_down = |it, part, draws: &mut RandomStream| {
-        let flaw = Flaw::ALL[draws.index(Flaw::ALL.len())];
+        let flaw = FLAWS[draws.index(FLAWS.len())];
         vec![Action::Kill(it), Action::Damage(it, part, flaw), Action::Restart(it)]
     };
     match draws.index(8) {
@@ -152,7 +155,7 @@ fn period(options: &Options, draws: &mut RandomStream) -> Period {
             vec![(vec![Action::Lead(it), Action::Disk(it, fault)], moment * 20)]
         }
         _ => {
-            let harm = Action::Damage(it, part, Flaw::ALL[draws.index(3)]);
+            let harm = Action::Damage(it, part, FLAWS[draws.index(3)]);
             // A new server makes the leader read what it otherwise would not.
             let spare = Action::Restart(Target::Host(servers + options.agents));
             let during = [harm].into_iter().chain(draws.chance(500_000).then_some(spare));

@@ -98,8 +98,10 @@ pub fn generate(seed: u64) -> Plan {
     let mut steps = draft.steps;
     steps.sort_by_key(|step| step.at);
     let mut plan = Plan { options, steps, end };
+    super::focus::add_focus(&mut plan);
     add_slow_period(&mut plan);
     add_damage(&mut plan);
+    super::harsh_disks::make_disks_harsh(&mut plan);
     plan
 }
 

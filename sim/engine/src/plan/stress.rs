@@ -27,6 +27,7 @@ fn small(limit: Limit) -> RangeInclusive<u32> {
         Limit::CopiedBytes => 1..=4_000,
         Limit::PeriodEntries => 1..=60,
         Limit::Unstarted => 1..=4,
+        Limit::WindowBytes => 1..=2_000,
         Limit::Writes => 8..=30,
     }
 }
@@ -39,7 +40,7 @@ fn suits(options: &Options, limit: Limit) -> bool {
     // An older cluster forgets ended pauses beyond its limit.
     let is_new = options.level >= Level::NO_SILENT_LIMITS.0;
     // Only stored plans have overloads: the checkers expect all runs on a node that is well.
-    limit != Limit::Unstarted
+    ![Limit::Unstarted, Limit::WindowBytes].contains(&limit)
         && !OF_HISTORY.contains(&limit)
         && (is_new || limit != Limit::EndedPauses)
         && !(needs_speed && throttles.contains(&limit))
@@ -71,6 +72,14 @@ impl Options {
                     .limits
                     .insert(limit, least + draws.index((most - least + 1) as usize) as u32);
             }
+        }
+        // A small window costs a round trip for each frame, so it needs a fast network.
+        let mut draws = RandomStream::new(self.seed, "small window");
+        if !stress.limits.is_empty() && suits(self, Limit::Appends) && draws.chance(500_000) {
+            let (least, most) = small(Limit::WindowBytes).into_inner();
+            stress.limits.insert(Limit::WindowBytes, least + draws.index(most as usize) as u32);
+            // Only marked frames count for the window, and short frames are marked more often.
+            stress.limits.entry(Limit::FrameBytes).or_insert(1_000);
         }
         // The lab has only the limits of production.
         if cfg!(feature = "planted-faults") {

@@ -374,6 +374,8 @@ impl fmt::Display for Disk {
             Self::PowerCut(after) => write!(f, "power-cut={after}"),
             Self::FailRead => f.write_str("fail-read"),
             Self::FailExec => f.write_str("fail-exec"),
+            Self::LateSpace => f.write_str("late-space"),
+            Self::Evict => f.write_str("evict"),
             Self::Well => f.write_str("well"),
         }
     }
@@ -393,10 +395,12 @@ fn disk(text: &str) -> Result<Disk, String> {
         None if text == "fail-sync" => Disk::FailSync,
         None if text == "fail-read" => Disk::FailRead,
         None if text == "fail-exec" => Disk::FailExec,
+        None if text == "late-space" => Disk::LateSpace,
+        None if text == "evict" => Disk::Evict,
         None if text == "well" => Disk::Well,
         _ => {
             let known = "full, free-kb=N, free-kb=PART:N, slow=N, hang, hang=PART, power-cut=N, \
-                         fail-sync, fail-read, fail-exec or well";
+                         fail-sync, fail-read, fail-exec, late-space, evict or well";
             return Err(format!("{text:?}: {known}"));
         }
     })

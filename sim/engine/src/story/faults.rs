@@ -124,7 +124,7 @@ fn host(target: Target) -> Option<usize> {
 #[expect(clippy::wildcard_enum_match_arm, reason = "most actions are none of these")]
 fn is_lasting(action: &Action) -> bool {
     match action {
-        Action::Disk(_, disk) => *disk != Disk::Well,
+        Action::Disk(_, disk) => !matches!(disk, Disk::Well | Disk::Evict),
         Action::Clock(_, clock) => *clock != Clock::Well,
         Action::Loss(ppm) => *ppm > 0,
         Action::Cut(..)

@@ -65,6 +65,8 @@ crate::faults! {
         Schedules = "schedules",
         /// Executions that a node has not started, from which on it is overloaded.
         Unstarted = "unstarted",
+        /// Bytes of long messages that are on their way in one session.
+        WindowBytes = "window-bytes",
         /// Writes of one server that are remembered, to recognise repeated ones.
         Writes = "writes",
     }
@@ -104,6 +106,8 @@ thread_local! {
     static RARE: Cell<(u32, u64)> = const { Cell::new((0, 0)) };
     /// The work since the last call of [`take_spent`].
     static SPENT: Cell<usize> = const { Cell::new(0) };
+    /// Whether [`note_full_window`] was called since the last call of [`take_full_window`].
+    static HAD_FULL_WINDOW: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Applies `stress` to all nodes that run in this thread, until the next call.
@@ -115,6 +119,7 @@ pub fn apply(stress: &Stress, seed: u64) {
         }
     });
     RARE.set((stress.rare.iter().map(|rare| 1 << *rare as u32).sum(), seed));
+    HAD_FULL_WINDOW.set(false);
 }
 
 /// Returns the value of a limit, which is `usual` unless a simulation has made it small.
@@ -171,6 +176,22 @@ pub fn take_spent() -> usize {
     return SPENT.take();
     #[cfg(not(feature = "planted-faults"))]
     0
+}
+
+/// Notes that a message waits for room in the send window of its session, which no output shows.
+#[inline(always)]
+pub fn note_full_window() {
+    #[cfg(feature = "planted-faults")]
+    HAD_FULL_WINDOW.set(true);
+}
+
+/// Returns whether a node in this thread has had a full send window since the last call: never
+/// without the feature `planted-faults`.
+pub fn take_full_window() -> bool {
+    #[cfg(feature = "planted-faults")]
+    return HAD_FULL_WINDOW.take();
+    #[cfg(not(feature = "planted-faults"))]
+    false
 }
 
 #[cfg(all(test, feature = "planted-faults"))]

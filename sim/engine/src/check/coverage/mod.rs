@@ -264,6 +264,22 @@ situations! {
     FailoverTimed = "dead leader replaced on a local network",
     /// A node read records at its start that a failed sync had not written. Reported by the start.
     DroppedPagesRead = "start read what a failed sync had dropped",
+    /// A node started while only the page cache had the end of its log. Reported by the start.
+    UnsyncedLogRead = "start read an unsynced log",
+    /// A sync failed because the disk was full. Reported by the disk.
+    SyncWithoutSpace = "sync found the disk full",
+    /// A write failed because the rest of its page could not be read. Reported by the disk.
+    WriteAtBadSector = "write met a bad sector",
+    /// The good copy of a damaged page left the page cache. Reported by the disk.
+    HiddenDamageShown = "hidden damage came to light",
+    /// The grant of a lease arrived two seconds or more after its request. Reported by the cluster.
+    LateGrant = "lease granted seconds late",
+    /// A workflow was rerun that kept some finished steps and had to run others.
+    PartialRerun = "partly finished workflow rerun",
+    /// A workflow that only waited for other jobs gave up its place in a limit.
+    PlaceYielded = "place in a limit yielded",
+    /// Messages waited because the send window of their session was full. Reported by the cluster.
+    SendWindowFull = "send window full",
     ;
     // Rare ones, such as the preconditions of past bugs. Only their own plans have to reach them.
     EndedByLease = "process ended by its lease",

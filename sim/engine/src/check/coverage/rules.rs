@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use cronclave_core::id::{ExecutionId, Term};
 use cronclave_core::jobs::execution::{Outcome, Trigger};
 use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::jobs::workflow_run::StepStatus;
 
 use super::{Coverage, Situation};
+use crate::check::model::actual::Actual;
 use crate::check::model::run_lifecycle::Blocker;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{Placed, RuleEffect, Step};
@@ -24,6 +26,22 @@ pub(crate) struct RuleSituations {
     paused: BTreeMap<Scope, Term>,
     /// Number of days on which executions have ended.
     days: usize,
+}
+
+/// Counts the situations of workflows, which only the product's records show.
+fn note_workflows(coverage: &mut Coverage, actual: &Actual) {
+    let (before, after) = (actual.before.limits().yielded(), actual.after.limits().yielded());
+    coverage.note_if(Situation::PlaceYielded, after.keys().any(|run| !before.contains_key(run)));
+    for (id, execution) in &actual.records {
+        let Some(run) = &execution.course.workflow else { continue };
+        let is_rerun = run.round > 1
+            && execution.outcome.is_open()
+            && actual.before.open_execution(*id).is_none();
+        let has = |status| run.steps.iter().any(|it| it.status == status);
+        let has_work = has(StepStatus::Pending) || has(StepStatus::Active);
+        coverage
+            .note_if(Situation::PartialRerun, is_rerun && has(StepStatus::Succeeded) && has_work);
+    }
 }
 
 impl RuleSituations {
@@ -46,6 +64,7 @@ impl RuleSituations {
         if std::mem::replace(&mut self.days, model.days.len()) == 1 && self.days > 1 {
             coverage.note(Situation::EndsOnTwoDays);
         }
+        note_workflows(coverage, &model.actual);
         for step in steps {
             match step {
                 Step::Opened(id) => self.on_opened(coverage, model, term, *id),

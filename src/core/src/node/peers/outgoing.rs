@@ -23,7 +23,7 @@ use crate::codec::frame::Lane;
 use crate::consensus;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
 use crate::id::{CommandId, ExecutionId, Term};
-use crate::planted::stress::{Limit, Rare, is_provoked, limit};
+use crate::planted::stress::{Limit, Rare, is_provoked, limit, note_full_window};
 use crate::time::Mono;
 
 /// A frame takes no further message once it has this many bytes. A heartbeat has to wait for a
@@ -230,6 +230,9 @@ impl Outgoing {
                 self.next = (self.next + 1) % TRAFFIC_COUNT;
             }
             frames.extend(full);
+        }
+        if self.queued_bytes() > 0 {
+            note_full_window();
         }
         for frame in open {
             if !frame.messages.is_empty() || frame.flow.is_some() {

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use crate::planted::stress::{self, Limit};
 use crate::time::Mono;
 
 /// Smallest window, in bytes. It is also what a session aims to keep in the queue of a full link,
@@ -59,7 +60,7 @@ impl Window {
     pub(super) fn has_room(&self, now: Mono) -> bool {
         // A full window hides the shortest round trip. As in BBR, the queue drains for a new one.
         let limit = if self.is_base_old(now) { BYTES_MIN } else { self.limit };
-        self.on_the_way < limit
+        self.on_the_way < stress::limit(Limit::WindowBytes, limit)
     }
 
     fn is_base_old(&self, now: Mono) -> bool {
