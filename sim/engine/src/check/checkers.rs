@@ -384,7 +384,7 @@ impl Checkers {
             let durability = &self.durability;
             self.situations.on_end(|op| durability.is_in_log(op));
         }
-        self.equal_states.twins.on_end(&mut self.judge);
+        self.equal_states.twins.on_end(&mut self.judge, self.setup.trials);
         self.verdicts()
     }
 

@@ -30,6 +30,8 @@ pub struct Setup {
     pub lease: Duration,
     /// How long a dead server keeps its vote.
     pub grace: Duration,
+    /// Number of trials of the twins for each job that is drawn for them.
+    pub trials: u32,
     /// The limits of the execution history.
     pub history: Limits,
     /// Whether older files may take the place of newer ones in this run.
@@ -66,6 +68,7 @@ impl Default for Setup {
             end: None,
             lease: Duration::from_millis(250),
             grace: Duration::from_secs(86_400),
+            trials: crate::plan::TRIALS,
             history: Limits::default(),
             losses_max: None,
             may_set_back: false,

@@ -69,6 +69,7 @@ pub(super) fn setup(plan: &Plan) -> Setup {
         grace: Duration::from_secs(u64::from(options.grace)),
         losses_max: may_lose(plan).then_some((options.servers - 1) / 2),
         may_set_back: actions().any(|it| matches!(it, Action::SetBack(_) | Action::Lose(..))),
+        trials: options.trials,
         history: options.history,
         takes_over: options.live_restore,
         is_careful: options.features.get(crate::plan::CAREFUL) > 0,

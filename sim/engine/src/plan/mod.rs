@@ -49,7 +49,7 @@ pub(crate) use self::features::{
     WHOLE,
 };
 pub use self::generate::{generate, mutate};
-pub(crate) use self::options::ALERTS_MAX;
+pub(crate) use self::options::{ALERTS_MAX, TRIALS};
 pub use self::options::{Options, Range};
 pub use self::slowest::{Slowest, Traffic};
 pub use self::text::ParseError;

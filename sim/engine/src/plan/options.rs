@@ -16,6 +16,9 @@ const NIGHTLY: u32 = 60;
 /// The greatest value of the option `alerts`.
 pub(crate) const ALERTS_MAX: usize = 4;
 
+/// The default of the option `trials`. Most differences of twins need several incidents to meet.
+pub(crate) const TRIALS: u32 = 8;
+
 /// A range of durations, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
@@ -139,6 +142,8 @@ pub struct Options {
     pub bootstrap_expect: usize,
     /// Limits of the execution history.
     pub history: Limits,
+    /// Number of trials of the twins for each job that is drawn for them.
+    pub trials: u32,
     /// Name of the planted fault, if there is one.
     pub mutant: Option<String>,
 }
@@ -196,6 +201,7 @@ impl Default for Options {
             leave_drain: 0,
             bootstrap_expect: 0,
             history: Limits::default(),
+            trials: TRIALS,
             mutant: None,
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cronclave_core::history::retention::Limits;
 
-use super::{Options, stress};
+use super::{Options, TRIALS, stress};
 
 impl fmt::Display for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -75,6 +75,8 @@ impl Options {
         let features = self.features.to_string();
         let pairs = pairs.chain((!features.is_empty()).then_some(("features", features)));
         let pairs = pairs.chain(stress::pairs(&self.stress));
+        let trials = (self.trials != TRIALS).then(|| ("trials", self.trials.to_string()));
+        let pairs = pairs.chain(trials);
         let pairs = pairs.chain(self.mutant.clone().map(|name| ("mutant", name)));
         pairs.map(|(name, value)| (name.to_owned(), value)).collect()
     }
@@ -142,6 +144,7 @@ impl Options {
             "leave-drain" => self.leave_drain = number(value).map_err(invalid)?,
             "bootstrap-expect" => self.bootstrap_expect = number(value).map_err(invalid)?,
             "history" => self.history = history(value).map_err(invalid)?,
+            "trials" => self.trials = number(value).map_err(invalid)?,
             "mutant" => self.mutant = Some(value.to_owned()),
             _ => return Err(format!("{name:?} is not a known option")),
         }

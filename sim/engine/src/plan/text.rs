@@ -469,6 +469,9 @@ impl Plan {
         if options.job_bytes > 500_000 {
             return Err("job-bytes: at most 500000".to_owned());
         }
+        if options.trials > 1_000 {
+            return Err("trials: at most 1000".to_owned());
+        }
         if options.stock > 10_000 {
             return Err("stock: at most 10000".to_owned());
         }

@@ -38,9 +38,6 @@ use crate::random::RandomStream;
 /// A limit that no run reaches.
 const SPARE: u32 = 1_000_000;
 
-/// A trial costs a hundredth of a run, and most differences need several incidents to meet.
-const TRIALS_PER_JOB: u64 = 8;
-
 /// The answer to an entry, and its changes of the history.
 type Effects = (Applied, Vec<Change>);
 
@@ -168,13 +165,14 @@ impl Twins {
         self.trials.retain(|(spec, seed)| tried.insert((*seed, encode(spec))));
     }
 
-    /// Runs the trials when all else is checked, because it lifts the plan's small limits: a
-    /// workflow has more records than a plain job, and would reach them first.
-    pub(crate) fn on_end(&mut self, judge: &mut Judge) {
+    /// Runs `count` trials of each job. They come when all else is checked, because they lift the
+    /// plan's small limits: a workflow has more records than a plain job, and would reach them
+    /// first. A greater count only adds trials, so a run repeats any failure of a smaller one.
+    pub(crate) fn on_end(&mut self, judge: &mut Judge, count: u32) {
         #[cfg(feature = "planted-faults")]
         cronclave_core::planted::stress::apply(&Default::default(), 0);
         for (spec, seed) in std::mem::take(&mut self.trials) {
-            (0..TRIALS_PER_JOB).for_each(|it| self.try_job(judge, &spec, seed.wrapping_add(it)));
+            (0..u64::from(count)).for_each(|it| self.try_job(judge, &spec, seed.wrapping_add(it)));
         }
     }
 
