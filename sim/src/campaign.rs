@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cronclave_sim_engine::check::coverage::{Coverage, Situation};
 use cronclave_sim_engine::check::exemptions::Exemption;
-use cronclave_sim_engine::plan::Options;
+use cronclave_sim_engine::plan::{Options, Plan};
 use cronclave_sim_engine::run::{Report, all_features};
 
 /// With fewer runs than this, not every situation has to occur. Some come only from written
@@ -88,6 +88,10 @@ pub struct Campaign {
     pub in_madsim: u64,
     /// Number of short runs with aimed faults. Only failures, situations and exemptions count.
     pub aimed: u64,
+    /// Number of green runs of chains.
+    pub chains: u64,
+    /// Number of their aims, and of those that have struck with an effect.
+    pub chain_aims: (u64, u64),
     /// Turns of nodes in all runs.
     pub turns: u64,
     /// Acknowledged writes.
@@ -130,6 +134,13 @@ impl Campaign {
         }
     }
 
+    /// Counts the aims of a green chain.
+    pub fn add_chain(&mut self, plan: &Plan, report: &Report) {
+        self.chains += 1;
+        self.chain_aims.0 += plan.aims().count() as u64;
+        self.chain_aims.1 += report.hits.iter().filter(|hit| hit.has_effect).count() as u64;
+    }
+
     /// Adds the totals of another thread.
     pub fn merge(&mut self, other: &Self) {
         let sizes = [(&mut self.sizes, &other.sizes), (&mut self.days, &other.days)];
@@ -155,6 +166,9 @@ impl Campaign {
         self.in_both_worlds += other.in_both_worlds;
         self.in_madsim += other.in_madsim;
         self.aimed += other.aimed;
+        self.chains += other.chains;
+        self.chain_aims.0 += other.chain_aims.0;
+        self.chain_aims.1 += other.chain_aims.1;
         self.jobs += other.jobs;
         self.declined += other.declined;
         self.turns += other.turns;
@@ -222,6 +236,8 @@ impl fmt::Display for Campaign {
         if let Some(longest) = costs.last() {
             writeln!(f, "median run {:.2?}, longest {longest:.2?}", costs[costs.len() / 2])?;
         }
+        let (aims, struck) = self.chain_aims;
+        writeln!(f, "green chains {}, in which {struck} of {aims} aims have struck", self.chains)?;
         writeln!(f, "further short runs with aimed faults {}", self.aimed)?;
         writeln!(f, "\ncomparisons")?;
         for (checker, count) in &self.comparisons {

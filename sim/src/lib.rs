@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `stored` | reads and replays the plans in `sim/scenarios` and `sim/corpus` |
 //! | `campaign` | the totals of many runs, and whether they prove anything |
-//! | `search` | keeps plans that reach something new, and proposes variants of them |
+//! | `search` | the cells that the aims of a hunt have filled |
 //! | [`branches`] | which branches of the core a hunt has reached |
 //! | `sweep` | a fault at every disk operation and packet of short runs |
 //! | `shrink` | makes a failing plan smaller |

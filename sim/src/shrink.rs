@@ -1,5 +1,6 @@
 //! Makes a failing plan smaller, so that it still fails in the same way: [`shrink`].
 //!
+//! First each aim moves to the time of its strike, so that it no longer depends on the others.
 //! Steps are removed in ever smaller groups (delta debugging: Zeller and Hildebrandt, 2002). Then
 //! the run gets shorter, machines are removed, and options are set to those of a quiet cluster.
 //! Each change is kept if the same checker still reports a violation.
@@ -73,6 +74,7 @@ pub fn shrink(plan: &Plan, world: World, limits: Limits) -> Option<Shrunk> {
     let (checker, text) = complaint(plan, world)?;
     let shrunk = Shrunk { plan: plan.clone(), checker, text, runs: 1 };
     let mut shrinker = Shrinker { shrunk, world, until: Instant::now() + limits.time, limits };
+    shrinker.pin_aims();
     loop {
         let before = shrinker.shrunk.plan.clone();
         shrinker.drop_steps();
@@ -83,6 +85,16 @@ pub fn shrink(plan: &Plan, world: World, limits: Limits) -> Option<Shrunk> {
             return Some(shrinker.shrunk);
         }
     }
+}
+
+/// Returns the plan with each aim at the time at which it has struck in this run, and without those
+/// that have not.
+pub fn pinned(plan: &Plan, report: &Report) -> Plan {
+    let mut plan = plan.clone();
+    plan.steps.retain(|step| !matches!(step.action, Action::Aim(_)));
+    plan.steps.extend(report.hits.iter().map(|hit| hit.step.clone()));
+    plan.steps.sort_by_key(|step| step.at);
+    plan
 }
 
 struct Shrinker {
@@ -110,6 +122,15 @@ impl Shrinker {
                 true
             }
             Some(_) | None => false,
+        }
+    }
+
+    fn pin_aims(&mut self) {
+        if self.shrunk.plan.aims().next().is_some() {
+            self.shrunk.runs += 1;
+            if let Ok(report) = run_safely(&self.shrunk.plan, self.world, Look::default()) {
+                self.try_plan(pinned(&self.shrunk.plan, &report));
+            }
         }
     }
 

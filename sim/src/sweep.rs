@@ -42,8 +42,8 @@ pub fn scripts() -> Vec<Script> {
 const SWEPT: [(Trigger, &[Strike], u64); 8] = [
     (Trigger::Disk, &[Strike::Crash, Strike::Tear, Strike::Kill, Strike::FailSync], 50),
     (Trigger::Packet, &[Strike::Drop], 0),
-    (Trigger::Change, &Strike::ALL, 700),
-    (Trigger::Install, &Strike::ALL, 50),
+    (Trigger::Change, &Strike::BASIC, 700),
+    (Trigger::Install, &Strike::BASIC, 50),
     (Trigger::Start, &[Strike::Crash, Strike::Rot, Strike::KillLeader], 50),
     (Trigger::End, &[Strike::Crash, Strike::Rot, Strike::KillLeader], 50),
     (Trigger::Report, &[Strike::Crash, Strike::Rot, Strike::KillLeader], 50),

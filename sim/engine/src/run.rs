@@ -13,7 +13,7 @@ use crate::cluster::Sim;
 pub use crate::cluster::workload::usage::all_features;
 pub use crate::cluster::{Counts, Detail};
 use crate::heap::Heap;
-use crate::plan::Plan;
+use crate::plan::{Hit, Plan};
 use crate::story::{Moment, Story, What};
 use crate::trace::Trace;
 pub use crate::trace::TraceEntry;
@@ -102,8 +102,8 @@ pub struct Report {
     pub coverage: Coverage,
     /// How often each exemption has applied.
     pub exemptions: BTreeMap<Exemption, u64>,
-    /// Hashes of the abstract states that the run has reached, for a search.
-    pub states: BTreeSet<u64>,
+    /// The strikes of the plan's aims.
+    pub hits: Vec<Hit>,
     /// How often each branch of the core was passed, in a build that counts them.
     pub branches: BTreeMap<u32, u8>,
     /// The features that the run has really used, of [`all_features`].
@@ -225,7 +225,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
     let (counts, hash) = (sim.counts(), sim.hash());
     let features = sim.features_used();
     let (coverage, jobs) = (sim.checkers.coverage().clone(), sim.checkers.declined_jobs());
-    let (names, states) = (sim.names(), sim.take_states_reached());
+    let (names, hits) = (sim.names(), sim.take_hits());
     for found in &mut violations {
         let text = words::with_entries(&found.text, |index| sim.checkers.describe_entry(index));
         found.text = words::plain(&in_names(&text, &names));
@@ -252,7 +252,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
         comparisons,
         exemptions: Exemption::take_counts(),
         coverage,
-        states,
+        hits,
         branches,
         features,
         counts,

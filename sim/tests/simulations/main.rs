@@ -1,6 +1,8 @@
 //! Simulated clusters. They are one program, so that no core idles beside a long test.
 
 #[cfg(feature = "sim")]
+mod chains;
+#[cfg(feature = "sim")]
 mod determinism;
 #[cfg(feature = "sim")]
 mod exemptions;

@@ -70,7 +70,7 @@ impl Sim {
             Action::Mark => self.mark(),
             Action::Crash(target, keep) => self.crash(self.target(*target), *keep),
             Action::Ambush(during, keep) => self.ambush = Some((*during, *keep)),
-            Action::Aim(aim) => self.aims.waiting.push_back(*aim),
+            Action::Aim(aim) => self.aims.add(*aim, self.now),
             Action::NoAmbush => self.disarm(),
             Action::Kill(target) => self.exit(self.target(*target), "it is killed"),
             Action::KillAndReset(target) => self.kill_and_reset(self.target(*target)),
@@ -525,7 +525,7 @@ impl Sim {
 
     fn disarm(&mut self) {
         self.ambush = None;
-        self.aims.waiting.clear();
+        self.aims.clear();
     }
 
     /// Ends all faults among these machines.

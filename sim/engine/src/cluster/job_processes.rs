@@ -77,7 +77,7 @@ impl Sim {
             wall,
         };
         self.totals.starts += 1;
-        self.offer_to_aim(Trigger::Start, host);
+        self.offer_process(Trigger::Start, host, spec.execution);
         self.check(|_, view, sink| promptness::check_start(view, sink, spec));
         self.check_start_after_recovery(host, spec);
         self.check_start_beside_old(host, spec);
@@ -137,6 +137,7 @@ impl Sim {
             let event = Event::ProcessEnds { host, execution, serial };
             let range = if self.process_uses("slow-kill") { SLOW_KILL } else { KILL };
             let takes = self.draws.run.span(range);
+            self.offer_process(Trigger::Signal, host, execution);
             self.after(takes, event);
         }
     }
@@ -229,7 +230,7 @@ impl Sim {
         self.trace_event(host, || {
             What::Process(format!("{execution} ends, {}", result.outcome.as_str()))
         });
-        self.offer_to_aim(Trigger::End, host);
+        self.offer_process(Trigger::End, host, execution);
         if self.options.live_restore {
             self.machines[host].kept.insert(execution, result.clone());
         }

@@ -41,6 +41,7 @@ impl Sim {
             if Lease::new(Duration::ZERO, None, Some(request)).kill_at() + LATE_GRANT <= now {
                 self.checkers.note(Situation::LateGrant);
             }
+            self.offer_process(crate::plan::Trigger::Renew, host, id);
         }
     }
 

@@ -42,12 +42,12 @@
 //! | `clients`, `workload`, `bulk_jobs` | the requests of clients |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
 //! | `faults`, `aims` | what a plan does, at a time or at an event |
+//! | `aim_events`, `strikes` | the events for which aims wait, and their faults |
 //! | `rollouts` | a folder of jobs and settings that is changed in batches |
 //! | `credentials` | join tokens, certificates and keys, with their checker |
 //! | `copies` | copies of data directories |
 //! | `operator` | requests for the status of nodes, and the step `lose-spare` |
 //! | `checks`, `view` | the calls of the checkers that need a view, and that view |
-//! | `abstract_states` | what a run has reached, as feedback for a search |
 //! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
 //! | `observers` | what the checkers and the log of the run are shown |
 //! | `interactive`, `machine_view` | for the lab: steps that are added, the state of machines |
@@ -57,8 +57,8 @@
 //! | `ending`, `disaster` | the end of a run, and a recovery after it |
 //! | `old_cluster` | the processes and servers that the lost cluster leaves behind |
 
-mod abstract_states;
 mod addresses;
+mod aim_events;
 mod aims;
 mod bandwidth;
 mod blocked_threads;
@@ -97,6 +97,7 @@ pub(crate) mod sessions;
 mod situations;
 mod snapshots;
 mod startup;
+mod strikes;
 mod survivors;
 mod tunnels;
 mod view;
@@ -126,7 +127,7 @@ use crate::check::cluster::facts::Facts;
 use crate::check::cluster::sink::Sink;
 use crate::check::cluster::view::SAMPLE_EVERY;
 use crate::clock::MONO_BEGIN;
-use crate::plan::{Action, During, Keep, Options, Plan, Step, Target, Trigger};
+use crate::plan::{Action, During, Keep, Options, Plan, Step, Target};
 use crate::planted::Layer;
 use crate::random::RandomStream;
 use crate::run::Look;
@@ -169,7 +170,7 @@ pub(crate) enum Event {
     /// A server is in the state that a step `ambush` waits for.
     Ambush { host: usize, life: u64 },
     /// Something has happened on a machine for which an aim may wait.
-    Reached(Trigger, usize),
+    Reached(Box<aim_events::Occurrence>),
     /// An aimed fault ends.
     Repair(Vec<Action>),
     /// A node starts again on an empty disk.
@@ -415,7 +416,6 @@ pub(crate) struct Sim {
 
     // Records of the run.
     situations: Situations,
-    states: abstract_states::AbstractStates,
     detail: Detail,
     story: Story,
     traced: Option<Trace>,
@@ -475,9 +475,8 @@ impl Sim {
             totals: Counts::default(),
             layer: observers::layer(plan),
             situations: Situations::default(),
-            states: abstract_states::AbstractStates::default(),
             scrub_interval: damage::scrub_interval(plan),
-            aims: aims::Aims::default(),
+            aims: aims::Aims::new(plan),
             story: observers::story(plan),
             options,
             steps: plan.steps.clone(),
@@ -598,8 +597,8 @@ impl Sim {
     fn dispatch(&mut self, event: Event) {
         match event {
             Event::Step(number) => self.on_step(number),
-            Event::Reached(trigger, host) => _ = self.count_for_aim(trigger, host, None),
-            Event::Repair(actions) => actions.iter().for_each(|it| self.carry_out(it)),
+            Event::Reached(event) => self.on_reached(*event),
+            Event::Repair(actions) => self.end_strike(&actions),
             Event::Turn { host, .. } => self.on_turn(host),
             Event::Wake { host, at, .. } => self.on_wake(host, at),
             Event::Packet { from, to, packet } => self.on_packet(from, to, packet),

@@ -113,6 +113,8 @@ fn early_max(plan: &Plan) -> Duration {
     let jumps_once = changes().count() == 1
         && changes().all(|action| matches!(action, Action::Clock(_, Clock::Jump(_))));
     match spoilt.len() {
+        // An aim can hit any server.
+        _ if plan.aims().any(|aim| aim.sets_clock()) => CLOCK_FREE,
         0 => skew,
         // The lower median of a quorum comes from another server, and a leader does not follow a
         // jump.
@@ -332,7 +334,6 @@ impl Sim {
         if self.is_watched {
             let in_service = self.check_sample();
             self.check_credentials();
-            self.sample_state();
             self.keep_alerts();
             if self.options.has_operator {
                 self.watch();

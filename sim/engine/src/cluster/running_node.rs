@@ -307,6 +307,7 @@ impl Sim {
         self.trace_voters(index);
         self.show_status(index);
         self.show_applied(index);
+        self.offer_applied(index);
         self.check(|_, view, sink| repairs::check_false_alarms(view, sink, index));
         // After the status, because a reply is judged by the commits of its turn.
         self.check_members(index);

@@ -231,7 +231,7 @@ pub enum Action {
     /// From now on, until something is healed: the power of the first server that is doing this
     /// fails. For [`During::Write`] and [`During::Joint`] it has to be the leader.
     Ambush(During, Keep),
-    /// From now on, until something is healed: a fault waits for an event.
+    /// From now on, until something is healed: a fault or a request waits for an event.
     Aim(Aim),
     /// Ends each [`Action::Ambush`] and [`Action::Aim`] that has not struck yet.
     NoAmbush,

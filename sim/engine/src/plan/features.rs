@@ -9,13 +9,18 @@ use cronclave_core::state::level::Level;
 macro_rules! request_kinds {
     ($($level:ident: $($kind:ident = $name:literal),+;)+) => {
         /// What a client asks for.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) enum RequestKind { $($($kind,)+)+ }
 
         impl RequestKind {
             /// All kinds, each with its name and the level that it needs.
             pub(crate) const ALL: &[(Self, &str, Level)] =
                 &[$($((Self::$kind, $name, Level::$level),)+)+];
+
+            /// Returns its name and the level that it needs.
+            pub(crate) fn describe(self) -> (&'static str, Level) {
+                match self { $($(Self::$kind => ($name, Level::$level),)+)+ }
+            }
         }
     };
 }

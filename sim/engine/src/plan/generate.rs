@@ -1,4 +1,4 @@
-//! Generates the plan of a seed ([`generate`]), and variants of a plan ([`mutate`]).
+//! Generates the plan of a seed: [`generate`].
 //!
 //! Each seed draws a density, and then decides for each job option, request, limit and fault by
 //! itself whether the plan has it (Groce et al., "Swarm Testing", ISSTA 2012). Sparse plans go deep
@@ -17,8 +17,8 @@ use super::features::DRAWN_APART;
 use super::outages::{FaultKind, Outages, millis, pick, wide};
 use super::slow_period::add_slow_period;
 use super::{
-    ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Step,
-    Target, Way,
+    ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Target,
+    Way,
 };
 use super::{
     AT_LIMIT, CAREFUL, CERTIFICATES, EDIT, FROM_BACKUP, NIGHTLY, NO_REPEATS, RECOVERY, WHOLE,
@@ -26,7 +26,7 @@ use super::{
 use crate::random::RandomStream;
 
 /// Time for a cluster to bootstrap, or to recognise a disk that was copied or set back.
-const SETTLED: Duration = Duration::from_secs(3);
+pub(super) const SETTLED: Duration = Duration::from_secs(3);
 
 /// The times with faults in seconds, each with the number of plans in a thousand that have it.
 const SPANS: [(u64, u64, u32); 4] = [(2, 8, 780), (9, 32, 190), (33, 900, 29), (4_096, 8_000, 1)];
@@ -34,9 +34,6 @@ const SPANS: [(u64, u64, u32); 4] = [(2, 8, 780), (9, 32, 190), (33, 900, 29), (
 /// The share of plans with one server, whose agents are away for so long that runs are lost, wait
 /// and expire. In other plans most outages end before that.
 const FOR_RUNS_PPM: u32 = 80_000;
-
-/// A variant has at most this many steps, so that mutations do not grow it for ever.
-const STEPS_MAX: usize = 400;
 
 /// Returns the plan of a seed.
 pub fn generate(seed: u64) -> Plan {
@@ -53,23 +50,7 @@ pub fn generate(seed: u64) -> Plan {
     if is_for_runs {
         favour_runs(&mut options, rng);
     }
-    options.draw_stress(rng, density);
-    if RandomStream::new(seed, CERTIFICATES).chance((density * 600_000.0) as u32) {
-        options.features.set(CERTIFICATES, 100);
-    }
-    if RandomStream::new(seed, AT_LIMIT).chance(300_000) {
-        options.features.set(AT_LIMIT, 30);
-    }
-    if RandomStream::new(seed, "disaster").chance(300_000) {
-        options.features.set(RECOVERY, 100);
-    }
-    add_edits(&mut options);
-    if options.features.get(RECOVERY) > 0 && RandomStream::new(seed, FROM_BACKUP).chance(600_000) {
-        options.features.set(FROM_BACKUP, 100);
-    }
-    if options.level == Level::KNOWN.0 && options.features.get("team") > 0 {
-        options.unprivileged = RandomStream::new(seed, "unprivileged").index(options.agents.max(1));
-    }
+    add_habits(&mut options, rng, density);
 
     // If the server that proposed to bootstrap loses its disk, there is never a cluster.
     let is_early = options.bootstrap_expect == 0 && rng.random_ratio(1, 10);
@@ -105,8 +86,30 @@ pub fn generate(seed: u64) -> Plan {
     plan
 }
 
+/// Draws small limits, and the features that have random numbers of their own.
+pub(super) fn add_habits(options: &mut Options, rng: &mut StdRng, density: f64) {
+    let seed = options.seed;
+    options.draw_stress(rng, density);
+    if RandomStream::new(seed, CERTIFICATES).chance((density * 600_000.0) as u32) {
+        options.features.set(CERTIFICATES, 100);
+    }
+    if RandomStream::new(seed, AT_LIMIT).chance(300_000) {
+        options.features.set(AT_LIMIT, 30);
+    }
+    if RandomStream::new(seed, "disaster").chance(300_000) {
+        options.features.set(RECOVERY, 100);
+    }
+    add_edits(options);
+    if options.features.get(RECOVERY) > 0 && RandomStream::new(seed, FROM_BACKUP).chance(600_000) {
+        options.features.set(FROM_BACKUP, 100);
+    }
+    if options.level == Level::KNOWN.0 && options.features.get("team") > 0 {
+        options.unprivileged = RandomStream::new(seed, "unprivileged").index(options.agents.max(1));
+    }
+}
+
 /// Draws the machines, their settings and their network.
-fn machines(seed: u64, rng: &mut StdRng, density: f64, is_for_runs: bool) -> Options {
+pub(super) fn machines(seed: u64, rng: &mut StdRng, density: f64, is_for_runs: bool) -> Options {
     let rare =
         |rng: &mut StdRng, ppm| u32::from(rng.random_ratio(1, 6)) * rng.random_range(1..=ppm);
     let servers =
@@ -163,7 +166,7 @@ const SELDOM: [&str; 2] = ["release-leases", "backup-saved"];
 
 /// Draws the work for a plan with `span` milliseconds of faults. Longer plans and larger clusters
 /// have a lighter load, so that all cost about the same.
-fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
+pub(super) fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
     let period = ((span + 10_000) * (options.servers as u64 + 1) / 35_000).clamp(1, 300);
     let rest = wide(rng, 300_000, 1_000_000) * period;
     let run = wide(rng, 50_000, (8_000_000 * period).min(30_000_000));
@@ -254,7 +257,7 @@ fn make_changes_rare(options: &mut Options) {
 }
 
 /// Lets runs last, and jobs stay as they are for long enough to have a history.
-fn favour_runs(options: &mut Options, rng: &mut StdRng) {
+pub(super) fn favour_runs(options: &mut Options, rng: &mut StdRng) {
     let run = wide(rng, 1_000_000, 12_000_000);
     (options.run, options.lost_after) = (Range::micros(run / 20, run), 3);
     (options.jobs, options.reads) = (options.jobs.min(5), 5);
@@ -450,92 +453,9 @@ impl Outages<'_> {
     }
 }
 
-/// Returns whether a cluster has to survive a plan whatever is done to the order of its steps.
-fn is_mutable(plan: &Plan) -> bool {
-    use Action::{Config, Copy, Detach, Lose, Rot, SetBack, Wipe};
-    let needs_order = |step: &Step| {
-        matches!(step.action, Wipe(_) | SetBack(_) | Detach(_) | Rot(..) | Lose(..) | Copy(..))
-            || matches!(step.action, Action::Damage(..))
-            || matches!(step.action, Config(_, Setting::Level(it)) if it < Level::KNOWN.0)
-    };
-    plan.end.as_secs() <= 1_200
-        && plan.options.clients > 0
-        && plan.options.bootstrap_expect == 0
-        && !plan.steps.iter().any(needs_order)
-}
-
-/// Returns a plan that resembles `plan`, with the new seed. A third of them have the same steps,
-/// and so do all whose faults depend on their order.
-pub fn mutate(plan: &Plan, seed: u64) -> Plan {
-    let rng = &mut StdRng::seed_from_u64(seed);
-    let plan = plan.clone().under(seed);
-    if !is_mutable(&plan) || rng.random_ratio(1, 3) {
-        return plan;
-    }
-    let Plan { mut options, mut steps, end } = plan;
-    steps.retain(|step| !matches!(step.action, Action::Expect(_)));
-    options.has_operator = true;
-    for name in Vec::from_iter(Features::names()).sample(rng, 4) {
-        options.features.set(name, feature_value(rng, name));
-    }
-    let healed = steps.last().map_or(end, |step| step.at).max(SETTLED * 2);
-    let span = (healed - SETTLED).as_millis() as u64;
-    let mut draft = Outages {
-        rng,
-        options: &options,
-        steps,
-        fragile: Vec::new(),
-        marked_until: Duration::ZERO,
-    };
-    for _ in 0..wide(draft.rng, 1, 6) {
-        let place = draft.rng.random_range(0..draft.steps.len().max(1));
-        let by = millis(draft.rng, 1, span);
-        match (draft.rng.random_range(0..6), draft.steps.get_mut(place)) {
-            (0, Some(_)) => drop(draft.steps.remove(place)),
-            (1, Some(step)) => step.at += by,
-            (2, Some(step)) => step.at = step.at.saturating_sub(by).max(step.at.min(SETTLED)),
-            (3, Some(_)) => {
-                let again = Vec::from_iter(draft.steps[place..].iter().take(4).cloned());
-                again.into_iter().for_each(|step| draft.push(step.at + by, [step.action]));
-            }
-            (_, step) => {
-                let at = step.map_or(SETTLED, |step| step.at.max(SETTLED)) + by;
-                let kind = pick(draft.rng, FaultKind::ALL);
-                draft.add(kind, at, span);
-            }
-        }
-    }
-    let mut steps = draft.steps;
-    steps.retain(|step| step.at < healed);
-    steps.sort_by_key(|step| step.at);
-    steps.truncate(STEPS_MAX);
-    steps.push(Step { at: healed, action: Action::HealAll });
-    Plan { options, steps, end: end.max(healed) }
-}
-
 #[cfg(all(test, feature = "planted-faults"))]
 mod tests {
     use super::*;
-
-    #[test]
-    fn generated_and_mutated_plans_survive_their_text() {
-        for seed in 0..300 {
-            let plan = generate(seed);
-            let mutated = (1..4).fold(plan.clone(), |plan, round| mutate(&plan, seed + round));
-            for plan in [plan, mutated] {
-                assert_eq!(plan.to_string().parse::<Plan>().as_ref(), Ok(&plan), "{plan}");
-            }
-        }
-    }
-
-    #[test]
-    fn plan_with_a_lost_disk_only_gets_a_new_seed() {
-        let changes = |step: &str| {
-            let plan: Plan = format!("plan 1\nspares 1\nt=7 {step}\nt=30 end").parse().unwrap();
-            (0..20).any(|seed| mutate(&plan, seed) != plan.clone().under(seed))
-        };
-        assert_eq!(["wipe n1", "remove n1", "restart n5"].map(changes), [false, true, true]);
-    }
 
     #[test]
     fn sets_of_features_combine() {

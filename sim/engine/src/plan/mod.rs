@@ -20,6 +20,8 @@
 
 mod action;
 mod aim;
+mod cells;
+mod chain;
 mod damage;
 mod expect;
 mod features;
@@ -41,14 +43,17 @@ pub(crate) use self::action::CHANGING_ZONE;
 pub use self::action::{
     Action, Clock, Disk, During, Files, Flaw, Keep, Part, Place, Rollout, Setting, Target, Way,
 };
-pub use self::aim::{Aim, Strike, Trigger};
+pub(crate) use self::aim::Effect;
+pub use self::aim::{Aim, Hit, JobTrait, Strike, Trigger, Victim};
+pub use self::cells::Cell;
+pub use self::chain::chain;
 pub use self::expect::Expect;
 pub use self::features::Features;
 pub(crate) use self::features::{
     AT_LIMIT, CAREFUL, CERTIFICATES, EDIT, FROM_BACKUP, NIGHTLY, NO_REPEATS, RECOVERY, RequestKind,
     WHOLE,
 };
-pub use self::generate::{generate, mutate};
+pub use self::generate::generate;
 pub(crate) use self::options::{ALERTS_MAX, TRIALS};
 pub use self::options::{Options, Range};
 pub use self::slowest::{Slowest, Traffic};
@@ -78,6 +83,13 @@ impl Plan {
     /// Returns the number of faults among the steps.
     pub fn faults(&self) -> usize {
         self.steps.iter().filter(|step| step.action.is_fault()).count()
+    }
+
+    /// Returns the aims among the steps.
+    pub fn aims(&self) -> impl Iterator<Item = Aim> {
+        self.steps
+            .iter()
+            .filter_map(|it| if let Action::Aim(aim) = it.action { Some(aim) } else { None })
     }
 
     /// Returns the text without the options that have their default.

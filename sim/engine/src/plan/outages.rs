@@ -216,7 +216,7 @@ impl Outages<'_> {
             FaultKind::Ambush if rng.random() => {
                 let strike = pick(rng, &Strike::allowed(!self.fragile.is_empty()));
                 let aim = Aim::new(
-                    pick(rng, &Trigger::ALL),
+                    pick(rng, &Trigger::BASIC),
                     rng.random_range(0..8),
                     strike,
                     millis(rng, 1, 3_000),

@@ -249,8 +249,8 @@ impl FromStr for Action {
         Ok(match words[..] {
             ["mark"] => Self::Mark,
             ["crash", host, keep] => Self::Crash(target(host)?, keep.parse()?),
-            ["aim", trigger, skip, strike, lasts] => {
-                Self::Aim(Aim::read([trigger, skip, strike, lasts])?)
+            ["aim", trigger, skip, effect, lasts, ref more @ ..] => {
+                Self::Aim(Aim::read([trigger, skip, effect, lasts], more)?)
             }
             ["ambush", "none"] => Self::NoAmbush,
             ["ambush", during, keep] => Self::Ambush(during.parse()?, keep.parse()?),

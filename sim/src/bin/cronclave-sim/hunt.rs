@@ -1,5 +1,5 @@
-//! A hunt: runs one plan after the other on several threads, until the time is over. The plans are
-//! generated, written, or variants of those that have reached something new.
+//! A hunt: runs one plan after the other on several threads, until the time is over. Each
+//! [kind](PlanKind) of plan gets a share of the time.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,11 +13,11 @@ use cronclave_sim::campaign::{Campaign, Failure, Size};
 use cronclave_sim::search::Search;
 use cronclave_sim::shrink::run_safely;
 use cronclave_sim::{stored, sweep};
-use cronclave_sim_engine::plan::{Options, Plan};
+use cronclave_sim_engine::plan::{Options, Plan, chain};
 use cronclave_sim_engine::run::{Class, Look, Report, World};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::one::{SELF, hash_elsewhere, hash_here, plan_of};
+use crate::one::{SELF, drawn, hash_elsewhere, hash_here};
 use crate::refuse;
 
 /// One seed in this many is also run in another process.
@@ -36,11 +36,26 @@ const CEILING: Duration = Duration::from_secs(300);
 /// One plan in this many is run in both worlds.
 const BOTH_ONE_IN: u64 = 11;
 
-/// One run in this many is a variant that the search proposes.
-const GUIDED_ONE_IN: u64 = 3;
+/// The percentage of the time that chains get.
+const CHAINS_PERCENT: u8 = 50;
 
-/// Plans with aimed faults get one part of the time, and all others this many.
-const AIMED_ONE_TO: u32 = 2;
+/// The plans of seeds get this many parts of the remaining time, and the scripts of the sweep one.
+const SEEDS_TO_SWEEP: u32 = 2;
+
+/// The trials of the twins for each job that a run draws. They do not depend on the faults of a
+/// plan. With the default of eight they take a quarter of a hunt, and with one about a twentieth.
+const TRIALS: u32 = 1;
+
+/// The kinds of plans. Each goes through the seeds by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PlanKind {
+    /// The plan of a seed, or a written plan with that seed.
+    Seed,
+    /// Many faults, each aimed at an event of a run.
+    Chain,
+    /// A script of the sweep with up to three faults.
+    Sweep,
+}
 
 /// Runs seed after seed.
 #[derive(clap::Args, Clone, Debug)]
@@ -51,7 +66,7 @@ pub(crate) struct Hunt {
     /// Ends after this many minutes of processor time instead.
     #[arg(long, conflicts_with = "minutes")]
     processor_minutes: Option<f64>,
-    /// The most seeds.
+    /// The most seeds, of plans or of chains.
     #[arg(long)]
     seeds: Option<u64>,
     /// Number of parallel runs.
@@ -66,10 +81,14 @@ pub(crate) struct Hunt {
     /// Stops at the first failure.
     #[arg(long)]
     first: bool,
-    /// Keeps the plans of the search and the failed ones here. A later hunt continues with them.
+    /// Keeps the failed plans here, and the filled cells, with which a later hunt continues.
     #[arg(long, default_value = "target/hunt")]
     directory: PathBuf,
-    /// Runs only generated and written plans, so that `--from` determines all runs.
+    /// The percentage of the time that chains get.
+    #[arg(long, default_value_t = CHAINS_PERCENT)]
+    #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
+    chains: u8,
+    /// Lets chains ignore the filled cells, so that `--from` determines all plans.
     #[arg(long)]
     unguided: bool,
     /// Keeps each green plan and what it has reached, for `mutants-auto --blind`.
@@ -81,7 +100,8 @@ pub(crate) struct Hunt {
 }
 
 struct Shared {
-    next: AtomicU64,
+    /// The number of the next plan of each kind.
+    next: [AtomicU64; 3],
     begun: Instant,
     is_over: AtomicBool,
     all: Mutex<Campaign>,
@@ -99,15 +119,12 @@ impl Hunt {
     pub(crate) fn run(&self) -> u8 {
         let from = self.from.unwrap_or_else(|| u64::from(rand::random::<u32>()));
         println!("seeds from {from} on, {} at a time, for {:?}", self.jobs, self.length());
-        let search = match Search::open(&self.directory.join("kept")) {
-            Ok((search, unread)) => {
-                unread.iter().for_each(|path| println!("ignored: {} is no plan", path.display()));
-                search
-            }
+        let search = match Search::open(&self.directory) {
+            Ok(search) => search,
             Err(error) => return refuse(&format!("{}: {error}", self.directory.display())),
         };
         let shared = Shared {
-            next: AtomicU64::new(0),
+            next: Default::default(),
             begun: Instant::now(),
             is_over: AtomicBool::new(false),
             all: Mutex::default(),
@@ -119,10 +136,13 @@ impl Hunt {
                 scope.spawn(|| self.work(&shared, from));
             }
         });
-        let (plans, states) = shared.search().size();
+        let cells = shared.search().to_string();
+        if let Err(error) = shared.search().save() {
+            println!("the cells are not kept: {}: {error}", self.directory.display());
+        }
         let campaign = shared.all.into_inner().unwrap_or_else(PoisonError::into_inner);
         println!("{campaign}");
-        println!("{plans} plans are kept, which reach {states} different things");
+        println!("{cells}");
         let reached = shared.branches.into_inner().unwrap_or_else(PoisonError::into_inner);
         let list = std::env::current_exe().map(|program| branches::list_of(&program));
         if let Ok(list) = list.and_then(fs::read_to_string) {
@@ -148,32 +168,42 @@ impl Hunt {
         Duration::from_secs_f64(self.processor_minutes.unwrap_or(self.minutes) * 60.0)
     }
 
+    /// Returns the kind of plan that is furthest behind its share, after `spent` for each.
+    fn next_kind(&self, spent: &[Duration; 3]) -> PlanKind {
+        let (chains, rest) = (u32::from(self.chains), 100 - u32::from(self.chains));
+        let shares = [
+            (PlanKind::Seed, rest * SEEDS_TO_SWEEP),
+            (PlanKind::Chain, chains * (SEEDS_TO_SWEEP + 1)),
+            (PlanKind::Sweep, rest),
+        ];
+        let wanted = shares.into_iter().filter(|(_, share)| *share > 0);
+        let least = wanted.min_by_key(|(kind, share)| spent[*kind as usize] / *share);
+        least.map_or(PlanKind::Seed, |(kind, _)| kind)
+    }
+
     fn work(&self, shared: &Shared, from: u64) {
         let mut mine = Campaign::default();
-        let mut owed = Duration::ZERO;
-        let mut spent = Duration::ZERO;
+        let mut spent = [Duration::ZERO; 3];
         let used = || match self.processor_minutes {
             Some(_) => core_time(ClockId::ProcessCPUTime),
             None => shared.begun.elapsed(),
         };
         while !shared.is_over.load(Ordering::Relaxed) && used() < self.length() {
-            let number = shared.next.fetch_add(1, Ordering::Relaxed);
-            if self.seeds.is_some_and(|seeds| number >= seeds) {
+            let kind = self.next_kind(&spent);
+            let number = shared.next[kind as usize].fetch_add(1, Ordering::Relaxed);
+            if kind != PlanKind::Sweep && self.seeds.is_some_and(|seeds| number >= seeds) {
                 break;
             }
             let seed = from.wrapping_add(number);
             let (failures, begun) = (mine.failures.len(), Instant::now());
-            if let Err(text) = self.one(shared, &mut mine, seed, number) {
-                let (again, checker) = (format!("run {seed}"), "unwinds".to_owned());
+            if kind == PlanKind::Sweep {
+                // Scripts are short, so a hunt goes through many more of their seeds.
+                self.aimed(shared, &mut mine, from.wrapping_mul(1_000).wrapping_add(number));
+            } else if let Err(text) = self.one(shared, &mut mine, kind, (seed, number)) {
+                let (again, checker) = (run_of(kind, seed), "unwinds".to_owned());
                 mine.failures.push(Failure { again, checker, text });
             }
-            owed += begun.elapsed() / AIMED_ONE_TO;
-            for seed in (0..1_000).map(|it| seed.wrapping_mul(1_000).wrapping_add(it)) {
-                if spent >= owed {
-                    break;
-                }
-                spent += self.aimed(&mut mine, seed);
-            }
+            spent[kind as usize] += begun.elapsed();
             for Failure { again, checker, text } in &mine.failures[failures..] {
                 println!("violated {checker}: {text}\nreplay: {SELF} {again}");
                 shared.is_over.fetch_or(self.first, Ordering::Relaxed);
@@ -182,17 +212,19 @@ impl Hunt {
         shared.all.lock().unwrap_or_else(PoisonError::into_inner).merge(&mine);
     }
 
-    /// Runs a short plan with aimed faults, and returns how long that took.
-    fn aimed(&self, all: &mut Campaign, seed: u64) -> Duration {
-        let (begun, mut plan, mut own) = (Instant::now(), sweep::sample(seed), Campaign::default());
+    /// Runs a short plan with aimed faults.
+    fn aimed(&self, shared: &Shared, all: &mut Campaign, seed: u64) {
+        let (mut plan, mut own) = (sweep::sample(seed), Campaign::default());
         plan.options.mutant.clone_from(&self.mutant);
+        // The jobs of scripts have few options, so their trials would find nothing new.
+        plan.options.trials = 0;
         if self.servers.is_none_or(|wanted| wanted == plan.options.servers) {
-            let file = self.directory.join(format!("{seed}.plan"));
+            let file = self.directory.join(format!("sweep-{seed}.plan"));
             let world = if all.aimed % 4 == 3 { World::Madsim } else { World::Heap };
-            if judge(&mut own, (&plan, &format!("replay {}", file.display())), world, false)
-                .is_none()
-                && let Err(error) = fs::write(&file, plan.short_text())
-            {
+            let again = format!("replay {}", file.display());
+            if let Some(report) = judge(&mut own, (&plan, &again), world, false) {
+                shared.search().add(&report.hits);
+            } else if let Err(error) = fs::write(&file, plan.short_text()) {
                 println!("{}: {error}\n{plan}", file.display());
             }
             let Campaign { coverage, exemptions, failures, .. } = own;
@@ -204,26 +236,25 @@ impl Hunt {
                 ..Campaign::default()
             });
         }
-        begun.elapsed()
     }
 
     /// Returns a plan, and the arguments that repeat it if it has a seed or a file.
     fn plan(
         &self,
         shared: &Shared,
-        seed: u64,
-        number: u64,
+        kind: PlanKind,
+        (seed, number): (u64, u64),
     ) -> Result<(Plan, Option<String>), String> {
-        let place = number % WRITTEN_ONE_IN;
-        let is_guided = place % GUIDED_ONE_IN == GUIDED_ONE_IN - 1 && !self.unguided;
-        let (mut plan, again) = match is_guided.then(|| shared.search().propose(seed)).flatten() {
-            Some(plan) => (plan, None),
-            None if place == WRITTEN_ONE_IN - 1 => {
-                let (plan, path) = written(seed / WRITTEN_ONE_IN)?;
-                (plan.under(seed), Some(format!("replay {path} --seed {seed}")))
-            }
-            None => (plan_of(seed, None)?, Some(format!("run {seed}"))),
+        let is_chain = kind == PlanKind::Chain;
+        let (mut plan, again) = if is_chain && !self.unguided {
+            (chain(seed, shared.search().filled()), None)
+        } else if !is_chain && number % WRITTEN_ONE_IN == WRITTEN_ONE_IN - 1 {
+            let (plan, path) = written(seed / WRITTEN_ONE_IN)?;
+            (plan.under(seed), Some(format!("replay {path} --seed {seed}")))
+        } else {
+            (drawn(seed, is_chain), Some(run_of(kind, seed)))
         };
+        plan.options.trials = plan.options.trials.min(TRIALS);
         plan.options.mutant.clone_from(&self.mutant);
         // Parsing the text also checks the plan.
         let plan = plan.to_string().parse::<Plan>().map_err(|error| error.to_string())?;
@@ -235,15 +266,17 @@ impl Hunt {
         &self,
         shared: &Shared,
         all: &mut Campaign,
-        seed: u64,
-        number: u64,
+        kind: PlanKind,
+        (seed, number): (u64, u64),
     ) -> Result<(), String> {
-        let (plan, again) = self.plan(shared, seed, number)?;
+        let (plan, again) = self.plan(shared, kind, (seed, number))?;
         if self.servers.is_some_and(|wanted| wanted != plan.options.servers) {
             return Ok(());
         }
-        let is_drawn = again.as_ref().is_some_and(|again| again.starts_with("run"));
-        let file = self.directory.join(format!("{seed}.plan"));
+        let is_chain = kind == PlanKind::Chain;
+        let is_drawn = !is_chain && again.as_ref().is_some_and(|again| again.starts_with("run"));
+        let prefix = if is_chain { "chain-" } else { "" };
+        let file = self.directory.join(format!("{prefix}{seed}.plan"));
         let stored = |error| format!("{}: {error}", self.directory.display());
         let again = again.unwrap_or_else(|| format!("replay {}", file.display()));
         // The file is there even if the run takes this process down.
@@ -257,7 +290,10 @@ impl Hunt {
             let begun = Instant::now();
             if let Some(report) = judge(all, (&plan, &again), world, self.jobs <= 1) {
                 let cost = begun.elapsed();
-                self.learn(shared, (&plan, &file), world, (&report, cost)).map_err(stored)?;
+                self.learn(shared, &file, world, (&report, cost)).map_err(stored)?;
+                if is_chain {
+                    all.add_chain(&plan, &report);
+                }
             }
         }
         let mut fail = |checker: &str, text: String| {
@@ -282,7 +318,7 @@ impl Hunt {
     fn learn(
         &self,
         shared: &Shared,
-        (plan, file): (&Plan, &Path),
+        file: &Path,
         world: World,
         (report, cost): (&Report, Duration),
     ) -> io::Result<()> {
@@ -293,8 +329,14 @@ impl Hunt {
             let branches = report.branches.keys().copied().collect();
             RecordedRun { plan, world, cost, branches }.append(&self.directory)?;
         }
-        shared.search().add(plan, &report.states, report.counts.events)
+        shared.search().add(&report.hits);
+        Ok(())
     }
+}
+
+/// Returns the arguments that run the plan or the chain of a seed.
+fn run_of(kind: PlanKind, seed: u64) -> String {
+    format!("run {seed}{}", if kind == PlanKind::Chain { " --chain" } else { "" })
 }
 
 /// Runs a plan in one world and adds it to the campaign. Returns its report if nothing is violated.

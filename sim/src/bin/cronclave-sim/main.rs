@@ -102,6 +102,9 @@ enum Command {
     Run {
         /// The seed.
         seed: Option<u64>,
+        /// Uses the chain of the seed: many faults, each aimed at an event of a run.
+        #[arg(long)]
+        chain: bool,
         /// Plants a fault: `mutants --list` prints the names.
         #[arg(long)]
         mutant: Option<String>,
@@ -129,6 +132,9 @@ enum Command {
     Plan {
         /// The seed.
         seed: u64,
+        /// Prints the chain of the seed.
+        #[arg(long)]
+        chain: bool,
     },
     /// Searches for violations on several threads.
     Hunt(hunt::Hunt),
@@ -138,6 +144,9 @@ enum Command {
     Shrink {
         /// A seed, or the file of a plan.
         what: String,
+        /// Uses the chain of the seed.
+        #[arg(long)]
+        chain: bool,
         /// The world in which the plan runs.
         #[arg(long, value_enum, default_value = "heap")]
         world: WorldName,
@@ -205,19 +214,19 @@ enum Command {
 
 fn main() -> ExitCode {
     let code = match Arguments::parse().command {
-        Command::Run { seed, mutant, show } => one::run(seed, mutant, &show),
+        Command::Run { seed, chain, mutant, show } => one::run(seed, chain, mutant, &show),
         Command::Replay { plan, seed, show } => one::replay(&plan, seed, &show),
         Command::Judge { dir } => judge::judge(&dir),
-        Command::Plan { seed } => {
+        Command::Plan { seed, chain } => {
             // A reader that stops early closes the pipe.
-            drop(write!(stdout(), "{}", cronclave_sim_engine::plan::generate(seed)));
+            drop(write!(stdout(), "{}", one::drawn(seed, chain)));
             0
         }
         Command::Rehearse(arguments) => arguments.run(),
         Command::Hunt(hunt) => hunt.run(),
         Command::Sweep(sweep) => sweep.run(),
-        Command::Shrink { what, world, seconds, mutant, out } => {
-            one::shrink(&what, world, seconds, mutant, out)
+        Command::Shrink { what, chain, world, seconds, mutant, out } => {
+            one::shrink((&what, chain), world, seconds, mutant, out)
         }
         Command::Twice { seed } => one::twice(seed),
         Command::Digest(digest) => digest.run(),

@@ -1,12 +1,13 @@
 //! Commands for one plan: run, replay, repeat, shrink.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use cronclave_sim::shrink::{self, Limits, run_safely};
-use cronclave_sim_engine::plan::{Plan, generate};
+use cronclave_sim_engine::plan::{Plan, chain, generate};
 use cronclave_sim_engine::run::{Class, Detail, Look, Report, World};
 use cronclave_sim_engine::story::log::{self, Log};
 use cronclave_sim_engine::story::{REPLAY, page};
@@ -24,19 +25,25 @@ impl std::fmt::Display for ThisProgram {
     }
 }
 
-/// Returns the plan of a seed, with a planted fault if one is named.
-pub(crate) fn plan_of(seed: u64, mutant: Option<String>) -> Result<Plan, String> {
-    let mut plan = generate(seed);
+/// Returns the plan of a seed, or its chain while no cell is filled.
+pub(crate) fn drawn(seed: u64, is_chain: bool) -> Plan {
+    if is_chain { chain(seed, &BTreeSet::new()) } else { generate(seed) }
+}
+
+/// Returns the plan or the chain of a seed, with a planted fault if one is named.
+fn plan_of(seed: u64, is_chain: bool, mutant: Option<String>) -> Result<Plan, String> {
+    let mut plan = drawn(seed, is_chain);
     plan.options.mutant = mutant;
     // Parsing the text also checks the plan.
     plan.to_string().parse::<Plan>().map_err(|error| error.to_string())
 }
 
-pub(crate) fn run(seed: Option<u64>, mutant: Option<String>, show: &Show) -> u8 {
+pub(crate) fn run(seed: Option<u64>, is_chain: bool, mutant: Option<String>, show: &Show) -> u8 {
     let seed = seed.unwrap_or_else(rand::random);
     let planted = mutant.as_ref().map(|name| format!(" --mutant {name}")).unwrap_or_default();
-    match plan_of(seed, mutant) {
-        Ok(plan) => show_run(&plan, show, &format!("{SELF} run {seed}{planted}")),
+    let chain = if is_chain { " --chain" } else { "" };
+    match plan_of(seed, is_chain, mutant) {
+        Ok(plan) => show_run(&plan, show, &format!("{SELF} run {seed}{chain}{planted}")),
         Err(reason) => refuse(&reason),
     }
 }
@@ -76,6 +83,11 @@ fn show_run(plan: &Plan, show: &Show, replay: &str) -> u8 {
     match run_safely(plan, world, Look { detail, traced: show.traced, ..Look::default() }) {
         Ok(report) => {
             let violated_at = report.violation().map(|found| found.at);
+            let aims = plan.aims().count();
+            if aims > 0 {
+                let struck = report.hits.iter().filter(|hit| hit.has_effect).count();
+                println!("{struck} of {aims} aims have struck");
+            }
             let code = print_result(report, show, &replay);
             print_link(violated_at);
             if code != 0 {
@@ -136,14 +148,15 @@ fn print_result(mut report: Report, show: &Show, replay: &str) -> u8 {
 }
 
 pub(crate) fn shrink(
-    what: &str,
+    (what, is_chain): (&str, bool),
     world: WorldName,
     seconds: u64,
     mutant: Option<String>,
     out: Option<PathBuf>,
 ) -> u8 {
     let plan = match what.parse::<u64>() {
-        Ok(seed) => plan_of(seed, mutant),
+        Ok(seed) => plan_of(seed, is_chain, mutant),
+        Err(_) if is_chain => Err(format!("--chain is only for seeds, and {what} is none")),
         Err(_) if mutant.is_some() => {
             Err(format!("--mutant is only for seeds: add the line `mutant NAME` to {what}"))
         }
@@ -208,7 +221,7 @@ pub(crate) fn hash_elsewhere(seed: u64, world: World) -> Result<u64, String> {
 }
 
 pub(crate) fn twice(seed: u64) -> u8 {
-    let plan = match plan_of(seed, None) {
+    let plan = match plan_of(seed, false, None) {
         Ok(plan) => plan,
         Err(reason) => return refuse(&reason),
     };

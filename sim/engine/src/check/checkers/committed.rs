@@ -17,6 +17,13 @@ use crate::check::runs::decision_context::DecisionContext;
 use crate::check::runs::job_rules::has_node;
 
 impl Checkers {
+    /// Returns the command of a committed entry.
+    pub(crate) fn committed_command(&self, index: LogIndex) -> Option<Command> {
+        let work = self.entries.content(index, self.commits.at(index)?)?;
+        let Work::Command(bytes) = work else { return None };
+        Some(decode_entry(&bytes).ok()?.command)
+    }
+
     /// The entry at `index` has just been committed: applies it to the reference model.
     pub(super) fn replay(&mut self, index: LogIndex) {
         let Some(mark) = self.commits.at(index) else { return };

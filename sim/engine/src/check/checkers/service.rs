@@ -81,11 +81,4 @@ impl Checkers {
     pub(crate) fn take_old_work(&mut self, data: State, has_history: bool) -> Option<OldWork> {
         self.has_log().then(|| self.step_runs.take_old_work(data, has_history, &self.setup))
     }
-
-    /// Returns a few facts about the work of the cluster, for an abstract state.
-    pub(crate) fn workload(&self) -> [bool; 3] {
-        let (executions, pauses) = (&self.model.executions, &self.model.rules.pauses);
-        let is_paused = pauses.iter().any(|pause| pause.until.is_none());
-        [executions.open_count() > 0, executions.has_waiting(), is_paused]
-    }
 }

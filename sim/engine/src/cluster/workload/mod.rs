@@ -10,8 +10,10 @@
 //! | `settings` | limits, calendars, secrets, tokens, teams, drains |
 //! | `pauses` | pauses, and the operator who ends them |
 //! | `changes` | transactions, restores, undos, renames, owners |
+//! | `aimed` | requests about the job or the run of an event |
 //! | `usage` | which features a run has really used |
 
+mod aimed;
 mod boundaries;
 mod changes;
 mod edits;
