@@ -46,7 +46,7 @@ pub(super) fn scrub_interval(plan: &Plan) -> Duration {
             Action::Damage(..)
                 | Action::Disk(_, Disk::HangIn(_))
                 | Action::Config(_, HistoryRows(_) | HistoryBytes(_) | HistoryAge(_))
-        )
+        ) || matches!(it, Action::Aim(aim) if aim.damages_a_file())
     };
     match plan.steps.iter().any(|step| is_reason(&step.action)) {
         true => Duration::from_secs(2),

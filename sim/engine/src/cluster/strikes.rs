@@ -3,8 +3,12 @@
 use std::time::Duration;
 
 use super::Sim;
-use crate::plan::{Action, Clock, Disk, Effect, Keep, Place, Strike, Target, Way};
+use crate::plan::{Action, Clock, Disk, Effect, Flaw, Keep, Part, Place, Strike, Target, Way};
 use crate::random::RandomStream;
+
+/// The flaws that hide behind the page cache, or outlast a write.
+const HARSH_FLAWS: [Flaw; 4] =
+    [Flaw::PendingSector, Flaw::DeadSector, Flaw::HiddenBit, Flaw::HiddenSector];
 
 impl Sim {
     /// Returns whether a fault can hit a machine, within what a generated plan asks of a cluster.
@@ -19,6 +23,11 @@ impl Sim {
         } else if strike == Strike::Wipe && is_server {
             // Beside a lost disk, a server with a cut log could rightly wait for ever.
             self.tolerates_loss(host) && !self.aims_at(Strike::cuts_log)
+        } else if strike == Strike::Damage {
+            // The other servers keep intact histories, from which it is repaired.
+            is_server
+                && self.tolerates_loss(host)
+                && !self.machines.iter().any(|it| it.harm.was_any)
         } else {
             strike != Strike::Lead || options.servers > 1
         };
@@ -96,6 +105,18 @@ impl Sim {
             (Strike::Suspend, _) => two(Action::Suspend(it), &Action::Resume(it)),
             (Strike::FailSync, _) => halt(Disk::FailSync),
             (Strike::PowerCut, _) => halt(Disk::PowerCut(draws.index(12) as u32)),
+            (Strike::LateSpace, _) => {
+                let begin = [Disk::LateSpace, Disk::Full].map(|fault| Action::Disk(it, fault));
+                (begin.into(), vec![well, restart])
+            }
+            (Strike::Evict, _) => {
+                let end = vec![Action::Disk(it, Disk::Evict), well, restart];
+                (vec![Action::Disk(it, Disk::FailSync)], end)
+            }
+            (Strike::Damage, _) => {
+                let flaw = HARSH_FLAWS[draws.index(HARSH_FLAWS.len())];
+                (vec![Action::Damage(it, Part::History, flaw)], Vec::new())
+            }
             (Strike::Stall, _) => disk(Disk::Hang),
             (Strike::Fill, _) => disk(Disk::Full),
             (Strike::Slow, _) => disk(Disk::Slow(draws.number(10..=300) as u32)),
@@ -109,6 +130,9 @@ impl Sim {
             (Strike::Drop, Some(from)) => two(Action::Cut(from, it), &Action::Mend(from, it)),
             (Strike::Mute, _) => two(Action::Isolate(it, Way::Out), &rejoin),
             (Strike::Hang, _) => (links(&Action::Hang), vec![rejoin]),
+            (Strike::Delay, _) => {
+                (peers.map(|peer| Action::Hang(peer, it)).collect(), vec![rejoin])
+            }
             (Strike::Lag, _) => (links(&|from, to| Action::Lag(from, to, lasts)), vec![rejoin]),
             (Strike::Break, _) => (peers.map(|peer| Action::Break(it, peer)).collect(), Vec::new()),
             (Strike::Move, _) => two(Action::Move(it), &Action::Publish(it)),

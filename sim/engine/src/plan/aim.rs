@@ -240,12 +240,22 @@ words! {
         Slow = "slow",
         /// The power fails, and the next start cannot read the disk.
         FailRead = "fail-read",
+        /// The disk is full, and fails syncs instead of writes.
+        LateSpace = "late-space",
+        /// Syncs fail, and the page cache loses their pages before the next start.
+        Evict = "evict",
+        /// A page of the history is damaged, perhaps behind the page cache. That happens once in a
+        /// run, and only to one of three or more servers.
+        Damage = "damage",
         /// An agent cannot start processes.
         FailExec = "fail-exec",
         /// Nothing that the machine sends arrives.
         Mute = "mute",
         /// The sessions of the machine hang.
         Hang = "hang",
+        /// The machine gets its messages, such as grants of leases, only at the end of the fault.
+        /// Its own messages arrive.
+        Delay = "delay",
         /// The packets of the machine are late by the duration of the fault.
         Lag = "lag",
         /// The sessions of the machine end.
@@ -312,6 +322,7 @@ impl Strike {
     /// Returns whether a server can lose the end of its log by it.
     pub(crate) fn cuts_log(self) -> bool {
         matches!(self, Self::Tear | Self::Blackout | Self::FailSync | Self::Rot | Self::PowerCut)
+            || matches!(self, Self::LateSpace | Self::Evict)
     }
 
     /// Returns whether it takes a node out of the cluster.
@@ -330,6 +341,11 @@ impl Aim {
     /// Returns whether it makes a clock wrong.
     pub(crate) fn sets_clock(&self) -> bool {
         matches!(self.effect, Effect::Fault(Strike::Jump | Strike::Drift))
+    }
+
+    /// Returns whether it damages a file that its node has to find and repair.
+    pub(crate) fn damages_a_file(&self) -> bool {
+        self.effect == Effect::Fault(Strike::Damage)
     }
 
     /// Reads the words after `aim` in a plan.

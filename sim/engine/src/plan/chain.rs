@@ -44,9 +44,10 @@ const FEATURES: [(JobTrait, &str); 8] = [
     (JobTrait::Rerun, "rerun backfill rerun-missing"),
 ];
 
-/// Faults after which the cluster stays smaller or its times are not judged. Few chains have them.
-const SELDOM: [Strike; 5] =
-    [Strike::Leave, Strike::Remove, Strike::Jump, Strike::Drift, Strike::Expel];
+/// Faults after which the cluster stays smaller, or its times are judged less. Few chains have
+/// them.
+const SELDOM: [Strike; 6] =
+    [Strike::Damage, Strike::Leave, Strike::Remove, Strike::Jump, Strike::Drift, Strike::Expel];
 
 /// Returns the chain of a seed. Its aims prefer cells that are not `filled`.
 pub fn chain(seed: u64, filled: &BTreeSet<Cell>) -> Plan {
@@ -56,7 +57,7 @@ pub fn chain(seed: u64, filled: &BTreeSet<Cell>) -> Plan {
     let mut strikes = Strike::ALL.to_vec();
     strikes.retain(|it| {
         let is_drawn = rng.random_bool(if SELDOM.contains(it) { 0.25 } else { 0.6 });
-        let needs_servers = matches!(it, Strike::Lead | Strike::Remove);
+        let needs_servers = matches!(it, Strike::Lead | Strike::Remove | Strike::Damage);
         (is_drawn || *it == Strike::Kill)
             && !(loses_disk && (it.cuts_log() || it.removes_member()))
             && (options.servers > 1 || !needs_servers)
