@@ -66,6 +66,26 @@ fn aims_hit_the_job_and_the_victim_that_they_name() {
 }
 
 #[test]
+fn aims_reach_the_harsh_faults_of_disks() {
+    for (aim, situation) in [
+        ("ordered 0 late-space 2", "sync found the disk full"),
+        ("ordered 0 evict 2", "sync failed"),
+        ("renew 0 delay 5", "lease granted seconds late"),
+    ] {
+        let text = format!(
+            r#"plan 1
+            clients 0
+            trials 0
+            t=2 ask n1 save job-0 {{"schedule":"@every 2s","sleep":9,"lease":"12s"}}
+            t=2 aim {aim} within=6
+            t=13 expect situation {situation}
+            t=13 end"#
+        );
+        assert_eq!(green(&text.parse().unwrap()).hits.len(), 1, "{aim}");
+    }
+}
+
+#[test]
 fn option_trials_bounds_the_trials_of_the_twins() {
     let compared = |trials: u32| {
         let plan = format!("plan 1\nservers 1\ntrials {trials}\nt=5 end").parse().unwrap();

@@ -41,7 +41,7 @@ impl NodeChecks {
         self.clock = stamp;
     }
 
-    /// Checks the time stamp of the last committed entry, while the clocks of all servers are right.
+    /// Checks the time stamp of the last committed entry, while all servers have the right time.
     pub(crate) fn check_cluster_clock(&mut self, view: &View<'_>, sink: &mut Sink) {
         let (stamp, before, wall) = (view.log.last_commit().0, self.clock, view.wall());
         self.clock = stamp.max(before);
