@@ -25,6 +25,7 @@ use cronclave_core::state::State;
 use cronclave_core::state::command::{ClusterRule, Command, Stamped};
 use cronclave_core::state::level::Level;
 use cronclave_core::state::pauses::Pause;
+use cronclave_core::time::Wall;
 
 use crate::check::clients::transactions::{differences, is_reattached, is_relinked};
 use crate::check::exemptions::Exemption;
@@ -96,12 +97,14 @@ impl TeamRules {
             self.versions.push((index, teams.clone()));
             self.starts.retain(|(team, _), _| teams.get(team).is_some());
         }
-        let (now, minute) = (model.last_stamp, model.last_stamp.as_secs() / 60);
-        // A clock that is set back returns to a minute whose starts may count again, or not.
+        let minute = model.last_stamp.as_secs() / 60;
+        // A clock that is set back returns to a minute whose starts may count again, or not. Those
+        // of later minutes count when it gets there.
         if minute < before.last_stamp().as_secs() / 60 {
             self.starts.retain(|(team, at), starts| {
-                *starts = before.usage(team, now).runs_this_minute.min(*starts);
-                *at == minute
+                let then = Wall::from_secs(*at * 60);
+                *starts = before.usage(team, then).runs_this_minute.min(*starts);
+                *at >= minute
             });
         }
         if teams.is_empty() {

@@ -23,7 +23,9 @@ pub(super) fn undecided_times(data: &State, loss: Wall) -> BTreeSet<(JobName, Wa
         let open = data.open_of(job).filter(|it| it.trigger == Trigger::Schedule);
         let open = open.filter(|it| it.course.step.is_none() && !it.is_rerun());
         let waiting = job.late.spans.iter().flat_map(|it| [it.first, it.last]);
-        let all = open.map(|it| it.time()).chain(waiting).chain(job.next);
+        // After a change of its times, a job has its cursor there until the leader computes one.
+        let next = job.next.filter(|it| *it != job.cursor);
+        let all = open.map(|it| it.time()).chain(waiting).chain(next);
         all.filter(|it| *it < loss).map(|it| (job.spec.name.clone(), it)).collect::<Vec<_>>()
     });
     times.collect()
