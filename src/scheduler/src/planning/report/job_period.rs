@@ -172,7 +172,11 @@ impl<'a> JobPeriod<'a> {
             match version.anchor {
                 _ if version.spec.is_child() => self.unscheduled.push(range),
                 Some(anchor) => {
-                    self.timetable.add((self.state, self.lifetimes), (version, anchor), range);
+                    self.timetable.add(
+                        (self.state, self.lifetimes),
+                        (version, anchor, of.created),
+                        range,
+                    );
                 }
                 None => {
                     self.add_gap(range, "the audit log lacks the time from which @every counted")

@@ -39,15 +39,16 @@ pub(super) struct Timetable<'a> {
 }
 
 impl<'a> Timetable<'a> {
-    /// Adds the times of a version in a range that follows those that were added before.
+    /// Adds the times of a version in a range that follows those that were added before. A restored
+    /// job has times before it was `created` here, and the settings of that moment hold for them.
     pub(super) fn add(
         &mut self,
         (state, lifetimes): (&'a State, &'a Lifetimes),
-        (version, anchor): (&Version, Wall),
+        (version, anchor, created): (&Version, Wall, Option<Wall>),
         (mut from, to): (Wall, Wall),
     ) {
         let calendars = &version.spec.rules().calendars;
-        let changes = lifetimes.settings.iter().rev();
+        let changes = lifetimes.settings.iter().rev().filter(|it| Some(it.at) > created);
         let own = changes.filter(|it| it.calendar.as_ref().is_none_or(|it| calendars.contains(it)));
         for (until, state) in own.map(|it| (it.at.min(to), &it.before)).chain([(to, state)]) {
             if from <= until {

@@ -193,6 +193,20 @@ fn restored_job_has_unknown_times_before_its_restore() {
 }
 
 #[test]
+fn restored_job_has_its_earlier_times_in_the_restored_time_zone() {
+    let mut world = world_with(&json!({ "schedule": "@manually" }));
+    let mut spec = JobSpec::clone(&world.state.jobs().next().unwrap().spec);
+    (spec.name, spec.schedule, spec.timezone) =
+        (name("b"), "0 0 2 * * *".into(), Default::default());
+    world.wall = minute(100);
+    world.apply(Command::Settings { timezone: "Etc/GMT-1".to_owned() });
+    let timing = Timing { anchor: minute(15), next: Some(minute(25 * 60)) };
+    world.apply(Command::PutJob { spec: Arc::new(spec), timing });
+    let report = world.report(0, 100);
+    assert_eq!(counts(report.jobs.iter().find(|it| it.job == "b").unwrap()), "unknown 1");
+}
+
+#[test]
 fn child_has_the_scheduled_times_of_its_first_job() {
     let mut world = world_with(&json!({ "schedule": TEN_MINUTES, "misfire": "latest" }));
     world.put("b", &json!({ "parents": ["a"] }));
