@@ -236,8 +236,21 @@ impl RunOptions {
         self.checked.is_some()
     }
 
-    /// Returns the parameters of the run, if it has valid ones and valid settings.
+    /// Returns the parameters of the run, if it has valid ones and valid settings. Missing work has
+    /// the values of its regular run in place of the present defaults.
     pub(super) fn params_for(&self, job: &Job) -> Result<Values, String> {
+        let mut params = self.given_or_defaults(job)?;
+        let is_given =
+            |name: &str| self.params.keys().any(|it| it.trim().eq_ignore_ascii_case(name));
+        for (name, planned) in self.rest.iter().flat_map(|it| &it.request.params) {
+            if let Some(value) = params.get_mut(name).filter(|_| !is_given(name)) {
+                value.clone_from(planned);
+            }
+        }
+        Ok(params)
+    }
+
+    fn given_or_defaults(&self, job: &Job) -> Result<Values, String> {
         if let Some((_, params)) = self.checked.as_ref().filter(|it| it.0 == job.revision) {
             return Ok(params.clone());
         }

@@ -128,6 +128,7 @@ impl Past {
     ) -> Result<BackfillPlan, String> {
         let (state, job, declared) = (&self.state, &self.job, &self.job.spec.rules().params);
         check(state, job, &options)?;
+        let names_params = !options.params.is_empty();
         options.params.retain(|name, _| begun.is_none() || declared.get(name).is_ok());
         options.params = declared.of_run(&options.params)?;
         // Later times, and late ones, are the schedule's own work.
@@ -166,7 +167,10 @@ impl Past {
         if begun.is_some() {
             self.check_resume(&plan.runs, &accounts)?;
         }
-        self.keep_finished_work(&mut plan, (&accounts, &former));
+        // A backfill that has begun has all values in its options, also those that nobody gave.
+        let keeps_params =
+            |time| begun.map_or(!names_params, |it| it.plan.rests.contains_key(&time));
+        self.keep_finished_work(&mut plan, (&accounts, &former), keeps_params);
         plan.runs
             .times
             .iter()
@@ -188,10 +192,12 @@ impl Past {
     }
 
     /// Narrows the runs of a plan to their missing work, and leaves out those that lack a consent.
+    /// `keeps_params` says whether a time gets the parameters of its regular run.
     fn keep_finished_work(
         &self,
         BackfillPlan { runs, notes, .. }: &mut BackfillPlan,
         (accounts, former): (&Accounts, &FormerTimes),
+        keeps_params: impl Fn(Wall) -> bool,
     ) {
         let (options, level) = (&mut runs.options, self.state.level());
         let terms = Terms::new(options.includes_lost).with_repeats(options.allows_repeats);
@@ -219,7 +225,8 @@ impl Past {
             let again = (!work.repeats.is_empty())
                 .then(|| format!("; again: {}", Repetition::describe(&work.repeats)));
             let note = MissingPiece::describe(&work.pieces) + again.as_deref().unwrap_or_default();
-            if !work.keeps_work() && work.spared().is_empty() {
+            let has_own_params = keeps_params(time) && work.rest.request.params != options.params;
+            if !work.keeps_work() && work.spared().is_empty() && !has_own_params {
                 return Ok(again.map(|_| note));
             }
             let run = work.planned();

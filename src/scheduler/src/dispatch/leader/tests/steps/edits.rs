@@ -351,3 +351,19 @@ fn new_parent_does_not_repeat_the_night_of_its_child() {
         assert_eq!(cluster.active(), "", "{command}");
     }
 }
+
+#[test]
+fn failed_night_without_steps_keeps_its_parameters_after_a_new_default() {
+    for command in ["rerun", "backfill"] {
+        let (mut job, at) = (daily("job", 13), time(NIGHT));
+        job["params"] = json!({ "mode": "old" });
+        let mut cluster = night(&[job.clone()]);
+        cluster.fail("job");
+        job["params"] = json!({ "mode": "new" });
+        cluster.put(job);
+        cluster.repair(command, at, false).unwrap();
+        cluster.succeed("job");
+        let left = cluster.past((at, at)).of_time(at, &Values::new(), &Terms::new(false));
+        assert!(left.unwrap().is_none(), "{command}");
+    }
+}
