@@ -707,7 +707,13 @@ impl<'a> Promise<'a> {
         self.may_refuse(PartsDropped, true);
         self.may_refuse(TooManyParts, self.state.staged_parts() > 0);
         for (at, edit) in edits.iter().enumerate() {
-            if self.state.item(&edit.before.definition) != edit.before {
+            // A text is saved only at the revision that its client saw. New zone rules change that.
+            let is_revised = edit.before.job().zip(edit.revision).is_some_and(|(spec, seen)| {
+                let retimed = self.state.after_pass_of(|| std::iter::once(&spec.name));
+                let job = retimed.as_ref().unwrap_or(self.state).job(&spec.name);
+                job.is_some_and(|it| it.revision > seen)
+            });
+            if is_revised || self.state.item(&edit.before.definition) != edit.before {
                 self.refusals.push((Changed, at == 0));
             }
             let possible: &[Reject] = match (&edit.after.definition, edit.renames()) {
