@@ -287,7 +287,9 @@ impl Reporter {
         let sources = (&self.state, &self.lifetimes, &self.options);
         let mut verdicts = JobPeriod::new(sources, life, first, &records);
         if self.options.selects(&life.spec)
-            && (life.begins_by(self.options.to) || !records.all.is_empty())
+            && (life.begins_by(self.options.to)
+                || !records.all.is_empty()
+                || !verdicts.gaps.is_empty())
         {
             let summary = Summary { verdicts: &mut verdicts, lines_left: &mut self.lines_left };
             self.jobs.push((at, summary.finish()?));

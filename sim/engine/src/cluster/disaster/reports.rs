@@ -41,6 +41,7 @@ pub(super) fn wrong_report(
     (state, store): (&State, &Store),
     (job, time): (&JobName, Wall),
     has_started: Option<bool>,
+    is_restored: bool,
 ) -> Option<String> {
     let mut options = Options::new(time, time, Zone::UTC, Role::whole(Rank::Viewer));
     (options.jobs, options.details) = (vec![job.to_string()], Some(Verdict::ALL.to_vec()));
@@ -48,9 +49,12 @@ pub(super) fn wrong_report(
     while let Some(query) = reporter.next_query() {
         reporter.read(read(store, query)).ok()?;
     }
-    let line = reporter.finish().jobs.pop().and_then(|it| it.times?.pop());
-    let Some(verdict) = line.map(|it| it.verdict) else {
-        return Some(format!("the report does not list {time} of {job}"));
+    let report = reporter.finish().jobs.pop();
+    let has_gap = report.as_ref().is_some_and(|it| !it.gaps.is_empty());
+    let Some(verdict) = report.and_then(|it| it.times?.pop()).map(|it| it.verdict) else {
+        // A backup lacks the earlier schedules of its jobs, so their times lie in a gap.
+        let is_in_gap = has_gap && is_restored && time <= state.job(job)?.anchor;
+        return (!is_in_gap).then(|| format!("the report does not list {time} of {job}"));
     };
     let says_not_run = matches!(verdict, Verdict::Missed | Verdict::Skipped | Verdict::Disabled);
     let why = if says_not_run && has_started == Some(true) {

@@ -129,6 +129,10 @@ impl<'a> JobPeriod<'a> {
         let old = records.all.values().filter(|it| it.course.lineage.is_none());
         let old = old.filter(|it| it.trigger == Trigger::Parent).map(|it| it.due).max();
         self.add_unlisted(life, self.period());
+        if let Some(range) = life.job.as_ref().and_then(|job| self.state.lost_schedules_of(job)) {
+            let reason = "a run of an earlier schedule was active at the backup";
+            self.add_gap(range, reason);
+        }
         for version in life.versions.iter().rev() {
             let Some((from, to)) = version.within(self.period()) else { continue };
             if !version.spec.is_child() {

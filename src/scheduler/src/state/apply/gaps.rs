@@ -24,7 +24,7 @@ use crate::state::State;
 use crate::state::flows::joins::Ending;
 use crate::state::incidents::{Gap, MAY_HAVE_RUN};
 use crate::state::level::Level;
-use crate::time::Wall;
+use crate::time::{TICK, Wall};
 
 /// The most recoveries and restores that are remembered while one of their jobs exists.
 const GAPS_MAX: usize = 1_000;
@@ -68,11 +68,25 @@ impl State {
         });
         let restored: Vec<Job> = restored.collect();
         let Some(from) = restored.iter().map(|job| job.cursor).min() else { return };
-        let (jobs, planned) = (turn.index..=turn.index, BTreeMap::new());
+        // A cursor before the anchor is that of an active run of an earlier schedule.
+        let edited = restored
+            .iter()
+            .filter(|job| job.cursor < job.anchor && self.level >= Level::RECORDED_WORK)
+            .map(|job| (job.spec.name.clone(), (job.cursor + TICK, job.anchor)));
+        let (jobs, planned) = (turn.index..=turn.index, edited.collect());
         self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned });
         for mut job in restored {
             job.ask_next();
             self.store_job(turn, Arc::new(job));
+        }
+    }
+
+    /// Renames a job in the periods that the gaps have for single jobs.
+    pub(super) fn rename_in_gaps(&mut self, from: &JobName, to: &JobName) {
+        for gap in &mut self.incidents.gaps {
+            let period = gap.planned.remove(from);
+            gap.planned.remove(to);
+            gap.planned.extend(period.map(|it| (to.clone(), it)));
         }
     }
 

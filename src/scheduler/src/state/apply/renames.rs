@@ -118,6 +118,7 @@ impl State {
     /// old cluster has left.
     fn relink_runs(&mut self, Rename { from, to }: Rename<'_>) {
         self.rename_in_old_leases(from, to);
+        self.rename_in_gaps(from, to);
         let runs = self.open().filter_map(|it| {
             let steps = it.course.workflow.as_ref()?.definition.relinked(from, to)?;
             self.is_visible_to(from, &it.job).then_some((it.id, steps))

@@ -46,6 +46,13 @@ impl State {
         self.gaps_of(job).map(|gap| gap.until).max()
     }
 
+    /// Returns the period in which a restored job had active runs of schedules that its backup
+    /// lacks. The first moment is the scheduled time of such a run.
+    pub(crate) fn lost_schedules_of(&self, job: &Job) -> Option<(Wall, Wall)> {
+        let mut restores = self.gaps_of(job).filter(|gap| gap.is_restore());
+        restores.find_map(|gap| gap.planned.get(&job.spec.name)).copied()
+    }
+
     /// Returns whether a time lies in a gap of this job.
     pub(crate) fn is_in_gap(&self, job: &Job, time: Wall) -> bool {
         self.gaps_of(job).any(|gap| (gap.from..=gap.until).contains(&time))

@@ -3,8 +3,10 @@
 use super::*;
 use crate::history::change::Change;
 use crate::history::query::{Order, Sort};
+use crate::model::definitions::Definition;
 use crate::model::execution::Trigger;
 use crate::model::lineage::Lineage;
+use crate::state::parts::Part;
 
 const TEN_MINUTES: &str = "0 */10 * * * *";
 
@@ -190,6 +192,23 @@ fn restored_job_has_unknown_times_before_its_restore() {
     let restored =
         "00:20 unknown: the job was restored at 2026-10-24T00:25:00Z, without its history";
     assert_eq!(lines(&world.report(0, 60).jobs[1]), [restored, "00:30 on_time"]);
+}
+
+#[test]
+fn restored_job_has_a_gap_for_the_active_run_of_an_earlier_schedule_under_any_name() {
+    for (cursor, gaps) in [(10, 1), (15, 0)] {
+        let mut world = world_with(&json!({ "schedule": "@manually" }));
+        let mut spec = JobSpec::clone(&world.state.jobs().next().unwrap().spec);
+        (spec.name, spec.schedule) = (name("b"), TEN_MINUTES.into());
+        let mut edit = Edit::new(Definition::Job(name("b"), None).into(), Arc::new(spec).into());
+        edit.progress.get_or_insert_default().cursor = Some(minute(cursor));
+        let timing = Timing { anchor: minute(15), next: Some(minute(30)) };
+        world.wall = minute(25);
+        world.apply(Command::Transaction(Part::new(0, 1, vec![(edit, timing)])));
+        world.rename("b", "c");
+        let found: usize = world.report(5, 12).jobs.iter().map(|it| it.gaps.len()).sum();
+        assert_eq!(found, gaps, "{cursor}");
+    }
 }
 
 #[test]
