@@ -277,8 +277,8 @@ impl TeamRules {
                         if steps.is_some_and(|it| it.relinked(from, to).is_some()))
                 })
         };
-        let mut others = actual.records.values().filter(|it| !is_own(it.job.as_str()));
-        let foreign = others.find(|it| {
+        let others = actual.records.values().filter(|it| !is_own(it.job.as_str()));
+        let foreign = others.filter(|it| !spares_other_children(before, it)).find(|it| {
             !(Exemption::ChildOfOtherTeam.allows(is_child(&it.job))
                 || Exemption::CalledInOtherTeam.allows(callers.contains(&&it.job) || is_called(it))
                 || Exemption::StepsFollowRename.allows(follows_rename(it))
@@ -364,4 +364,14 @@ impl TeamRules {
     pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
         self.count.verdict(judge)
     }
+}
+
+/// Returns whether an active rerun has noted a child that it spares, which no client can see.
+fn spares_other_children(before: &State, execution: &Execution) -> bool {
+    let spared = |it: &Execution| {
+        let own = it.course.request.iter().flat_map(|it| &it.spared);
+        Vec::from_iter(own.chain(it.course.lineage.iter().flat_map(|it| &it.spared)).cloned())
+    };
+    let old = before.open_execution(execution.id);
+    old.is_some_and(|old| old.outcome == execution.outcome && spared(old) != spared(execution))
 }

@@ -17,12 +17,15 @@
 //! - Nothing runs that may have had its effect, unless the terms include lost work.
 
 mod check;
+mod hidden_children;
 mod past;
 mod recorded_times;
 mod terms;
 mod work;
 
 pub use self::check::Repetition;
+#[doc(hidden)]
+pub use self::hidden_children::HiddenChildren;
 pub use self::past::Past;
 pub(crate) use self::recorded_times::FormerTimes;
 pub use self::terms::Terms;

@@ -244,9 +244,13 @@ impl Model {
 
     /// Renames a job, also in its children and in the roles and secrets that name it.
     fn rename(&mut self, context: &mut EntryContext<'_>, from: &JobName, to: &JobName) -> bool {
-        let is_beyond_quota =
-            !reaches(&self.rules.teams, to.as_str(), from) && self.is_full_of_jobs(to);
-        if is_beyond_quota || self.jobs.contains_key(to) || self.executions.open_named(to) > 0 {
+        let [old, new] = [from, to].map(|it| owner(&self.rules.teams, it.as_str()));
+        let open = self.jobs.get(from).into_iter().flat_map(|it| self.executions.open_of(it));
+        let has_own = { open }.any(|it| it.runs_steps() || it.is_rerun() || it.with.is_some());
+        let leaves_teams = old.is_some() && new.is_none();
+        let is_refused = (old != new && self.level >= Level(12) && has_own)
+            || (!reaches(&self.rules.teams, to.as_str(), from) && self.is_full_of_jobs(to));
+        if is_refused || self.jobs.contains_key(to) || self.executions.open_named(to) > 0 {
             return false;
         }
         let Some(mut job) = self.jobs.remove(from) else { return false };
@@ -264,9 +268,7 @@ impl Model {
         if let Some(old) = self.owned.remove(&pause(from).key()) {
             self.owned.insert(pause(to).key(), Item::from(pause(to)).owned_by(old.owner()));
         }
-        let [had_team, has_team] =
-            [from, to].map(|it| owner(&self.rules.teams, it.as_str()).is_some());
-        if had_team && !has_team && self.level >= Level(10) {
+        if leaves_teams && self.level >= Level(10) {
             job.spec = Arc::new(job.spec.confined());
         }
         (Arc::make_mut(&mut job.spec).name, job.revision) = (to.clone(), Revision(context.index.0));

@@ -195,6 +195,9 @@ impl StepRuns {
                 && execution.earlier_rounds().is_empty()
                 && it.course.workflow.as_ref().is_some_and(|it| it.params == *params)
         });
+        let request = before.open_execution(caller.run)?.course.request.as_ref();
+        let has_consent = before.level() < Level(12) || request.is_some_and(|it| it.allows_repeats);
+        let may_begin_anew = has_consent && self.forgotten.contains(&job.created);
         broken([
             (link.job != execution.job || !link.is_call, "is not the job that its step runs"),
             (execution.time() != step.time() || !has_mode, "lacks the time or a value of its step"),
@@ -205,10 +208,7 @@ impl StepRuns {
             ),
             (job.spec.disabled, "is called although its job is disabled"),
             (!caller.labels.iter().all(is_held), "passes a limit that no caller counts for"),
-            (
-                starts_anew && keeps_all && !self.forgotten.contains(&job.created),
-                "begins anew in a rerun",
-            ),
+            (starts_anew && keeps_all && !may_begin_anew, "begins anew in a rerun"),
         ])
     }
 

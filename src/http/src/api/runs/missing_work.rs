@@ -7,8 +7,8 @@ use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, R
 use cronclave_jobs::model::backfill::BackfillOptions;
 use cronclave_jobs::model::execution::Execution;
 use cronclave_jobs::model::job::{Concurrency, Job};
-use cronclave_schedule::id::ExecutionId;
-use cronclave_scheduler::dispatch::missing_work::{Past, Repetition, Terms, Work};
+use cronclave_schedule::id::{ExecutionId, JobName};
+use cronclave_scheduler::dispatch::missing_work::{HiddenChildren, Past, Repetition, Terms, Work};
 use cronclave_scheduler::dispatch::repeats::RepeatError;
 use cronclave_scheduler::dispatch::run_times::meant_by;
 use cronclave_scheduler::planning::reruns::result::RerunPlan;
@@ -18,11 +18,12 @@ use cronclave_scheduler::state::command_result::{Applied, Reject};
 use cronclave_scheduler::state::level::Level;
 use cronclave_scheduler::state::run_command::RunCommand;
 use cronclave_scheduler::verdict::MissingPiece;
+use tokio::time::timeout_at;
 
 use super::report;
 use crate::computing::compute;
 use crate::error::ApiError;
-use crate::{ApiCall, mismatch};
+use crate::{ApiCall, Backend, mismatch};
 
 impl From<RepeatError> for ApiError {
     fn from(error: RepeatError) -> Self {
@@ -40,8 +41,11 @@ pub(crate) async fn read_period(
     job: &Job,
     options: &BackfillOptions,
 ) -> Result<Past, ApiError> {
-    let past = Past::new(state, job, (options.from, options.to));
-    let past = if options.has_children { past.with_children(&asked.caller.role) } else { past };
+    let mut past = Past::new(state, job, (options.from, options.to));
+    if options.has_children {
+        past = past.with_children(&asked.caller.role);
+        past.hidden = read_hidden(asked, &job.spec.name, past.period).await?;
+    }
     let take = |past: &mut Past, page| {
         past.read(page);
         Ok(())
@@ -56,7 +60,7 @@ pub(crate) async fn read_time(
     job: &Job,
     time: Wall,
 ) -> Result<Past, ApiError> {
-    read(asked, Past::new(state, job, (time, time))).await
+    read(asked, job, Past::new(state, job, (time, time))).await
 }
 
 /// Reads the scheduled time that a client means by a day or a time.
@@ -66,7 +70,7 @@ pub(crate) async fn read_meant(
     text: &str,
 ) -> Result<Result<(Past, Wall), String>, ApiError> {
     let past = match Past::for_text(state, job, text, asked.begun) {
-        Ok(past) => read(asked, past).await?,
+        Ok(past) => read(asked, job, past).await?,
         Err(why) => return Ok(Err(why)),
     };
     let (text, now) = (text.to_owned(), asked.begun);
@@ -74,8 +78,33 @@ pub(crate) async fn read_meant(
     Ok(meant.await.expect("a plan only reads"))
 }
 
-async fn read(asked: &ApiCall, past: Past) -> Result<Past, ApiError> {
+/// Reads the work of the jobs after `job` that the caller cannot see, so that none runs twice.
+async fn read_hidden(
+    asked: &ApiCall,
+    job: &JobName,
+    period: (Wall, Wall),
+) -> Result<HiddenChildren, ApiError> {
+    if !asked.caller.role.is_narrow() {
+        return Ok(HiddenChildren::default());
+    }
+    let whole = asked.whole_state(Consistency::Stale).await?;
+    let mut hidden = HiddenChildren::new(&whole, &asked.caller.role, job, period);
+    while let Some((job, select)) = hidden.next_query() {
+        let request = Request::Executions { job, select, consistency: Consistency::Stale };
+        let reply = timeout_at(ApiCall::deadline(), asked.api.backend.request(request)).await;
+        // An error of the history could name the job.
+        let Ok(Reply::Executions(page)) = reply else {
+            let text = "the history of the child jobs cannot be read: try again";
+            return Err(ApiError::Conflict(text.to_owned()));
+        };
+        hidden.read(&page);
+    }
+    Ok(hidden)
+}
+
+async fn read(asked: &ApiCall, job: &Job, past: Past) -> Result<Past, ApiError> {
     let mut past = past.with_children(&asked.caller.role);
+    past.hidden = read_hidden(asked, &job.spec.name, past.period).await?;
     while let Some((job, select)) = past.next_query() {
         // The history of this server is at least as new as the state that it has returned.
         let request = Request::Executions { job, select, consistency: Consistency::Stale };
@@ -167,7 +196,7 @@ pub(crate) async fn plan_time(
         let text = "finished steps and nodes run again until all servers have version 0.7.0";
         return Ok(work.keeps_work().then(|| text.to_owned()));
     }
-    let spared = Vec::from_iter(work.spared().iter().map(|it| it.as_str()).take(10)).join(", ");
+    let spared = spared_names(asked, state, &work);
     let notes = [
         work.keeps_work().then(|| {
             format!("only the missing work runs: {}", MissingPiece::describe(&work.pieces))
@@ -181,6 +210,25 @@ pub(crate) async fn plan_time(
     // It travels in a header.
     let notes = notes.replace(|it: char| !(' '..='~').contains(&it), "?");
     Ok((!notes.is_empty()).then(|| format!("{notes}. To run all of it: --whole")))
+}
+
+/// Returns the first of the jobs that do not follow a run, as far as the caller may see them.
+fn spared_names(asked: &ApiCall, state: &State, work: &Work) -> String {
+    let is_seen = |it: &&JobName| state.job(it).is_some() && !state.hides(&asked.caller.role, it);
+    let seen = work.spared().iter().filter(is_seen);
+    Vec::from_iter(seen.map(JobName::as_str).take(10)).join(", ")
+}
+
+/// Returns a warning if a client means a time that the schedule has still to run.
+pub(crate) fn ahead_of_schedule(
+    (state, job): (&State, &Job),
+    text: &str,
+    now: Wall,
+) -> Option<String> {
+    let time = meant_by(state, job, text.trim(), now).ok().filter(|it| *it > now)?;
+    let has_times = |it: &JobName| state.job(it).is_some_and(|it| it.next.is_some());
+    (!job.spec.disabled && state.firsts_of(&job.spec.name).iter().any(has_times))
+        .then(|| format!("{time} has not come yet: the job runs now, and again at that time"))
 }
 
 /// Lets a run be for a recorded time. The leader would reject one that the schedule has lost.
@@ -214,7 +262,13 @@ pub(crate) async fn plan_for(
     selection: Selection,
 ) -> Result<RerunPlan, ApiError> {
     let planner = read_history(asked, state, selection).await?;
-    Ok(compute(move || planner.finish()).await.expect("a plan only reads"))
+    let mut plan = compute(move || planner.finish()).await.expect("a plan only reads");
+    for (part, runs) in &mut plan.command.parts {
+        if let Some((from, to)) = runs.keys().next().zip(runs.keys().next_back()) {
+            read_hidden(asked, &part.job, (*from, *to)).await?.spare_in(runs);
+        }
+    }
+    Ok(plan)
 }
 
 /// Returns a planner that has read all that it needs.
@@ -256,5 +310,28 @@ pub(crate) async fn start(
         ) => Ok(None),
         Some(reject) => Err(reject.into()),
         None => Err(RequestError::Unknown.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cronclave_base::id::LogIndex;
+    use cronclave_jobs::model::json::parse_job;
+    use cronclave_scheduler::state::command::{Command, Stamped, Timing};
+
+    use super::*;
+
+    #[test]
+    fn run_for_a_time_that_the_schedule_has_still_to_run_warns() {
+        let json = br#"{"name":"a","schedule":"0 1 * * *","timezone":"UTC","executor":"shell",
+                        "executor_config":{"command":"true"}}"#;
+        let spec = Arc::new(parse_job(json, &|_| Ok(())).unwrap());
+        let (mut state, now) = (State::default(), Wall::from_secs(86_400));
+        let timing = Timing { anchor: now, next: Some(Wall::from_secs(90_000)) };
+        let command = Command::PutJob { spec, timing };
+        state.apply(LogIndex(1), &Stamped { stamp: now, id: None, command, by: None });
+        let job: &Job = state.jobs().next().unwrap();
+        let warns = |day: &str| ahead_of_schedule((&state, job), day, now).is_some();
+        assert_eq!(["yesterday", "today"].map(warns), [false, true]);
     }
 }

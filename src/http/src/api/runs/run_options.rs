@@ -135,8 +135,11 @@ impl Given {
             }
             _ if !options.time.is_empty() => {
                 let is_whole = earlier.is_some() || asked.params.flag("whole");
-                warning =
+                let ahead =
+                    missing_work::ahead_of_schedule((state, job), &options.time, asked.begun);
+                let notes =
                     missing_work::plan_time(asked, (state, job), &mut options, is_whole).await?;
+                warning = ahead.into_iter().chain(notes).reduce(|all, it| format!("{all}; {it}"));
             }
             Some(_) | None => {}
         }

@@ -28,7 +28,8 @@ pub(super) fn of(
     if !node.audience.takes(&spec.name) {
         return Err(format!("{} does not run this job any more", node.name));
     }
-    let is_confined = state.is_confined(spec) || execution.course.is_confined;
+    let is_confined =
+        state.is_confined(spec) || execution.course.is_confined || state.stays_confined(execution);
     if !is_confined {
         return Ok(None);
     }

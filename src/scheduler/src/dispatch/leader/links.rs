@@ -37,6 +37,10 @@ const PAUSE_PER_LOOK: Duration = Duration::from_micros(200);
 /// The advice for a step that cannot go on with the run that it has called before.
 const START_ANEW: &str = "for a new run, rerun from this step";
 
+/// The reason after a cleared history, a deletion of the called job, or a step for another job.
+const UNRECORDED: &str = "the job has no record of it, so finished work could run again: if that \
+                          does no harm, add --allow-repeats";
+
 /// A decision with its reason, or why the step fails. `Ok(None)` while the history is read.
 type Decided = Result<Option<(LinkDecision, String)>, String>;
 
@@ -157,6 +161,7 @@ impl Leader {
         let refusal = |why: &dyn Display| {
             format!("run {id} of job {} cannot continue: {why}; {START_ANEW}", link.job)
         };
+        let may_repeat = terms.allows_repeats || state.level() < Level::RECORDED_WORK;
         let since = state.last_change_of_ended_run().max(execution.id.claim);
         let time = match self.look_up(at, job, Question::Run(id, execution.time(), since), step) {
             None => return Ok(None),
@@ -165,6 +170,7 @@ impl Leader {
             Some((Answer::Deleted, _)) if !includes_lost => {
                 return Err(refusal(&"the history has deleted it"));
             }
+            Some((Answer::Nothing, _)) if !may_repeat => return Err(refusal(&UNRECORDED)),
             Some((Answer::Nothing | Answer::Time(_) | Answer::Deleted, _)) => return call,
         };
         let of_round =

@@ -1,10 +1,11 @@
 //! The records of one job for a period, and of the jobs after it: [`Past`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::check::Repetition;
+use super::hidden_children::HiddenChildren;
 use super::recorded_times::{FormerTimes, ZONES_APART, had_other_schedule};
 use super::terms::Terms;
 use super::work::Work;
@@ -30,7 +31,8 @@ use crate::verdict::{Accounts, Verdict, may_have_effect};
 pub struct Past {
     pub(crate) state: State,
     pub(crate) job: Job,
-    pub(super) period: (Wall, Wall),
+    #[doc(hidden)]
+    pub period: (Wall, Wall),
     /// The jobs that are still to be read, the next one last, and its last record so far.
     unread: Vec<JobName>,
     after: Option<ExecutionId>,
@@ -38,6 +40,11 @@ pub struct Past {
     pub pages: Vec<Page>,
     /// The jobs after it that have done work for each time, and whether all of that was lost.
     followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
+    /// The jobs after it that were skipped, each with the time.
+    skipped: BTreeSet<(Wall, JobName)>,
+    /// The work of the jobs after it that the client cannot see.
+    #[doc(hidden)]
+    pub hidden: HiddenChildren,
 }
 
 impl Past {
@@ -49,8 +56,9 @@ impl Past {
         let from = schedules.before(state, job, from).unwrap_or(from);
         let to = schedules.unbounded(state, job).and_then(|next| next(to)).unwrap_or(to);
         let (period, unread) = ((from, to), vec![job.spec.name.clone()]);
-        let (after, pages, followed) = Default::default();
-        Self { state: state.clone(), job: job.clone(), period, unread, after, pages, followed }
+        let (after, pages, followed, skipped, hidden) = Default::default();
+        let (state, job) = (state.clone(), job.clone());
+        Self { state, job, period, unread, after, pages, followed, skipped, hidden }
     }
 
     /// Also reads the jobs after this one that `role` can see. A handler follows each failure.
@@ -87,7 +95,13 @@ impl Past {
     }
 
     fn add_followers<'a>(&mut self, records: impl Iterator<Item = &'a Arc<Execution>>) {
-        for execution in records.filter(|it| may_have_effect(it) && !it.follows_variant()) {
+        for execution in records.filter(|it| !it.follows_variant()) {
+            if execution.outcome == Outcome::Skipped {
+                self.skipped.insert((execution.time(), execution.job.clone()));
+            }
+            if !may_have_effect(execution) {
+                continue;
+            }
             let is_lost = execution.outcome == Outcome::Lost || execution.course.is_in_doubt;
             let of_time = self.followed.entry(execution.time()).or_default();
             let all_lost = of_time.entry(execution.job.clone()).or_insert(true);
@@ -97,7 +111,13 @@ impl Past {
 
     /// Returns the jobs after this one that have done work for a time.
     pub fn followers(&self, time: Wall) -> Vec<JobName> {
-        self.followed.get(&time).into_iter().flat_map(BTreeMap::keys).cloned().collect()
+        let seen = self.followed.get(&time).into_iter().flat_map(BTreeMap::keys);
+        BTreeSet::from_iter(seen.chain(self.hidden.at(time))).into_iter().cloned().collect()
+    }
+
+    /// Returns whether a job after this one was skipped for a time, and has done no work for it.
+    pub(crate) fn is_blocked(&self, child: &JobName, time: Wall) -> bool {
+        self.skipped.contains(&(time, child.clone())) && !self.followers(time).contains(child)
     }
 
     /// Checks that `depends_on_past` lets a time run. The leader decides when it is to start.
@@ -144,6 +164,13 @@ impl Past {
         let time = accounts.with_records(time, &named);
         (time.records.is_empty() && self.state.may_have_run(&self.job, &time))
             .then_some(time.account.params)
+    }
+
+    /// Returns the parameters of a time if a run for it has failed, and none has made up for that.
+    pub(crate) fn failure_at(&self, time: Wall) -> Option<Values> {
+        let account = self.accounts_with(&Values::new()).ok()?.0.at(time);
+        let is_over = !account.verdict().is_success() && account.verdict() != Verdict::Pending;
+        (is_over && account.has_failure()).then_some(account.params)
     }
 
     /// Returns a run with all work of a time, and with all its child jobs.

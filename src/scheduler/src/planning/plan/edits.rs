@@ -269,7 +269,7 @@ pub fn with_timings_after<'a>(
         let mut timing = Timing { anchor: stamp, next: None };
         if let Some(spec) = edit.after.job() {
             let stored = state.job(old_names.get(&spec.name).copied().unwrap_or(&spec.name));
-            let kept = stored.filter(|job| job.spec.has_schedule_of(spec)).map(|job| job.anchor);
+            let kept = stored.filter(|job| state.keeps_anchor(job, spec)).map(|job| job.anchor);
             let restored = edit.progress.as_ref().and_then(|progress| progress.anchor);
             timing.anchor = kept.or(restored.filter(|anchor| *anchor < stamp)).unwrap_or(stamp);
             timing.next = first_after(&calendars, spec, stamp, timing.anchor)

@@ -22,7 +22,7 @@ use crate::model::pause_scope::Scope;
 use crate::model::secrets::Secret;
 use crate::state::level::Level;
 use crate::state::{State, returns_child};
-use crate::time::Wall;
+use crate::time::{TICK, Wall};
 
 /// The changes to take back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -342,6 +342,17 @@ impl Past {
         kept
     }
 
+    /// Keeps a deleted job that comes back from running for an `@after` before its deletion.
+    fn keep_single_times(&self, plan: &mut Plan) {
+        for edit in plan.edits.iter_mut().filter(|it| it.before.job().is_none()) {
+            let deleted = self.last_change(&edit.after.key()).map(|it| it.at);
+            let times = edit.after.job().map(|it| self.state.single_times(it, &["@after"]));
+            if let Some(at) = times.into_iter().flatten().filter(|it| Some(*it) <= deleted).min() {
+                edit.progress.get_or_insert_default().anchor = Some(at - TICK);
+            }
+        }
+    }
+
     /// Completes a plan for saving: the jobs of others get the parents back that it restores,
     /// unless they were changed since. The client must not see these edits.
     #[doc(hidden)]
@@ -349,6 +360,7 @@ impl Past {
         if self.state.level() < Level::WHOLE_CHANGES {
             return;
         }
+        self.keep_single_times(plan);
         let kept = self.older_foreign_children(&plan.edits);
         plan.edits.extend(kept);
         if self.foreign_children.is_empty() {

@@ -109,13 +109,16 @@ impl Decision {
         self.into_command((state, job), request, is_decided)
     }
 
-    /// Returns the mark for a time that a lost cluster may have run, and that no report has, such
-    /// as the rest of a backfill from before the job's creation. `None` for any other time.
+    /// Returns the mark for a time that no report has, such as one from before the job's creation,
+    /// if a run for it has failed or a lost cluster may have run it. `None` for any other time.
     #[doc(hidden)]
     pub fn about_doubt(self, past: &Past, time: Wall) -> Option<Result<MarkDone, String>> {
-        let mut request = RunRequest::new(past.unrecorded_doubt(time)?, Values::new());
-        (request.time, request.is_by_present_schedule) = (Some(time), true);
-        Some(self.into_command((&past.state, &past.job), request, |_| true))
+        let params = past.unrecorded_doubt(time).or_else(|| past.failure_at(time))?;
+        let (mut request, is_recorded) =
+            (RunRequest::new(params, Values::new()), past.has_record(time));
+        (request.time, request.is_by_present_schedule) = (Some(time), !is_recorded);
+        let is_decided = |child: &JobName| !(is_recorded && past.is_blocked(child, time));
+        Some(self.into_command((&past.state, &past.job), request, is_decided))
     }
 
     fn into_command(

@@ -26,6 +26,7 @@ impl State {
         if self.flows.is_amended(&it.job, it.read_at) {
             return Err(Reject::Changed);
         }
+        self.spare(turn, &it.job, time);
         let first = turn.draw_id();
         let mut execution = turn.new_row(&job, first, Trigger::Manual, turn.stamp);
         let by = if mark.by.is_empty() { String::new() } else { format!(" by {}", mark.by) };

@@ -18,6 +18,7 @@
 //! | `step_reports` | what the executions of steps mean for their run |
 //! | `links` | steps that run other jobs or wait for them |
 //! | `backfills`, `backfill_children`, `reruns`, `done_marks` | runs for past times |
+//! | `spared_children` | the jobs that do not follow a rerun |
 //! | `absences` | executions whose nodes are or were away |
 //! | `survivors` | executions that their nodes have failed to end |
 //! | `gaps`, `old_leases` | what may have run, or still runs, after a recovery or a restore |
@@ -53,6 +54,7 @@ mod retries;
 mod run_ends;
 mod skipped_runs;
 mod sources;
+mod spared_children;
 mod step_reports;
 pub mod step_runs;
 mod store;

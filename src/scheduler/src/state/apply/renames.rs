@@ -33,12 +33,7 @@ impl State {
             .collect();
         changed.iter().for_each(|name| self.update_times(name));
         let old = self.job(from).cloned().ok_or(Reject::JobNotFound)?;
-        if self.catalog.jobs().contains_key(to) || self.runs.open_by_job().len_of(to) > 0 {
-            return Err(Reject::NameTaken);
-        }
-        if !turn.defers_quotas() && self.teams().is_foreign(to.as_str(), from.as_str()) {
-            self.check_job_quota(to)?;
-        }
+        self.check_new_name(turn, &old, to)?;
         let rename = Rename { from, to };
         let pause = |job: &JobName| Definition::Pause(Scope::Job(job.clone()), None);
         let children: Vec<Arc<Job>> =
@@ -52,6 +47,7 @@ impl State {
             linking.iter().filter(|it| it.name != *from && !it.rules().parents.contains(from));
         others.extend(further.cloned().map(Item::from));
         self.relink_runs(rename);
+        self.rename_spared(turn, rename);
 
         for job in self.flows.parents_first(std::iter::once(from)) {
             self.rewrite_executions(turn, &job, |execution| {
@@ -101,6 +97,25 @@ impl State {
         Ok(())
     }
 
+    /// Checks that a name is free, and that the job may move to the team that owns it.
+    fn check_new_name(&self, turn: &Turn, job: &Job, to: &JobName) -> Result<(), Reject> {
+        let from = &job.spec.name;
+        if self.catalog.jobs().contains_key(to) || self.runs.open_by_job().len_of(to) > 0 {
+            return Err(Reject::NameTaken);
+        }
+        // A run with its own steps or settings would get the secrets and nodes of the new team.
+        if self.level >= Level::KEPT_RIGHTS
+            && !self.is_same_team(from, to)
+            && self.open_of(job).any(|it| it.course.workflow.is_some() || it.course.with.is_some())
+        {
+            return Err(Reject::RunIsActive);
+        }
+        if !turn.defers_quotas() && self.teams().is_foreign(to.as_str(), from.as_str()) {
+            self.check_job_quota(to)?;
+        }
+        Ok(())
+    }
+
     /// Renames a job in the steps of these other jobs.
     fn relink_jobs(&mut self, turn: &mut Turn, linking: &[Arc<JobSpec>], rename: Rename<'_>) {
         for linking in linking {
@@ -141,7 +156,7 @@ impl State {
     }
 
     /// Changes the open and the lost executions of a job. `change` returns whether it has.
-    fn rewrite_executions(
+    pub(super) fn rewrite_executions(
         &mut self,
         turn: &mut Turn,
         job: &JobName,

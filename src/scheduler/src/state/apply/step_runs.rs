@@ -25,6 +25,7 @@ use crate::state::admission::Admission;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::level::Level;
+use crate::state::queries::teams::has_old_steps;
 use crate::state::reasons::Hold;
 use crate::state::run_command::Repeat;
 
@@ -47,6 +48,8 @@ impl State {
                 Some(Arc::new(WorkflowRun::new(job.steps(), times.clone(), params)));
             execution.revision = job.revision;
         }
+        execution.course.is_confined |=
+            self.level >= Level::KEPT_RIGHTS && self.is_confined(&job.spec);
         let starts_later = self.level >= Level::STEP_DETAILS;
         if starts_later && let Some(run) = execution.course.workflow.as_mut().map(Arc::make_mut) {
             (run.edition, run.start) = (Edition::Level10, Some(Start::default()));
@@ -244,6 +247,7 @@ impl State {
         }
         next.course.request = Some(Arc::new(request));
         next.course.workflow = Some(Arc::clone(round));
+        next.course.is_confined = execution.course.is_confined && has_old_steps(round, &job);
         self.remove_lost(id);
         self.store_open(Arc::new(next));
         self.runs.begin_group(id, 1);

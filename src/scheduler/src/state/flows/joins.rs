@@ -259,6 +259,14 @@ impl Join {
         }
     }
 
+    /// Changes the jobs that the ends of reruns spare.
+    pub(crate) fn edit_spared(&mut self, edit: &dyn Fn(Wall, &mut Vec<JobName>)) {
+        let lineages = self.ends.iter_mut().map(|held| &mut held.end.lineage);
+        for lineage in lineages.filter(|it| it.purpose.is_rerun()).map(Arc::make_mut) {
+            edit(lineage.time, &mut lineage.spared);
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.ends.is_empty() && self.decided.is_empty()
     }

@@ -36,7 +36,10 @@ impl State {
     pub(crate) fn linked_job(&self, step: &Execution) -> Result<&Arc<Job>, String> {
         let found = self.job(&step.job).zip(self.step_of(step).and_then(Step::link));
         let (own, link) = found.ok_or("the step names no job")?;
-        self.target_of(&own.spec, &link)
+        match self.stays_confined(step) && !self.is_confined(&own.spec) {
+            true => self.target_of(&own.spec.confined(), &link),
+            false => self.target_of(&own.spec, &link),
+        }
     }
 
     fn target_of(&self, own: &JobSpec, link: &Link<'_>) -> Result<&Arc<Job>, String> {
@@ -59,7 +62,7 @@ impl State {
                 && editors.filter(|it| it.covers(own)).all(|it| it.covers(other)))
     }
 
-    pub(super) fn is_same_team(&self, one: &JobName, other: &JobName) -> bool {
+    pub(in crate::state) fn is_same_team(&self, one: &JobName, other: &JobName) -> bool {
         self.teams().owner_of(one.as_str()) == self.teams().owner_of(other.as_str())
     }
 
@@ -187,6 +190,12 @@ impl State {
             return Err(format!(
                 "while it waits, its run holds a place in the limit {label}, which {name} needs: \
                  give that label only to steps"
+            ));
+        }
+        if other.ephemeral && !self.children_of(name).any(|it| self.is_same_team(it, name)) {
+            return Err(format!(
+                "job {name} is ephemeral, so a step that needs it fails once it has succeeded and \
+                 is deleted: remove ephemeral"
             ));
         }
         if !link.is_call {

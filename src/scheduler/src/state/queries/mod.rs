@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `due_jobs`, `schedule_lag` | which job is due next, and how late the cluster is |
+//! | `one_time_jobs` | when an edit must not make a job with `@after` due again |
 //! | `runs`, [`workflows`] | open executions and backfills; the graph of the jobs |
 //! | [`placement_order`], [`quotas`] | which waiting run is next, and what its team may use |
 //! | `begun_runs` | what a workflow needs to finish: drained nodes, time, places in limits |
@@ -28,6 +29,7 @@ mod links;
 mod node_slots;
 pub mod notifications;
 mod old_cluster;
+mod one_time_jobs;
 pub mod permissions;
 pub mod placement_order;
 pub mod quotas;

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use crate::id::JobName;
 use crate::model::access::{Access, Rank, Role};
 use crate::model::definitions::{DefinitionKind, Edit, Key};
+use crate::model::execution::Execution;
 use crate::model::job::{Job, JobSpec};
 use crate::model::teams::{Team, Teams};
+use crate::model::workflow_run::WorkflowRun;
 use crate::state::State;
 use crate::state::level::Level;
 
@@ -44,6 +46,15 @@ impl State {
     /// Returns whether a job runs without the rights of its node.
     pub fn is_confined(&self, spec: &JobSpec) -> bool {
         spec.rules().confined || self.teams().of_job(&spec.name).is_some()
+    }
+
+    /// Returns whether a step stays confined, whatever its job is now: its run was confined, and
+    /// has other steps than those with which the job was given the rights of its node.
+    pub(crate) fn stays_confined(&self, step: &Execution) -> bool {
+        let run = step.course.step.as_ref().and_then(|it| self.open_execution(it.run));
+        let round =
+            run.filter(|it| it.course.is_confined).and_then(|it| it.course.workflow.as_ref());
+        round.zip(self.job(&step.job)).is_some_and(|(round, job)| has_old_steps(round, job))
     }
 
     /// Returns the jobs that run with the rights of their nodes although a restricted role may have
@@ -152,4 +163,10 @@ pub(crate) fn returns_child(earlier: &[Edit], edit: &Edit) -> bool {
     }
     let parents = regained_parents(old, new);
     edit.progress.is_none() && !parents.is_empty() && parents.iter().all(is_back)
+}
+
+/// Returns whether a round has other steps than its job, or other options for them.
+pub(in crate::state) fn has_old_steps(round: &WorkflowRun, job: &Job) -> bool {
+    let (steps, inherited, _) = job.steps();
+    (&round.definition, &round.inherited) != (&steps, &inherited)
 }

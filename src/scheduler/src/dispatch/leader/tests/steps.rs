@@ -4,6 +4,7 @@ mod backfills;
 mod bad_days;
 mod doubt;
 mod edits;
+mod later_changes;
 mod links;
 mod missing_work;
 mod repeats;

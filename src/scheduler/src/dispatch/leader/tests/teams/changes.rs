@@ -168,3 +168,18 @@ fn undo_of_renames_ends_the_pause_that_their_change_has_set() {
         assert_eq!(bench.state.pauses().open().count(), 0, "{names:?}");
     }
 }
+
+#[test]
+fn undo_of_a_deletion_does_not_run_a_job_with_after_again() {
+    for has_come in [true, false] {
+        let mut bench = two_teams();
+        let at = Wall::from_secs(bench.now.wall.as_secs() + 30);
+        let job = saved("web-a", json!({ "schedule": format!("@after {at} <PT2H") }));
+        save(&mut bench, "admin", vec![job]).unwrap();
+        bench.pass(if has_come { MINUTE } else { Duration::ZERO });
+        let changes = save(&mut bench, "admin", vec![deleted("web-a")]).unwrap();
+        bench.pass(MINUTE);
+        undo(&mut bench, "admin", changes);
+        assert_eq!(bench.state.job(&name("web-a")).unwrap().next.is_none(), has_come);
+    }
+}

@@ -1,0 +1,213 @@
+//! Changes of jobs neither repeat finished work nor give old steps more rights.
+
+use super::links::call;
+use super::missing_work::{COMMANDS, NIGHT, decision};
+use super::reruns::{HOUR, child, daily, night};
+use super::*;
+use crate::dispatch::missing_work::{HiddenChildren, Past, Terms};
+use crate::dispatch::repeats::Version;
+use crate::model::access::{AccessChange, Rank, Role};
+use crate::model::definitions::Edit;
+use crate::model::job::JobSpec;
+use crate::model::teams::Team;
+use crate::model::workflow_run::RepeatFrom;
+use crate::planning::plan::edits::with_timings;
+use crate::state::parts::Part;
+
+impl Cluster {
+    fn edit_job(&mut self, job: &str, edit: impl FnOnce(&mut JobSpec)) -> Applied {
+        let old = Arc::clone(&self.bench.state.job(&job_name(job)).unwrap().spec);
+        let mut new = JobSpec::clone(&old);
+        edit(&mut new);
+        let edits = [Edit::new(old.into(), Arc::new(new).into())];
+        let timed = with_timings(&self.bench.state, &edits, self.bench.now.wall).unwrap();
+        self.apply(Command::Transaction(Part::new(0, 1, timed)))
+    }
+
+    fn rename(&mut self, from: &str, to: &str) -> Applied {
+        self.edit_job(from, |it| it.name = job_name(to))
+    }
+}
+
+/// Returns a workflow for 13:00 that pays, and then sends an email.
+fn payer(name: &str) -> Value {
+    let mut job = daily(name, 13);
+    job["steps"] = json!([{ "name": "pay" }, { "name": "mail", "parents": ["pay"] }]);
+    job
+}
+
+/// Returns a cluster in which the email has failed, and the job `child` has succeeded after that.
+fn with_finished_child() -> Cluster {
+    let mut last = child("child", &["between"]);
+    last["run_on"] = json!("completion");
+    let mut cluster = night(&[payer("job"), child("between", &["job"]), last]);
+    cluster.succeed("pay");
+    cluster.fail("mail");
+    cluster.succeed("child");
+    cluster
+}
+
+#[test]
+fn called_run_without_a_record_needs_consent_to_begin_anew() {
+    for is_deleted in [false, true] {
+        let (mut job, mut inner) = (daily("job", 13), payer("inner"));
+        (job["steps"], inner["schedule"]) = (json!([call("inner")]), json!("@manually"));
+        let (mut cluster, name) = (night(&[job, inner.clone()]), job_name("inner"));
+        cluster.succeed("pay");
+        cluster.fail("mail");
+        cluster.apply(match is_deleted {
+            true => Command::DeleteJob { name },
+            false => Command::ForgetRuns { name },
+        });
+        cluster.put(inner);
+        cluster.repair("run --for", time(NIGHT), true).unwrap();
+        assert_eq!(cluster.active(), "");
+        let terms = Terms::new(false).with_repeats(true);
+        cluster.repair_with("run --for", time(NIGHT), &terms).unwrap();
+        assert_eq!(cluster.active(), "pay");
+    }
+}
+
+#[test]
+fn finished_child_that_is_renamed_during_a_rerun_does_not_follow() {
+    for (command, is_late) in COMMANDS[1..].iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut cluster = with_finished_child();
+        cluster.repair(command, time(NIGHT), false).unwrap();
+        if is_late {
+            cluster.succeed("mail");
+        }
+        assert!(matches!(cluster.rename("child", "report"), Applied::Saved(_)));
+        let ran = cluster.finish(|_| Outcome::Succeeded);
+        assert_eq!(ran, ["between", "mail"][..if is_late { 1 } else { 2 }], "{command}");
+    }
+}
+
+#[test]
+fn child_that_is_marked_during_a_rerun_does_not_follow() {
+    for command in COMMANDS {
+        let mut cluster = night(&[payer("job"), child("child", &["job"])]);
+        cluster.fail("pay");
+        let mark = cluster.mark_of("child").unwrap();
+        cluster.repair(command, time(NIGHT), false).unwrap();
+        cluster.command(mark).unwrap();
+        assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["mail", "pay"], "{command}");
+    }
+}
+
+#[test]
+fn rerun_by_a_restricted_role_spares_the_finished_children_that_it_cannot_see() {
+    let (mut cluster, at) = (with_finished_child(), time(NIGHT));
+    let role = Role { jobs: vec!["job".to_owned()], ..Role::whole(Rank::Operator) };
+    let (whole, job) = (&cluster.bench.state, cluster.job());
+    let page = |(job, select)| cluster.store.page(&Query { job, open: Vec::new(), select });
+    let mut past = Past::new(&whole.seen_by(&role), &job, (at, at)).with_children(&role);
+    past.hidden = HiddenChildren::new(whole, &role, &job.spec.name, past.period);
+    while let Some(query) = past.hidden.next_query() {
+        past.hidden.read(&page(query).unwrap());
+    }
+    while let Some(query) = past.next_query() {
+        past.read(page(query).unwrap());
+    }
+    let mut runs = cluster.missing(|_| ()).command.parts.remove(0).1;
+    past.hidden.spare_in(&mut runs);
+    let record = &runs[&at].round.as_ref().unwrap().0;
+    assert!(record.course.request.as_ref().unwrap().spared.contains(&job_name("child")));
+    let work = past.of_time(at, &Values::new(), &Terms::new(false)).unwrap().unwrap();
+    cluster.ask_for(&json!({}), Some(Arc::new(work.rest)));
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["between", "mail"]);
+}
+
+#[test]
+fn failed_night_from_before_the_creation_of_its_job_can_be_marked_once() {
+    let mut cluster = night(&[daily("job", 14), child("child", &["job"])]);
+    let at = time("2026-12-20T14:00:00Z");
+    let mark = |it: &Cluster| decision().about_doubt(&it.past((at, at)), at);
+    assert!(mark(&cluster).is_none());
+    cluster.ask(&json!({ "for": "2026-12-20" }));
+    assert!(mark(&cluster).is_none());
+    cluster.fail("job");
+    cluster.command(RunCommand::MarkDone(mark(&cluster).unwrap().unwrap())).unwrap();
+    assert_eq!(cluster.active(), "child");
+    assert!(mark(&cluster).is_none());
+}
+
+#[test]
+fn edit_does_not_run_a_job_with_after_again() {
+    let edits: [fn(&mut JobSpec); 3] = [
+        |it| it.timezone = "Europe/Vienna".to_owned().into(),
+        |it| it.schedule = format!("@after {NIGHT} <PT3H"),
+        |it| it.schedule = format!("@after {NIGHT} <PT2H; @yearly"),
+    ];
+    for first in [format!("@after {NIGHT} <PT2H"), format!("@at {NIGHT}")] {
+        let mut cluster = night(&[json!({ "schedule": first, "tags": { "dc": "1:1" } })]);
+        // The first edit meets an active run.
+        for (at, edit) in edits.into_iter().enumerate() {
+            assert!(matches!(cluster.edit_job("job", edit), Applied::Saved(_)));
+            cluster.pass(MINUTE);
+            assert_eq!(cluster.finish(|_| Outcome::Succeeded).len(), usize::from(at == 0));
+        }
+        let other = format!("@after {} <PT2H", time(NIGHT) - HOUR);
+        cluster.edit_job("job", |it| it.schedule = other);
+        cluster.pass(MINUTE);
+        assert_eq!(cluster.active(), "job", "another time is other work");
+    }
+}
+
+#[test]
+fn old_steps_stay_confined_after_their_job_has_got_other_steps_and_more_rights() {
+    let job = |is_confined: bool, command: &str| {
+        let mut job = payer("job");
+        job["steps"][1]["executor_config"] = json!({ "command": command });
+        job["confined"] = json!(is_confined);
+        job
+    };
+    let is_confined = |it: &Cluster| it.order("mail").0.confinement.is_some();
+    let mut cluster = Cluster::new(job(true, "old"));
+    let run = cluster.run();
+    cluster.put(job(false, "new"));
+    cluster.succeed("pay");
+    for version in [Version::Original, Version::Current] {
+        assert!(is_confined(&cluster));
+        cluster.fail("mail");
+        cluster.repeat(run, RepeatFrom::Failures, Some(version));
+    }
+    assert!(!is_confined(&cluster));
+}
+
+#[test]
+fn old_confined_step_cannot_call_a_job_with_more_rights() {
+    let mut step = call("inner");
+    step["parents"] = json!(["first"]);
+    let mut cluster =
+        Cluster::new(json!({ "confined": true, "steps": [{ "name": "first" }, step] }));
+    cluster.put(json!({ "name": "inner" }));
+    let run = cluster.run();
+    cluster.put(json!({ "steps": [{ "name": "first" }] }));
+    cluster.succeed("first");
+    assert!(cluster.row(run).reason.contains("no job inner that this job may run"));
+}
+
+#[test]
+fn job_moves_to_another_team_only_without_an_active_run_with_steps() {
+    let mut cluster = Cluster::new(payer("job"));
+    let team = Some(Arc::new(changed!(Team::default(), prefixes = vec!["data-".to_owned()])));
+    cluster.apply(Command::Access(AccessChange::SetTeam { name: "data".to_owned(), team }));
+    cluster.run();
+    assert_eq!(cluster.rename("job", "data-a"), Applied::Rejected(Reject::RunIsActive));
+    assert!(matches!(cluster.rename("job", "other"), Applied::Saved(_)));
+    cluster.succeed("pay mail");
+    assert!(matches!(cluster.rename("other", "data-a"), Applied::Saved(_)));
+}
+
+#[test]
+fn step_that_waits_for_an_ephemeral_job_gets_a_warning() {
+    let wait = json!({ "name": "wait", "executor": "wait", "executor_config": { "job": "load" } });
+    let mut cluster = Cluster::new(json!({ "steps": [wait] }));
+    let warns = |it: &Cluster| {
+        it.bench.state.link_warnings(&it.job().spec).concat().contains("is ephemeral")
+    };
+    cluster.put(json!({ "name": "load", "ephemeral": true }));
+    assert!(warns(&cluster));
+    cluster.put(child("child", &["load"]));
+    assert!(!warns(&cluster), "a job with children is not deleted");
+}

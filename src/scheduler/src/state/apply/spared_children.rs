@@ -1,0 +1,110 @@
+//! Keeps the lists of spared jobs current while a rerun is under way.
+//!
+//! A plan lists the jobs that have done work for its time, and so do not follow it. The list goes
+//! from the planned run to its executions, and with their ends through the joins.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::turn::Turn;
+use crate::id::JobName;
+use crate::model::backfill::Backfill;
+use crate::model::execution::Execution;
+use crate::model::lineage::Rename;
+use crate::model::rerun::PlannedRuns;
+use crate::state::State;
+use crate::state::level::Level;
+use crate::time::Wall;
+
+/// A change of the jobs that the runs for a time spare.
+type SparedEdit<'a> = &'a dyn Fn(Wall, &mut Vec<JobName>);
+
+impl State {
+    /// Keeps a job from following the reruns for a time that are under way.
+    pub(super) fn spare(&mut self, turn: &mut Turn, job: &JobName, marked: Wall) {
+        self.edit_spared(turn, job, &|time, spared| {
+            if time == marked && !spared.contains(job) {
+                spared.push(job.clone());
+            }
+        });
+    }
+
+    /// Renames a job in the reruns that spare it. The graph still has its old name.
+    pub(super) fn rename_spared(&mut self, turn: &mut Turn, rename: Rename<'_>) {
+        self.edit_spared(turn, rename.from, &|_, spared| {
+            spared.iter_mut().for_each(|it| rename.name(it));
+        });
+    }
+
+    /// Changes the lists of all reruns that can still reach `job`.
+    fn edit_spared(&mut self, turn: &mut Turn, job: &JobName, edit: SparedEdit<'_>) {
+        if self.level < Level::SPARED_CHILDREN {
+            return;
+        }
+        let (mut next, mut seen) = (vec![job.clone()], BTreeSet::new());
+        while let Some(name) = next.pop() {
+            let parents = self.catalog.parents_of(&name).iter();
+            next.extend(parents.filter(|it| seen.insert((*it).clone())).cloned());
+            if self.flows.joins().contains_key(&name) {
+                self.flows.edit_join(&name, |join| join.edit_spared(edit));
+            }
+            if name == *job {
+                continue;
+            }
+            self.rewrite_executions(turn, &name, |it| edit_execution(it, edit));
+            if let Some(backfill) = self.backfill_of(&name).filter(|it| it.is_busy()) {
+                let mut backfill = Backfill::clone(backfill);
+                Self::edit_planned_spared(&mut backfill.plan.rests, edit);
+                if let Some(part) = &mut backfill.rerun {
+                    Self::edit_planned_spared(&mut part.runs, edit);
+                }
+                self.flows.store_backfill(Arc::new(backfill));
+            }
+        }
+    }
+
+    /// Changes the lists of planned runs. A round takes its list from the record that it continues.
+    pub(crate) fn edit_planned_spared(runs: &mut Arc<PlannedRuns>, edit: SparedEdit<'_>) {
+        let changed = runs.iter().filter_map(|(time, run)| {
+            let of_round = run.round.as_ref().and_then(|it| it.0.course.request.as_deref());
+            Some((*time, edited(&of_round.unwrap_or(&run.request).spared, *time, edit)?))
+        });
+        for (time, spared) in Vec::from_iter(changed) {
+            let Some(run) = Arc::make_mut(runs).get_mut(&time).map(Arc::make_mut) else { continue };
+            let request = match &mut run.round {
+                Some((record, _)) => {
+                    Arc::make_mut(Arc::make_mut(record).course.request.get_or_insert_default())
+                }
+                None => &mut run.request,
+            };
+            request.spared = spared;
+        }
+    }
+}
+
+/// Returns the new list, if the edit changes it.
+fn edited(spared: &[JobName], time: Wall, edit: SparedEdit<'_>) -> Option<Vec<JobName>> {
+    let mut new = spared.to_vec();
+    edit(time, &mut new);
+    (new != spared).then_some(new)
+}
+
+/// Changes the lists of an execution of a rerun, and returns whether it has.
+fn edit_execution(execution: &mut Execution, edit: SparedEdit<'_>) -> bool {
+    let is_rerun = execution.is_rerun() || execution.purpose().is_rerun();
+    if !is_rerun || execution.course.step.is_some() {
+        return false;
+    }
+    let (time, mut is_changed) = (execution.time(), false);
+    if let Some(request) = &mut execution.course.request
+        && let Some(spared) = edited(&request.spared, time, edit)
+    {
+        (Arc::make_mut(request).spared, is_changed) = (spared, true);
+    }
+    if let Some(lineage) = &mut execution.course.lineage
+        && let Some(spared) = edited(&lineage.spared, time, edit)
+    {
+        (Arc::make_mut(lineage).spared, is_changed) = (spared, true);
+    }
+    is_changed
+}
