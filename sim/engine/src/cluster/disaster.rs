@@ -262,7 +262,7 @@ impl Sim {
         let (data, machine) = (&disaster.data, &self.machines[server]);
         let times = reports::undecided_times(data, disaster.lost_at);
         let is_complete = machine.host.as_ref().is_some_and(|it| it.archive.is_idle())
-            && self.options.history == Default::default();
+            && [self.options.history, machine.history] == [Default::default(); 2];
         let last = disaster.ending.as_ref().and_then(|it| it.states.values().next());
         for (name, time) in
             times.iter().filter(|it| !disaster.caught_up.contains(&it.1)).take(REPORTS_MAX)

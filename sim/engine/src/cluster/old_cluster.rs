@@ -20,6 +20,7 @@ use cronclave_scheduler::state::admission::{AdmissionView, Hold};
 use super::machine::host_name;
 use super::{Event, Sim};
 use crate::check::cluster::leases::has_clock_unfit_for;
+use crate::check::exemptions::Exemption;
 use crate::plan::RECOVERY;
 use crate::random::RandomStream;
 
@@ -137,7 +138,10 @@ impl Sim {
                 && state.level() >= Level::OLD_CLUSTER;
             left.job == *job && (is_leased || is_taken_along)
         };
-        if let Some((&(on, old), _)) = self.old_cluster.left.iter().find(collides) {
+        let is_forced = || state.open_execution(id).is_some_and(|it| it.course.is_forced);
+        if let Some((&(on, old), _)) = self.old_cluster.left.iter().find(collides)
+            && !Exemption::Forced.allows(is_forced())
+        {
             let on = host_name(on);
             self.violated(RECOVERY, &format!("{id} starts {job} beside the old {old} on {on}"));
         }
