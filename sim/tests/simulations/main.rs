@@ -8,6 +8,8 @@ mod determinism;
 mod exemptions;
 mod guard;
 #[cfg(feature = "sim")]
+mod impossible;
+#[cfg(feature = "sim")]
 mod lattice;
 #[cfg(feature = "sim")]
 mod long;
