@@ -67,6 +67,8 @@ fn aims_hit_the_job_and_the_victim_that_they_name() {
 
 #[test]
 fn aims_reach_the_harsh_faults_of_disks() {
+    // On an agent, because the grants of a leader to itself cross no link.
+    let job = r#"{"schedule":"@every 2s","sleep":9,"lease":"12s","tags":{"pool":"agents:1"}}"#;
     for (aim, situation) in [
         ("ordered 0 late-space 2", "sync found the disk full"),
         ("ordered 0 evict 2", "sync failed"),
@@ -76,7 +78,7 @@ fn aims_reach_the_harsh_faults_of_disks() {
             r#"plan 1
             clients 0
             trials 0
-            t=2 ask n1 save job-0 {{"schedule":"@every 2s","sleep":9,"lease":"12s"}}
+            t=2 ask n1 save job-0 {job}
             t=2 aim {aim} within=6
             t=13 expect situation {situation}
             t=13 end"#
