@@ -397,3 +397,13 @@ fn step_fails_if_it_names_a_variable_that_is_too_long() {
     }
     assert!(cluster.row(run).reason.contains("too many for the variable CRONCLAVE_IN_N"));
 }
+
+#[test]
+fn time_with_a_fraction_never_means_the_next_second() {
+    let cluster = Cluster::new(json!({ "schedule": "* * * * * *" }));
+    let (state, job, now) = (&cluster.bench.state, cluster.job(), cluster.bench.now.wall);
+    let meant = |text: &str| meant_by(state, &job, text, now);
+    assert_eq!(meant("2026-12-01T02:00:17Z"), Ok(time("2026-12-01T02:00:17Z")));
+    let error = meant("2026-12-01T02:00:17.030637Z").unwrap_err();
+    assert!(error.contains("is not scheduled for"), "{error}");
+}
