@@ -104,6 +104,8 @@ exemptions! {
     NoticeRepeated in "internals/guarantees":
         "It is sent twice only after a change of the leader or the rule, or if the receiver's \
          answer is lost",
+    CallerCancelled in "guides/notifications":
+        "It is also reported if the workflow was cancelled, which may then send nothing.",
     NoticeDropped in "guides/notifications":
         "dropped after a day or when its queue is full.",
     SecretOfOtherTeam in "guides/teams":

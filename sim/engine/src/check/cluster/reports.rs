@@ -164,7 +164,8 @@ impl Reports {
                 });
             }
         } else if let Answer::Reply(Reply::Status(status)) = answer {
-            let own = view.processes(via).iter().filter(|it| it.is_own).count();
+            // A node also counts the processes of its last start that it cannot end.
+            let own = view.processes(via).iter().filter(|it| it.is_own || it.is_watched).count();
             self.statuses.insert(via, (NodeStatus::clone(status), own));
         } else if let Answer::Reply(Reply::Members(members)) = answer {
             self.members.insert(via, members.clone());

@@ -29,7 +29,9 @@ use super::open_alerts::OpenAlerts;
 use super::stopped_jobs;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
-use crate::check::exemptions::Exemption::{NoticeDropped, NoticeRepeated, OlderLevel};
+use crate::check::exemptions::Exemption::{
+    CallerCancelled, NoticeDropped, NoticeRepeated, OlderLevel,
+};
 use crate::check::model::state::Model;
 use crate::check::observations::Receipt;
 use crate::check::terms::{has_label, reaches};
@@ -228,7 +230,9 @@ impl Notifications {
                 let is_twice = failures
                     .iter()
                     .any(|it| it.execution == caller.run && it.reason.contains(&cause));
-                self.count.check(judge, !is_twice, || {
+                let is_cancelled =
+                    after.find(caller.run).is_some_and(|it| it.course.cancelled.is_some());
+                self.count.check(judge, !is_twice || CallerCancelled.allows(is_cancelled), || {
                     format!("{name} reports {} and also its caller {}", called.id, caller.run)
                 });
             }
