@@ -50,6 +50,17 @@ impl Account {
         self.runs.push(run);
     }
 
+    /// Takes the values with which the work has begun, after the regular run was skipped. The runs
+    /// that have counted so far still do.
+    pub(super) fn adopt_params(&mut self, params: &Values) {
+        for at in 0..self.runs.len() {
+            if self.difference(&self.runs[at]).is_none() {
+                self.runs[at].params = Values::new();
+            }
+        }
+        self.params.clone_from(params);
+    }
+
     /// Returns the verdict. [`Verdict::OnTime`] stands for any success of the regular run: each
     /// report chooses which delay it calls late.
     pub fn verdict(&self) -> Verdict {

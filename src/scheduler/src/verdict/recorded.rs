@@ -139,6 +139,18 @@ impl Accounts {
             account.may_lack_reruns |= self.may_outlive_reruns(run);
             account.add(RunResults { is_regular: run.is_regular_for(time), ..run.results.clone() });
         }
+        if account.regular().is_some_and(|run| !run.has_run) {
+            // No client gives values to a run that follows its parents: it has the defaults.
+            let is_following = |run: &RecordedRun| {
+                run.records[0].trigger == Trigger::Parent && !run.results.follows_variant
+            };
+            let begun = self.runs_for(time).into_iter().filter(|run| run.results.has_run);
+            let mut counted =
+                begun.filter(|run| is_following(run) || account.difference(&run.results).is_none());
+            if let Some(first) = counted.next().filter(|run| is_following(run)) {
+                account.adopt_params(&first.results.params);
+            }
+        }
         account
     }
 

@@ -367,3 +367,24 @@ fn failed_night_without_steps_keeps_its_parameters_after_a_new_default() {
         assert!(left.unwrap().is_none(), "{command}");
     }
 }
+
+#[test]
+fn skipped_child_that_follows_a_repair_counts_after_a_new_default() {
+    for is_marked in [true, false] {
+        let mut load = child("load", &["job"]);
+        load["params"] = json!({ "mode": "old" });
+        let mut cluster = night(&[daily("job", 13), load.clone()]);
+        cluster.fail("job");
+        load["params"] = json!({ "mode": "new" });
+        cluster.put(load);
+        if is_marked {
+            let mark = cluster.mark_of("job").unwrap();
+            cluster.command(mark).unwrap();
+        } else {
+            cluster.repair("run --for", time(NIGHT), false).unwrap();
+            cluster.succeed("job");
+        }
+        cluster.succeed("load");
+        cluster.assert_repaired();
+    }
+}
