@@ -382,7 +382,9 @@ impl Case<'_> {
         {
             let loses = run.iter().enumerate().any(|(at, (step, it))| {
                 let mut good = it.parts.iter().filter(|it| it.status == StepStatus::Succeeded);
+                // A later version of the step may no longer declare the results of its items.
                 step.may_fail
+                    && !step.results.is_empty()
                     && it.status == StepStatus::Failed
                     && good.any(|it| it.results.iter().any(|it| !it.1.is_empty()))
                     && run.results_of(at).is_empty()
