@@ -136,7 +136,10 @@ impl Sim {
         };
         (disaster.ending, disaster.lost_at) = (Some(self.ending()), self.wall());
         let has_history = !self.has_only_backup();
-        disaster.old_work = self.checkers.take_old_work(disaster.data.clone(), has_history);
+        // A time whose records the limits of the history have deleted runs without consent.
+        let keeps_all = self.machines.iter().all(|it| it.history == Default::default());
+        let old_work = self.checkers.take_old_work(disaster.data.clone(), has_history);
+        disaster.old_work = old_work.filter(|_| keeps_all);
         std::mem::swap(&mut self.checkers, &mut disaster.other_checkers);
         (self.disaster, self.is_watched, self.is_over) = (Some(disaster), false, false);
         let lead_up = self.begin_last_runs();
