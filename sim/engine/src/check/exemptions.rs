@@ -153,6 +153,8 @@ exemptions! {
     SnapshotRetried in "guides/recovery":
         "If it had no room for a snapshot that it was sent, that snapshot is sent again within \
          ten seconds.",
+    TimeForgotten in "guides/rerun":
+        "Times without a record run, unless they",
     ParametersForgotten in "guides/rerun":
         "If the history has deleted the regular run, the parameters get their present defaults.",
     WrongClocks in "internals/guarantees":

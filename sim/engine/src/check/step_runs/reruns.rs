@@ -163,7 +163,16 @@ impl Reruns {
                 && have_same_params(it, execution)
                 && is_same_work
         };
-        if let Some(done) = earlier.iter().find(has_done_it) {
+        // A backfill begins a time anew whose records are gone, and a rerun continues that run.
+        let is_forgotten = |done: &Execution| {
+            let begins_anew = |it: &Arc<Execution>| {
+                let request = it.course.request.as_ref().filter(|_| it.id > done.id);
+                request.is_some_and(|it| it.is_by_present_schedule && it.nodes.is_empty())
+            };
+            Exemption::TimeForgotten
+                .allows(history != Limits::default() && earlier.iter().any(begins_anew))
+        };
+        if let Some(done) = earlier.iter().filter(has_done_it).find(|it| !is_forgotten(it)) {
             return Some(format!("repeats the work that {} has done for {time}", done.id));
         }
         let regular = earlier
