@@ -469,7 +469,9 @@ impl Sim {
         let conn = packet.conn();
         let mut inputs = host.links.on_packet(now, from, packet);
         for input in &mut inputs {
-            if let Input::Datagram { from: addr, .. } = input {
+            if let Input::Datagram { from: addr, .. } | Input::Connected { remote: addr, .. } =
+                input
+            {
                 addr.set_ip(self.actual_ip(from));
             }
             if let Input::Connected { identity, .. } = input {
