@@ -188,9 +188,11 @@ fn a_removal_survives_if_a_cut_takes_back_an_acknowledgement_and_the_leader_has_
 }
 
 #[test]
-#[should_panic(expected = "the search is incomplete")]
 fn a_search_that_reaches_its_limit_fails() {
-    check_up_to(100, "a limit", TWO_ELECTIONS_AND_CUTS, &[]);
+    let bounds = Bounds { seals_terms: true, ..TWO_ELECTIONS_AND_CUTS };
+    let search = || check_up_to(100, "a limit", bounds, &[]);
+    let panic = std::panic::catch_unwind(search).unwrap_err();
+    assert!(panic.downcast_ref::<String>().unwrap().starts_with("the search is incomplete"));
 }
 
 mod finds {
