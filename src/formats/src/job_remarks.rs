@@ -72,6 +72,8 @@ fn collect(
         // A reference such as `${param:day}` is named in full, or by its last part.
         let mut references = text.split("${").skip(1).filter_map(|it| it.split(['}', '|']).next());
         quoted.clone().any(|it| it == text)
+            // The error of a time zone has Dkron's words, which name the schedule.
+            || remark.contains(&format!("bad location {text}: "))
             || references.any(|reference| {
                 (reference.contains(':') && remark.contains(reference))
                     || quoted.clone().any(|it| reference.split([':', '.']).any(|part| part == it))
