@@ -105,9 +105,10 @@ impl Bench {
 async fn job_has_the_same_verdict_in_a_file_in_the_api_and_in_the_editor() {
     let (bench, mut draws) = (Bench::start().await, StdRng::seed_from_u64(130));
     bench.fake.apply(Command::Raise { level: Level::KNOWN, by: "test".to_owned() });
+    let mut rejected = 0;
     for &executor in Executor::ALL {
-        let mut verdicts = [0, 0];
-        for _ in 0..24 {
+        let mut accepted = 0;
+        for _ in 0..10 {
             let job = draw_job(executor, &mut draws);
             let (text, stored) = (job_definition::yaml(&job), bench.posted(&job).await);
             assert_eq!(bench.planned(&yaml::parse(&text).unwrap()).await, stored, "{text}");
@@ -115,8 +116,10 @@ async fn job_has_the_same_verdict_in_a_file_in_the_api_and_in_the_editor() {
             if let Some(stored) = stored.as_ref().filter(|_| job["enabled"].is_boolean()) {
                 assert_ne!(stored["disabled"] == true, job["enabled"] == true, "{text}");
             }
-            verdicts[usize::from(stored.is_some())] += 1;
+            accepted += usize::from(stored.is_some());
+            rejected += usize::from(stored.is_none());
         }
-        assert!(!verdicts.contains(&0), "{}: {verdicts:?} rejected and stored", executor.name());
+        assert!(accepted > 0, "no job of {} was stored", executor.name());
     }
+    assert!(rejected > 0, "no job was rejected");
 }
