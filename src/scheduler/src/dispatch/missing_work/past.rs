@@ -185,12 +185,15 @@ impl Past {
 
     pub(crate) fn whole_of(&self, time: &TimeRecords, terms: &Terms) -> Result<Work, RepeatError> {
         let work = Work::whole(&self.state, &self.job, time, terms).complete()?;
+        // The history can be newer than the state.
+        let is_pending = time.account.verdict() == Verdict::Pending;
         let time = time.account.time;
         self.check_lost_children(time, terms)?;
         // An active run can lose its work after this check.
         let followers = self.followed.get(&time).into_iter().flat_map(BTreeMap::keys);
         let mut jobs = followers.filter_map(|it| self.state.job(it)).map(|it| &**it);
-        let is_active = self.state.is_at_work(&self.job, time)
+        let is_active = is_pending
+            || self.state.is_at_work(&self.job, time)
             || self.is_late(time)
             || jobs.any(|job| self.state.is_at_work(job, time));
         if is_active && !terms.includes_lost { Err(RepeatError::Active) } else { Ok(work) }
