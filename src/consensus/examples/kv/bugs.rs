@@ -20,12 +20,12 @@ thread_local! {
     static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
 }
 
-pub(crate) fn is_planted(bug: Bug) -> bool {
+pub(crate) fn is_on(bug: Bug) -> bool {
     PLANTED.get() == Some(bug)
 }
 
 pub(crate) fn read_mode() -> ReadMode {
-    if is_planted(Bug::StaleRead) { ReadMode::Leader } else { ReadMode::ReadIndex }
+    if is_on(Bug::StaleRead) { ReadMode::Leader } else { ReadMode::ReadIndex }
 }
 
 /// Returns clients that repeat a request only after they have learned that it has failed.

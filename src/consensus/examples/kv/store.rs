@@ -62,7 +62,7 @@ impl Machine for Store {
             return Reply::Ignored;
         };
         #[cfg(test)]
-        if crate::bugs::is_planted(crate::bugs::Bug::RetryAppliedTwice) {
+        if crate::bugs::is_on(crate::bugs::Bug::RetryAppliedTwice) {
             self.sessions.retain(|client, last| (*client, last.seq) != (id.client, id.seq));
         }
         match self.sessions.get(&id.client) {

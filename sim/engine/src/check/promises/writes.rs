@@ -6,6 +6,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 mod incidents;
+mod revisions;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -707,13 +708,7 @@ impl<'a> Promise<'a> {
         self.may_refuse(PartsDropped, true);
         self.may_refuse(TooManyParts, self.state.staged_parts() > 0);
         for (at, edit) in edits.iter().enumerate() {
-            // A text is saved only at the revision that its client saw. New zone rules change that.
-            let is_revised = edit.before.job().zip(edit.revision).is_some_and(|(spec, seen)| {
-                let retimed = self.state.after_pass_of(|| std::iter::once(&spec.name));
-                let job = retimed.as_ref().unwrap_or(self.state).job(&spec.name);
-                job.is_some_and(|it| it.revision > seen)
-            });
-            if is_revised || self.state.item(&edit.before.definition) != edit.before {
+            if self.is_outdated(edit) {
                 self.refusals.push((Changed, at == 0));
             }
             let possible: &[Reject] = match (&edit.after.definition, edit.renames()) {

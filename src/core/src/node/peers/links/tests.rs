@@ -411,7 +411,7 @@ fn new_node_that_answers_at_the_address_of_its_namesake_ends_the_half_open_sessi
         (wiped.clone(), true, true),
         (wiped.clone(), false, false),
         (Hello { peer_addr: "other:6868".to_owned(), ..wiped.clone() }, true, false),
-        (Hello { cluster: Some(ClusterId(8)), ..wiped.clone() }, true, false),
+        (Hello { cluster: Some(ClusterId(8)), ..wiped }, true, false),
     ] {
         let (now, mut events) = (Mono::from_micros(1), Vec::new());
         let mut links = Links::new(hello("b", 1, 9), BTreeMap::new(), 1);
