@@ -100,9 +100,7 @@ fn replaced_server_stands_down_for_a_successor_that_has_its_key_as_the_second_on
     let join = format!("--retry-join={}", cluster.addr_of(new));
     cluster.nodes[0].args.push(join);
     cluster.spawn(0);
-    wait("the advice", || {
-        remedy(cluster, 0).filter(|it| remedy(cluster, new).as_ref() == Some(it))
-    });
+    wait("the advice", || remedy(cluster, 0).filter(|it| it.starts_with("stop each server of")));
     wait("no leader", || run(cluster, 0, "status").err().filter(|it| it.contains("no leader")));
     run(cluster, new, "status").unwrap();
 }

@@ -208,7 +208,8 @@ fn whole_run_needs_consent_for_the_lost_work_of_a_run_with_other_values() {
 #[test]
 fn work_that_is_lost_beside_a_newer_run_needs_consent() {
     for overlaps in [false, true] {
-        let mut cluster = night(&[with_steps(json!([{ "name": "pay" }]))]);
+        let mut cluster = night(&[with_steps(json!([{ "name": "pay" }, { "name": "mail" }]))]);
+        cluster.succeed("mail");
         let execution = cluster.running.remove(0).0.execution;
         let lose = |cluster: &mut Cluster| {
             let result = RunResult::new(Outcome::Lost, String::new());
@@ -223,6 +224,8 @@ fn work_that_is_lost_beside_a_newer_run_needs_consent() {
         if overlaps {
             lose(&mut cluster);
         }
+        // With finished work, the newer run is the one that a rerun continues.
+        cluster.succeed("mail");
         cluster.fail("pay");
         assert_eq!(accepts_whole(&cluster), [!overlaps, true]);
     }
