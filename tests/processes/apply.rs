@@ -233,6 +233,47 @@ fn export_brings_the_comments_of_a_colleague_into_existing_files() {
 }
 
 #[test]
+fn export_keeps_the_comments_of_jobs_in_a_file_that_loses_its_anchors() {
+    let it = Repository::new();
+    let file = "x-usual: &usual { retries: 1 }\njobs:\n  - name: a # Ask Ada\n    \
+                schedule: '@yearly'\n    command: ls\n  - <<: *usual\n    name: b\n    \
+                schedule: '@yearly'\n    command: ls\n";
+    it.write("c/all.yaml", file);
+    it.run("cronclave apply c --owner git", 0, &["2 entries saved"]);
+    it.write("new/all.yaml", &file.replace("<<: *usual\n    ", ""));
+    it.run("cronclave apply new --owner git && cronclave export c --owner git", 0, &["1 file"]);
+    it.run("cronclave apply c --owner git --dry-run", 0, &[]);
+}
+
+#[test]
+fn job_gets_no_line_of_a_document_that_is_commented_out() {
+    let it = Repository::new();
+    it.write("a.yaml", &format!("{}---\n# name: hr\n# command: pay bonus\n", job("a", "")));
+    it.write("b.yaml", &format!("# name: hr\n# command: pay bonus\n---\n{}", job("b", "")));
+    it.write("c.yaml", &format!("---\n# Ours\n{}", job("c", "")));
+    it.run("cronclave apply a.yaml b.yaml c.yaml && cronclave export out", 0, &[]);
+    assert!(!it.run("cat out/jobs/*", 0, &["# Ours"]).contains("bonus"));
+}
+
+#[test]
+fn values_without_effect_are_refused_or_named() {
+    let it = Repository::new();
+    let http = "schedule: '@yearly'\nexecutor: http\nexecutor_config: { url: 'http://a' }\n";
+    it.write("a.yaml", &format!("name: a\nnodes:\n{http}"));
+    it.run("cronclave apply a.yaml", 1, &["nodes must be a number from 1"]);
+    it.write("a.yaml", &format!("name: a\nid: a\npaused: true\nat_once: 0\n{http}"));
+    it.run("cronclave apply a.yaml", 0, &["paused is ignored beside id", "at_once is 0"]);
+    it.write("b.yaml", &job("b", "env: [{ key: A }, { key: B, value: 1 }]\n"));
+    let shown = it.run("cronclave apply b.yaml && cronclave job show b --json", 0, &["B=1"]);
+    assert!(!shown.contains("key=A"), "{shown}");
+    it.run(
+        "cronclave job create c --schedule @yearly --user '' -- ls; true",
+        0,
+        &["--user is empty"],
+    );
+}
+
+#[test]
 fn job_edit_merges_the_change_of_a_colleague_into_a_job_with_shared_defaults() {
     let it = Repository::new();
     let file = "x-usual: &usual { nodes: 1 }\njobs:\n  - <<: *usual\n    name: a # Ours\n    \

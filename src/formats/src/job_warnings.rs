@@ -74,8 +74,7 @@ pub fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
 /// As [`of`], for a job that was read from a text.
 pub fn of_parsed(spec: &JobSpec, written: &WrittenJob) -> Vec<String> {
     let mut all = of(spec, written.unknown_fields());
-    let text = "is empty, which counts as not set: give it a value, or remove it";
-    all.extend(written.first_empty_key().map(|key| format!("{key} {text}")));
+    all.extend(written.ignored_values());
     all
 }
 

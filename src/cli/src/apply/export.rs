@@ -72,7 +72,7 @@ pub(crate) fn run(args: &ExportArgs, client: &ClusterClient) -> Result<(), ExitE
     let plan = client.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?.good()?;
     let mut folder = Folder::new(&args.folder, files);
     folder.update(&plan.body, &entries, args.prune);
-    folder.commented = export_comments::update(&mut folder.files, &mut folder.new, &all["sources"]);
+    let has_old_files = !folder.files.files.is_empty();
     for (key, entry) in &entries {
         match (folder.files.entries.contains_key(key), key.0) {
             (true, _) => {}
@@ -80,7 +80,16 @@ pub(crate) fn run(args: &ExportArgs, client: &ClusterClient) -> Result<(), ExitE
             (false, _) => folder.add_setting(key, entry),
         }
     }
-    let changed = folder.write()?;
+    let mut changed = folder.write()?;
+    // Comments come last, because a change of values can move them out of their jobs.
+    if has_old_files {
+        let mut folder =
+            Folder::new(&args.folder, Files::read(std::slice::from_ref(&args.folder))?);
+        folder.commented =
+            export_comments::update(&mut folder.files, &mut folder.new, &all["sources"]);
+        let known = BTreeSet::from_iter(changed.iter().cloned());
+        changed.extend(folder.write()?.into_iter().filter(|it| !known.contains(it)));
+    }
     client.show(&json!({ "entries": entries.len(), "changed": changed }), || {
         let files = counted(changed.len(), "file", "files");
         format!("{} exported, {files} changed\n", counted(entries.len(), "entry", "entries"))

@@ -62,7 +62,7 @@ fn replacements(
             continue;
         }
         let text = rewritten(source.trim_start_matches('\u{feff}'), job);
-        let found = if file.documents.len() == 1 && pointer.is_empty() {
+        let found = if file.is_one_document() && pointer.is_empty() {
             Some((0..file.text.lines().count(), text.clone()))
         } else {
             let excerpts = excerpts.entry(place.file).or_insert_with(|| Excerpts::of(&file.text));

@@ -43,6 +43,17 @@ pub(super) struct File {
 }
 
 impl File {
+    /// Returns whether the file has one document, and none that is commented out.
+    pub(super) fn is_one_document(&self) -> bool {
+        let is_marker = |line: &&str| {
+            let rest = line.strip_prefix("---").or_else(|| line.strip_prefix("..."));
+            rest.is_some_and(|it| it.is_empty() || it.starts_with(char::is_whitespace))
+        };
+        let lines = Vec::from_iter(self.text.lines().filter(|it| !it.trim().is_empty()));
+        let parts = lines.split(is_marker).filter(|part| !part.is_empty());
+        self.documents.len() == 1 && parts.count() <= 1
+    }
+
     /// Returns a file that does not exist yet.
     pub(super) fn new(path: PathBuf) -> Self {
         Self { path, ..Self::default() }
@@ -309,7 +320,7 @@ impl Files {
             let file = &self.files[place.file];
             let text = if ["json", "toml"].contains(&ending(&file.path).as_str()) {
                 return None;
-            } else if file.documents.len() == 1 && place.pointer.is_empty() {
+            } else if file.is_one_document() && place.pointer.is_empty() {
                 format!("{}{}", if file.has_mark { "\u{feff}" } else { "" }, file.text)
             } else {
                 let excerpts = files.entry(place.file).or_insert_with(|| Excerpts::of(&file.text));

@@ -114,6 +114,9 @@ fn definition(args: &CreateArgs) -> Result<Value, String> {
         ));
     }
     let flags = &args.options;
+    if flags.user.as_ref().is_some_and(|it| it.trim().is_empty()) {
+        return Err("--user is empty: name an account, or leave it out for that of the node".into());
+    }
     let settings = json!({
         "command": command_text(&args.command, flags.shell)?,
         "shell": flags.shell.then_some("true"),

@@ -37,13 +37,14 @@ pub(super) fn setting(executor: Executor, key: &str, value: &Value) -> Option<Va
 /// Reads items of the forms `A=1`, `A: 1`, `{ name: A, value: 1 }` and `{ key: A, value: 1 }`.
 fn variables(list: &Value) -> Option<Value> {
     let mut all = Map::new();
+    let has_pairs = items(list)?.any(|it| it.get("key").is_some() && it.get("value").is_some());
     for item in items(list)? {
         let field = |name: &str| {
             item.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|it| it.1)
         };
         let value = field("value");
-        // Without a value, `KEY: a` and `NAME: a` are variables.
-        let name = value.and_then(|_| field("name").or_else(|| field("key")));
+        // Without a value, `KEY: a` and `NAME: a` are variables, unless other items are pairs.
+        let name = field("name").or_else(|| field("key")).filter(|_| value.is_some() || has_pairs);
         match (item.as_object(), item.get("name").or(name)) {
             (Some(fields), Some(name)) => {
                 // `valueFrom` must not become an empty variable.

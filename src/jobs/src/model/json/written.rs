@@ -36,6 +36,8 @@ pub struct WrittenJob {
     defaults: Part,
     /// The steps that are objects, in their order.
     steps: Vec<Part>,
+    /// Whether it has `paused: true` beside an `id`, and is no whole answer of the API.
+    ignores_pause: bool,
     /// The names of the fields that mean nothing.
     pub(super) unknown: Vec<String>,
 }
@@ -99,7 +101,9 @@ impl WrittenJob {
         for (at, step) in step_objects(&mut job.fields) {
             steps.push(Part::read(std::mem::take(step), Scope::Step(at))?);
         }
-        Ok(Self { form, job, defaults, steps, unknown: Vec::new() })
+        let ignores_pause =
+            has_id && !is_answer && job.fields.get("paused") == Some(&Value::Bool(true));
+        Ok(Self { form, job, defaults, steps, ignores_pause, unknown: Vec::new() })
     }
 
     /// Returns the names of the unknown fields, which may be misspelt.
@@ -123,15 +127,27 @@ impl WrittenJob {
         [&self.job, &self.defaults].into_iter().chain(step).any(|part| part.nodes.is_some())
     }
 
-    /// Returns the first empty value that counts as not set, with its place, as `step a: user`.
-    pub fn first_empty_key(&self) -> Option<String> {
+    /// Returns warnings about the values that have no effect: the first one of each kind.
+    pub fn ignored_values(&self) -> Vec<String> {
+        let named = |part: &Part, key: &str| {
+            part.place.as_ref().map_or_else(|| key.to_owned(), |it| format!("{it}: {key}"))
+        };
         let has_tags = [&self.job, &self.defaults].iter().any(|it| it.tags.value().is_some());
         let steps = self.steps.iter().filter(|_| has_tags && !self.form.is_answer);
-        let tags = steps.filter(|it| it.tags == Given::Empty).map(|it| (it, "tags"));
-        let parts = [&self.job, &self.defaults].into_iter().chain(&self.steps);
-        let accounts = parts.filter(|it| it.account == Given::Empty).map(|it| (it, "user"));
-        let (part, key) = tags.chain(accounts).next()?;
-        Some(part.place.as_ref().map_or_else(|| key.to_owned(), |it| format!("{it}: {key}")))
+        let tags = steps.filter(|it| it.tags == Given::Empty).map(|it| named(it, "tags is empty"));
+        let parts = || [&self.job, &self.defaults].into_iter().chain(&self.steps);
+        let accounts = parts().filter(|it| it.account == Given::Empty);
+        let empty = tags.chain(accounts.map(|it| named(it, "user is empty"))).next();
+        let zero = parts().find(|it| it.is_zero_at_once).map(|it| named(it, "at_once is 0"));
+        let advice = "which counts as not set: give it a value, or remove it";
+        let mut all =
+            Vec::from_iter(empty.into_iter().chain(zero).map(|it| format!("{it}, {advice}")));
+        if self.ignores_pause {
+            all.push(
+                "paused is ignored beside id, as in an answer: write enabled: false".to_owned(),
+            );
+        }
+        all
     }
 }
 

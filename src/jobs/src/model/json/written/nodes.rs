@@ -27,7 +27,7 @@ impl Nodes {
     /// Returns whether a value is meant as a number of nodes, even if it is not a valid one.
     pub(super) fn is_meant(value: &Value) -> bool {
         let is_zero = value.as_str().is_some_and(|it| ["", "0"].contains(&it.trim()));
-        value.is_number() || is_zero || Self::read(value).is_ok()
+        value.is_number() || value.is_null() || is_zero || Self::read(value).is_ok()
     }
 }
 

@@ -52,6 +52,8 @@ pub(super) struct Part {
     pub(super) tags: Given<Tags>,
     pub(super) account: Given<String>,
     pub(super) switches: Vec<Switch>,
+    /// Whether `at_once` is 0, which counts as not set.
+    pub(super) is_zero_at_once: bool,
     /// The settings of the executor. Their types depend on it.
     pub(super) settings: Object,
     /// The aliases under which fields are written.
@@ -101,6 +103,8 @@ impl Part {
                 self.read_key(key, meaning, value)?;
             }
         }
+        let at_once = self.fields.get("at_once").and_then(text_of);
+        self.is_zero_at_once = at_once.is_some_and(|it| it.trim() == "0");
         Ok(())
     }
 
