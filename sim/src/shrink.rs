@@ -111,7 +111,8 @@ impl Shrinker {
 
     /// Accepts a smaller plan if the same checker reports a violation.
     fn try_plan(&mut self, plan: Plan) -> bool {
-        if self.is_over() || plan == self.shrunk.plan {
+        // The result is stored as a text, which has to be read again.
+        if self.is_over() || plan == self.shrunk.plan || plan.to_string().parse::<Plan>().is_err() {
             return false;
         }
         self.shrunk.runs += 1;

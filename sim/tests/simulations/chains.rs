@@ -96,3 +96,16 @@ fn option_trials_bounds_the_trials_of_the_twins() {
     let [none, one, two] = [0, 1, 2].map(compared);
     assert!(none == 0 && 0 < one && one < two, "{none}, {one}, {two}");
 }
+
+#[test]
+fn rot_of_the_only_log_counts_as_a_crash() {
+    let plan = "plan 1\nservers 1\ntrials 0\nt=2 aim start 0 rot 0.1 on=leader\nt=4 end";
+    let hits = green(&plan.parse().unwrap()).hits;
+    assert_eq!(hits[0].cells[0].to_string(), "start crash on=leader");
+}
+
+#[test]
+fn aim_with_a_request_that_the_features_lack_is_refused() {
+    let error = "plan 1\nt=2 aim start 0 ask=cancel 0\nt=4 end".parse::<Plan>().unwrap_err();
+    assert!(error.reason.contains("features cancel=1"), "{error}");
+}

@@ -106,7 +106,10 @@ impl Sim {
             Some((place, fits.then(|| self.victim_of(aim, event))??))
         });
         let Some((place, victim)) = fitting else { return false };
-        let Some(aim) = self.aims.count(place, now) else { return false };
+        let Some(mut aim) = self.aims.count(place, now) else { return false };
+        if aim.effect == Effect::Fault(Strike::Rot) && !self.tolerates_loss(victim) {
+            aim.effect = Effect::Fault(Strike::Crash);
+        }
         let has_effect = match aim.effect {
             Effect::Fault(strike) => self.strike((strike, aim.lasts), victim, event),
             Effect::Request(kind) => self.ask_about(kind, victim, event),
@@ -136,11 +139,10 @@ impl Sim {
         }
     }
 
-    /// Begins a fault. Returns whether it has met a running node, and was not replaced by a milder
-    /// one.
+    /// Begins a fault. Returns whether it has met a running node.
     fn strike(&mut self, fault: (Strike, Duration), victim: usize, event: &Occurrence) -> bool {
         let runs = |host: &usize| self.machines[*host].host.is_some();
-        let mut has_effect = runs(&victim);
+        let has_effect = runs(&victim);
         let victims = match fault.0 == Strike::Blackout {
             true => (0..self.machines.len()).filter(runs).collect(),
             false => vec![victim],
@@ -148,8 +150,6 @@ impl Sim {
         for victim in victims {
             let sender = event.sender.filter(|_| victim == event.host);
             let (begin, repairs) = self.actions_of(fault, victim, sender);
-            has_effect &=
-                fault.0 != Strike::Rot || begin.iter().any(|it| matches!(it, Action::Rot(..)));
             begin.iter().for_each(|it| self.carry_out(it));
             self.at(self.end.min(self.now + fault.1), Event::Repair(repairs));
         }

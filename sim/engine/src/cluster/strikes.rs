@@ -43,7 +43,7 @@ impl Sim {
     }
 
     /// A server may lose synced data if no other one does, and all voters are there to replace it.
-    fn tolerates_loss(&self, host: usize) -> bool {
+    pub(super) fn tolerates_loss(&self, host: usize) -> bool {
         use Action::{Damage, ForceRemove, Leave, Lose, Remove, Rot, SetBack, Wipe};
         let loses = |it: &Action| {
             matches!(
@@ -92,10 +92,8 @@ impl Sim {
             Vec::from_iter(peers.clone().flat_map(|peer| [action(it, peer), action(peer, it)]))
         };
         match (strike, sender.map(Target::Host)) {
-            (Strike::Rot, _) if self.tolerates_loss(host) => {
-                (vec![crash, Action::Rot(it, Place::End)], vec![restart])
-            }
-            (Strike::Crash | Strike::Rot, _) => two(crash, &restart),
+            (Strike::Rot, _) => (vec![crash, Action::Rot(it, Place::End)], vec![restart]),
+            (Strike::Crash, _) => two(crash, &restart),
             (Strike::Tear | Strike::Blackout, _) => two(Action::Crash(it, Keep::Torn), &restart),
             (Strike::Kill | Strike::KillLeader, _) => two(Action::KillAndReset(it), &restart),
             (Strike::Vanish, _) => two(Action::Kill(it), &restart),

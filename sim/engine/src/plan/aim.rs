@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::features::RequestKind;
+use super::features::{Features, RequestKind};
 use super::options_text::number;
 use super::text::seconds;
 use super::{Cell, Seconds, Step};
@@ -336,6 +336,12 @@ impl Aim {
     pub fn new(trigger: Trigger, skip: u32, strike: Strike, lasts: Duration) -> Self {
         let (effect, victim) = (Effect::Fault(strike), Victim::Event);
         Self { trigger, skip, effect, lasts, victim, option: None, within: None }
+    }
+
+    /// Returns the name of its request if clients with these features never send one.
+    pub(super) fn missing_feature(&self, features: &Features) -> Option<&'static str> {
+        let Effect::Request(kind) = self.effect else { return None };
+        Some(kind.describe().0).filter(|name| features.get(name) == 0)
     }
 
     /// Returns whether it makes a clock wrong.

@@ -487,6 +487,9 @@ impl Plan {
         if let Some(name) = &options.mutant {
             name.parse::<Mutant>().map_err(|error| error.to_string())?;
         }
+        if let Some(name) = self.aims().find_map(|aim| aim.missing_feature(&options.features)) {
+            return Err(format!("ask={name}: clients never send it; add `features {name}=1`"));
+        }
         let machines = options.machines();
         for step in &self.steps {
             let known = |target: &Target| match *target {
