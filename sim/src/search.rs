@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
+use cronclave_core::codec::text_encoding;
 use cronclave_sim_engine::plan::{Cell, Hit};
 
 /// The file in the directory of a hunt that has a line for each filled cell.
@@ -16,6 +17,7 @@ pub struct Search {
     filled: BTreeSet<Cell>,
     /// Number of cells that earlier searches had filled.
     inherited: usize,
+    unknown_lines: Vec<String>,
 }
 
 impl Search {
@@ -26,8 +28,13 @@ impl Search {
     pub fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let file = directory.join(FILE);
-        let filled = read(&file)?;
-        Ok(Self { file, inherited: filled.len(), filled })
+        let (filled, unknown_lines) = read(&file)?;
+        Ok(Self { file, inherited: filled.len(), filled, unknown_lines })
+    }
+
+    /// Returns the stored lines that name no cell of this version. They are not stored again.
+    pub fn unknown_lines(&self) -> &[String] {
+        &self.unknown_lines
     }
 
     /// Returns the filled cells.
@@ -45,20 +52,22 @@ impl Search {
     /// # Errors
     /// If the directory of the search cannot be read or written.
     pub fn save(&self) -> io::Result<()> {
-        let stored = read(&self.file)?;
+        let (stored, _) = read(&self.file)?;
         let lines = self.filled.union(&stored).map(|cell| cell.to_string() + "\n");
         fs::write(&self.file, String::from_iter(lines))
     }
 }
 
-/// Returns the cells that a file names. Those of other versions are left out.
-fn read(file: &Path) -> io::Result<BTreeSet<Cell>> {
-    let text = match fs::read_to_string(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
-        text => text?,
+/// Returns the cells that a file names, and its other lines.
+fn read(file: &Path) -> io::Result<(BTreeSet<Cell>, Vec<String>)> {
+    let bytes = match fs::read(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        bytes => bytes?,
     };
-    let lines = BTreeSet::from_iter(text.lines());
-    Ok(Cell::all().filter(|cell| lines.contains(cell.to_string().as_str())).collect())
+    let text = String::from_utf8_lossy(&text_encoding::plain(&bytes)).into_owned();
+    let mut lines = BTreeSet::from_iter(text.lines().map(str::trim).filter(|it| !it.is_empty()));
+    let cells = Cell::all().filter(|cell| lines.remove(cell.to_string().as_str())).collect();
+    Ok((cells, lines.into_iter().map(str::to_owned).collect()))
 }
 
 impl fmt::Display for Search {
@@ -79,6 +88,7 @@ mod tests {
         let open = || Search::open(directory.path()).unwrap();
         fs::write(directory.path().join(FILE), "end kill on=leader\nno such cell\n").unwrap();
         for (mut search, cell) in [open(), open()].into_iter().zip(Cell::all()) {
+            assert_eq!(search.unknown_lines(), ["no such cell"]);
             search.filled.insert(cell);
             assert!(search.to_string().starts_with("aims have filled 2 of"), "{search}");
             assert!(search.to_string().ends_with("1 in this hunt"), "{search}");

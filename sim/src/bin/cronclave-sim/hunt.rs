@@ -2,6 +2,7 @@
 //! [kind](PlanKind) of plan gets a share of the time.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -33,6 +34,9 @@ const WRITTEN: [&str; 2] = ["corpus", "scenarios"];
 /// Simulated time of the runs that measure speed.
 const CEILING: Duration = Duration::from_secs(300);
 
+/// The longest hunt, of about two years. A greater number is a mistake.
+const MINUTES_MAX: f64 = 1e6;
+
 /// One plan in this many is run in both worlds.
 const BOTH_ONE_IN: u64 = 11;
 
@@ -61,17 +65,17 @@ enum PlanKind {
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Hunt {
     /// Duration in minutes.
-    #[arg(long, default_value_t = 30.0)]
+    #[arg(long, default_value_t = 30.0, value_parser = minutes)]
     minutes: f64,
     /// Ends after this many minutes of processor time instead.
-    #[arg(long, conflicts_with = "minutes")]
+    #[arg(long, conflicts_with = "minutes", value_parser = minutes)]
     processor_minutes: Option<f64>,
     /// The most seeds, of plans or of chains.
     #[arg(long)]
     seeds: Option<u64>,
     /// Number of parallel runs.
-    #[arg(long, default_value_t = 2)]
-    jobs: usize,
+    #[arg(long, default_value = "2")]
+    jobs: NonZeroUsize,
     /// The first seed; random by default.
     #[arg(long)]
     from: Option<u64>,
@@ -97,6 +101,15 @@ pub(crate) struct Hunt {
     /// Plants a fault in each run: `mutants --list` prints the names.
     #[arg(long)]
     mutant: Option<String>,
+    /// Afterwards measures the speed of a cluster without faults, which takes about a minute.
+    #[arg(long)]
+    speed: bool,
+}
+
+/// Reads the duration of a hunt.
+fn minutes(text: &str) -> Result<f64, String> {
+    let minutes = text.parse().ok().filter(|it| (0.0..=MINUTES_MAX).contains(it));
+    minutes.ok_or_else(|| format!("expected a number of minutes from 0 to {MINUTES_MAX}"))
 }
 
 struct Shared {
@@ -123,6 +136,9 @@ impl Hunt {
             Ok(search) => search,
             Err(error) => return refuse(&format!("{}: {error}", self.directory.display())),
         };
+        for line in search.unknown_lines() {
+            println!("ignored, and dropped from the directory: {line:?} is no cell");
+        }
         let shared = Shared {
             next: Default::default(),
             begun: Instant::now(),
@@ -132,7 +148,7 @@ impl Hunt {
             branches: Mutex::default(),
         };
         std::thread::scope(|scope| {
-            for _ in 0..self.jobs.max(1) {
+            for _ in 0..self.jobs.get() {
                 scope.spawn(|| self.work(&shared, from));
             }
         });
@@ -148,7 +164,7 @@ impl Hunt {
         if let Ok(list) = list.and_then(fs::read_to_string) {
             println!("{}", branches::unreached(&list, |branch| reached.contains(&branch)));
         }
-        if self.mutant.is_none() && !self.record {
+        if self.speed {
             ceilings();
         }
         let gates = campaign.gates();
@@ -288,7 +304,7 @@ impl Hunt {
         all.in_both_worlds += u64::from(worlds == 2);
         for world in stored::WORLDS.into_iter().cycle().skip(world).take(worlds) {
             let begun = Instant::now();
-            if let Some(report) = judge(all, (&plan, &again), world, self.jobs <= 1) {
+            if let Some(report) = judge(all, (&plan, &again), world, self.jobs.get() == 1) {
                 let cost = begun.elapsed();
                 self.learn(shared, &file, world, (&report, cost)).map_err(stored)?;
                 if is_chain {

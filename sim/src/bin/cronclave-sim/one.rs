@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use cronclave_core::codec::text_encoding;
 use cronclave_sim::shrink::{self, Limits, run_safely};
 use cronclave_sim_engine::plan::{Plan, chain, generate};
 use cronclave_sim_engine::run::{Class, Detail, Look, Report, World};
@@ -60,7 +61,8 @@ pub(crate) fn replay(path: &Path, seed: Option<u64>, show: &Show) -> u8 {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Plan, String> {
-    let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let bytes = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let text = String::from_utf8_lossy(&text_encoding::plain(&bytes)).into_owned();
     text.parse().map_err(|error| format!("{}: {error}", path.display()))
 }
 
