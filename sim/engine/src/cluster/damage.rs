@@ -1,6 +1,7 @@
 //! Takes files away from a machine or damages them. A run does not settle until `log verify`
 //! finds nothing on a damaged machine.
 
+use std::fmt::Display;
 use std::io;
 use std::time::Duration;
 
@@ -131,12 +132,17 @@ impl Sim {
         machine.fs.lose_power(&mut |len| 0..len);
         machine.disk_faults.is_corrupt = true;
         self.show_disk(host, None, Loss::Disk);
+        if lost.is_empty() && !matches!(files, Files::NewerLog | Files::SegmentEnd) {
+            self.trace_no_file(host, files);
+        }
     }
 
     /// Flips a bit in the log of a machine that is down.
     pub(super) fn rot(&mut self, host: usize, place: Place) {
         let machine = &mut self.machines[host];
-        let Some(recovery) = machine.recovery(&machine.fs) else { return };
+        let Some(recovery) = machine.recovery(&machine.fs) else {
+            return self.trace_no_file(host, "intact log");
+        };
         let segments = machine.files_of(Part::Log);
         let place = match place {
             // A restart writes the end of the log again.
@@ -146,7 +152,7 @@ impl Sim {
             }),
             Place::Middle => segments.first().map(|it| (it, written(it).len() as u64 / 2)),
         };
-        let Some((path, at)) = place else { return };
+        let Some((path, at)) = place else { return self.trace_no_file(host, "such record") };
         machine.fs.harm(path.as_path(), at, Harm::Bit(self.draws.crash.number(0..=7) as u8));
         machine.disk_faults.is_corrupt = true;
         let recovered = machine.read_disk();
@@ -159,7 +165,9 @@ impl Sim {
     pub(super) fn damage(&mut self, host: usize, part: Part, flaw: Flaw) {
         let (machine, draws) = (&mut self.machines[host], &mut self.draws.crash);
         let files = machine.files_of(part);
-        let Some(path) = files.get(draws.index(files.len().max(1))) else { return };
+        let Some(path) = files.get(draws.index(files.len().max(1))) else {
+            return self.trace_no_file(host, part);
+        };
         // Most of a file can be unused space, which has only zeros.
         let bytes = written(path);
         let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
@@ -196,7 +204,13 @@ impl Sim {
         if part == Part::History && self.check(|it, view, _| it.last_copies.on_damage(view)) {
             self.checkers.let_histories_differ();
         }
+        self.checkers.note(Situation::FileDamaged);
         self.trace_event(host, || What::Event(format!("{} is damaged at byte {at}", path.name())));
+    }
+
+    /// Says in the log that a step has found no file to damage or to take away.
+    fn trace_no_file(&mut self, host: usize, part: impl Display) {
+        self.trace_event(host, || What::Event(format!("no file is harmed: it has no {part}")));
     }
 
     /// Counts the rare events that the disk of a machine has had.

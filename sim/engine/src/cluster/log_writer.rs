@@ -14,6 +14,7 @@ use cronclave_core::time::Mono;
 use cronclave_disk::{LogFiles, WriteError};
 
 use super::{Event, Sim};
+use crate::check::coverage::Situation;
 use crate::check::observations::Observation;
 use crate::plan::Part;
 
@@ -172,9 +173,12 @@ impl Sim {
     pub(super) fn on_synced(&mut self, index: usize) {
         let machine = &mut self.machines[index];
         let Some(host) = &mut machine.host else { return };
-        if machine.disk_faults.hangs_in(Part::Log) || !host.writer.is_syncing {
-            // It ends when the disk works again.
+        if !host.writer.is_syncing {
             return;
+        }
+        if machine.disk_faults.hangs_in(Part::Log) {
+            // It ends when the disk works again.
+            return self.checkers.note(Situation::SyncHung);
         }
         host.writer.is_syncing = false;
         let done = host.writer.files.step();
@@ -191,6 +195,9 @@ impl Sim {
             machine.sync_failed = Some(machine.boots);
         }
         if !machine.fs.is_off() {
+            if machine.disk_faults.fails_sync {
+                self.checkers.note(Situation::SyncFailed);
+            }
             self.give(index, Input::DiskFailed { reason: error.to_string() });
         }
     }

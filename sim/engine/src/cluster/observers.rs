@@ -15,7 +15,7 @@ use crate::check::coverage::Situation;
 use crate::check::observations::{Load, Observation};
 use crate::check::{Checkers, Setup};
 use crate::clock::{MONO_BEGIN, since_begin, true_wall};
-use crate::plan::{Action, Clock, Disk, Options, Plan, Target, Way};
+use crate::plan::{Action, Clock, Options, Plan, Target, Way};
 use crate::planted::Layer;
 use crate::story::{Moment, Story, What};
 
@@ -253,6 +253,9 @@ impl Sim {
         let targets: Vec<usize> =
             action.targets().into_iter().map(|target| self.target(target)).collect();
         let leader = self.leader();
+        // A fault of a machine without a node changes nothing. Disks report their own faults.
+        let node = |place: usize| self.machines[*targets.get(place)?].host.as_deref();
+        let are_up = (0..targets.len()).all(|place| node(place).is_some());
         let note = match action {
             Action::Partition(blocks) => {
                 let of_leader = leader.and_then(|leader| {
@@ -269,16 +272,15 @@ impl Sim {
             Action::Isolate(_, Way::Both) if leader == targets.first().copied() => {
                 Some(Situation::LeaderInMinority)
             }
-            Action::Isolate(_, Way::In | Way::Out) => Some(Situation::OneWayPartition),
-            Action::Cut(..) => Some(match self.options.servers {
+            Action::Isolate(_, Way::In | Way::Out) if are_up => Some(Situation::OneWayPartition),
+            Action::Cut(..) if are_up => Some(match self.options.servers {
                 0..=2 => Situation::OneWayPartition,
                 _ => Situation::PartialPartition,
             }),
-            Action::Disk(_, Disk::Hang) => Some(Situation::SyncHung),
-            Action::Disk(_, Disk::Full) => Some(Situation::DiskFull),
-            Action::Disk(_, Disk::FailSync) => Some(Situation::SyncFailed),
-            Action::Pause(_) | Action::Suspend(_) => Some(Situation::Paused),
-            Action::Hang(..) => Some(Situation::SessionHung),
+            Action::Pause(_) | Action::Suspend(_) if are_up => Some(Situation::Paused),
+            Action::Hang(..) if node(1).is_some_and(|it| it.links.reaches(targets[0])) => {
+                Some(Situation::SessionHung)
+            }
             _ => None,
         };
         note.into_iter().for_each(|situation| self.checkers.note(situation));

@@ -153,6 +153,9 @@ impl Sim {
         if disk_faults.fails_sync {
             machine.sync_failed = Some(machine.boots);
         }
+        if disk_faults.fails_sync && !disk_faults.fails_read {
+            self.checkers.note(Situation::SyncFailed);
+        }
         let is_excused = Exemption::HaltOnBadDisk
             .allows(disk_faults.fails_read || disk_faults.fails_sync || disk_faults.is_corrupt);
         self.see(&Observation::Halted { host, reason, is_excused });

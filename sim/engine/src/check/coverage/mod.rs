@@ -91,12 +91,12 @@ situations! {
     DoubtSettled = "doubt settled",
     /// A disk was too damaged to be read. Reported by the start of the node.
     CorruptRecordFound = "corrupt record found",
-    /// A sync failed. Reported by the fault.
+    /// A sync failed. Reported by the disk.
     SyncFailed = "sync failed",
     /// A machine lost its power after a sync had failed and its server was restarted. Reported by
     /// the fault.
     PowerCutAfterFailedSync = "power cut after a failed sync and a restart",
-    /// A sync hung. Reported by the fault.
+    /// A sync of a log hung. Reported by the disk.
     SyncHung = "sync hung",
     /// A disk was full.
     DiskFull = "disk full",
@@ -266,6 +266,8 @@ situations! {
     DroppedPagesRead = "start read what a failed sync had dropped",
     /// A node started while only the page cache had the end of its log. Reported by the start.
     UnsyncedLogRead = "start read an unsynced log",
+    /// A step `damage` found a file to damage. Reported by the fault.
+    FileDamaged = "file damaged",
     /// A sync failed because the disk was full. Reported by the disk.
     SyncWithoutSpace = "sync found the disk full",
     /// A write failed because the rest of its page could not be read. Reported by the disk.
