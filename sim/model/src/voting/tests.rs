@@ -6,7 +6,7 @@ use super::bounds::{Bounds, NONE};
 use super::log::Set;
 use super::properties::{self as is, NOTHING_LOST, ONE_LEADER, PROGRESS};
 use super::replay::{Replay, Stop};
-use super::rules::{REAL, RuleTable};
+use super::rules::{REAL, RuleTable, View};
 use super::samples::replay_random_traces;
 use super::state::Budget;
 use super::steps::{Fate, Step};
@@ -185,6 +185,23 @@ fn a_removal_survives_if_a_cut_takes_back_an_acknowledgement_and_the_leader_has_
         replay.take(crash).unwrap();
         assert_eq!(replay.elects(Set::first(4).without(absent)), elects);
     }
+}
+
+/// Two torn writes lead here. The others accept only the log of server 3, which is being removed.
+#[test]
+fn a_server_in_doubt_that_is_being_removed_can_be_elected() {
+    let budget = Budget { changes: 1, cuts: 2, ..NONE };
+    let model = Voting::new(Bounds { voters: 4, budget, ..PLAIN }, REAL);
+    let (fate, view) = (Fate::Answered, View { peers: Set(0).with(3), is_stale: false });
+    let append = |to| Step::Append { from: 0, to, fate };
+    let vote = |to| Step::Vote { from: 3, to, view, fate };
+    let removal = Step::ChangeVoters { leader: 0, voters: Set::first(3) };
+    let cut = |id| Step::Cut { id, len: 4 };
+    let mut replay = Replay::new(&model);
+    replay.take_all(&[removal, append(1), append(3), cut(0)]).unwrap();
+    replay.take_all(&[Step::Campaign(3), vote(1), vote(2), cut(3)]).unwrap();
+    assert_eq!(model.stuck_quorum(&replay.state), None);
+    assert!(replay.elects(Set::first(4)));
 }
 
 #[test]

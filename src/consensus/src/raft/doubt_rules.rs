@@ -70,6 +70,7 @@ pub fn settlement(
 /// it. So every voter has to answer, and the longest of their logs counts, also if it was cut.
 /// As long as a quorum of the latest voters lacks the entry that makes them voters, the change is
 /// not over for them: they may have followed any voter that they know, so those count too.
+/// Such a voter decides like the others, because its log may be the only one that they accept.
 ///
 /// The exception is a learner that has not heard of its [promotion](is_promoted_by). No commit has
 /// needed the end of its log. It never campaigns, so if that log counted, nobody might be elected.
@@ -85,9 +86,6 @@ pub fn outlook(
         return Err(Waiting::Leader);
     };
     let mut voters: BTreeSet<NodeId> = halves.iter().flatten().copied().collect();
-    if !voters.contains(&me) {
-        return Err(Waiting::Leader);
-    }
     let report = |id: &NodeId| if *id == me { Some(own) } else { peers.get(id) };
     let has_latest = |it: &PeerLogState| it.membership.as_ref() == Some(latest);
     // Several entries can name the same voters, as when a new leader ends a change again.
@@ -108,6 +106,9 @@ pub fn outlook(
             let holders = peers.iter().filter(|(_, it)| has_latest(it));
             voters.extend(holders.min_by_key(|(_, it)| it.reach).map(|(id, _)| id));
         }
+    }
+    if !voters.contains(&me) {
+        return Err(Waiting::Leader);
     }
     let is_silent = |id: &NodeId| *id != me && !peers.contains_key(id);
     let silent: BTreeSet<NodeId> = voters.iter().copied().filter(is_silent).collect();
@@ -272,6 +273,20 @@ mod tests {
         };
         assert_eq!(look(&joint), Err(Waiting::Voters(BTreeSet::from([NodeId(4)]))));
         assert_eq!(look(&ended), ANY);
+    }
+
+    #[test]
+    fn an_old_voter_decides_as_long_as_its_log_counts() {
+        let joint: &[&[u64]] = &[&[1, 2, 3, 4], &[2, 3, 4]];
+        let mut ended = log_state(InDoubt, &[&[2, 3, 4]]);
+        ended.membership.as_mut().unwrap().index = LogIndex(9);
+        let look = |third: PeerLogState| {
+            let peers = [(2, ended.clone()), (3, third), (4, log_state(Sure, joint))];
+            let peers = peers.map(|(id, it)| (NodeId(id), it)).into();
+            outlook(NodeId(1), &log_state(InDoubt, joint), &peers)
+        };
+        assert_eq!(look(log_state(Sure, joint)), ANY);
+        assert_eq!(look(ended.clone()), Err(Waiting::Leader));
     }
 
     #[test]
