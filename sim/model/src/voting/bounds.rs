@@ -22,8 +22,8 @@ pub(super) struct Bounds {
     /// search needs no commands to have entries that can be cut.
     pub(super) seals_terms: bool,
     /// Whether a leader syncs as late as it can: a crash can take each committed entry for which it
-    /// has counted a quorum without itself. Otherwise that quorum has to have the entry still, and
-    /// has to be one of the membership before the last one too.
+    /// has counted a quorum without itself, also after one cut. Otherwise that quorum has to have
+    /// the entry still, and has to be one of the membership before the last one too.
     pub(super) syncs_late: bool,
     /// Greatest number of servers that gain or lose their vote in one change.
     pub(super) moved_voters: u32,

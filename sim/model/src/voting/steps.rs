@@ -195,8 +195,10 @@ impl Voting {
             let is_unsynced = |index: &u8| {
                 // A committed entry is unsynced only if a quorum has it without the leader.
                 let syncs_late = self.bounds.syncs_late;
+                // After two cuts, an entry that the leader has not synced may have been on no disk.
+                let trusts_acks = syncs_late && self.bounds.budget.cuts <= budget.cuts + 1;
                 let holds = |it: Id| state.server(it).log.common(&server.log) > *index;
-                let counts = |it: Id| matched[it as usize] > *index && (syncs_late || holds(it));
+                let counts = |it: Id| matched[it as usize] > *index && (trusts_acks || holds(it));
                 let holders = self.bounds.servers().filter(counts);
                 // An entry before the last membership may have been committed under the one before.
                 let is_last = server.log.memberships().next().is_some_and(|(at, _)| at <= *index);
