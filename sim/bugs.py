@@ -87,6 +87,12 @@ def bugs_without_plans() -> list[Bug]:
     """Returns the bugs of the fuzzers and the model checker, whose cases have no room for a comment."""
     return [
         modelled(
+            "availability",
+            "tests",
+            "a_server_in_doubt_that_is_being_removed_can_be_elected",
+            "Two torn writes while a voter was being removed left the cluster without a leader, with all servers up.",
+        ),
+        modelled(
             "data",
             "finds",
             "a_leader_that_removes_itself_and_is_ignored_too_early",
