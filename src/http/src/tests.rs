@@ -46,6 +46,7 @@ mod schedules;
 mod secrets;
 mod selections;
 mod streams;
+mod team_moves;
 mod texts;
 mod transactions;
 mod verdicts;

@@ -3,6 +3,7 @@
 pub(crate) mod backfills;
 pub(crate) mod done_marks;
 pub(crate) mod executions;
+mod former_teams;
 pub(crate) mod hooks;
 pub(crate) mod manual_runs;
 pub(crate) mod missing_work;

@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use super::run_options::for_rest;
 use super::run_records::{self, Run};
 use super::run_view::RunView;
-use super::{missing_work, survivors, waits};
+use super::{former_teams, missing_work, survivors, waits};
 use crate::ApiCall;
 use crate::api::access::selection;
 use crate::api::jobs::job_in_path::{find, named};
@@ -259,7 +259,11 @@ pub(crate) async fn begin_round(
                 .or_else(|_| steps.find(step))
                 .map_err(ApiError::BadRequest)?;
         }
+        former_teams::check_settings(asked, job, &execution).await?;
         let mut work = missing_work::of_run(asked, (&view.state, job), &execution, terms).await?;
+        if let Some(next) = &work.rest.round {
+            former_teams::check_steps(asked, job, (&execution, &next.round)).await?;
+        }
         let mut answer = RepeatView::new(job, &execution, &work, dry_run);
         let write = match work.rest.round.take() {
             _ if dry_run => return Ok(asked.answer(StatusCode::OK, &answer)),

@@ -23,7 +23,7 @@ use cronclave_scheduler::verdict::Arrears;
 use schemars::JsonSchema;
 use serde_json::{Map, Value};
 
-use super::{missing_work, run_records};
+use super::{former_teams, missing_work, run_records};
 use crate::ApiCall;
 use crate::computing::compute;
 use crate::error::ApiError;
@@ -112,6 +112,9 @@ impl Given {
         }
         let replaces = asked.params.flag("replace");
         let given = options.settings.take().map(|it| stored(&job.spec, &it, replaces));
+        if let Some(earlier) = earlier.as_ref().filter(|_| given.is_none()) {
+            former_teams::check_settings(asked, job, earlier).await?;
+        }
         options.settings = given.transpose()?.or(of_earlier);
         if state.level() < Level::STEPS {
             if !options.params.is_empty() || !options.time.is_empty() {

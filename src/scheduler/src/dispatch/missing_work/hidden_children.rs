@@ -1,12 +1,12 @@
 //! The work of the child jobs that a restricted role cannot see: [`HiddenChildren`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::history::query::{Page, Select};
 use crate::id::{ExecutionId, JobName};
 use crate::model::access::Role;
-use crate::model::execution::Execution;
+use crate::model::execution::{Execution, Outcome};
 use crate::model::options::RunOn;
 use crate::model::rerun::PlannedRuns;
 use crate::state::State;
@@ -20,18 +20,20 @@ use crate::verdict::may_have_effect;
 #[derive(Debug, Default)]
 pub struct HiddenChildren {
     period: (Wall, Wall),
+    /// The unfiltered state, if the role is restricted.
+    whole: Option<State>,
     /// The jobs that are still to be read, the next one last, and its last record so far.
     unread: Vec<JobName>,
     after: Option<ExecutionId>,
-    /// The jobs that have done work for each time.
-    followed: BTreeMap<Wall, BTreeSet<JobName>>,
+    /// The jobs that have done work for each time, and whether all of that was lost.
+    followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
 }
 
 impl HiddenChildren {
     /// Begins to read the jobs after `job` that `role` cannot see, and the jobs after these.
     /// `whole` is the unfiltered state.
     pub fn new(whole: &State, role: &Role, job: &JobName, period: (Wall, Wall)) -> Self {
-        let mut children = Self { period, ..Self::default() };
+        let mut children = Self { period, whole: Some(whole.clone()), ..Self::default() };
         if whole.level() < Level::MISSING_WORK {
             return children;
         }
@@ -61,17 +63,35 @@ impl HiddenChildren {
 
     fn add<'a>(&mut self, records: impl Iterator<Item = &'a Arc<Execution>>) {
         for execution in records.filter(|it| may_have_effect(it) && !it.follows_variant()) {
-            self.followed.entry(execution.time()).or_default().insert(execution.job.clone());
+            let of_time = self.followed.entry(execution.time()).or_default();
+            *of_time.entry(execution.job.clone()).or_insert(true) &= is_lost(execution);
         }
     }
 
     /// Returns the jobs that have done work for a time.
     pub(super) fn at(&self, time: Wall) -> impl Iterator<Item = &JobName> {
-        self.followed.get(&time).into_iter().flatten()
+        self.followed.get(&time).into_iter().flat_map(BTreeMap::keys)
+    }
+
+    /// Returns whether one of these jobs has only lost work for a time.
+    pub(super) fn has_lost(&self, time: Wall) -> bool {
+        self.followed.get(&time).is_some_and(|jobs| jobs.values().any(|all_lost| *all_lost))
+    }
+
+    /// Returns whether one of these jobs is active for a time, and so can still lose work.
+    pub(super) fn is_at_work(&self, time: Wall) -> bool {
+        let Some(whole) = &self.whole else { return false };
+        self.at(time).filter_map(|it| whole.job(it)).any(|job| whole.is_at_work(job, time))
     }
 
     /// Keeps these jobs from following the planned runs for the times of their work.
     pub fn spare_in(&self, runs: &mut Arc<PlannedRuns>) {
         State::edit_planned_spared(runs, &|time, spared| spared.extend(self.at(time).cloned()));
     }
+}
+
+/// Returns whether nobody knows if an execution has done its work.
+pub(super) fn is_lost(execution: &Execution) -> bool {
+    (execution.outcome == Outcome::Lost || execution.course.is_in_doubt)
+        && execution.outcome != Outcome::Succeeded
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::check::Repetition;
-use super::hidden_children::HiddenChildren;
+use super::hidden_children::{HiddenChildren, is_lost};
 use super::recorded_times::{FormerTimes, ZONES_APART, had_other_schedule};
 use super::terms::Terms;
 use super::work::Work;
@@ -102,10 +102,8 @@ impl Past {
             if !may_have_effect(execution) {
                 continue;
             }
-            let is_lost = execution.outcome == Outcome::Lost || execution.course.is_in_doubt;
             let of_time = self.followed.entry(execution.time()).or_default();
-            let all_lost = of_time.entry(execution.job.clone()).or_insert(true);
-            *all_lost &= is_lost && execution.outcome != Outcome::Succeeded;
+            *of_time.entry(execution.job.clone()).or_insert(true) &= is_lost(execution);
         }
     }
 
@@ -195,6 +193,7 @@ impl Past {
         let is_active = is_pending
             || self.state.is_at_work(&self.job, time)
             || self.is_late(time)
+            || self.hidden.is_at_work(time)
             || jobs.any(|job| self.state.is_at_work(job, time));
         if is_active && !terms.includes_lost { Err(RepeatError::Active) } else { Ok(work) }
     }
@@ -205,6 +204,10 @@ impl Past {
         match all.find(|(_, is_lost)| **is_lost && !terms.includes_lost) {
             Some((job, _)) => {
                 Err(RepeatError::Impossible(format!("its child job {job}: {}", Work::LOST)))
+            }
+            None if self.hidden.has_lost(time) && !terms.includes_lost => {
+                let child = "a child job that is hidden from your role";
+                Err(RepeatError::Impossible(format!("{child}: {}", Work::LOST)))
             }
             None => Ok(()),
         }

@@ -20,6 +20,7 @@ use crate::model::definitions::{Definition, Edit, Item, Key};
 use crate::model::job::JobSpec;
 use crate::model::pause_scope::Scope;
 use crate::model::secrets::Secret;
+use crate::state::command_result::Reject;
 use crate::state::level::Level;
 use crate::state::{State, returns_child};
 use crate::time::{TICK, Wall};
@@ -74,7 +75,8 @@ pub struct Past {
 pub struct Undo {
     /// The items to save.
     pub wanted: Vec<Item>,
-    /// The items that were changed again, each with the reason. Nothing may be saved then.
+    /// The items that were changed again, and the jobs that cannot move back to their team yet,
+    /// each with the reason. Nothing may be saved then.
     pub conflicts: Vec<(Key, String)>,
     /// The items that stay as they are, each with the reason.
     pub kept: Vec<(Key, String)>,
@@ -245,7 +247,11 @@ impl Past {
         let mut undo = Undo::default();
         let mut unchanged = BTreeMap::new();
         for (new, old) in &self.renames {
-            let _ = plan.rename(new, old, &self.role);
+            let is_active = |why: &String| *why == Reject::RunIsActive.to_string();
+            if let Some(why) = plan.rename(new, old, &self.role).err().filter(is_active) {
+                let key = Definition::Job(new.clone(), None).key();
+                undo.conflicts.push((key, format!("it cannot get its old name back, since {why}")));
+            }
             let linking = self.state.jobs_linking(new).filter(|it| self.role.covers(it));
             unchanged.extend(linking.map(|it| Item::from(Arc::clone(it))).map(|it| (it.key(), it)));
             // A step or setting with the new name before the rename must not follow the job back.

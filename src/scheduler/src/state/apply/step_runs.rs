@@ -247,7 +247,9 @@ impl State {
         }
         next.course.request = Some(Arc::new(request));
         next.course.workflow = Some(Arc::clone(round));
-        next.course.is_confined = execution.course.is_confined && has_old_steps(round, &job);
+        // The job can get other steps and more rights while the round waits.
+        next.course.is_confined = (execution.course.is_confined && has_old_steps(round, &job))
+            || (self.level >= Level::KEPT_RIGHTS && self.is_confined(&job.spec));
         self.remove_lost(id);
         self.store_open(Arc::new(next));
         self.runs.begin_group(id, 1);

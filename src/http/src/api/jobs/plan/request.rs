@@ -157,6 +157,7 @@ pub(super) fn plan(
     }
     draft.check_selectors(&plan);
     draft.add_placements(&plan);
+    draft.check_takeovers(&plan);
     losses(&plan, reader).into_iter().for_each(|(key, text)| draft.remark(&key, "warning", text));
     for (key, text) in &plan.rejected {
         draft.remark(key, "invalid", text.clone());
@@ -467,6 +468,13 @@ impl Draft<'_> {
         plan.confine_leavers(&mut self.wanted, |job| {
             explicit.contains(&job.name) || past.is_some_and(|past| !past.was_changed_again(job))
         });
+    }
+
+    fn check_takeovers(&mut self, plan: &Plan) {
+        for job in teams::busy_takeovers(&plan.before, plan.after.teams()) {
+            let key = Key { kind: DefinitionKind::Job, name: job.to_string() };
+            self.remark(&key, "invalid", teams::BUSY_TAKEOVER.to_owned());
+        }
     }
 
     fn add_placements(&mut self, plan: &Plan) {

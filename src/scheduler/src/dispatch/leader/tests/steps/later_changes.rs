@@ -47,6 +47,23 @@ fn with_finished_child() -> Cluster {
     cluster
 }
 
+/// Reads the night of `job` for a role that covers no other job.
+fn night_of_restricted_role(cluster: &Cluster) -> Past {
+    let at = time(NIGHT);
+    let role = Role { jobs: vec!["job".to_owned()], ..Role::whole(Rank::Operator) };
+    let (whole, job) = (&cluster.bench.state, cluster.job());
+    let page = |(job, select)| cluster.store.page(&Query { job, open: Vec::new(), select });
+    let mut past = Past::new(&whole.seen_by(&role), &job, (at, at)).with_children(&role);
+    past.hidden = HiddenChildren::new(whole, &role, &job.spec.name, past.period);
+    while let Some(query) = past.hidden.next_query() {
+        past.hidden.read(&page(query).unwrap());
+    }
+    while let Some(query) = past.next_query() {
+        past.read(page(query).unwrap());
+    }
+    past
+}
+
 #[test]
 fn called_run_without_a_record_needs_consent_to_begin_anew() {
     for is_deleted in [false, true] {
@@ -97,17 +114,7 @@ fn child_that_is_marked_during_a_rerun_does_not_follow() {
 #[test]
 fn rerun_by_a_restricted_role_spares_the_finished_children_that_it_cannot_see() {
     let (mut cluster, at) = (with_finished_child(), time(NIGHT));
-    let role = Role { jobs: vec!["job".to_owned()], ..Role::whole(Rank::Operator) };
-    let (whole, job) = (&cluster.bench.state, cluster.job());
-    let page = |(job, select)| cluster.store.page(&Query { job, open: Vec::new(), select });
-    let mut past = Past::new(&whole.seen_by(&role), &job, (at, at)).with_children(&role);
-    past.hidden = HiddenChildren::new(whole, &role, &job.spec.name, past.period);
-    while let Some(query) = past.hidden.next_query() {
-        past.hidden.read(&page(query).unwrap());
-    }
-    while let Some(query) = past.next_query() {
-        past.read(page(query).unwrap());
-    }
+    let past = night_of_restricted_role(&cluster);
     let mut runs = cluster.missing(|_| ()).command.parts.remove(0).1;
     past.hidden.spare_in(&mut runs);
     let record = &runs[&at].round.as_ref().unwrap().0;
@@ -115,6 +122,21 @@ fn rerun_by_a_restricted_role_spares_the_finished_children_that_it_cannot_see() 
     let work = past.of_time(at, &Values::new(), &Terms::new(false)).unwrap().unwrap();
     cluster.ask_for(&json!({}), Some(Arc::new(work.rest)));
     assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["between", "mail"]);
+}
+
+#[test]
+fn whole_run_by_a_restricted_role_needs_consent_for_a_lost_child_that_it_cannot_see() {
+    let mut cluster = night(&[daily("job", 13), child("secret", &["job"])]);
+    let refusal = |cluster: &Cluster, includes_lost: bool| {
+        let (past, terms) = (night_of_restricted_role(cluster), Terms::new(includes_lost));
+        past.whole(time(NIGHT), &Values::new(), &terms).err().map(|it| it.to_string())
+    };
+    cluster.succeed("job");
+    assert!(refusal(&cluster, false).unwrap().contains("has not ended"));
+    cluster.end("secret", RunResult::new(Outcome::Lost, "no answer".to_owned()));
+    let text = refusal(&cluster, false).unwrap();
+    assert!(text.contains("add --lost") && !text.contains("secret"), "{text}");
+    assert_eq!(refusal(&cluster, true), None);
 }
 
 #[test]
@@ -172,6 +194,24 @@ fn old_steps_stay_confined_after_their_job_has_got_other_steps_and_more_rights()
         cluster.repeat(run, RepeatFrom::Failures, Some(version));
     }
     assert!(!is_confined(&cluster));
+}
+
+#[test]
+fn waiting_round_stays_confined_after_its_job_has_got_other_steps_and_more_rights() {
+    let job = |is_confined: bool, command: &str| {
+        let step = json!({ "name": "pay", "executor_config": { "command": command } });
+        json!({ "confined": is_confined, "concurrency": "queue", "steps": [step] })
+    };
+    let mut cluster = Cluster::new(job(true, "old"));
+    let run = cluster.run();
+    cluster.fail("pay");
+    cluster.pass(MINUTE);
+    cluster.run();
+    cluster.repeat(run, RepeatFrom::Failures, None);
+    assert_eq!(cluster.active(), "pay");
+    cluster.put(job(false, "new"));
+    cluster.succeed("pay");
+    assert!(cluster.order("pay").0.confinement.is_some());
 }
 
 #[test]
