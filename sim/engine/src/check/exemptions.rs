@@ -153,6 +153,8 @@ exemptions! {
     SnapshotRetried in "guides/recovery":
         "If it had no room for a snapshot that it was sent, that snapshot is sent again within \
          ten seconds.",
+    SuccessForgotten in "guides/rerun":
+        "failed, but the history may have deleted a success for that time",
     TimeForgotten in "guides/rerun":
         "Times without a record run, unless they",
     ParametersForgotten in "guides/rerun":

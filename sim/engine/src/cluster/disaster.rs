@@ -292,6 +292,7 @@ impl Sim {
             [job].into_iter().chain(data.children_of(job)).map(|job| (job.clone(), *time))
         });
         self.workload.in_doubt = with_children.filter(|it| it.0.as_str() != TICK).collect();
+        self.workload.marked.clear();
         let features = &mut self.options.features;
         features.replace_requests(REPAIRS);
         // A mark would turn unknown work into finished work.
@@ -350,6 +351,11 @@ impl Sim {
         }
         if !first.is_rerun() && disaster.started.contains(&(job.clone(), time.to_owned())) {
             return Err(format!("{id} starts {job} for {time} again").into());
+        }
+        // A mark turns a lost step into a finished one, which runs again if it is a cleanup.
+        let step = execution.course.step.as_ref();
+        if step.is_some_and(|it| self.workload.marked.contains(&(it.run, it.name.clone()))) {
+            return Ok(());
         }
         let servers = self.machines.iter().filter(|it| it.config.is_server() && it.host.is_some());
         let store = servers.filter_map(|it| it.store()).next();

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use cronclave_core::id::{ExecutionId, JobName, NodeName};
+use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeName};
 use cronclave_core::jobs::backfill::BackfillStatus;
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::state::State;
@@ -73,7 +73,12 @@ impl OldWork {
             let is_done = it.outcome == Outcome::Succeeded && self.has_history;
             // A finished step may run again after a step before it.
             let stays_done = !self.may_repeat && piece.places.iter().all(|it| it.step.is_none());
-            it.has_started && self.could_know(it, &piece) && (is_hidden || (is_done && stays_done))
+            // An edit after the end of the data can move a night that had ended to a later time.
+            let is_moved = piece.time != execution.time()
+                && execution.time() <= self.data.last_stamp()
+                && it.origin.revisions.iter().any(|it| Some(LogIndex(it.0)) > self.data.applied());
+            let is_known = self.could_know(it, &piece) && !is_moved;
+            it.has_started && is_known && (is_hidden || (is_done && stays_done))
         };
         let old = repeated(self.repairs.pieces.get(&piece)?, node, counts)?;
         let (id, job, outcome) = (execution.id, &execution.job, old.outcome.as_str());

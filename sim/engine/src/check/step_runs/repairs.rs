@@ -53,7 +53,7 @@ pub(super) struct Origin {
     /// The newest execution of a step before its own, or before one of its callers.
     input: Option<ExecutionId>,
     /// The versions of its callers, and of its own job.
-    revisions: Vec<Revision>,
+    pub(super) revisions: Vec<Revision>,
 }
 
 /// A first attempt with its retries.

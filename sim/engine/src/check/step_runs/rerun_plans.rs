@@ -16,6 +16,7 @@ use cronclave_core::time::Wall;
 use cronclave_scheduler::planning::reruns::result::{Line, RerunPlan};
 
 use super::StepRuns;
+use crate::check::exemptions::Exemption;
 use crate::check::terms::{children_of, is_paused, was_expelled};
 use crate::check::violations::Judge;
 
@@ -114,6 +115,8 @@ impl StepRuns {
                 && (rules.parents.len(), rules.run_on) == (1, RunOn::Success)
                 && state.open_of(child).all(|it| it.time() != time)
                 && lines(plan, child, time).next().is_none()
+                && !Exemption::SuccessForgotten
+                    .allows(self.reruns.cleared.get(&child.spec.name).is_some_and(|it| time < *it))
         };
         children_of(state, &spec.name)
             .filter_map(|it| state.job(it))

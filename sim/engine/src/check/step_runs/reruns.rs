@@ -30,6 +30,8 @@ use crate::check::violations::Judge;
 pub(super) struct Reruns {
     /// The ended executions of each job and time, without those of steps.
     pub(super) ended: BTreeMap<JobName, BTreeMap<Wall, Vec<Arc<Execution>>>>,
+    /// When the history of each job was deleted last.
+    pub(super) cleared: BTreeMap<JobName, Wall>,
     /// The reruns that have not ended, each with the most runs at once.
     active: BTreeMap<ExecutionId, u32>,
     /// The planned times of root jobs that have had no run since, by their rerun.
@@ -75,7 +77,7 @@ impl StepRuns {
         (command, history): (&Command, Limits),
     ) {
         let state = applied.state;
-        applied.changes.iter().for_each(|change| self.reruns.on_change(change));
+        applied.changes.iter().for_each(|change| self.reruns.on_change(change, state.last_stamp()));
         if let Command::Run(command) = command
             && let RunCommand::Rerun(rerun) = &**command
             && let Some(id) = state.backfill_of(command.job()).and_then(|it| it.rerun_id())
@@ -120,7 +122,7 @@ impl StepRuns {
 }
 
 impl Reruns {
-    fn on_change(&mut self, change: &Change) {
+    fn on_change(&mut self, change: &Change, now: Wall) {
         match change {
             Change::Put(it) if it.course.step.is_none() => {
                 self.ended
@@ -130,10 +132,15 @@ impl Reruns {
                     .or_default()
                     .push(Arc::clone(it));
             }
-            Change::Forget(job) => drop(self.ended.remove(job)),
+            Change::Forget(job) => {
+                self.ended.remove(job);
+                self.cleared.insert(job.clone(), now);
+            }
             Change::Rename { from, to } => {
                 let moved = self.ended.remove(from);
                 self.ended.extend(moved.map(|it| (to.clone(), it)));
+                let moved = self.cleared.remove(from);
+                self.cleared.extend(moved.map(|it| (to.clone(), it)));
             }
             Change::Put(_) | Change::Did(_) => {}
         }

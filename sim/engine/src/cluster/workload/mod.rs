@@ -71,6 +71,8 @@ pub(super) struct Workload {
     pub(super) runs: VecDeque<(JobName, ExecutionId)>,
     /// The scheduled times that a disaster has left in doubt.
     pub(super) in_doubt: Vec<(JobName, Wall)>,
+    /// The steps that clients have asked to mark as done since then, each with its run.
+    pub(super) marked: BTreeSet<(ExecutionId, String)>,
     /// The file of the job that each request has saved.
     files: BTreeMap<OpId, Value>,
     backup: Option<Backup>,

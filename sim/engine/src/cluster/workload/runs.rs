@@ -180,6 +180,9 @@ impl Client<'_> {
             (page.rows.first()?, self.one_of([Version::Current, Version::Original]));
         let from =
             execution.course.workflow.as_ref().and_then(|it| self.mark_step(it)).unwrap_or(from);
+        if let RepeatFrom::Done(mark) = &from {
+            self.memory.marked.insert((execution.id, mark.step.clone()));
+        }
         let mut terms = Terms::new(!is_careful).with_repeats(self.allows_repeats());
         (terms.from, terms.version) = (from, version);
         self.begin_repair(
