@@ -125,3 +125,20 @@ async fn undo_of_a_move_waits_for_a_run_with_settings_and_keeps_the_history() {
     let executions = bench.get("/v1/jobs/web-a/executions").await.json();
     assert_eq!(executions.as_array().unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn restore_and_undo_give_a_job_to_a_team_only_after_its_run_with_steps_has_ended() {
+    let bench = two_teams().await;
+    let backup = bench.get("/v1/backup").await.text;
+    let (undo, refusal) = (json!({ "undo": "last" }), "while a run with steps");
+    save_step(&bench, "id").await;
+    let run = begin_workflow(&bench).await;
+    bench.change(Method::PUT, "/v1/teams/web?force", json!({ "prefixes": ["www-"] })).await;
+    apply_file(&bench, undo).await.assert_error(422, "invalid", refusal);
+    let report = bench.restore("", &backup).await.json();
+    assert!(report["set_again"].to_string().contains(refusal), "{report}");
+    assert!(bench.fake.lock().jobs.teams().owner_of("web-a").is_none());
+    bench.fake.apply(Command::Cancel { execution: run, reason: "no need".to_owned() });
+    bench.restore("", &backup).await;
+    assert!(bench.fake.lock().jobs.teams().owner_of("web-a").is_some());
+}

@@ -1,6 +1,5 @@
 //! Calls for teams, and warnings about what a team gains, loses or lacks.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -37,7 +36,7 @@ use crate::query::invalid;
 /// Maximum number of jobs, settings or tokens that a warning or an error names.
 const NAMED_MAX: usize = 5;
 
-/// The reason for each of the [`busy_takeovers`].
+/// The reason for each of the [`State::busy_takeovers`].
 pub(crate) const BUSY_TAKEOVER: &str = "a team cannot take it over while a run with steps or with \
                                         other settings is open: wait for its end, or cancel it";
 
@@ -273,7 +272,7 @@ pub(crate) async fn put(
         let mut view = TeamView::new(&name, &team, state.usage(&name, asked.begun));
         view.usage.jobs = state.jobs_under(&team.prefixes).count().try_into().unwrap_or(u32::MAX);
         let teams = state.teams().with(&name, Some(&team));
-        if let Some(job) = busy_takeovers(state, &teams).first() {
+        if let Some(job) = state.busy_takeovers(&teams).first() {
             return Err(ApiError::Conflict(format!("job {job}: {BUSY_TAKEOVER}")));
         }
         view.warnings = warnings(state, (state, &teams), &name, &members);
@@ -336,19 +335,6 @@ fn check_loss(
         ))),
         None => Ok(()),
     }
-}
-
-/// Returns the jobs that `teams` would give to another team while they have a confined run with its
-/// own steps or settings. These would get the secrets, account and nodes of that team.
-pub(crate) fn busy_takeovers<'a>(state: &'a State, teams: &Teams) -> BTreeSet<&'a JobName> {
-    let is_taken = |job: &JobName| {
-        let new = teams.owner_of(job.as_str());
-        new.is_some() && new != state.teams().owner_of(job.as_str())
-    };
-    let is_confined = |job: &JobName| state.job(job).is_some_and(|it| state.is_confined(&it.spec));
-    let runs = state.open().filter(|it| it.course.workflow.is_some() || it.course.with.is_some());
-    let confined = runs.filter(|it| it.course.is_confined || is_confined(&it.job));
-    confined.map(|it| &it.job).filter(|job| is_taken(job)).collect()
 }
 
 /// Describes what it means that a team loses these jobs and settings, if there are any.

@@ -132,7 +132,7 @@ impl Backup {
             plan.make(edits, role)?;
             // A job outside of the role gets no other reason, which could show something of it.
             let rejected = self.without_team(&plan).chain(plan.rejected.iter().cloned());
-            let rejected = rejected.chain(plan.forbidden(role));
+            let rejected = rejected.chain(busy_teams(&plan)).chain(plan.forbidden(role));
             let refused: BTreeMap<Key, String> = rejected.collect();
             if refused.is_empty() {
                 if catches_up {
@@ -262,6 +262,21 @@ impl Backup {
             progress.catches_up_for = (after.level() >= Level::RECORDED_WORK).then_some(time);
         }
     }
+}
+
+/// Returns the teams of a plan that cannot take over one of their jobs yet, each with the reason.
+fn busy_teams(plan: &Plan) -> Vec<(Key, String)> {
+    let jobs = plan.before.busy_takeovers(plan.after.teams());
+    let refusal = |edit: &Edit| {
+        let Definition::Team(_, Some(team)) = &edit.after.definition else { return None };
+        let job = jobs.iter().find(|job| team.owns(job.as_str()))?;
+        let text = format!(
+            "it cannot take over the job {job} while a run with steps or with other settings is \
+             open: wait for its end, or cancel it"
+        );
+        Some((edit.after.key(), text))
+    };
+    plan.edits.iter().filter_map(refusal).collect()
 }
 
 /// Returns the jobs and the end of a pause that is over.

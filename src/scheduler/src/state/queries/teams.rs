@@ -1,5 +1,6 @@
 //! [Teams](crate::model::teams) in the replicated state, and dependencies between their jobs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::id::JobName;
@@ -41,6 +42,25 @@ impl State {
         let Some(old) = self.teams().get(name) else { return Vec::new() };
         let stays = |key: &Key| team.is_some_and(|team| team.owns(&key.name));
         self.keys_under(&old.prefixes).filter(|key| !stays(key)).collect()
+    }
+
+    /// Returns the jobs that `teams` would give to another team while they have a confined run with
+    /// its own steps or settings. These would get the secrets, account and nodes of that team.
+    #[doc(hidden)]
+    pub fn busy_takeovers(&self, teams: &Teams) -> BTreeSet<&JobName> {
+        let is_taken = |job: &JobName| {
+            let new = teams.owner_of(job.as_str());
+            new.is_some() && new != self.teams().owner_of(job.as_str())
+        };
+        let runs =
+            self.open().filter(|it| it.course.workflow.is_some() || it.course.with.is_some());
+        let confined = runs.filter(|it| it.course.is_confined || self.has_confined_job(it));
+        confined.map(|it| &it.job).filter(|job| is_taken(job)).collect()
+    }
+
+    /// Returns whether the job of an execution is confined now.
+    pub(in crate::state) fn has_confined_job(&self, execution: &Execution) -> bool {
+        self.job(&execution.job).is_some_and(|it| self.is_confined(&it.spec))
     }
 
     /// Returns whether a job runs without the rights of its node.

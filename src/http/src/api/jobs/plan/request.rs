@@ -471,7 +471,7 @@ impl Draft<'_> {
     }
 
     fn check_takeovers(&mut self, plan: &Plan) {
-        for job in teams::busy_takeovers(&plan.before, plan.after.teams()) {
+        for job in plan.before.busy_takeovers(plan.after.teams()) {
             let key = Key { kind: DefinitionKind::Job, name: job.to_string() };
             self.remark(&key, "invalid", teams::BUSY_TAKEOVER.to_owned());
         }
