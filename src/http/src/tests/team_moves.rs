@@ -1,6 +1,7 @@
 //! Tests of the runs of jobs that move to another team.
 
 use cronclave_scheduler::state::command::Placement;
+use cronclave_scheduler::state::level::Level;
 
 use super::*;
 
@@ -141,4 +142,30 @@ async fn restore_and_undo_give_a_job_to_a_team_only_after_its_run_with_steps_has
     bench.fake.apply(Command::Cancel { execution: run, reason: "no need".to_owned() });
     bench.restore("", &backup).await;
     assert!(bench.fake.lock().jobs.teams().owner_of("web-a").is_some());
+}
+
+#[tokio::test]
+async fn old_steps_from_before_the_upgrade_get_no_more_rights() {
+    for is_open in [true, false] {
+        let bench = Bench::start().await;
+        bench.fake.apply(Command::Raise { level: Level(11), by: "test".to_owned() });
+        let steps = json!([{ "name": "s", "command": "id" }]);
+        let job =
+            json!({ "name": "web-a", "schedule": "@manually", "confined": true, "steps": steps });
+        bench.change(Method::POST, "/v1/jobs", job).await;
+        let run = begin_workflow(&bench).await;
+        if is_open {
+            bench.apply_level();
+            assert!(bench.fake.lock().jobs.open_execution(run).unwrap().course.is_confined);
+        }
+        bench.fake.apply(Command::Cancel { execution: run, reason: "no need".to_owned() });
+        bench.apply_level();
+        save_step(&bench, "date").await;
+        let answer = plan_round(&bench, "web-a", run, "original").await;
+        if is_open {
+            assert_eq!(answer.status, StatusCode::OK, "{}", answer.text);
+        } else {
+            answer.assert_error(409, "conflict", "the job is no longer confined");
+        }
+    }
 }

@@ -146,7 +146,7 @@ pub struct ExecutionDetails {
     #[serde(default, rename = "in_turn@2")]
     pub in_turn: Option<InTurn>,
     /// Whether it runs without the rights of its node although its job does not, because a
-    /// restricted role has given it settings.
+    /// restricted role has given it settings. A run with steps has it if its job was confined.
     #[serde(default, rename = "is_confined@2")]
     pub is_confined: bool,
     /// The slots that it takes on its node, if its job sets a number.

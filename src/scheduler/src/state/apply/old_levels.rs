@@ -40,6 +40,9 @@ impl State {
                 // Until now they have followed from the last gap.
                 self.incidents.old_leases = self.old_leases(turn.stamp);
             }
+            if self.level < Level::KEPT_RIGHTS && level >= Level::KEPT_RIGHTS {
+                self.confine_open_runs();
+            }
             let has_tokens = self.fencing_token().is_some();
             (self.level, self.raised_by) = (level, by.to_owned());
             if !has_tokens {
@@ -47,6 +50,16 @@ impl State {
             }
         }
         Applied::SettingsChanged
+    }
+
+    /// Confines the open runs with steps of confined jobs, as if they had begun at
+    /// [`Level::KEPT_RIGHTS`].
+    fn confine_open_runs(&mut self) {
+        let runs =
+            self.open().filter(|it| it.course.workflow.is_some() && self.has_confined_job(it));
+        for id in runs.map(|it| it.id).collect::<Vec<_>>() {
+            self.runs.edit(id, |it| it.course.is_confined = true);
+        }
     }
 
     /// Initializes [`Served`] when the cluster leaves the first level. Servers of the first release
