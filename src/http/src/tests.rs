@@ -34,6 +34,7 @@ mod access;
 mod backups;
 mod bounds;
 mod changes;
+mod cleared_children;
 mod fake;
 mod openapi;
 mod origins;

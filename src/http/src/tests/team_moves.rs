@@ -50,14 +50,14 @@ fn fail_run(bench: &Bench, execution: ExecutionId) {
 }
 
 /// Makes `web-a` a workflow with one step.
-async fn save_step(bench: &Bench, command: &str) {
+pub(super) async fn save_step(bench: &Bench, command: &str) {
     let steps = json!([{ "name": "s", "command": command }]);
     let job = json!({ "name": "web-a", "schedule": "@manually", "steps": steps });
     bench.change(Method::POST, "/v1/jobs", job).await;
 }
 
 /// Begins a run of the workflow `web-a`. Its step gets no node.
-async fn begin_workflow(bench: &Bench) -> ExecutionId {
+pub(super) async fn begin_workflow(bench: &Bench) -> ExecutionId {
     let execution = start_run(bench, "web-a", "").await;
     let (targets, reason, begins) = (Vec::new(), String::new(), Some(Box::default()));
     let placement = Placement { execution, targets, reason, begins, link: None };

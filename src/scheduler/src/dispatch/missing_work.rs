@@ -17,6 +17,7 @@
 //! - Nothing runs that may have had its effect, unless the terms include lost work.
 
 mod check;
+mod cleared_children;
 mod hidden_children;
 mod past;
 mod recorded_times;
@@ -24,6 +25,8 @@ mod terms;
 mod work;
 
 pub use self::check::Repetition;
+#[doc(hidden)]
+pub use self::cleared_children::ClearedChildren;
 #[doc(hidden)]
 pub use self::hidden_children::HiddenChildren;
 pub use self::past::Past;

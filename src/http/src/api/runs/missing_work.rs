@@ -8,7 +8,9 @@ use cronclave_jobs::model::backfill::BackfillOptions;
 use cronclave_jobs::model::execution::Execution;
 use cronclave_jobs::model::job::{Concurrency, Job};
 use cronclave_schedule::id::{ExecutionId, JobName};
-use cronclave_scheduler::dispatch::missing_work::{HiddenChildren, Past, Repetition, Terms, Work};
+use cronclave_scheduler::dispatch::missing_work::{
+    ClearedChildren, HiddenChildren, Past, Repetition, Terms, Work,
+};
 use cronclave_scheduler::dispatch::repeats::RepeatError;
 use cronclave_scheduler::dispatch::run_times::meant_by;
 use cronclave_scheduler::planning::reruns::result::RerunPlan;
@@ -20,6 +22,7 @@ use cronclave_scheduler::state::run_command::RunCommand;
 use cronclave_scheduler::verdict::MissingPiece;
 use tokio::time::timeout_at;
 
+use super::former_teams::read_audit_log;
 use super::report;
 use crate::computing::compute;
 use crate::error::ApiError;
@@ -45,6 +48,7 @@ pub(crate) async fn read_period(
     if options.has_children {
         past = past.with_children(&asked.caller.role);
         past.hidden = read_hidden(asked, &job.spec.name, past.period).await?;
+        past.cleared = read_cleared(asked, &job.spec.name, past.period.0).await?;
     }
     let take = |past: &mut Past, page| {
         past.read(page);
@@ -102,9 +106,25 @@ async fn read_hidden(
     Ok(hidden)
 }
 
+/// Reads which of the jobs after `job` have lost their history from `since` on.
+async fn read_cleared(
+    asked: &ApiCall,
+    job: &JobName,
+    since: Wall,
+) -> Result<ClearedChildren, ApiError> {
+    let whole = asked.whole_state(Consistency::Stale).await?;
+    let mut cleared = ClearedChildren::new(&whole, &asked.caller.role, job, since);
+    while let Some(select) = cleared.next_query() {
+        let page = read_audit_log(asked, select).await?;
+        cleared.read(&page);
+    }
+    Ok(cleared)
+}
+
 async fn read(asked: &ApiCall, job: &Job, past: Past) -> Result<Past, ApiError> {
     let mut past = past.with_children(&asked.caller.role);
     past.hidden = read_hidden(asked, &job.spec.name, past.period).await?;
+    past.cleared = read_cleared(asked, &job.spec.name, past.period.0).await?;
     while let Some((job, select)) = past.next_query() {
         // The history of this server is at least as new as the state that it has returned.
         let request = Request::Executions { job, select, consistency: Consistency::Stale };
@@ -261,11 +281,16 @@ pub(crate) async fn plan_for(
     state: &State,
     selection: Selection,
 ) -> Result<RerunPlan, ApiError> {
+    let spares_cleared = asked.caller.role.is_narrow() && !selection.allows_repeats;
     let planner = read_history(asked, state, selection).await?;
     let mut plan = compute(move || planner.finish()).await.expect("a plan only reads");
     for (part, runs) in &mut plan.command.parts {
         if let Some((from, to)) = runs.keys().next().zip(runs.keys().next_back()) {
-            read_hidden(asked, &part.job, (*from, *to)).await?.spare_in(runs);
+            let period = (*from, *to);
+            read_hidden(asked, &part.job, period).await?.spare_in(runs);
+            if spares_cleared {
+                read_cleared(asked, &part.job, period.0).await?.spare_hidden_in(runs);
+            }
         }
     }
     Ok(plan)

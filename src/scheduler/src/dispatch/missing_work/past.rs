@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::check::Repetition;
+use super::cleared_children::ClearedChildren;
 use super::hidden_children::{HiddenChildren, is_lost};
 use super::recorded_times::{FormerTimes, ZONES_APART, had_other_schedule};
 use super::terms::Terms;
@@ -45,6 +46,9 @@ pub struct Past {
     /// The work of the jobs after it that the client cannot see.
     #[doc(hidden)]
     pub hidden: HiddenChildren,
+    /// The jobs after it whose history was deleted.
+    #[doc(hidden)]
+    pub cleared: ClearedChildren,
 }
 
 impl Past {
@@ -56,9 +60,9 @@ impl Past {
         let from = schedules.before(state, job, from).unwrap_or(from);
         let to = schedules.unbounded(state, job).and_then(|next| next(to)).unwrap_or(to);
         let (period, unread) = ((from, to), vec![job.spec.name.clone()]);
-        let (after, pages, followed, skipped, hidden) = Default::default();
+        let (after, pages, followed, skipped, hidden, cleared) = Default::default();
         let (state, job) = (state.clone(), job.clone());
-        Self { state, job, period, unread, after, pages, followed, skipped, hidden }
+        Self { state, job, period, unread, after, pages, followed, skipped, hidden, cleared }
     }
 
     /// Also reads the jobs after this one that `role` can see. A handler follows each failure.
@@ -249,13 +253,29 @@ impl Past {
         for unclear in overlap.into_iter().chain(self.by_other_defaults(time, named)) {
             work.add_repeat(unclear, &terms);
         }
-        let mut work = work.complete()?;
         work.request().is_without_children = false;
         // The children of a run with other values have done other work.
         if account.is_uniform() || (time.records.is_empty() && named.is_empty()) {
             work.request().spared = self.followers(account.time);
+            self.check_cleared(&mut work, time.records.iter(), &terms);
         }
-        Ok(Some(work))
+        work.complete().map(Some)
+    }
+
+    /// Asks for consent if a child would follow whose history was deleted after one of `records`.
+    fn check_cleared<'a>(
+        &self,
+        work: &mut Work,
+        records: impl Iterator<Item = &'a Arc<Execution>>,
+        terms: &Terms,
+    ) {
+        let first = records.map(|it| it.claimed_at).min();
+        let unclear = first.and_then(|first| self.cleared.repetition(first, work.spared()));
+        if let Some(unclear) = unclear
+            && !work.request().is_without_children
+        {
+            work.add_repeat(unclear, terms);
+        }
     }
 
     /// A time without a regular run gets the present defaults. A record has only the values of its
@@ -322,6 +342,9 @@ impl Past {
                 || (account.is_uniform() && !account.verdict().is_success()))
         {
             work.request().spared = self.followers(execution.time());
+            let runs = accounts.runs_for(execution.time());
+            let records = runs.iter().flat_map(|it| &it.records).chain([execution]);
+            self.check_cleared(&mut work, records, terms);
         } else {
             self.check_lost_children(execution.time(), terms)?;
         }

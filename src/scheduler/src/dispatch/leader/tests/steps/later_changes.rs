@@ -86,6 +86,17 @@ fn called_run_without_a_record_needs_consent_to_begin_anew() {
 }
 
 #[test]
+fn child_whose_history_was_deleted_follows_only_with_consent() {
+    let (mut cluster, at) = (with_finished_child(), time(NIGHT));
+    cluster.apply(Command::ForgetRuns { name: job_name("child") });
+    let mut past = cluster.past((at, at));
+    past.cleared.deleted_at.insert(job_name("child"), cluster.bench.now.wall + MINUTE);
+    let plan = |terms: Terms| past.of_time(at, &Values::new(), &terms);
+    assert!(plan(Terms::new(false)).unwrap_err().to_string().contains("--allow-repeats"));
+    assert_eq!(plan(Terms::new(false).with_repeats(true)).unwrap().unwrap().repeats.len(), 1);
+}
+
+#[test]
 fn finished_child_that_is_renamed_during_a_rerun_does_not_follow() {
     for (command, is_late) in COMMANDS[1..].iter().flat_map(|it| [(it, false), (it, true)]) {
         let mut cluster = with_finished_child();

@@ -1,0 +1,22 @@
+//! Tests of reruns after the history of a child job was deleted.
+
+use super::team_moves::{begin_workflow, save_step};
+use super::*;
+
+#[tokio::test]
+async fn rerun_needs_consent_if_a_child_has_lost_its_history_since_the_run() {
+    let bench = Bench::start().await;
+    bench.apply_level();
+    save_step(&bench, "id").await;
+    bench.put("load", json!({ "parent_job": "web-a" })).await;
+    let clear = || bench.change(Method::DELETE, "/v1/jobs/load/executions", json!({}));
+    clear().await;
+    let run = begin_workflow(&bench).await;
+    bench.fake.apply(Command::Cancel { execution: run, reason: "no need".to_owned() });
+    let path = format!("/v1/jobs/web-a/runs/{run}/repeat?dry_run");
+    bench.change(Method::POST, &path, json!({})).await;
+    clear().await;
+    bench.change(Method::POST, "/v1/apply", json!({ "rename": { "load": "copy" } })).await;
+    bench.post(&path, "{}").await.assert_error(409, "conflict", "its child job copy may have run");
+    bench.change(Method::POST, &path, json!({ "allow_repeats": true })).await;
+}
