@@ -391,3 +391,19 @@ fn skipped_child_that_follows_a_repair_counts_after_a_new_default() {
         cluster.assert_repaired();
     }
 }
+
+#[test]
+fn failed_child_keeps_its_parameters_after_a_new_default() {
+    let (mut job, at) = (child("job", &["root"]), time(NIGHT));
+    job["params"] = json!({ "mode": "old" });
+    let mut cluster = night(&[daily("root", 13), job.clone()]);
+    cluster.succeed("root");
+    cluster.fail("job");
+    job["params"] = json!({ "mode": "new" });
+    cluster.put(job);
+    let work = cluster.past((at, at)).of_time(at, &Values::new(), &Terms::new(false));
+    assert_eq!(work.unwrap().unwrap().rest.request.params, values(&json!({ "mode": "old" })));
+    cluster.repair("rerun", at, false).unwrap();
+    cluster.succeed("job");
+    cluster.assert_repaired();
+}
