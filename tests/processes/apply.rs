@@ -230,6 +230,10 @@ fn export_brings_the_comments_of_a_colleague_into_existing_files() {
     assert_eq!(it.read("c/a.yaml"), own.replace("Old", "New"));
     assert_eq!(it.read("c/b.yaml"), listed.replace("Old", "New"));
     it.run("cronclave export c --owner git", 0, &[" 0 files"]);
+
+    it.write("c/a.yaml", &own.replace("Old", "New\n# Never applied"));
+    let warning = ["c/a.yaml: these comments were removed", "file:\n    # Never applied\n"];
+    it.run("cronclave export c --owner git", 0, &warning);
 }
 
 #[test]

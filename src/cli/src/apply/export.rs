@@ -70,6 +70,7 @@ pub(crate) fn run(args: &ExportArgs, client: &ClusterClient) -> Result<(), ExitE
     body["take_over"] = json!(true);
     let query = [("days", "0"), ("as", "admin")];
     let plan = client.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?.good()?;
+    let old_comments = export_comments::of_files(&files);
     let mut folder = Folder::new(&args.folder, files);
     folder.update(&plan.body, &entries, args.prune);
     let has_old_files = !folder.files.files.is_empty();
@@ -90,6 +91,7 @@ pub(crate) fn run(args: &ExportArgs, client: &ClusterClient) -> Result<(), ExitE
         let known = BTreeSet::from_iter(changed.iter().cloned());
         changed.extend(folder.write()?.into_iter().filter(|it| !known.contains(it)));
     }
+    export_comments::warn_of_removed(&old_comments, &changed);
     client.show(&json!({ "entries": entries.len(), "changed": changed }), || {
         let files = counted(changed.len(), "file", "files");
         format!("{} exported, {files} changed\n", counted(entries.len(), "entry", "entries"))

@@ -1,9 +1,12 @@
 //! Gives the jobs in the files of an export the comments that they have in the cluster: [`update`].
 //!
-//! Otherwise the next apply of these files would take a colleague's comment back.
+//! Otherwise the next apply of these files would take a colleague's comment back. A comment that
+//! an export removes may never have been applied, so it is printed: [`warn_of_removed`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::ops::Range;
+use std::path::PathBuf;
 
 use cronclave_formats::job_excerpts::Excerpts;
 use cronclave_formats::job_source::{comments, rewritten};
@@ -13,6 +16,7 @@ use serde_json::Value;
 use super::files::{File, Files, Place};
 use crate::cluster_client::plain;
 use crate::complain;
+use crate::config_file::ending;
 
 /// The new text of a job in a file.
 struct Replacement {
@@ -106,6 +110,42 @@ impl Replacement {
     fn set_in(&self, documents: &mut [Value]) {
         if let Some(job) = documents[self.place.document].pointer_mut(&self.place.pointer) {
             job.clone_from(&self.job);
+        }
+    }
+}
+
+/// Returns the comments of each YAML file.
+pub(super) fn of_files(files: &Files) -> Vec<(PathBuf, Vec<String>)> {
+    let is_yaml = |file: &&File| !["json", "toml"].contains(&ending(&file.path).as_str());
+    files.files.iter().filter(is_yaml).map(|it| (it.path.clone(), comments(&it.text))).collect()
+}
+
+/// Prints the `old` comments that the `changed` files no longer have.
+pub(super) fn warn_of_removed(old: &[(PathBuf, Vec<String>)], changed: &[String]) {
+    let changed = BTreeSet::from_iter(changed);
+    for (path, old) in old {
+        let name = path.display().to_string();
+        if !changed.contains(&name) {
+            continue;
+        }
+        let mut kept = BTreeMap::<String, usize>::new();
+        for comment in comments(&fs::read_to_string(path).unwrap_or_default()) {
+            *kept.entry(comment).or_default() += 1;
+        }
+        let mut removed = Vec::new();
+        for comment in old {
+            match kept.get_mut(comment) {
+                Some(count) if *count > 0 => *count -= 1,
+                Some(_) | None => removed.push(plain(comment)),
+            }
+        }
+        if !removed.is_empty() {
+            complain(&format!(
+                "warning: {}: these comments were removed; to keep one, add it again and apply \
+                 the file:\n    {}\n",
+                plain(&name),
+                removed.join("\n    ")
+            ));
         }
     }
 }
