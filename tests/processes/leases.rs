@@ -150,6 +150,14 @@ fn processes_of_a_run_end_when_its_guard_is_killed() {
 }
 
 #[test]
+fn run_ends_although_its_guard_is_stopped() {
+    let cluster = Cluster::start(1, 0);
+    let job = json!({ "command": "kill -s STOP $PPID; echo done" });
+    let [outcome, reason, output] = run_once(&cluster, "a", job, Some("1m"));
+    assert!(outcome == "succeeded" && output == "done\n", "{outcome}: {reason}: {output}");
+}
+
+#[test]
 fn work_that_its_guard_has_killed_is_no_success() {
     let cluster = Cluster::start(1, 0);
     // The supervisor is stopped until the guard has killed the process in the background.

@@ -18,15 +18,19 @@ use std::os::unix::net::UnixStream as StdStream;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
 use cronclave_process::child_environment::hide_settings;
 use cronclave_process::orphans::{self, Awaited};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::cgroups::{Entry, RunCgroup};
 use super::confinement::Failure;
@@ -40,6 +44,9 @@ use super::run_processes::GuardState;
 /// input ends without a third line.
 const LAST_RESORT: &str = r#"trap '' HUP INT TERM; read -r group && read -r file &&
     { read -r ended || { echo 1 > "$file"; kill -s KILL -- "-$group"; }; }"#;
+
+/// How often a silent guard gets SIGCONT. One that somebody has stopped neither reports nor kills.
+const CONTINUE_EVERY: Duration = Duration::from_secs(1);
 
 /// The first line to a guard. Each further one is a later `kill_at`.
 #[derive(Serialize, Deserialize)]
@@ -137,7 +144,7 @@ impl NewGuard {
         let orders = tokio::spawn(send_orders(orders, first, lease));
         let mut reports = BufReader::new(reports).lines();
         let (mut command, mut exit) = (id, Exit::default());
-        while let Some(report) = next(&mut reports).await {
+        while let Some(report) = next(&mut reports, id).await {
             match report {
                 Report::Started(started) => {
                     command = started;
@@ -160,7 +167,9 @@ impl NewGuard {
         tokio::spawn(async move {
             let (mut child, _awaited) = process;
             tokio::select! {
-                last = follow(&mut reports, &exit_sender) => drop(state_sender.send_replace(last)),
+                last = follow(&mut reports, id, &exit_sender) => {
+                    state_sender.send_replace(last);
+                }
                 // The execution was given up. The guard goes on killing by itself.
                 () = state_sender.closed() => {}
             }
@@ -218,9 +227,10 @@ async fn send_orders(mut orders: OwnedWriteHalf, first: Vec<u8>, lease: Arc<Held
 /// Reads the reports after the start, and returns the last state of the guard.
 async fn follow(
     reports: &mut Lines<BufReader<OwnedReadHalf>>,
+    guard: i32,
     exit: &watch::Sender<Exit>,
 ) -> GuardState {
-    while let Some(report) = next(reports).await {
+    while let Some(report) = next(reports, guard).await {
         match report {
             Report::Expired => exit.send_modify(|exit| {
                 exit.expiry = Some(exit.status.map_or(Expiry::Command, |_| Expiry::Rest));
@@ -235,9 +245,16 @@ async fn follow(
     GuardState::Killed
 }
 
-async fn next(reports: &mut Lines<BufReader<OwnedReadHalf>>) -> Option<Report> {
+/// Waits for the next report. `guard` is not reaped before its last one, so the ID is still its
+/// own.
+async fn next(reports: &mut Lines<BufReader<OwnedReadHalf>>, guard: i32) -> Option<Report> {
     loop {
-        let line = reports.next_line().await.ok()??;
+        let Ok(line) = timeout(CONTINUE_EVERY, reports.next_line()).await else {
+            // A guard that has ended closes the socket.
+            let _ = kill(Pid::from_raw(guard), Signal::SIGCONT);
+            continue;
+        };
+        let line = line.ok()??;
         match serde_json::from_str(&line) {
             Ok(report) => return Some(report),
             // The dynamic linker writes there too.

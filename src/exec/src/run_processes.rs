@@ -254,8 +254,6 @@ impl RunProcesses {
     /// a child faster than the list is read, or one that `/proc` hides from this account.
     fn unseen(&self, all: &[Found]) -> Option<String> {
         if let Some(guard) = self.living_guard() {
-            // A guard that somebody has stopped could not report.
-            let _ = kill(Pid::from_raw(guard), Signal::SIGCONT);
             return Some(format!("a process below the guard {guard}"));
         }
         if self.cgroup.is_populated() {
