@@ -213,10 +213,7 @@ impl DataDir {
             && let rest @ Ok(_) =
                 seen.promised(found.may_rejoin(expects_peers)).map_err(DataDirError::Io)?
         {
-            match place_of(error).map(|damage| damage.reason) {
-                Some(reason @ DamageReason::SnapshotMissing(_)) => self.findings.note(&reason),
-                Some(_) | None => self.findings.note(error),
-            }
+            self.findings.note(error);
             recovery = rest;
         }
         let Recovery { recovered, writer, repairs, cut } =

@@ -399,6 +399,10 @@ impl Inspection {
                     let (found, known) = (found.into(), LOG_FORMAT.into());
                     return Err(DataDirError::NewerFormat { path, found, known });
                 }
+                if matches!(damage.reason, DamageReason::SnapshotMissing(_)) {
+                    self.damage.push(place(&path.as_path().join(SNAPSHOT_DIR), damage.to_string()));
+                    return Ok(());
+                }
                 let file = files::file_path(&log, damage.segment.0, SEGMENT);
                 self.damage.push(Place {
                     file: file.display().to_string(),

@@ -13,6 +13,7 @@ use cronclave_core::id::{ClusterId, LogIndex, NodeName};
 use tempfile::TempDir;
 
 use super::*;
+use crate::history::Depth;
 
 const META: Bytes = Bytes::from_static(b"meta");
 
@@ -264,6 +265,11 @@ fn a_damaged_snapshot_is_left_aside_and_missed_where_the_log_needs_it() {
     let error = dir.recover().unwrap_err();
     let DataDirError::Log { damage, .. } = error else { panic!("{error}") };
     assert!(matches!(damage.reason, DamageReason::SnapshotMissing(_)), "{damage}");
+    // Neither a start nor an inspection blames the log.
+    assert!(damage.to_string().starts_with("the log begins at entry 10"), "{damage}");
+    let found = Inspection::read(dir.path(), Depth::Whole, |_| ()).unwrap().damage;
+    assert!(found.iter().all(|it| it.segment.is_none()), "{found:?}");
+    assert!(found.iter().any(|it| it.file.ends_with("/snapshots")), "{found:?}");
 }
 
 #[test]

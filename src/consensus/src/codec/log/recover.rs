@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
+use std::fmt;
 
 use bytes::Bytes;
 
@@ -55,7 +56,6 @@ pub enum RecoverError<E> {
 
 /// Damage that no crash can cause: the node must not continue with this log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("log segment {segment} is damaged at byte {offset}: {reason}")]
 pub struct LogDamage {
     /// The damaged segment.
     pub segment: SegmentNumber,
@@ -63,6 +63,17 @@ pub struct LogDamage {
     pub offset: u64,
     /// The kind of damage.
     pub reason: DamageReason,
+}
+
+impl fmt::Display for LogDamage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { segment, offset, reason } = self;
+        // Only the snapshot is missing, and the segment is intact.
+        if matches!(reason, DamageReason::SnapshotMissing(_)) {
+            return write!(f, "{reason}");
+        }
+        write!(f, "log segment {segment} is damaged at byte {offset}: {reason}")
+    }
 }
 
 /// Kind of damage to a log.
