@@ -124,7 +124,7 @@ impl State {
         debug_assert!(!result.outcome.is_open(), "{} ends as {:?}", execution.id, result.outcome);
         debug_assert!(self.open_execution(execution.id).is_none(), "an execution ends only once");
         let marks = execution.course.marks;
-        let mut execution = book(execution, result, turn.stamp);
+        let mut execution = book(execution, result, turn.stamp, self.level);
         self.capacity.spend_output(&mut execution, turn.stamp);
         self.notice_marks(turn.stamp, marks, &execution);
         // The job was deleted while it ran, so there is no history to write to, and no retry.
@@ -176,7 +176,12 @@ impl State {
 }
 
 /// Returns the execution with its result.
-pub(super) fn book(execution: Arc<Execution>, result: &RunResult, stamp: Wall) -> Execution {
+pub(super) fn book(
+    execution: Arc<Execution>,
+    result: &RunResult,
+    stamp: Wall,
+    level: Level,
+) -> Execution {
     let output = tail(&result.output, OUTPUT_LEN_MAX);
     let mut execution = Arc::unwrap_or_clone(execution);
     // The node did not report a start before the end, so the execution had started by now at the
@@ -195,7 +200,11 @@ pub(super) fn book(execution: Arc<Execution>, result: &RunResult, stamp: Wall) -
         && execution.course.workflow.is_none()
     {
         execution.outcome = Outcome::Cancelled;
-        execution.reason = head(reason, REASON_LEN_MAX).to_owned();
+        // The node appends to the reason what it could not stop, or what may still be running.
+        let added = result.reason.strip_prefix(reason.as_str());
+        if level < Level::SURVIVORS || !added.is_some_and(|it| it.starts_with("; ")) {
+            execution.reason = head(reason, REASON_LEN_MAX).to_owned();
+        }
     }
     execution.course.marks =
         execution.course.marks.and(execution.course.expect.marks(&execution, stamp));

@@ -151,7 +151,7 @@ impl State {
         if execution.course.step.is_some() {
             return self.correct_step(turn, execution, result);
         }
-        let mut execution = book(execution, result, turn.stamp);
+        let mut execution = book(execution, result, turn.stamp, self.level);
         let outcome = execution.outcome;
         let ended_run = execution.course.ended_run.take();
         self.capacity.spend_output(&mut execution, turn.stamp);

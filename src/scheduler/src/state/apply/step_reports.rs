@@ -176,7 +176,7 @@ impl State {
         result: &RunResult,
     ) {
         self.remove_open(turn, execution.id);
-        let mut execution = book(Arc::new(execution.clone()), result, turn.stamp);
+        let mut execution = book(Arc::new(execution.clone()), result, turn.stamp, self.level);
         if execution.is_nodeless_step() {
             execution.started_at = Some(execution.due.min(turn.stamp));
         }
@@ -224,7 +224,7 @@ impl State {
         execution: Arc<Execution>,
         result: &RunResult,
     ) {
-        let execution = book(execution, result, turn.stamp);
+        let execution = book(execution, result, turn.stamp, self.level);
         let (id, now, is_active) = (execution.run(), turn.stamp, self.awaits_part(&execution));
         let is_success = execution.outcome == Outcome::Succeeded && !execution.is_spare();
         let part = self.part_of_lost(&execution).map(|(_, part)| part);
@@ -312,7 +312,7 @@ impl State {
         }
         self.await_lost_steps(&execution);
         let end = execution.finished_at.unwrap_or(turn.stamp);
-        turn.amended.push(turn.for_history(book(Arc::new(execution), &result, end)));
+        turn.amended.push(turn.for_history(book(Arc::new(execution), &result, end, self.level)));
     }
 }
 

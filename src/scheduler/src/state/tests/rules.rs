@@ -300,6 +300,25 @@ fn a_cancelled_execution_ends_when_its_node_says_so() {
 }
 
 #[test]
+fn reason_of_a_cancel_keeps_what_the_node_could_not_stop() {
+    let unconfirmed = "enough; the end of container c is not confirmed, so it may still be running";
+    for (level, reported, stored) in [
+        (Level::SURVIVORS, unconfirmed, unconfirmed),
+        (Level::SURVIVORS, "exit code 1", "enough"),
+        (Level::SOURCES, unconfirmed, "enough"),
+    ] {
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level, by: String::new() });
+        bench.put_idle(spec("a"));
+        let execution = bench.fire("a", &["n1"])[0];
+        bench.run(Command::Cancel { execution, reason: "enough".to_owned() });
+        let result = RunResult { reason: reported.to_owned(), ..result(Outcome::Failed) };
+        bench.run(Command::Finished { execution, result });
+        assert_eq!(bench.newest("a"), (Outcome::Cancelled, stored));
+    }
+}
+
+#[test]
 fn a_limit_holds_for_all_jobs_with_its_label() {
     let mut bench = Bench::default();
     for job in ["a", "b", "c"] {
