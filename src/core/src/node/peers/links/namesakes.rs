@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::Links;
 use crate::id::{NodeId, NodeName, SessionId};
+use crate::node::io::SILENCE_MAX;
 use crate::node::peers::message::Hello;
 use crate::time::Mono;
 
@@ -14,8 +15,9 @@ const COUNTS_FOR: Duration = Duration::from_secs(20);
 /// the name has to be heard this long after the first rejection.
 const HEARD_AFTER: Duration = Duration::from_secs(1);
 
-/// An idle agent sends nothing. It counts as alive if its session outlasts rejections this long.
-const OUTLASTS: Duration = Duration::from_secs(10);
+/// An idle agent sends only keep-alives, which the driver does not pass on. Without them its
+/// session ends after [`SILENCE_MAX`], so it is alive if that outlasts rejections this long.
+const OUTLASTS: Duration = SILENCE_MAX.saturating_add(Duration::from_secs(4));
 
 /// Maximum number of rejected nodes to remember. A problem names only a few.
 const NAMESAKES_MAX: usize = 32;
