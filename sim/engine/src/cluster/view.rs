@@ -65,6 +65,7 @@ impl Cluster for Sim {
             is_paused: machine.is_paused,
             is_expelled: machine.is_expelled,
             is_copy: machine.is_copy(),
+            had_copy: machine.address.had_copy,
             has_stale_address: machine.address.is_stale(),
             node: machine.host.as_deref().map(|node| RunningNode {
                 id: node.id,

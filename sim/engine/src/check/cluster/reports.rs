@@ -248,6 +248,10 @@ fn wrong_problems(
     }
     if view.facts.health.whole_since.is_some() {
         causes.extend(OF_FAULTS.map(|name| (name, false)));
+        // A node that has replaced another one under its name is no namesake.
+        if !view.has_old_servers() && view.machines().all(|it| !it.had_copy) {
+            causes.push(("name_taken", false));
+        }
     }
     let wrong = causes.into_iter().filter(|(name, is_so)| has(name) != *is_so);
     wrong

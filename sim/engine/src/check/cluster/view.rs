@@ -146,6 +146,8 @@ pub(crate) struct Machine<'a> {
     pub(crate) is_expelled: bool,
     /// Whether the disk is a copy of another machine's.
     pub(crate) is_copy: bool,
+    /// Whether a copy of its node has ever run on another machine.
+    pub(crate) had_copy: bool,
     /// Whether its name resolves to an address that it has left.
     pub(crate) has_stale_address: bool,
     pub(crate) node: Option<RunningNode<'a>>,
