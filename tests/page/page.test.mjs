@@ -264,15 +264,30 @@ test("limits, calendars, pauses and the time zone are set", async () => {
   await until("the zone is set", async () => (await cluster.call(server, "GET", "v1/timezone")).timezone === "Europe/Vienna");
 });
 
+/**
+ * Presses "Make leader" until a server leads, at most three times. A leader refuses a server that has not answered it
+ * yet, and another one can win the election. A server that leads already has no button.
+ */
+const makeLeader = async (page, name) => {
+  const press = page.locator("tr", { hasText: name }).getByRole("button", { name: "Make leader" });
+  const leads = page.locator("#who", { hasText: `Leader: ${name}` });
+  for (let presses = 0; presses < 3; presses += 1) {
+    await press.or(leads).first().waitFor();
+    if (await leads.isVisible()) return;
+    await press.click();
+    if (await leads.waitFor({ timeout: 10_000 }).then(() => true, () => false)) return;
+    console.log(`${name} is not the leader after a press: ${await text(page, "body")}`);
+  }
+  assert.fail(`${name} has not become the leader`);
+};
+
 test("another server leads when told to, and output goes on when the leader dies", async () => {
   const page = await open("cluster");
-  await page.locator("tr", { hasText: server }).getByRole("button", { name: "Make leader" }).click();
-  await page.locator("#who", { hasText: `Leader: ${server}` }).waitFor();
+  await makeLeader(page, server);
 
   // Somebody else is to lead while the output is followed on this server.
   const other = ["s1", "s2", "s3"].find((name) => name !== server);
-  await page.locator("tr", { hasText: other }).getByRole("button", { name: "Make leader" }).click();
-  await page.locator("#who", { hasText: `Leader: ${other}` }).waitFor();
+  await makeLeader(page, other);
   await cluster.call(server, "POST", "v1/jobs/on-the-worker/run");
   await page.goto(cluster.url(server, "jobs/on-the-worker"));
   await page.locator("#past tr", { hasText: "running" }).getByRole("link").click();
