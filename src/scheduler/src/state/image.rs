@@ -32,6 +32,7 @@ use crate::state::catalog::Catalog;
 use crate::state::catalog::pass_tasks::Pass;
 use crate::state::catalog::shared_values::SharedValues;
 use crate::state::collections::entries;
+use crate::state::flows::amended_times::AmendedTimes;
 use crate::state::flows::joins::Join;
 use crate::state::incidents::Incidents;
 use crate::state::level::Level;
@@ -122,9 +123,22 @@ struct Image {
     registry: Arc<Registry>,
     #[serde(default, rename = "incidents@2")]
     incidents: Incidents,
-    /// A state without texts is encoded as before level 12, which works only for the last field.
-    #[serde(default, rename = "sources@2", skip_serializing_if = "Vec::is_empty")]
+    /// A state without these is encoded as before level 12, which works only for the last field.
+    #[serde(default, rename = "level_12@2", skip_serializing_if = "Level12Fields::is_empty")]
+    level_12: Level12Fields,
+}
+
+/// The fields of an [`Image`] that level 12 has added.
+#[derive(Default, Serialize, Deserialize)]
+struct Level12Fields {
     sources: Vec<(JobName, Arc<str>)>,
+    amended_times: Arc<AmendedTimes>,
+}
+
+impl Level12Fields {
+    fn is_empty(&self) -> bool {
+        self.sources.is_empty() && self.amended_times.is_empty()
+    }
 }
 
 impl Image {
@@ -157,7 +171,6 @@ impl Image {
             totals: *alerts.totals(),
             problems: entries(alerts.problems()),
             owners: entries(writes.owners()),
-            sources: entries(writes.sources()),
             zones: Arc::clone(catalog.zones()),
             joins: entries(flows.joins()),
             newest_runs: entries(flows.newest_runs()),
@@ -173,6 +186,10 @@ impl Image {
             pass: catalog.pass().clone(),
             accounts: entries(alerts.accounts()),
             incidents: state.incidents.clone(),
+            level_12: Level12Fields {
+                sources: entries(writes.sources()),
+                amended_times: Arc::clone(flows.amended_times()),
+            },
         }
     }
 
@@ -186,6 +203,7 @@ impl Image {
         let (zones, counts) = ((self.timezone, self.zones), (self.tally.into(), self.totals));
         let limits = self.limits.for_teams(&self.access.teams);
         let requests = (self.dedup, self.staged, self.request_ids);
+        let Level12Fields { sources, amended_times } = self.level_12;
         let mut state = State {
             applied: self.applied,
             last_stamp: self.last_stamp,
@@ -202,7 +220,7 @@ impl Image {
                 self.acknowledged,
                 counts,
             ),
-            writes: Writes::restore(requests, self.deliveries, self.owners, self.sources),
+            writes: Writes::restore(requests, self.deliveries, self.owners, sources),
             incidents: self.incidents,
             ..State::default()
         };
@@ -210,7 +228,7 @@ impl Image {
         let children = children.map(|job| job.spec.name.clone()).collect();
         state.flows.update_firsts(&children, &state.catalog);
         let reruns = (self.backfills, self.repeat_ended);
-        state.flows.restore(self.joins, self.met, self.newest_runs, reruns);
+        state.flows.restore(self.joins, self.met, self.newest_runs, reruns, amended_times);
         self.amended.iter().for_each(|(job, index)| state.flows.amend(job, *index));
         state.runs.restore_groups(self.groups);
         state.alerts.restore_accounts(self.accounts);

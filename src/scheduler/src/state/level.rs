@@ -304,6 +304,10 @@ impl Level {
     /// The first level at which the steps of a run gain no rights by a later change of their job.
     pub(super) const KEPT_RIGHTS: Self = Self(12);
 
+    /// The first level at which results of other times do not outdate the plan for one time.
+    #[doc(hidden)]
+    pub const AMENDED_TIMES: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod admission;
+mod amendments;
 mod attempts;
 mod clock;
 mod ended;

@@ -18,6 +18,7 @@ use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::admission::AdmissionView;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::{Applied, Fate, Reject, Rows};
+use cronclave_scheduler::state::level::Level;
 use cronclave_scheduler::view::{ExecutionView, JobView};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -122,8 +123,11 @@ async fn plan_and_claim(
         let (mut options, warning) =
             given.clone().options(asked, &view.state, find(&view.state, name)?).await?;
         left -= 1;
-        // Any other day of the job outdates a plan, and scripts run many days at once.
-        if let Some(rest) = options.rest.as_mut().filter(|_| left == 0) {
+        // At older levels any other day outdates a plan, and scripts run many days at once.
+        if left == 0
+            && view.state.level() < Level::AMENDED_TIMES
+            && let Some(rest) = &mut options.rest
+        {
             Arc::make_mut(rest).read_at = None;
         }
         match claim(asked, until, name, options).await {

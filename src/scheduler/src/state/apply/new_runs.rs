@@ -105,7 +105,8 @@ impl State {
         if let Some((job, read_at)) = self.job(&claim.job).zip(rest.read_at) {
             let is_rival =
                 |it: &Arc<Execution>| it.id.claim > read_at && Some(it.time()) == rest.request.time;
-            if self.flows.is_amended(&claim.job, read_at) || self.open_of(job).any(is_rival) {
+            let is_amended = self.flows.is_amended_at(&claim.job, rest.request.time, read_at);
+            if is_amended || self.open_of(job).any(is_rival) {
                 return Err(Reject::Changed);
             }
         }

@@ -269,6 +269,9 @@ impl State {
         if self.level < Level::RERUNS || !self.job(&execution.job).is_some_and(is_own) {
             return;
         }
+        if self.level >= Level::AMENDED_TIMES {
+            self.flows.amend_times(execution, turn.index);
+        }
         self.flows.amend(&execution.job, turn.index);
         self.overtake_backfill(execution);
         if self.has_planned_run(execution)

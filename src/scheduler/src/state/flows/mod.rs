@@ -2,6 +2,7 @@
 //!
 //! The progress of the steps of a run is in its record, and so in [`Runs`](super::runs::Runs).
 
+pub(super) mod amended_times;
 mod check;
 pub(crate) mod joins;
 mod old_levels;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use self::amended_times::AmendedTimes;
 use self::joins::{End, Ending, Join};
 use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::model::backfill::Backfill;
@@ -36,6 +38,7 @@ pub(crate) struct Flows {
     repeat_ended: LogIndex,
     /// The last entry that has given a past time of each job another result.
     amended: OrdMap<JobName, LogIndex>,
+    amended_times: Arc<AmendedTimes>,
     // The rest is derived from the jobs.
     /// For each name, the jobs with steps that run that job or wait for it.
     linked_by: OrdMap<JobName, OrdSet<JobName>>,
@@ -51,6 +54,7 @@ impl Flows {
         backfills: OrdMap<JobName, Arc<Backfill>>,
         repeat_ended: LogIndex,
         amended: OrdMap<JobName, LogIndex>,
+        amended_times: Arc<AmendedTimes>,
         children: OrdMap<JobName, OrdSet<JobName>>,
         firsts: OrdMap<JobName, Arc<[JobName]>>,
     }
@@ -62,10 +66,11 @@ impl Flows {
         met: Vec<(JobName, Vec<(JobName, ExecutionId)>)>,
         newest_runs: Vec<(JobName, (ExecutionId, Wall))>,
         (backfills, repeat_ended): (Vec<Arc<Backfill>>, LogIndex),
+        amended_times: Arc<AmendedTimes>,
     ) {
         (self.joins, self.met, self.newest_runs) = (joins.into(), met.into(), newest_runs.into());
         backfills.into_iter().for_each(|it| self.store_backfill(it));
-        self.repeat_ended = repeat_ended;
+        (self.repeat_ended, self.amended_times) = (repeat_ended, amended_times);
     }
 
     pub(crate) fn children_of(&self, job: &JobName) -> impl Iterator<Item = &JobName> {
@@ -220,6 +225,25 @@ impl Flows {
         self.last_amendment(job) > index
     }
 
+    /// Notes which times the entry at `index` amends with a record. Precedes [`Self::amend`].
+    pub(crate) fn amend_times(&mut self, execution: &Execution, index: LogIndex) {
+        let times = Arc::make_mut(&mut self.amended_times);
+        if times.is_empty() {
+            // The amendments from before level 12.
+            times.add_unlisted(self.amended.values().copied().max().unwrap_or_default());
+        }
+        // These records do not list all their times.
+        if execution.span.is_some() || execution.course.step.is_some() {
+            times.add_unlisted(index);
+        }
+        execution.times().for_each(|time| times.add(time, index));
+    }
+
+    /// Returns whether one time of a job may have got another result after the entry at `index`.
+    pub(crate) fn is_amended_at(&self, job: &JobName, time: Option<Wall>, index: LogIndex) -> bool {
+        self.is_amended(job, index) && time.is_none_or(|it| self.amended_times.may_have(it, index))
+    }
+
     pub(crate) fn last_amendment(&self, job: &JobName) -> LogIndex {
         self.amended.get(job).copied().unwrap_or_default()
     }
@@ -242,6 +266,7 @@ impl Flows {
             newest_runs: only(&self.newest_runs, shows),
             backfills: only(&self.backfills, shows),
             amended: OrdMap::new(),
+            amended_times: Arc::default(),
             children: own.children.clone(),
             linked_by: own.linked_by.clone(),
             ..self.clone()
@@ -257,6 +282,7 @@ impl Flows {
             backfills: under(&self.backfills, prefixes),
             repeat_ended: self.repeat_ended,
             amended: OrdMap::new(),
+            amended_times: Arc::default(),
             children: own.children.clone(),
             linked_by: own.linked_by.clone(),
             firsts: under(&self.firsts, prefixes),
