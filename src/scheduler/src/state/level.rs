@@ -308,6 +308,9 @@ impl Level {
     #[doc(hidden)]
     pub const AMENDED_TIMES: Self = Self(12);
 
+    /// The first level at which problems and their acknowledgements outlast a wrong date.
+    pub(super) const KEPT_PROBLEMS: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

@@ -218,6 +218,14 @@ impl RecentAccounts {
         *self = Self { active: std::mem::take(&mut self.active), ..Self::default() };
     }
 
+    /// Drops the times after `now`, which only a wrong date has reached.
+    pub(crate) fn forget_future(&mut self, now: Wall) {
+        self.entries.retain(|it| it.span.last <= now);
+        self.active.iter_mut().for_each(|run| run.times.retain(|it| it.last <= now));
+        self.dropped = self.dropped.min(Some(now));
+        self.dropped_open = self.dropped_open.min(Some(now));
+    }
+
     pub(crate) fn is_bounded(&self) -> bool {
         self.entries.len() <= ACCOUNTS_MAX
             && self.entries.iter().map(|it| it.len()).sum::<usize>() <= LEN_MAX

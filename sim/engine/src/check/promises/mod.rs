@@ -142,7 +142,10 @@ impl Requests {
                     )
                 },
             );
-            holds && !is_replaced
+            // The end of a note may have moved with the clock.
+            let is_moved = matches!(fact, Fact::Note(_, _, Some(_)))
+                && after.state.last_stamp() < before.last_stamp();
+            holds && !is_replaced && !is_moved
         });
         new.into_iter().for_each(|fact| self.facts.push_front((after.index, fact)));
         self.facts.truncate(FACTS_MAX);

@@ -176,15 +176,21 @@ impl Alerts {
         }
     }
 
-    /// Records the problems and recoveries that an ended execution  shows.
-    pub(crate) fn record_problems(&mut self, end: Ended<'_>, now: Wall, level: Level) {
+    /// Records the problems and recoveries that an ended execution shows. Problems that are old at
+    /// the time `proven` are deleted.
+    pub(crate) fn record_problems(
+        &mut self,
+        end: Ended<'_>,
+        (now, proven): (Wall, Wall),
+        level: Level,
+    ) {
         let Ended { job, record: execution, .. } = end;
         let before = self.problems.get(&execution.job).map_or(&[][..], |it| it);
         if before.is_empty() && Kind::all_of(execution).next().is_none() {
             return;
         }
         let mut problems = before.to_vec();
-        problems.retain(|problem| problem.recovered_at.is_none() || !problem.is_old(now));
+        problems.retain(|problem| problem.recovered_at.is_none() || !problem.is_old(proven));
         for problem in problems.iter_mut().filter(|it| end.ends(it.kind, it.time)) {
             problem.recovered_at.get_or_insert(now);
         }
@@ -261,6 +267,27 @@ impl Alerts {
     pub(crate) fn forget_job(&mut self, job: &JobName) {
         self.forget_problems(job);
         self.accounts.remove(job);
+    }
+
+    /// Removes the times after `now` from the accounts and problems of a job, after a wrong date.
+    pub(crate) fn forget_future(&mut self, job: &JobName, now: Wall) {
+        self.edit_accounts(job, |it| it.forget_future(now));
+        self.update_arrears(job);
+        let Some(problems) = self.problems.get_mut(job).map(Arc::make_mut) else { return };
+        // The times that the jump has passed are not missed. A failure is real at any date.
+        problems.retain(|it| it.kind != Kind::Missed || it.since <= now);
+        for problem in problems.iter_mut() {
+            if problem.kind == Kind::Missed && problem.last_at > now {
+                problem.count = problem.arrears.count.max(1);
+            }
+            problem.since = problem.since.min(now);
+            problem.last_at = problem.last_at.min(now);
+            problem.time = problem.time.min(now);
+            problem.recovered_at = problem.recovered_at.min(Some(now));
+        }
+        if problems.is_empty() {
+            self.forget_problems(job);
+        }
     }
 
     pub(crate) fn rename(&mut self, rename: Rename<'_>) {

@@ -39,6 +39,9 @@ impl State {
         if to < from || self.level < Level::PASSES {
             self.put_back_jobs(turn, from, to);
         }
+        if to < from && self.level >= Level::KEPT_PROBLEMS {
+            self.put_back_notes(from, to);
+        }
         self.note_jump(from, to);
         self.undo_jump(turn, from, to);
         // A recovery by a clock that was ahead must not keep jobs from running until then.

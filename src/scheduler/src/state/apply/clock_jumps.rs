@@ -34,6 +34,15 @@ impl State {
         doubtful.map_or(self.last_stamp, |it| it.from.min(self.last_stamp))
     }
 
+    /// Returns the time by which problems, accounts and acknowledgements are deleted for their age.
+    pub(super) fn problem_expiry_time(&self, turn: &Turn) -> Wall {
+        if self.level < Level::KEPT_PROBLEMS {
+            turn.stamp
+        } else {
+            turn.stamp.min(self.proven_time())
+        }
+    }
+
     /// Notes the time of a node's start. Servers that start with a wrong clock do not set it.
     pub(super) fn note_start(&mut self, now: Wall) {
         let before = self.last_stamp;
@@ -78,8 +87,12 @@ impl State {
         let real = to.max(jump.from);
         for old in self.jobs().cloned().collect::<Vec<_>>() {
             let job = without_future(&old, real, from);
-            if job != *old {
+            if self.level >= Level::KEPT_PROBLEMS {
+                self.alerts.forget_future(&job.spec.name, real);
+            } else if job != *old {
                 self.alerts.forget_job(&job.spec.name);
+            }
+            if job != *old {
                 self.store_job(turn, Arc::new(job));
             }
         }

@@ -6,10 +6,12 @@ use super::turn::Turn;
 use crate::history::change::Change;
 use crate::id::{JobName, LogIndex};
 use crate::model::execution::{Execution, Outcome};
+use crate::model::job::Job;
 use crate::model::recent::{ACKNOWLEDGED_FOR, Acknowledge, Acknowledgement};
 use crate::state::State;
 use crate::state::alerts::run_counts::DailyCounts;
 use crate::state::alerts::run_problems::{Ended, Kind};
+use crate::state::catalog::job_times::moved;
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
 use crate::time::Wall;
@@ -37,7 +39,8 @@ impl State {
             self.rerun_time(execution).map(|_| turn.done_reruns.contains(&execution.group));
         let end = Ended { job, record: execution, rerun_is_done };
         if job.created == execution.job_created {
-            self.alerts.record_problems(end, turn.stamp, self.level);
+            let times = (turn.stamp, self.problem_expiry_time(turn));
+            self.alerts.record_problems(end, times, self.level);
         }
         // Notes end with the problems from which the job has recovered.
         if !job.recent.acknowledged.is_empty() {
@@ -60,8 +63,9 @@ impl State {
         let by = turn.by.as_ref().map(|by| if by.name.is_empty() { &by.from } else { &by.name });
         let (problem, by, at) = (it.problem.clone(), by.cloned().unwrap_or_default(), turn.stamp);
         let new = it.note.clone().map(|note| Arc::new(Acknowledgement::new(problem, by, at, note)));
+        let now = self.problem_expiry_time(turn);
         let change = |all: &mut Vec<Arc<Acknowledgement>>| {
-            all.retain(|old| old.problem != it.problem && at < old.at + ACKNOWLEDGED_FOR);
+            all.retain(|old| old.problem != it.problem && now < old.at + ACKNOWLEDGED_FOR);
             all.extend(new.clone());
         };
         if it.jobs.is_empty() {
@@ -72,6 +76,21 @@ impl State {
             self.catalog.edit(job, |job| job.recent.edit(|it| change(&mut it.acknowledged)));
         }
         Ok(Applied::SettingsChanged)
+    }
+
+    /// Lets the acknowledgements that lie ahead of a clock which was set back keep their age.
+    pub(super) fn put_back_notes(&mut self, from: Wall, to: Wall) {
+        let change = |all: &mut Vec<Arc<Acknowledgement>>| {
+            for note in all.iter_mut().filter(|it| it.at > to).map(Arc::make_mut) {
+                note.at = moved(note.at, from, to).min(to);
+            }
+        };
+        self.alerts.change_notes(change);
+        let is_ahead = |job: &&Arc<Job>| job.recent.acknowledged.iter().any(|it| it.at > to);
+        let ahead = Vec::from_iter(self.jobs().filter(is_ahead).map(|it| it.spec.name.clone()));
+        for job in &ahead {
+            self.catalog.edit(job, |job| job.recent.edit(|it| change(&mut it.acknowledged)));
+        }
     }
 
     /// Adds everything that ended with this entry to the totals of the cluster and of the jobs.

@@ -159,10 +159,11 @@ impl State {
     /// Brings the accounts, and what problems say about them, up to date at the end of an entry.
     pub(super) fn close_accounts(&mut self, turn: &mut Turn) {
         self.book_records(turn);
+        let now = self.problem_expiry_time(turn);
         for job in &turn.accounts {
             self.alerts.edit_accounts(job, |accounts| {
                 accounts.close(|run| !self.runs.groups().contains_key(&run));
-                accounts.trim(turn.stamp);
+                accounts.trim(now);
             });
             self.alerts.update_arrears(job);
         }

@@ -1,6 +1,7 @@
 //! Tests of the recorded problems of jobs.
 
 use super::*;
+use crate::model::recent::Acknowledge;
 use crate::state::level::Level;
 use crate::state::run_problems::Kind;
 
@@ -52,4 +53,47 @@ fn problems_are_deleted_with_the_history_and_need_their_level() {
         assert_eq!(bench.state.problems_of(&name("a")), []);
     }
     assert_eq!(after(&mut bench(Level::LOST), &[Outcome::Failed]), []);
+}
+
+const YEAR: i64 = 365 * 86_400;
+
+fn set_clock(bench: &mut Bench, to: i64) {
+    bench.run(Command::SetClock { to: secs(to) });
+    bench.at(to);
+}
+
+#[test]
+fn corrected_date_keeps_the_problems_from_before_the_jump() {
+    for (level, expected) in [(11, vec![]), (12, vec![(Kind::Failed, secs(10), 1)])] {
+        let bench = &mut bench(Level(level));
+        let plan = Plan::Run(vec![target("n1")]);
+        let run = bench.at(10).claim("a", Trigger::Schedule, plan).unwrap().first;
+        bench.finish(run, Outcome::Failed);
+        set_clock(bench, YEAR);
+        after(bench, &[Outcome::Succeeded]);
+        after(bench, &[Outcome::Succeeded]);
+        set_clock(bench, 15);
+        let problems = bench.state.problems_of(&name("a"));
+        let kept = problems.iter().map(|it| (it.kind, it.since, it.arrears.count));
+        assert_eq!(Vec::from_iter(kept), expected);
+        assert!(problems.iter().all(|it| it.recovered_at == Some(secs(15))));
+    }
+}
+
+#[test]
+fn acknowledgement_holds_for_a_day_in_spite_of_a_wrong_date() {
+    for job in [Some(name("a")), None] {
+        let bench = &mut bench(Level::KNOWN);
+        for (problem, next_date) in [("failed", YEAR), ("lost", 60)] {
+            let mut it = Acknowledge::default();
+            (it.jobs, it.problem) = (Vec::from_iter(job.clone()), problem.to_owned());
+            it.note = Some(String::new());
+            bench.run(Command::Acknowledge(Box::new(it)));
+            set_clock(bench, next_date);
+        }
+        for problem in ["failed", "lost"] {
+            let holds = |at| bench.state.acknowledgement(job.as_ref(), problem, secs(at)).is_some();
+            assert_eq!([60, 90_000].map(holds), [true, false], "{problem}");
+        }
+    }
 }
