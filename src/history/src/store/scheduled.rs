@@ -9,7 +9,7 @@ use super::records::Records;
 use super::tables::{BareRow, ENDS, JobRecord, end_of, id_of, read_sort_value};
 use super::{Store, rerun_index, step_index};
 use crate::history::query::{Page, Sort};
-use crate::id::ExecutionId;
+use crate::id::{ExecutionId, LogIndex};
 use crate::model::execution::{Execution, OUTPUT_LEN_MAX, Outcome, Trigger};
 use crate::time::{TICK, Wall};
 
@@ -38,6 +38,7 @@ impl Store {
         };
         let mut page = Page::default();
         page.scan.complete_from = self.complete_from(txn, job)?;
+        page.scan.gap = self.gap_end(txn, job)?;
         let next = txn.open_table(ENDS)?.first()?.map(|(key, _)| key.value().2);
         let edge = self.complete_from(txn, None)?.zip(next);
         if let Some(job) = job {
@@ -67,6 +68,25 @@ impl Store {
         Ok(page)
     }
 
+    /// Returns the last entry of the gap, and when the job's first record after it was created.
+    /// Without such a record, the gap may reach up to any time.
+    fn gap_end(
+        &self,
+        txn: &ReadTransaction,
+        job: Option<JobRecord>,
+    ) -> Result<Option<(LogIndex, Wall)>, HistoryError> {
+        let Some(claim) = self.meta.gap.last() else { return Ok(None) };
+        let (after, mut until) =
+            (ExecutionId { claim, slot: u32::MAX }, Wall::from_micros(i64::MAX));
+        if let Some(job) = job
+            && let Some((key, value)) =
+                Records::read(txn)?.of_job(job.number, Some(after)).next().transpose()?
+        {
+            until = created_by(&BareRow::decode(key, value.value())?.execution);
+        }
+        Ok(Some((claim, until)))
+    }
+
     /// Returns the time before which the present limits may have deleted records of new runs of a
     /// job.
     fn complete_from(
@@ -89,13 +109,16 @@ impl Store {
             && let Some((key, value)) =
                 Records::read(txn)?.of_job(job.number, None).next().transpose()?
         {
-            let first = BareRow::decode(key, value.value())?.execution;
-            // Later executions of a run have its time stamp, and not that of their own creation.
-            from =
-                from.max(if first.id == first.group { first.claimed_at } else { end_of(&first) });
+            from = from.max(created_by(&BareRow::decode(key, value.value())?.execution));
         }
         Ok(Some(from))
     }
+}
+
+/// Returns a time at which a record existed. Later executions of a run have its time stamp, and not
+/// that of their own creation.
+fn created_by(execution: &Execution) -> Wall {
+    if execution.id == execution.group { execution.claimed_at } else { end_of(execution) }
 }
 
 /// Returns the scheduled time before which reruns for a record may be deleted, although the record

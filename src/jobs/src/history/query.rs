@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::history::audit_entry::AuditEntry;
-use crate::id::{ExecutionId, JobName, NodeId};
+use crate::id::{ExecutionId, JobName, LogIndex, NodeId};
 use crate::model::execution::Execution;
 use crate::time::Wall;
 
@@ -197,6 +197,9 @@ pub struct Scan {
     /// The limits of the history may have deleted the job's reruns for times before this one.
     #[doc(hidden)]
     pub reruns_from: Option<Wall>,
+    /// The last log entry whose records damage may have destroyed, and a time after that entry.
+    #[doc(hidden)]
+    pub gap: Option<(LogIndex, Wall)>,
 }
 
 impl Scan {
@@ -206,6 +209,7 @@ impl Scan {
         Self {
             complete_from: self.complete_from.max(later.complete_from),
             reruns_from: self.reruns_from.max(later.reruns_from),
+            gap: self.gap.max(later.gap),
             ..later
         }
     }

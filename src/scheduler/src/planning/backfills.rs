@@ -239,6 +239,7 @@ impl Past {
         };
         Arc::make_mut(&mut runs.times).retain(|time| {
             let is_new = accounts.runs_for(*time).is_empty()
+                && !accounts.with_records(*time, &given).may_be_damaged(&self.job)
                 && self.followers(*time).is_empty()
                 && self.state.in_doubt_until(&self.job).is_none()
                 && former.overlap(self, *time).is_none();

@@ -9,8 +9,9 @@ use super::account::Account;
 use super::pieces::may_have_effect;
 use super::run::RunResults;
 use crate::history::query::{Page, Scan};
-use crate::id::ExecutionId;
+use crate::id::{ExecutionId, LogIndex};
 use crate::model::execution::{Absence, Execution, Trigger};
+use crate::model::job::Job;
 use crate::model::run_values::Values;
 use crate::time::Wall;
 
@@ -29,9 +30,23 @@ pub(crate) struct RecordedRun {
 pub(crate) struct TimeRecords {
     pub(crate) account: Account,
     pub(crate) records: Vec<Arc<Execution>>,
+    /// The end of the gap in the history, as in [`Scan`].
+    pub(crate) gap: Option<(LogIndex, Wall)>,
 }
 
 impl TimeRecords {
+    /// Returns whether damage may have destroyed records of this time, also those of child jobs.
+    pub(crate) fn may_be_damaged(&self, job: &Job) -> bool {
+        let Some((last, until)) = self.gap else { return false };
+        let begins_later = |it: &Arc<Execution>| {
+            let is_first = it.trigger == Trigger::Schedule || it.is_for_now();
+            is_first && it.started_at.is_some() && it.id.claim > last
+        };
+        job.created <= last
+            && (self.records.iter().any(|it| it.id.claim <= last)
+                || (self.account.time < until && !self.records.iter().any(begins_later)))
+    }
+
     /// Returns the first record of the run to continue: the newest one that has had an effect. A
     /// called run and one of the job's own lack each other's work, so each kind continues its own.
     pub(crate) fn last_run(&self) -> Option<&Execution> {
@@ -187,7 +202,7 @@ impl Accounts {
         // The last round of a run is its stored record.
         let records = self.runs_for(time).into_iter().flat_map(|run| &run.records);
         let records: BTreeMap<_, _> = records.map(|it| (it.id, Arc::clone(it))).collect();
-        TimeRecords { account, records: records.into_values().collect() }
+        TimeRecords { account, records: records.into_values().collect(), gap: self.scan.gap }
     }
 
     /// Returns the account of a time that has no regular run, if a backfill has run it.

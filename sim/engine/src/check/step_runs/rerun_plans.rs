@@ -105,7 +105,10 @@ impl StepRuns {
                 })
             });
         if !runs {
-            return is_well.then_some("has no cause to leave out");
+            let mut repeats = lines(plan, job, time).flat_map(|it| &it.repeats);
+            let is_damaged = repeats.any(|it| it.reason.contains("damage has left in the history"));
+            return (is_well && !Exemption::SuccessForgotten.allows(is_damaged))
+                .then_some("has no cause to leave out");
         }
         let is_forgotten = |child: &Arc<Job>| {
             let rules = child.spec.rules();

@@ -117,8 +117,13 @@ pub(crate) async fn time(
         let (time, job) = (mark.request.time.unwrap_or_default(), find(&view.state, &name)?);
         let past = missing_work::read_time(&asked, &view.state, job, time).await?;
         Arc::make_mut(&mut mark.request).spared = past.followers(time);
+        let mut why = "no record shows that it was skipped for this time";
+        if past.may_be_damaged(time) {
+            mark.decided = view.state.children_of(&name).cloned().collect();
+            why = "its success may lie in the gap that damage has left in the history";
+        }
         let (time, warnings) =
-            (time.to_string(), left_behind(&view.state, &asked.caller.role, &mark));
+            (time.to_string(), left_behind(&view.state, &asked.caller.role, &mark, why));
         let marked = MarkedTime { job: name.to_string(), time, warnings };
         let answer = asked.answer(StatusCode::OK, &marked);
         if asked.params.flag("dry_run") {
@@ -136,14 +141,14 @@ pub(crate) async fn time(
 
 /// Returns a warning for each child that neither follows a mark nor is known to have run. The
 /// history may have deleted its record, so it is not started.
-fn left_behind(state: &State, role: &Role, mark: &MarkDone) -> Vec<String> {
+fn left_behind(state: &State, role: &Role, mark: &MarkDone, why: &str) -> Vec<String> {
     let time = mark.request.time.unwrap_or_default();
     let children = mark.decided.iter().filter(|it| !mark.request.spared.contains(it));
     let children = children.filter_map(|it| state.job(it)).map(|it| &it.spec);
     let warning = |job: &JobName| {
         format!(
-            "the child job {job} does not follow, because no record shows that it was skipped for \
-             this time: if it has not run, use cronclave job run {job} --for {time}"
+            "the child job {job} does not follow, because {why}: if it has not run, use \
+             cronclave job run {job} --for {time}"
         )
     };
     let children = children.filter(|it| role.covers(it) && it.rules().run_on == RunOn::Success);

@@ -117,6 +117,12 @@ impl Past {
         BTreeSet::from_iter(seen.chain(self.hidden.at(time))).into_iter().cloned().collect()
     }
 
+    /// Returns whether damage may have destroyed records of a time, also those of child jobs.
+    #[doc(hidden)]
+    pub fn may_be_damaged(&self, time: Wall) -> bool {
+        self.accounts(Values::new()).with_records(time, &Values::new()).may_be_damaged(&self.job)
+    }
+
     /// Returns whether a job after this one was skipped for a time, and has done no work for it.
     pub(crate) fn is_blocked(&self, child: &JobName, time: Wall) -> bool {
         self.skipped.contains(&(time, child.clone())) && !self.followers(time).contains(child)
@@ -249,6 +255,7 @@ impl Past {
         }
         let terms = Terms { may_begin_anew: true, ..terms.clone() };
         let mut work = Work::of(&self.state, &self.job, time, &terms)?;
+        work.check_damage(&self.job, time, &terms);
         let overlap = time.records.is_empty().then(|| former.overlap(self, account.time)).flatten();
         for unclear in overlap.into_iter().chain(self.by_other_defaults(time, named)) {
             work.add_repeat(unclear, &terms);
@@ -335,6 +342,11 @@ impl Past {
         }
         let accounts = self.accounts(time.account.params);
         let account = accounts.at(execution.time());
+        if !insists {
+            let mut recorded = accounts.with_records(execution.time(), &Values::new());
+            recorded.records.push(Arc::clone(execution));
+            work.check_damage(job, &recorded, terms);
+        }
         // A time that was done before has run again on request, and so do its children.
         if !insists
             && (is_alone

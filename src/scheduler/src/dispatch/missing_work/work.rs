@@ -106,6 +106,15 @@ impl Work {
         self.add_lost(lost, terms);
     }
 
+    /// Asks for consent if a success for this time may lie in a gap of the history. The leader does
+    /// not check that for a called job: the plan of its caller has done so.
+    pub(crate) fn check_damage(&mut self, job: &Job, time: &TimeRecords, terms: &Terms) {
+        if time.may_be_damaged(job) {
+            let reason = "a success may lie in the gap that damage has left in the history";
+            self.add_repeat(Repetition::of_run(reason.to_owned()), terms);
+        }
+    }
+
     pub(super) fn add_repeat(&mut self, repeat: Repetition, terms: &Terms) {
         self.lacks_consent |= repeat.needs_consent && !terms.allows_repeats;
         self.repeats.push(repeat);

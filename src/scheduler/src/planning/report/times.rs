@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::ReportError;
 use super::job_period::JobPeriod;
-use crate::id::JobName;
+use crate::id::{JobName, LogIndex};
 use crate::model::execution::Execution;
 use crate::model::run_values::Values;
-use crate::time::TICK;
+use crate::time::{TICK, Wall};
 use crate::verdict::Account;
 
 /// One scheduled time of a job that exists.
@@ -22,6 +22,8 @@ pub struct ScheduledTime {
     pub reason: String,
     /// The records of all its runs, sorted by id, without those of steps.
     pub records: Vec<Arc<Execution>>,
+    /// The end of the gap that damage has left in the history.
+    pub(crate) gap: Option<(LogIndex, Wall)>,
 }
 
 /// Adds the times of a job whose verdicts the report lists to `times`, oldest first.
@@ -43,11 +45,13 @@ pub(super) fn collect(
             if times.len() >= most {
                 return Err(ReportError::TooManyLines);
             }
+            let recorded = job.accounts.with_records(time, &Values::new());
             times.push(ScheduledTime {
                 job: job.life.spec.name.clone(),
                 account: job.account(time, piece.finding.verdict),
                 reason: piece.finding.reason.clone(),
-                records: job.accounts.with_records(time, &Values::new()).records,
+                records: recorded.records,
+                gap: recorded.gap,
             });
             next = job.timetable.first(time + TICK, piece.last);
         }

@@ -36,8 +36,10 @@ impl Entry<'_> {
         let Times { state, selection, .. } = self.times;
         let terms = Terms::new(selection.includes_lost).with_repeats(selection.allows_repeats);
         let terms = Terms { nodes: selection.nodes.clone(), ..terms };
-        let work = Work::of(state, self.job, &self.records(), &terms);
-        let work = work.map_or_else(|why| self.block(why.to_string()), Some)?;
+        let time = self.records();
+        let work = Work::of(state, self.job, &time, &terms);
+        let mut work = work.map_or_else(|why| self.block(why.to_string()), Some)?;
+        work.check_damage(self.job, &time, &terms);
         let absent = Line { reason: Work::ABSENT.to_owned(), ..self.line.about(&work.absent) };
         let others = [(LeftOut::Lost, self.line.about(&work.lost)), (LeftOut::Blocked, absent)];
         self.left_out.extend(others.into_iter().filter(|(_, line)| !line.missing.is_empty()));
@@ -63,7 +65,8 @@ impl Entry<'_> {
     }
 
     fn records(&self) -> TimeRecords {
-        TimeRecords { account: self.time.account.clone(), records: self.time.records.clone() }
+        let ScheduledTime { account, records, gap, .. } = self.time;
+        TimeRecords { account: account.clone(), records: records.clone(), gap: *gap }
     }
 
     fn obstacle(&self) -> Option<String> {

@@ -7,6 +7,7 @@ use super::*;
 use crate::dispatch::missing_work::{HiddenChildren, Past, Terms};
 use crate::dispatch::repeats::Version;
 use crate::model::access::{AccessChange, Rank, Role};
+use crate::model::backfill::BackfillOptions;
 use crate::model::definitions::Edit;
 use crate::model::job::JobSpec;
 use crate::model::teams::Team;
@@ -94,6 +95,33 @@ fn child_whose_history_was_deleted_follows_only_with_consent() {
     let plan = |terms: Terms| past.of_time(at, &Values::new(), &terms);
     assert!(plan(Terms::new(false)).unwrap_err().to_string().contains("--allow-repeats"));
     assert_eq!(plan(Terms::new(false).with_repeats(true)).unwrap().unwrap().repeats.len(), 1);
+}
+
+#[test]
+fn time_before_a_gap_in_the_history_runs_only_with_consent() {
+    for command in COMMANDS {
+        let (mut cluster, at) = (with_finished_child(), time(NIGHT));
+        cluster.store.distrust(cluster.bench.state.applied().unwrap()).unwrap();
+        assert!(cluster.past((at, at)).may_be_damaged(at));
+        let _ = cluster.repair(command, at, true);
+        assert_eq!(cluster.active(), "", "{command}");
+        cluster.repair_with(command, at, &Terms::new(false).with_repeats(true)).unwrap();
+        assert_eq!(cluster.active(), "mail", "{command}");
+    }
+}
+
+#[test]
+fn gap_in_the_history_concerns_only_the_times_before_its_end() {
+    let (mut cluster, at) = (with_finished_child(), time(NIGHT));
+    cluster.store.distrust(cluster.job().created).unwrap();
+    assert!(!cluster.past((at, at)).may_be_damaged(at));
+    let before = at - HOUR * 24;
+    let plan = |options| cluster.past((before, before)).backfill(options, None, at).unwrap();
+    let mut options = BackfillOptions::default();
+    (options.from, options.to) = (before, before);
+    assert!(plan(options.clone()).runs.times.is_empty());
+    options.allows_repeats = true;
+    assert_eq!(*plan(options).runs.times, [before]);
 }
 
 #[test]
