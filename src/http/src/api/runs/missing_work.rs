@@ -287,8 +287,10 @@ pub(crate) async fn plan_for(
     for (part, runs) in &mut plan.command.parts {
         if let Some((from, to)) = runs.keys().next().zip(runs.keys().next_back()) {
             let period = (*from, *to);
-            read_hidden(asked, &part.job, period).await?.spare_in(runs);
+            let hidden = read_hidden(asked, &part.job, period).await?;
+            hidden.spare_in(runs);
             if spares_cleared {
+                hidden.spare_trimmed_in(runs);
                 read_cleared(asked, &part.job, period.0).await?.spare_hidden_in(runs);
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::check::Repetition;
 use crate::history::audit_entry::Act;
-use crate::history::query::{Page, Select, Subject};
+use crate::history::query::{Page, Scan, Select, Subject};
 use crate::history::retention::DEEDS_PAGE_MAX;
 use crate::id::{ExecutionId, JobName};
 use crate::model::access::Role;
@@ -29,6 +29,26 @@ pub struct ClearedChildren {
     hidden: BTreeSet<JobName>,
     /// When the history of each job was last deleted.
     pub(crate) deleted_at: BTreeMap<JobName, Wall>,
+}
+
+/// The jobs of which the limits of the history may have deleted records.
+#[derive(Debug, Default)]
+pub(super) struct TrimmedChildren(BTreeMap<JobName, Scan>);
+
+impl TrimmedChildren {
+    /// Notes what a page of a job's records leaves out.
+    pub(super) fn add(&mut self, job: &JobName, scan: Scan) {
+        let all = self.0.entry(job.clone()).or_default();
+        *all = all.and(scan);
+    }
+
+    /// Returns the jobs that may have lost records of a `time` whose first one is from `recorded`.
+    pub(super) fn at(&self, time: Wall, recorded: Wall) -> impl Iterator<Item = &JobName> {
+        let all = self.0.iter().filter(move |(_, scan)| {
+            Some(recorded) < scan.complete_from || Some(time) < scan.reruns_from
+        });
+        all.map(|(job, _)| job)
+    }
 }
 
 impl ClearedChildren {

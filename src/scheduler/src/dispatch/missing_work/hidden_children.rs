@@ -1,8 +1,9 @@
 //! The work of the child jobs that a restricted role cannot see: [`HiddenChildren`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::cleared_children::TrimmedChildren;
 use crate::history::query::{Page, Select};
 use crate::id::{ExecutionId, JobName};
 use crate::model::access::Role;
@@ -22,11 +23,15 @@ pub struct HiddenChildren {
     period: (Wall, Wall),
     /// The unfiltered state, if the role is restricted.
     whole: Option<State>,
+    /// The jobs that the role cannot see. A plan decides about the others itself.
+    names: BTreeSet<JobName>,
     /// The jobs that are still to be read, the next one last, and its last record so far.
     unread: Vec<JobName>,
     after: Option<ExecutionId>,
     /// The jobs that have done work for each time, and whether all of that was lost.
     followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
+    /// The jobs that may lack records because of the limits of the history.
+    pub(super) trimmed: TrimmedChildren,
 }
 
 impl HiddenChildren {
@@ -39,6 +44,7 @@ impl HiddenChildren {
         }
         let all = whole.with_descendants(std::iter::once(job));
         let hidden = whole.with_descendants(all.iter().skip(1).filter(|it| whole.hides(role, it)));
+        children.names.extend(hidden.iter().filter(|it| whole.hides(role, it)).cloned());
         for job in hidden.iter().filter_map(|it| whole.job(it)) {
             if job.spec.rules().run_on != RunOn::Failure {
                 children.unread.push(job.spec.name.clone());
@@ -58,6 +64,9 @@ impl HiddenChildren {
     pub fn read(&mut self, page: &Page) {
         self.after = page.scan.next;
         self.add(page.rows.iter());
+        if let Some(job) = self.unread.last() {
+            self.trimmed.add(job, page.scan);
+        }
         self.unread.pop_if(|_| self.after.is_none());
     }
 
@@ -87,6 +96,17 @@ impl HiddenChildren {
     /// Keeps these jobs from following the planned runs for the times of their work.
     pub fn spare_in(&self, runs: &mut Arc<PlannedRuns>) {
         State::edit_planned_spared(runs, &|time, spared| spared.extend(self.at(time).cloned()));
+    }
+
+    /// Keeps these jobs from following the planned runs for times of which they may lack records.
+    pub fn spare_trimmed_in(&self, runs: &mut Arc<PlannedRuns>) {
+        State::edit_planned_spared(runs, &|time, spared| {
+            for job in self.trimmed.at(time, time) {
+                if self.names.contains(job) && !spared.contains(job) {
+                    spared.push(job.clone());
+                }
+            }
+        });
     }
 }
 

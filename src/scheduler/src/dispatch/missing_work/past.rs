@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::check::Repetition;
-use super::cleared_children::ClearedChildren;
+use super::cleared_children::{ClearedChildren, TrimmedChildren};
 use super::hidden_children::{HiddenChildren, is_lost};
 use super::recorded_times::{FormerTimes, ZONES_APART, had_other_schedule};
 use super::terms::Terms;
@@ -49,6 +49,8 @@ pub struct Past {
     /// The jobs after it whose history was deleted.
     #[doc(hidden)]
     pub cleared: ClearedChildren,
+    /// The jobs after it that may lack records because of the limits of the history.
+    trimmed: TrimmedChildren,
 }
 
 impl Past {
@@ -60,9 +62,21 @@ impl Past {
         let from = schedules.before(state, job, from).unwrap_or(from);
         let to = schedules.unbounded(state, job).and_then(|next| next(to)).unwrap_or(to);
         let (period, unread) = ((from, to), vec![job.spec.name.clone()]);
-        let (after, pages, followed, skipped, hidden, cleared) = Default::default();
+        let (after, pages, followed, skipped, hidden, cleared, trimmed) = Default::default();
         let (state, job) = (state.clone(), job.clone());
-        Self { state, job, period, unread, after, pages, followed, skipped, hidden, cleared }
+        Self {
+            state,
+            job,
+            period,
+            unread,
+            after,
+            pages,
+            followed,
+            skipped,
+            hidden,
+            cleared,
+            trimmed,
+        }
     }
 
     /// Also reads the jobs after this one that `role` can see. A handler follows each failure.
@@ -91,6 +105,9 @@ impl Past {
     /// Takes the answer to the last query.
     pub fn read(&mut self, page: Page) {
         self.after = page.scan.next;
+        if let [_, .., child] = &self.unread[..] {
+            self.trimmed.add(child, page.scan);
+        }
         match self.unread.len() {
             1 => self.pages.push(page),
             _ => self.add_followers(page.rows.iter()),
@@ -264,25 +281,43 @@ impl Past {
         // The children of a run with other values have done other work.
         if account.is_uniform() || (time.records.is_empty() && named.is_empty()) {
             work.request().spared = self.followers(account.time);
-            self.check_cleared(&mut work, time.records.iter(), &terms);
+            self.check_cleared(&mut work, account.time, time.records.iter(), &terms);
         }
         work.complete().map(Some)
     }
 
-    /// Asks for consent if a child would follow whose history was deleted after one of `records`.
+    /// Asks for consent if a child would follow that may have lost records since one of `records`.
     fn check_cleared<'a>(
         &self,
         work: &mut Work,
+        time: Wall,
         records: impl Iterator<Item = &'a Arc<Execution>>,
         terms: &Terms,
     ) {
         let first = records.map(|it| it.claimed_at).min();
-        let unclear = first.and_then(|first| self.cleared.repetition(first, work.spared()));
+        let unclear = first.and_then(|first| {
+            let cleared = self.cleared.repetition(first, work.spared());
+            cleared.or_else(|| self.trimmed_child((time, first), work.spared()))
+        });
         if let Some(unclear) = unclear
             && !work.request().is_without_children
         {
             work.add_repeat(unclear, terms);
         }
+    }
+
+    /// Returns the repetition if a child would follow whose records the limits may have deleted.
+    fn trimmed_child(&self, (time, first): (Wall, Wall), spared: &[JobName]) -> Option<Repetition> {
+        let follows = |job: &&JobName| !spared.contains(job);
+        let child = match self.trimmed.at(time, first).find(follows) {
+            Some(job) => format!("its child job {job}"),
+            None => {
+                self.hidden.trimmed.at(time, first).find(follows)?;
+                "a child job that is hidden from your role".to_owned()
+            }
+        };
+        let why = "its history no longer reaches back that far";
+        Some(Repetition::of_run(format!("{child} may have run, because {why}")))
     }
 
     /// A time without a regular run gets the present defaults. A record has only the values of its
@@ -356,7 +391,7 @@ impl Past {
             work.request().spared = self.followers(execution.time());
             let runs = accounts.runs_for(execution.time());
             let records = runs.iter().flat_map(|it| &it.records).chain([execution]);
-            self.check_cleared(&mut work, records, terms);
+            self.check_cleared(&mut work, execution.time(), records, terms);
         } else {
             self.check_lost_children(execution.time(), terms)?;
         }

@@ -98,6 +98,25 @@ fn child_whose_history_was_deleted_follows_only_with_consent() {
 }
 
 #[test]
+fn child_whose_records_a_limit_has_deleted_follows_only_with_consent() {
+    let (cluster, at) = (with_finished_child(), time(NIGHT));
+    let past = Past::new(&cluster.bench.state, &cluster.job(), (at, at));
+    let mut past = past.with_children(&Role::whole(Rank::Admin));
+    while let Some((job, select)) = past.next_query() {
+        let is_trimmed = job == job_name("child");
+        let mut page = cluster.store.page(&Query { job, open: Vec::new(), select }).unwrap();
+        if is_trimmed {
+            page.rows.clear();
+            page.scan.complete_from = Some(cluster.bench.now.wall + MINUTE);
+        }
+        past.read(page);
+    }
+    let plan = |terms: Terms| past.of_time(at, &Values::new(), &terms);
+    assert!(plan(Terms::new(false)).unwrap_err().to_string().contains("job child may have run"));
+    assert_eq!(plan(Terms::new(false).with_repeats(true)).unwrap().unwrap().repeats.len(), 1);
+}
+
+#[test]
 fn time_before_a_gap_in_the_history_runs_only_with_consent() {
     for command in COMMANDS {
         let (mut cluster, at) = (with_finished_child(), time(NIGHT));
