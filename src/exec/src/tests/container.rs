@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use super::*;
 
 /// State of the engine. It has one container at a time, whose command is `say`, `outlive`,
-/// `docker`, `podman` or `exit`.
+/// `docker`, `podman`, `stall` or `exit`.
 #[derive(Debug, Default)]
 struct Known {
     images: Mutex<BTreeSet<String>>,
@@ -112,6 +112,13 @@ async fn logs(State(known): Shared, Query(asked): Query<BTreeMap<String, String>
         };
     }
     let follows = asked["follow"] == "true";
+    if command[0] == "stall" {
+        if !follows {
+            known.slow_call_begun.notify_one();
+            std::future::pending::<()>().await;
+        }
+        return frame("one\n").into_response();
+    }
     // These lose a part of an output that is followed, as the engines with these names do.
     if command[0] == "docker" || command[0] == "podman" {
         if !follows {
@@ -254,6 +261,19 @@ async fn an_output_is_complete_although_the_engine_drops_lines_at_the_end() {
         let result = run(&address, &[("image", "a:1"), ("command", command)]).await;
         assert_eq!(result.output, "one\ntwo\nend", "{command}");
     }
+}
+
+#[tokio::test]
+async fn an_output_says_that_a_slow_engine_has_cut_it_off() {
+    let (known, address, _dir) = serve();
+    let (_executor, events) = start(&address, &[("image", "a:1"), ("command", "stall 0")]);
+    known.slow_call_begun.notified().await;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(16)).await;
+    tokio::time::resume();
+    let result = finished(events).await.0;
+    assert_eq!(result.outcome, Outcome::Succeeded, "{result:?}");
+    assert_eq!(result.output.trim_end(), "one\n\n[output may be missing: slow engine]");
 }
 
 #[tokio::test]
