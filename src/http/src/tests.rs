@@ -36,6 +36,7 @@ mod bounds;
 mod changes;
 mod cleared_children;
 mod fake;
+mod marks;
 mod openapi;
 mod origins;
 mod outputs;

@@ -12,6 +12,7 @@ use cronclave_core::node::request::Write;
 use cronclave_jobs::history::query::Select;
 use cronclave_jobs::model::access::Role;
 use cronclave_jobs::model::options::RunOn;
+use cronclave_jobs::model::options::steps::Step;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::missing_work::Terms;
 use cronclave_scheduler::dispatch::run_times::period;
@@ -26,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::missing_work;
-use super::run_calls::{ATTEMPTS_MAX, begin_round, read, refusal};
+use super::run_calls::{ATTEMPTS_MAX, begin_round, read, refusal, role_name};
 use crate::ApiCall;
 use crate::api::jobs::job_in_path::{find, named};
 use crate::computing::compute;
@@ -90,6 +91,7 @@ pub(crate) async fn time(
         let (view, decision) =
             (asked.view(ApiCall::deadline()).await?, decision(&asked, &body.note)?);
         let job = find(&view.state, &name)?;
+        check_approvals(&asked, &name, job.spec.rules().steps.all()).await?;
         let period = period(&body.time, &time_zone_of(&view.state, &job.spec), asked.begun);
         let period = period.map_err(|why| ApiError::BadRequest(format!("for {why}")))?;
         // A night keeps its date after a change of the time zone.
@@ -167,9 +169,31 @@ pub(crate) async fn step(
     let StepDoneBody { note, results, lost, allow_repeats } = read(&asked, body).await?;
     let results = results.iter().map(|(name, value)| (name.clone(), value.into())).collect();
     let mut terms = Terms::new(lost).with_repeats(allow_repeats);
-    terms.from = decision(&asked, &note)?.about_step(step, results);
-    missing_work::check_level(&asked.view(ApiCall::deadline()).await?.state)?;
+    terms.from = decision(&asked, &note)?.about_step(step.clone(), results);
+    let view = asked.view(ApiCall::deadline()).await?;
+    missing_work::check_level(&view.state)?;
+    let steps = &find(&view.state, &name)?.spec.rules().steps;
+    // The round itself refuses an unknown step and an approval.
+    if let Some(at) = steps.find(&step).ok().filter(|at| steps.all()[*at].link().is_some()) {
+        check_approvals(&asked, &name, &steps.all()[at..=at]).await?;
+    }
     begin_round(&asked, (&name, &id), &terms).await
+}
+
+/// Checks that a mark of these steps of a job passes no approval that the caller may not decide.
+async fn check_approvals(asked: &ApiCall, job: &JobName, steps: &[Step]) -> Result<(), ApiError> {
+    if steps.iter().all(Step::needs_node) {
+        return Ok(());
+    }
+    // The approval can be in a job that the caller cannot see, so the error does not name it.
+    let state = asked.whole_state(asked.params.consistency()).await?;
+    let role = role_name(asked, &state);
+    if state.may_pass_approvals(&asked.caller.role, role.as_slice(), job, steps) {
+        return Ok(());
+    }
+    let text = "this work includes an approval that your role cannot decide: rerun it, or ask an \
+                approver or an admin to mark it";
+    Err(ApiError::Forbidden(text.to_owned()))
 }
 
 fn decision(asked: &ApiCall, note: &str) -> Result<Decision, ApiError> {

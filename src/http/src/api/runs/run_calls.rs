@@ -314,9 +314,7 @@ pub(crate) async fn approve(
     let Some(execution) = waiting else {
         return Err(not_waiting(state.open_execution(record.id).unwrap_or(&record), &step));
     };
-    let has_token = matches!(caller.credential, Some(Credential::Token(_)));
-    let token = state.access().tokens.get(&caller.name).filter(|_| has_token);
-    let role = token.map(|token| token.role.as_str());
+    let role = role_name(&asked, state);
     let allowed = state.check_approver(&caller.role, role.as_slice(), execution);
     allowed.map_err(|denial| ApiError::Forbidden(denial.to_string()))?;
     let zone = zone_of(state, &name)?;
@@ -331,6 +329,13 @@ pub(crate) async fn approve(
     }
     let run = after_write(&asked, &name, Run { record, others: Vec::new() }).await;
     Ok(show(asked, StatusCode::OK, run, zone).await)
+}
+
+/// Returns the name of the role of the caller's token, if it has one.
+pub(super) fn role_name<'a>(asked: &ApiCall, state: &'a State) -> Option<&'a str> {
+    let has_token = matches!(asked.caller.credential, Some(Credential::Token(_)));
+    let token = state.access().tokens.get(&asked.caller.name).filter(|_| has_token);
+    token.map(|token| token.role.as_str())
 }
 
 /// Returns the error for a decision about a step that does not wait for one.

@@ -6,6 +6,8 @@
 //! it proposes, so that its errors show nothing of a hidden job. Below level 9 only the server that
 //! receives the write checks it, against the state that it has.
 
+use std::collections::BTreeSet;
+
 use crate::collections::string_map::StringMap;
 use crate::executors::secret_refs::names;
 use crate::history::audit_entry::Author;
@@ -15,6 +17,7 @@ use crate::model::definitions::{Definition, DefinitionKind, Edit};
 use crate::model::job::JobSpec;
 use crate::model::nodes::NodeChange;
 use crate::model::notifications::Notify;
+use crate::model::options::steps::Step;
 use crate::model::pause_scope::Scope;
 use crate::model::recent::Acknowledge;
 use crate::state::State;
@@ -267,8 +270,38 @@ impl State {
         let step = self.open_execution(id).and_then(|execution| execution.course.step.as_deref());
         let step = step.and_then(|step| self.workflow_run(step.run)?.step(step.position));
         // The command is rejected if there is no such approval.
-        let Some(approval) = step.and_then(|(step, _)| step.approval()) else { return Ok(()) };
+        let Some((step, _)) = step else { return Ok(()) };
         let job = self.open_execution(id).map_or("", |execution| execution.job.as_str());
+        Self::check_decision(role, names, job, step)
+    }
+
+    /// Returns whether a client may decide all approvals that a mark of these steps of `job` would
+    /// pass: those among them, and those of the jobs that they run or wait for, at any depth.
+    #[doc(hidden)]
+    pub fn may_pass_approvals(
+        &self,
+        role: &Role,
+        names: &[&str],
+        job: &JobName,
+        steps: &[Step],
+    ) -> bool {
+        let (mut open, mut seen) = (Vec::from_iter(steps), BTreeSet::new());
+        while let Some(step) = open.pop() {
+            if Self::check_decision(role, names, job.as_str(), step).is_err() {
+                return false;
+            }
+            if let Some(link) = step.link()
+                && let Some(other) = self.job(&link.job)
+                && seen.insert(link.job)
+            {
+                open.extend(other.spec.rules().steps.all());
+            }
+        }
+        true
+    }
+
+    fn check_decision(role: &Role, names: &[&str], job: &str, step: &Step) -> Result<(), Denial> {
+        let Some(approval) = step.approval() else { return Ok(()) };
         let own = role.rank_for_name(job).unwrap_or(role.rank);
         let in_team =
             |(team, rank)| Rank::of(rank).is_some_and(|it| role.rank_in(team) >= Some(it));
