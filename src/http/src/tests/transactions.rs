@@ -190,3 +190,16 @@ async fn undo_of_a_deletion_brings_a_paused_job_back_paused() {
     bench.undo().await;
     assert_eq!(bench.get("/v1/jobs/load").await.json()["paused"], true);
 }
+
+#[tokio::test]
+async fn undo_warns_of_a_newer_change_that_it_skips() {
+    let bench = Bench::with_workflow().await;
+    bench.change(Method::PUT, "/v1/secrets/db", json!({ "value": "hunter2" })).await;
+    let is_warned = |report: Value| {
+        let mut warnings = report["warnings"].as_array().into_iter().flatten();
+        warnings.any(|it| it["name"] == "db" && it.to_string().contains("an older change"))
+    };
+    assert!(is_warned(bench.post("/v1/plan", r#"{ "undo": "last" }"#).await.json()));
+    assert!(is_warned(bench.undo().await));
+    assert!(!is_warned(bench.undo().await));
+}

@@ -46,6 +46,8 @@ pub struct Past {
     state: State,
     role: Role,
     changes: Changes,
+    /// Whether `changes` began as [`Changes::Last`].
+    is_last: bool,
     /// Each item as it was before the changes.
     items: BTreeMap<Key, Earlier>,
     /// For a single change: the items as it has left them, if they were changed again later.
@@ -90,6 +92,7 @@ impl Past {
             state: state.clone(),
             role: role.clone(),
             changes,
+            is_last: changes == Changes::Last,
             items: BTreeMap::new(),
             later: BTreeMap::new(),
             sources: Sources::default(),
@@ -284,7 +287,21 @@ impl Past {
         if self.state.level() >= Level::WHOLE_CHANGES {
             self.keep_older_children(plan, &undo.wanted);
         }
+        undo.kept.extend(self.skipped());
         undo
+    }
+
+    /// Returns the newer changes that the search for the last one has skipped, each with a warning.
+    fn skipped(&self) -> impl Iterator<Item = (Key, String)> {
+        let skipped = self.later.iter().filter(|(key, _)| self.is_last && key.kind.is_credential());
+        skipped.map(|(key, (_, entry))| {
+            let text = format!(
+                "{} stays, and an older change is taken back: undo without an id skips secrets, \
+                 tokens and expulsions",
+                entry.describe()
+            );
+            (key.clone(), text)
+        })
     }
 
     /// Returns the pauses of the old names of jobs that the changes have renamed and then paused.
