@@ -13,6 +13,7 @@ use cronclave_formats::cluster_file::{ALL_LISTS, HIDDEN, SINGLE, entry_name};
 use cronclave_formats::job_source;
 use cronclave_formats::wording::counted;
 use cronclave_formats::yaml_edit::edited;
+use cronclave_notify::main_setting;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -27,6 +28,9 @@ use crate::job_definitions::check_owner;
 
 /// Maximum length of a new file's name without its extension, in bytes. File systems allow 255.
 const STEM_LEN_MAX: usize = 200;
+
+/// Asks the cluster whether it has exactly this notification rule.
+type RuleCheck<'a> = &'a dyn Fn(&Value) -> Result<bool, ExitError>;
 
 /// The arguments of `cronclave export`.
 #[derive(Clone, Debug, Args)]
@@ -72,7 +76,12 @@ pub(crate) fn run(args: &ExportArgs, client: &ClusterClient) -> Result<(), ExitE
     let plan = client.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?.good()?;
     let old_comments = export_comments::of_files(&files);
     let mut folder = Folder::new(&args.folder, files);
-    folder.update(&plan.body, &entries, args.prune);
+    let is_stored = |rule: &Value| -> Result<bool, ExitError> {
+        let body = json!({ "notifications": [rule], "take_over": true });
+        let plan = client.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?;
+        Ok(plan.good()?.body["unchanged"] == 1)
+    };
+    folder.update(&plan.body, &entries, args.prune, &is_stored)?;
     let has_old_files = !folder.files.files.is_empty();
     for (key, entry) in &entries {
         match (folder.files.entries.contains_key(key), key.0) {
@@ -131,7 +140,13 @@ impl<'a> Folder<'a> {
     }
 
     /// Changes the entries for which a plan of the folder has a change or an error.
-    fn update(&mut self, plan: &Value, entries: &BTreeMap<EntryKey, &Value>, prunes: bool) {
+    fn update(
+        &mut self,
+        plan: &Value,
+        entries: &BTreeMap<EntryKey, &Value>,
+        prunes: bool,
+        is_stored: RuleCheck<'_>,
+    ) -> Result<(), ExitError> {
         let differing = list(&plan["errors"]).iter().chain(list(&plan["changes"]));
         let differing: BTreeMap<_, _> =
             differing.filter_map(|it| Some((key_of(it)?, it))).collect();
@@ -149,6 +164,10 @@ impl<'a> Folder<'a> {
             let entry = self.at(&place);
             let mut stored = match key.0 {
                 "jobs" => stored.clone(),
+                "notifications" => {
+                    let rule = with_addresses(stored, entry, is_stored)?;
+                    with_spelling(&rule, entry, &found["after"])
+                }
                 _ => with_spelling(stored, entry, &found["after"]),
             };
             if let (Some(fields), None) = (stored.as_object_mut(), entry.get("managed_by")) {
@@ -157,6 +176,7 @@ impl<'a> Folder<'a> {
             let is_job = key.0 == "jobs" && !stored.is_null();
             *entry = if is_job { job_source::respelled(entry, &stored) } else { stored };
         }
+        Ok(())
     }
 
     fn add_job(&mut self, name: &str, entry: &Value, source: Option<&str>) {
@@ -226,6 +246,41 @@ fn with_spelling(stored: &Value, written: &Value, read: &Value) -> Value {
     if is_same && !stored.is_null() && !written.is_null() { written } else { stored }.clone()
 }
 
+/// Returns the `stored` rule with its address in `to` if it is `written` there, and with the
+/// written value of each hidden setting that has not changed.
+fn with_addresses(
+    stored: &Value,
+    written: &Value,
+    is_stored: RuleCheck<'_>,
+) -> Result<Value, ExitError> {
+    let Some(settings) = stored["settings"].as_object() else { return Ok(stored.clone()) };
+    let has_to = written["to"].as_str().is_some_and(|it| !it.trim().is_empty());
+    let main = stored["channel"].as_str().and_then(main_setting);
+    let (mut rule, mut others) = (stored.clone(), serde_json::Map::new());
+    for (key, mut value) in settings {
+        let is_to = has_to && main == Some(key.as_str());
+        let own = if is_to { &written["to"] } else { &written["settings"][key] };
+        if value == HIDDEN && own.is_string() && own != HIDDEN {
+            let mut candidate = stored.clone();
+            candidate["settings"][key] = own.clone();
+            if is_stored(&candidate)? {
+                value = own;
+            }
+        }
+        if is_to && value != HIDDEN {
+            rule["to"] = value.clone();
+        } else {
+            others.insert(key.clone(), value.clone());
+        }
+    }
+    if !others.is_empty() {
+        rule["settings"] = others.into();
+    } else if let Some(fields) = rule.as_object_mut() {
+        fields.retain(|key, _| key != "settings");
+    }
+    Ok(rule)
+}
+
 /// Removes the entries that are `null` from the lists of a document.
 fn remove_nulls(value: &mut Value) {
     if let Value::Array(entries) = value {
@@ -254,11 +309,51 @@ fn write(file: &File, documents: &[Value], source: Option<&String>) -> io::Resul
     };
     // An existing file is replaced as a whole, so that a full disk does not destroy it.
     let new = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
-    fs::write(&new, text)?;
+    fs::write(&new, file.encoded(&text))?;
     fs::set_permissions(&new, fs::metadata(&path)?.permissions())?;
     new.persist(path).map(drop).map_err(|failed| failed.error)
 }
 
 fn unwritable(path: &Path, cause: &io::Error) -> ExitError {
     ExitError::Environment(format!("cannot write {}: {cause}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rule_keeps_its_address_unless_a_hidden_one_has_replaced_it() {
+        let to = |url: &str| json!({ "channel": "slack", "to": url });
+        let setting = |url: &str| json!({ "channel": "slack", "settings": { "url": url } });
+        let is_stored = |rule: &Value| Ok::<_, ExitError>(rule["settings"]["url"] == "http://same");
+        for (stored, written, wanted) in [
+            ("${secret:a}", to("${secret:a}"), to("${secret:a}")),
+            ("${secret:b}", to("${secret:a}"), to("${secret:b}")),
+            (HIDDEN, to("http://same"), to("http://same")),
+            (HIDDEN, setting("http://same"), setting("http://same")),
+            (HIDDEN, to("http://old"), setting(HIDDEN)),
+        ] {
+            assert_eq!(with_addresses(&setting(stored), &written, &is_stored).unwrap(), wanted);
+        }
+    }
+
+    #[test]
+    fn changed_file_keeps_its_encoding() {
+        let encodings: [fn(&str) -> Vec<u8>; 3] = [
+            |text| text.as_bytes().to_vec(),
+            |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        ];
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.yaml");
+        for encode in encodings {
+            for mark in ["", "\u{feff}"] {
+                fs::write(&path, encode(&format!("{mark}name: a\n"))).unwrap();
+                let files = Files::read(std::slice::from_ref(&path)).unwrap();
+                write(&files.files[0], &[json!({ "name": "b" })], None).unwrap();
+                assert_eq!(fs::read(&path).unwrap(), encode(&format!("{mark}name: b\n")));
+            }
+        }
+    }
 }

@@ -34,6 +34,8 @@ pub(super) struct File {
     pub(super) text: String,
     /// Whether it begins with the byte order mark of UTF-8, which `text` lacks.
     has_mark: bool,
+    /// The first bytes, which show the encoding.
+    start: Vec<u8>,
     /// The content. Only YAML can have more than one document.
     pub(super) documents: Vec<Value>,
     /// The places where YAML cuts off or joins a value.
@@ -81,7 +83,20 @@ impl File {
             return Err(fail(fault.to_string()));
         }
         let has_mark = bytes.starts_with("\u{feff}".as_bytes());
-        Ok(Self { text, has_mark, documents, warnings, ..Self::new(path.to_owned()) })
+        let start = bytes.iter().copied().take(4).collect();
+        Ok(Self { text, has_mark, start, documents, warnings, ..Self::new(path.to_owned()) })
+    }
+
+    /// Returns a new text in the encoding of this file, with a byte order mark if it has one.
+    pub(super) fn encoded(&self, text: &str) -> Vec<u8> {
+        let has_mark = self.has_mark || matches!(self.start[..], [0xff | 0xfe, ..]);
+        let mark = if has_mark && !text.starts_with('\u{feff}') { "\u{feff}" } else { "" };
+        let text = format!("{mark}{text}");
+        match self.start[..] {
+            [0xfe | 0, ..] => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            [0xff, ..] | [_, 0, ..] => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            _ => text.into_bytes(),
+        }
     }
 
     fn find_lines(&self) -> BTreeMap<(usize, String), usize> {
