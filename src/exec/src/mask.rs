@@ -4,6 +4,7 @@
 //! - Secrets in another form, such as base64.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 /// Replacement for a secret.
 const STARS: &[u8] = b"***";
@@ -11,10 +12,15 @@ const STARS: &[u8] = b"***";
 /// Shorter secrets are not masked: they would match too much other text.
 const LEN_MIN: usize = 4;
 
+/// Shorter lines of a secret are not masked by themselves: most are syntax, such as `users:`.
+const LINE_LEN_MIN: usize = 8;
+
 /// Replaces secrets in a stream that comes in pieces.
 #[derive(Debug, Default)]
 pub(super) struct Mask {
-    secrets: Vec<Vec<u8>>,
+    secrets: Vec<String>,
+    /// The secrets and their single lines by their first byte, longest first.
+    patterns: BTreeMap<u8, Vec<Vec<u8>>>,
     /// The end of the stream so far, if it may be the beginning of a secret.
     held: Vec<u8>,
 }
@@ -23,16 +29,24 @@ impl Mask {
     /// Returns a filter for these secrets.
     pub(super) fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Self {
         let secrets = secrets.filter(|secret| secret.len() >= LEN_MIN);
-        let mut secrets: Vec<Vec<u8>> = secrets.map(|secret| secret.as_bytes().to_vec()).collect();
-        secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        Self { secrets, held: Vec::new() }
+        let secrets: Vec<String> = secrets.map(str::to_owned).collect();
+        let lines = secrets.iter().flat_map(|secret| secret.lines()).map(str::trim);
+        let mut all: Vec<&str> = lines.filter(|line| line.len() >= LINE_LEN_MIN).collect();
+        all.extend(secrets.iter().map(String::as_str));
+        all.sort_by_key(|text| (std::cmp::Reverse(text.len()), *text));
+        all.dedup();
+        let mut patterns = BTreeMap::<u8, Vec<Vec<u8>>>::new();
+        for bytes in all.into_iter().map(str::as_bytes) {
+            patterns.entry(bytes[0]).or_default().push(bytes.to_vec());
+        }
+        Self { secrets, patterns, held: Vec::new() }
     }
 
     /// Returns whether `text` contains a secret, as it is or with the escapes of JSON.
     pub(super) fn is_in(&self, text: &str) -> bool {
-        self.secrets.iter().map(|secret| String::from_utf8_lossy(secret)).any(|secret| {
-            let json = serde_json::Value::from(&*secret).to_string();
-            text.contains(&*secret) || text.contains(&json[1..json.len() - 1])
+        self.secrets.iter().any(|secret| {
+            let json = serde_json::Value::from(secret.as_str()).to_string();
+            text.contains(secret.as_str()) || text.contains(&json[1..json.len() - 1])
         })
     }
 
@@ -54,11 +68,12 @@ impl Mask {
         let (mut shown, mut at) = (Vec::with_capacity(self.held.len()), 0);
         while at < self.held.len() {
             let rest = &self.held[at..];
+            let patterns = self.patterns.get(&rest[0]).map(Vec::as_slice).unwrap_or_default();
             let is_part = |secret: &&Vec<u8>| secret.len() > rest.len() && secret.starts_with(rest);
-            if !is_end && self.secrets.iter().any(|secret| is_part(&secret)) {
+            if !is_end && patterns.iter().any(|secret| is_part(&secret)) {
                 break;
             }
-            if let Some(secret) = self.secrets.iter().find(|secret| rest.starts_with(secret)) {
+            if let Some(secret) = patterns.iter().find(|secret| rest.starts_with(secret)) {
                 shown.extend_from_slice(STARS);
                 at += secret.len();
             } else {
@@ -87,6 +102,14 @@ mod tests {
             shown.extend(mask.rest());
             assert_eq!(shown, right, "in pieces of {piece}");
         }
+    }
+
+    #[test]
+    fn lines_of_a_secret_are_masked_by_themselves() {
+        let secret = "key:\r\n  first-line\r\n  second-line";
+        let mut mask = Mask::new([secret].into_iter());
+        let text = format!("> key:\n> first-line\n> second-line\n{secret}\n");
+        assert_eq!(&*mask.pass(text.as_bytes()), b"> key:\n> ***\n> ***\n***\n");
     }
 
     #[test]
