@@ -115,7 +115,7 @@ async fn logs(State(known): Shared, Query(asked): Query<BTreeMap<String, String>
     if command[0] == "stall" {
         if !follows {
             known.slow_call_begun.notify_one();
-            std::future::pending::<()>().await;
+            pending::<()>().await;
         }
         return frame("one\n").into_response();
     }
