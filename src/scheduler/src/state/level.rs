@@ -311,6 +311,9 @@ impl Level {
     /// The first level at which problems and their acknowledgements outlast a wrong date.
     pub(super) const KEPT_PROBLEMS: Self = Self(12);
 
+    /// Jobs that one entry has created do not share the ids of requests.
+    pub(super) const OWN_REQUEST_IDS: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

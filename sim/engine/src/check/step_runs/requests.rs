@@ -1,7 +1,7 @@
 //! Runs by hand, and backfills.
 //!
 //! - A run has the time and the parameters that its client has asked for.
-//! - Requests with the same id give one run.
+//! - Requests with the same id give one run of a job, and keep no other job from running.
 //! - A backfill runs each planned time once and no other, no more of them at once than was asked,
 //!   does not stand still, and never moves the scheduled times of its job.
 //!   It waits for its children.
@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cronclave_core::id::{ExecutionId, LogIndex};
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, JobName, LogIndex};
 use cronclave_core::jobs::backfill::{Backfill, BackfillStatus};
 use cronclave_core::jobs::execution::{Execution, Trigger};
 use cronclave_core::node::request::{Reply, Request, RunOptions, Write};
@@ -17,6 +18,7 @@ use cronclave_core::state::State;
 use cronclave_core::state::claim::Plan;
 use cronclave_core::state::command::{Command, Stamped};
 use cronclave_core::state::command_result::{Applied, Fate, Rows};
+use cronclave_core::state::level::Level;
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
 
@@ -33,8 +35,11 @@ pub(super) struct Requests {
     asked: BTreeMap<OpId, Arc<RunOptions>>,
     /// The answers that are not checked yet. One can come before its entry is seen as committed.
     answered: Vec<(OpId, Arc<RunOptions>, Rows)>,
-    /// The run of each id of a request, by the entry that has created its job.
-    ids: BTreeMap<(LogIndex, String), ExecutionId>,
+    /// The runs that requests have created, with the ids of those.
+    created: BTreeSet<(ExecutionId, String)>,
+    /// The run of each id of a request, by the entry that has created its job. The present name of
+    /// the job is missing for a run from below level 12, which counts for all jobs of that entry.
+    ids: BTreeMap<(Option<JobName>, LogIndex, String), ExecutionId>,
     /// The times of each backfill that has not ended.
     backfills: BTreeMap<ExecutionId, Times>,
 }
@@ -72,9 +77,7 @@ impl StepRuns {
         let run = self.runs.get(&rows.first);
         let is_right = match rows.fate {
             Fate::Ends => return,
-            Fate::Known => {
-                self.requests.ids.iter().any(|((_, id), run)| *id == asked.id && *run == rows.first)
-            }
+            Fate::Known => self.requests.created.contains(&(rows.first, asked.id.clone())),
             Fate::Starts | Fate::Waits => run.is_some_and(|run| {
                 // A whole second also names the time of an interval within it.
                 let second = Wall::from_secs(run.time.as_secs());
@@ -98,6 +101,10 @@ impl StepRuns {
         if let (Command::Run(command), Some(result)) = (&entry.command, &actual.answer) {
             self.on_plan(applied.index, command, result);
         }
+        let wrong = self.requests.foreign_id(&actual.before, entry);
+        self.count.check(judge, wrong.is_none(), || wrong.unwrap_or_default());
+        applied.changes.iter().for_each(|change| self.requests.on_change(change));
+        let level = actual.before.level();
         let is_first = |it: &&Arc<Execution>| it.id == it.run() && it.trigger == Trigger::Manual;
         let is_new = |it: &&Arc<Execution>| match it.earlier_rounds().is_empty() {
             true => it.id.claim == applied.index && is_first(it),
@@ -119,7 +126,7 @@ impl StepRuns {
                     None
                 }
                 Some(backfill) => self.requests.on_backfill_run(backfill, execution),
-                None => self.requests.on_run_by_hand(execution, &entry.command),
+                None => self.requests.on_run_by_hand(execution, &entry.command, level),
             };
             self.report(judge, execution, wrong);
         }
@@ -159,14 +166,45 @@ impl StepRuns {
 }
 
 impl Requests {
-    fn on_run_by_hand(&mut self, execution: &Execution, command: &Command) -> Option<String> {
+    fn on_change(&mut self, change: &Change) {
+        let Change::Rename { from, to } = change else { return };
+        self.ids.retain(|key, _| key.0.as_ref() != Some(to));
+        let renamed =
+            |job: Option<JobName>| job.map(|it| if it == *from { to.clone() } else { it });
+        let ids = std::mem::take(&mut self.ids).into_iter();
+        self.ids =
+            ids.map(|((job, created, id), run)| ((renamed(job), created, id), run)).collect();
+    }
+
+    /// Returns what is wrong if a request counts as repeated, though its job never had its id.
+    fn foreign_id(&self, before: &State, entry: &Stamped) -> Option<String> {
+        let Command::Claim(claims) = &entry.command else { return None };
+        let claim = claims.first()?;
+        let Plan::Asked(asked) = &claim.plan else { return None };
+        let (job, id) = (before.job(&claim.job)?, &asked.id);
+        let has = |name: Option<JobName>| self.ids.contains_key(&(name, job.created, id.clone()));
+        let is_own = has(Some(claim.job.clone())) || has(None);
+        (!is_own && before.knows_request(job, id, entry.stamp))
+            .then(|| format!("the request {id} of another job keeps {} from running", claim.job))
+    }
+
+    fn on_run_by_hand(
+        &mut self,
+        execution: &Execution,
+        command: &Command,
+        level: Level,
+    ) -> Option<String> {
         let Command::Claim(claims) = command else { return None };
         let Plan::Asked(asked) = &claims.first()?.plan else { return None };
         // A request whose run was skipped can be sent again.
         if asked.id.is_empty() || !execution.outcome.is_open() {
             return None;
         }
-        let first = self.ids.insert((execution.job_created, asked.id.clone()), execution.id)?;
+        self.created.insert((execution.id, asked.id.clone()));
+        let key = |job: Option<JobName>| (job, execution.job_created, asked.id.clone());
+        let shared = self.ids.get(&key(None)).copied();
+        let own = key((level >= Level(12)).then(|| execution.job.clone()));
+        let first = self.ids.insert(own, execution.id).or(shared)?;
         Some(format!("is created for the request {}, which has the run {first}", asked.id))
     }
 

@@ -25,7 +25,9 @@ use crate::state::command_result::{Applied, Fate, REASON_LEN_MAX, Reject, Rows};
 use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::level::Level;
 use crate::state::run_command::Rest;
-use crate::state::writes::request_ids::{DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR};
+use crate::state::writes::request_ids::{
+    DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR, own_key, shared_key,
+};
 use crate::time::Wall;
 
 /// Claims: decisions about scheduled times, and manual runs.
@@ -64,9 +66,10 @@ impl State {
     ) -> Result<Rows, Reject> {
         let Asked { targets, is_forced, settings, request, id, is_hook, rest } = asked;
         let job = self.job(&claim.job).ok_or(Reject::JobNotFound)?;
-        let (spec, key) = (Arc::clone(&job.spec), (job.created, id.clone()));
+        let key_of = if self.level >= Level::OWN_REQUEST_IDS { own_key } else { shared_key };
+        let (spec, key) = (Arc::clone(&job.spec), key_of(job, id));
         // Before the limit on webhook deliveries, so that a repeated request does not count twice.
-        if let Some(first) = self.writes.request_ids().run_of(&key, turn.stamp) {
+        if let Some(first) = self.writes.request_ids().run_for(job, id, turn.stamp) {
             return Ok(Rows { first, count: 1, fate: Fate::Known });
         }
         let deliveries =

@@ -62,6 +62,7 @@ impl State {
         }
         self.release_alerts(turn.stamp, from, Some(to));
         self.alerts.rename(rename);
+        self.writes.rename_requests(&old, to);
         let spec = JobSpec { name: to.clone(), ..relinked(&old.spec, rename) };
         let gains_rights = self.is_confined(&old.spec) && !self.is_confined(&spec);
         let stays_confined = gains_rights && self.level >= Level::WHOLE_CHANGES;

@@ -97,7 +97,7 @@ impl State {
     /// Returns whether a request with this id has created a run of the job.
     #[doc(hidden)]
     pub fn knows_request(&self, job: &Job, id: &str, now: Wall) -> bool {
-        self.writes.request_ids().run_of(&(job.created, id.to_owned()), now).is_some()
+        self.writes.request_ids().run_for(job, id, now).is_some()
     }
 
     /// Returns the last backfill of each job that has had one, sorted by the names of the jobs.

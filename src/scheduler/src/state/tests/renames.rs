@@ -5,13 +5,16 @@ use proptest::prelude::*;
 use super::rules::child;
 use super::*;
 use crate::model::access::{self, AccessChange, Rank};
-use crate::model::definitions::{Edit, Item};
+use crate::model::definitions::{Definition, Edit, Item};
 use crate::model::json::parse_job_and_rest;
 use crate::model::options::RunOn::{Completion, Success};
 use crate::model::pause_scope::Scope;
+use crate::model::run_details::RunRequest;
 use crate::model::secrets::Secret;
 use crate::model::valid::check_schedule;
+use crate::state::claim::Asked;
 use crate::state::command::ClusterRule;
+use crate::state::level::Level;
 
 const JOBS: [&str; 6] = ["extract", "other", "fast", "slow", "load", "clean"];
 
@@ -21,6 +24,40 @@ impl Bench {
         let new = Arc::new(JobSpec { name: name(to), ..JobSpec::clone(&old) });
         self.commit(&[Edit::new(old.into(), new.into())])
     }
+}
+
+/// Returns the run that answers a request with an id. A new one ends at once.
+fn run_with_id(bench: &mut Bench, job: &str, id: &str) -> ExecutionId {
+    let request = Arc::new(RunRequest::default());
+    let asked = Asked::new(vec![target("n1")], false, None, request, id.to_owned(), false);
+    let run = bench.claim(job, Trigger::Manual, Plan::Asked(Box::new(asked))).unwrap().first;
+    if bench.state.open_execution(run).is_some() {
+        bench.finish(run, Outcome::Succeeded);
+    }
+    run
+}
+
+#[test]
+fn jobs_of_one_entry_have_their_own_request_ids_and_keep_them_in_a_rename() {
+    let bench = &mut Bench::default();
+    bench.run(Command::Raise { level: Level(11), by: String::new() });
+    bench.commit(
+        &["a", "b"].map(|job| {
+            Edit::new(Definition::Job(name(job), None).into(), Arc::new(spec(job)).into())
+        }),
+    );
+    let old = run_with_id(bench, "a", "old");
+    assert_eq!(run_with_id(bench, "b", "old"), old, "the rule of level 11");
+    bench.run(Command::Raise { level: Level(12), by: String::new() });
+    let [of_a, of_b] = ["a", "b"].map(|job| run_with_id(bench, job, "new"));
+    assert_ne!(of_a, of_b);
+    let only_of_b = run_with_id(bench, "b", "other");
+    let deleted = Arc::clone(&bench.job("b").spec);
+    bench.commit(&[Edit::new(deleted.into(), Definition::Job(name("b"), None).into())]);
+    assert!(matches!(bench.rename("a", "b"), Applied::Saved(_)));
+    bench.check_image();
+    assert_eq!(["old", "new"].map(|id| run_with_id(bench, "b", id)), [old, of_a]);
+    assert_ne!(run_with_id(bench, "b", "other"), only_of_b, "that job is deleted");
 }
 
 /// Plays `moves` in a workflow with two first jobs and two joins. Before the move `at`, the job

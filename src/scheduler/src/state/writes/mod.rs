@@ -15,7 +15,7 @@ use self::staged_parts::Staged;
 use self::write_dedup::{ClientImage, Seen, StoredResult, WriteDedup};
 use crate::id::{CommandId, ExecutionId, JobName, LogIndex};
 use crate::model::definitions::Key;
-use crate::model::job::JobSpec;
+use crate::model::job::{Job, JobSpec};
 use crate::state::collections::{only, readers};
 use crate::state::command_result::Reject;
 use crate::time::Wall;
@@ -71,6 +71,10 @@ impl Writes {
     ) {
         debug_assert_eq!(self.request_ids.run_of(&key, now), None, "{key:?} has two runs");
         self.request_ids.remember(key, run, now, lasts);
+    }
+
+    pub(crate) fn rename_requests(&mut self, job: &Job, to: &JobName) {
+        self.request_ids.rename(job, to);
     }
 
     pub(crate) fn forget_requests(&mut self, now: Wall) {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ExecutionId, LogIndex};
+use crate::id::{ExecutionId, JobName, LogIndex};
+use crate::model::job::Job;
 use crate::time::Wall;
 
 /// How long an id is remembered.
@@ -20,8 +21,23 @@ pub const IDS_MAX: usize = 100_000;
 /// The most bytes of an id.
 pub const ID_LEN_MAX: usize = 256;
 
-/// The entry that has created a job, and the id of a request for it.
+/// The entry that has created a job, and the id of a request for it. One entry can create many
+/// jobs, so from level 12 on the id follows the [`prefix`] of its job.
 pub(crate) type Key = (LogIndex, String);
+
+fn prefix(job: &JobName) -> String {
+    format!("{job}\0")
+}
+
+/// Returns the key of a request for this job alone.
+pub(crate) fn own_key(job: &Job, id: &str) -> Key {
+    (job.created, prefix(&job.spec.name) + id)
+}
+
+/// Returns the key below level 12, which counts for all jobs that the same entry has created.
+pub(crate) fn shared_key(job: &Job, id: &str) -> Key {
+    (job.created, id.to_owned())
+}
 
 /// The runs that requests with an id have created.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -38,6 +54,36 @@ impl RequestIds {
         let run = self.by_key.get(key)?;
         let (_, at) = self.by_run.get(run)?;
         (now.saturating_since(*at) < REMEMBERED_FOR).then_some(*run)
+    }
+
+    /// Returns the run that a request with this id has created for a job, at any level.
+    pub(crate) fn run_for(&self, job: &Job, id: &str, now: Wall) -> Option<ExecutionId> {
+        self.run_of(&own_key(job, id), now).or_else(|| self.run_of(&shared_key(job, id), now))
+    }
+
+    /// Moves the ids of a job to its new name, and forgets those of a deleted job of that name.
+    pub(super) fn rename(&mut self, job: &Job, to: &JobName) {
+        self.take_all(job.created, to);
+        for (id, run, at) in self.take_all(job.created, &job.spec.name) {
+            self.remember((job.created, prefix(to) + id.as_str()), run, at, REMEMBERED_FOR);
+        }
+    }
+
+    /// Removes the ids of one job, and returns them with their runs and times.
+    fn take_all(&mut self, created: LogIndex, job: &JobName) -> Vec<(String, ExecutionId, Wall)> {
+        let (prefix, mut taken) = (prefix(job), Vec::new());
+        let first: Key = (created, prefix.clone());
+        while let Some((key, run)) = self.by_key.get_next(&first).map(|(k, run)| (k.clone(), *run))
+            && key.0 == created
+            && let Some(id) = key.1.strip_prefix(prefix.as_str())
+        {
+            self.by_key.remove(&key);
+            if let Some((_, at)) = self.by_run.get(&run).filter(|it| it.0 == key).cloned() {
+                self.by_run.remove(&run);
+                taken.push((id.to_owned(), run, at));
+            }
+        }
+        taken
     }
 
     pub(super) fn remember(&mut self, key: Key, run: ExecutionId, now: Wall, lasts: Duration) {
