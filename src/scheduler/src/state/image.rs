@@ -32,6 +32,7 @@ use crate::state::catalog::Catalog;
 use crate::state::catalog::pass_tasks::Pass;
 use crate::state::catalog::shared_values::SharedValues;
 use crate::state::collections::entries;
+use crate::state::flows::TimedResults;
 use crate::state::flows::amended_times::AmendedTimes;
 use crate::state::flows::joins::Join;
 use crate::state::incidents::Incidents;
@@ -133,11 +134,12 @@ struct Image {
 struct Level12Fields {
     sources: Vec<(JobName, Arc<str>)>,
     amended_times: Arc<AmendedTimes>,
+    results: Vec<(JobName, TimedResults)>,
 }
 
 impl Level12Fields {
     fn is_empty(&self) -> bool {
-        self.sources.is_empty() && self.amended_times.is_empty()
+        self.sources.is_empty() && self.amended_times.is_empty() && self.results.is_empty()
     }
 }
 
@@ -189,6 +191,7 @@ impl Image {
             level_12: Level12Fields {
                 sources: entries(writes.sources()),
                 amended_times: Arc::clone(flows.amended_times()),
+                results: entries(flows.results()),
             },
         }
     }
@@ -203,7 +206,7 @@ impl Image {
         let (zones, counts) = ((self.timezone, self.zones), (self.tally.into(), self.totals));
         let limits = self.limits.for_teams(&self.access.teams);
         let requests = (self.dedup, self.staged, self.request_ids);
-        let Level12Fields { sources, amended_times } = self.level_12;
+        let Level12Fields { sources, amended_times, results } = self.level_12;
         let mut state = State {
             applied: self.applied,
             last_stamp: self.last_stamp,
@@ -230,6 +233,7 @@ impl Image {
         let reruns = (self.backfills, self.repeat_ended);
         state.flows.restore(self.joins, self.met, self.newest_runs, reruns, amended_times);
         self.amended.iter().for_each(|(job, index)| state.flows.amend(job, *index));
+        results.into_iter().for_each(|(job, it)| state.flows.set_results(&job, Some(it)));
         state.runs.restore_groups(self.groups);
         state.alerts.restore_accounts(self.accounts);
         // The queue of a step depends on its run, which has a lower id.

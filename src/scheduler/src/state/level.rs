@@ -314,6 +314,9 @@ impl Level {
     /// Jobs that one entry has created do not share the ids of requests.
     pub(super) const OWN_REQUEST_IDS: Self = Self(12);
 
+    /// A manual run of a child gets the results of its parent.
+    pub(super) const KEPT_RESULTS: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

@@ -37,6 +37,8 @@ impl State {
             return self.follow_unmatched(turn, &execution.job, group);
         }
         note_results(turn, execution, group);
+        // No child may follow this run, and then it gets no end.
+        self.keep_results(turn, execution);
         // A rerun for some nodes has done its part, even if the other nodes are still missing.
         let has_done_part =
             (1..=group.succeeded as usize).contains(&execution.required_nodes().len());
@@ -114,8 +116,39 @@ impl State {
         }
         let lineage = Arc::new(self.newest_lineage(job, turn.stamp));
         rows.ids().for_each(|id| self.runs.set_lineage(id, Arc::clone(&lineage)));
+        self.give_results(job, rows);
         let children: Vec<JobName> = self.children_of(job).cloned().collect();
         self.flows.reopen(job, &children, &lineage.origins, &self.catalog);
+    }
+
+    /// Gives a manual run of a child the kept results of its only parent, if they are of its time.
+    pub(super) fn give_results(&mut self, job: &JobName, rows: Rows) {
+        let [parent] = self.catalog.parents_of(job) else { return };
+        let Some((time, results)) = self.flows.results().get(parent).cloned() else { return };
+        for id in rows.ids() {
+            self.runs.edit(id, |execution: &mut Execution| {
+                let request = execution.course.request.as_ref();
+                if execution.time() == time && request.is_none_or(|it| it.inputs.is_empty()) {
+                    let request = Arc::make_mut(execution.course.request.get_or_insert_default());
+                    request.inputs = Values::clone(&results);
+                }
+            });
+        }
+    }
+
+    /// Keeps the results of an ended run, if a manual run of a child would now be for its time.
+    fn keep_results(&mut self, turn: &Turn, execution: &Execution) {
+        let (job, time) = (&execution.job, execution.time());
+        let has_one_parent = |child: &JobName| self.catalog.parents_of(child).len() == 1;
+        let results = turn.results.get(&execution.group);
+        let results = results.filter(|_| self.children_of(job).any(has_one_parent));
+        if self.level >= Level::KEPT_RESULTS
+            && (results.is_some() || self.flows.results().contains_key(job))
+            && self.job_of(execution).is_some()
+            && self.newest_lineage(job, turn.stamp).time == time
+        {
+            self.flows.set_results(job, results.map(|it| (time, Arc::clone(it))));
+        }
     }
 
     /// Returns the time of a child's run by hand, if it could replace a run for a later one.
@@ -156,7 +189,9 @@ impl State {
             execution.course.request.iter().flat_map(|it| &it.spared).chain(inherited).cloned(),
         );
         lineage.also_for = execution.times().skip(1).collect();
-        Some(self.flows.end(job, run, ending, Arc::new(lineage)))
+        let end = self.flows.end(job, run, ending, Arc::new(lineage));
+        self.keep_results(turn, execution);
+        Some(end)
     }
 
     fn purpose_for_children(&self, turn: &Turn, execution: &Execution) -> Purpose {

@@ -147,6 +147,8 @@ impl State {
         for id in rows.ids() {
             self.runs.edit(id, add_request);
         }
+        // Only now is the request final, with the time that it may have chosen.
+        self.give_results(&claim.job, rows);
         // A skipped run can be started again from its record.
         if rows.fate == Fate::Ends && self.level >= Level::VERDICTS {
             turn.edit_last_row(rows.first, add_request);

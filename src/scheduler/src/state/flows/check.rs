@@ -25,6 +25,7 @@ impl Flows {
             jobs.contains_key(job) && !join.is_empty()
         })?;
         each("a newest run has a job", &self.newest_runs, |job, _| jobs.contains_key(job))?;
+        each("results have a job", &self.results, |job, _| jobs.contains_key(job))?;
         each("an amended job exists", &self.amended, |job, _| jobs.contains_key(job))?;
         // So no step of a pass has to wake a backfill.
         each("a backfill has a job, which waits for no pass", &self.backfills, |job, it| {
@@ -54,6 +55,7 @@ mod tests {
         finds("a newest run", |it| {
             it.flows.newest_runs.extend([(name("x"), it.flows.newest_runs[&name("a")])])
         });
+        finds("results have", |it| it.flows.set_results(&name("x"), Some(Default::default())));
         finds("an amended job", |it| it.flows.amend(&name("x"), Default::default()));
         finds("a backfill has", |it| first(&mut it.flows.backfills).plan.job = name("x"));
     }

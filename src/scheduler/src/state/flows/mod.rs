@@ -20,9 +20,13 @@ use crate::model::backfill::Backfill;
 use crate::model::execution::Execution;
 use crate::model::job::JobSpec;
 use crate::model::lineage::{Lineage, Origins, Purpose, Rename};
+use crate::model::run_values::Values;
 use crate::state::catalog::Catalog;
 use crate::state::collections::{only, readers, under};
 use crate::time::Wall;
+
+/// The time of a run, and its results.
+pub(crate) type TimedResults = (Wall, Arc<Values>);
 
 /// The graph of the jobs, and what their runs wait for in it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -39,6 +43,8 @@ pub(crate) struct Flows {
     /// The last entry that has given a past time of each job another result.
     amended: OrdMap<JobName, LogIndex>,
     amended_times: Arc<AmendedTimes>,
+    /// The results of parents in the newest runs of their first jobs, for manual runs of children.
+    results: OrdMap<JobName, TimedResults>,
     // The rest is derived from the jobs.
     /// For each name, the jobs with steps that run that job or wait for it.
     linked_by: OrdMap<JobName, OrdSet<JobName>>,
@@ -55,6 +61,7 @@ impl Flows {
         repeat_ended: LogIndex,
         amended: OrdMap<JobName, LogIndex>,
         amended_times: Arc<AmendedTimes>,
+        results: OrdMap<JobName, TimedResults>,
         children: OrdMap<JobName, OrdSet<JobName>>,
         firsts: OrdMap<JobName, Arc<[JobName]>>,
     }
@@ -119,6 +126,13 @@ impl Flows {
         self.newest_runs.remove(&spec.name);
         self.backfills.remove(&spec.name);
         self.amended.remove(&spec.name);
+        self.results.remove(&spec.name);
+    }
+
+    /// Sets or removes the results that manual runs of the children of `job` get.
+    pub(crate) fn set_results(&mut self, job: &JobName, results: Option<TimedResults>) {
+        self.results.remove(job);
+        self.results.extend(results.map(|it| (job.clone(), it)));
     }
 
     /// Renames a job in what it and the jobs after it remember of their workflows.
@@ -140,6 +154,8 @@ impl Flows {
         if let Some(run) = self.newest_runs.remove(rename.from) {
             self.newest_runs.insert(rename.to.clone(), run);
         }
+        let results = self.results.remove(rename.from);
+        self.set_results(rename.to, results);
         let parts = self.backfills.values().filter(|it| it.rerun.is_some() && it.is_busy());
         for mut backfill in parts.cloned().collect::<Vec<_>>() {
             Arc::make_mut(&mut backfill).rerun.iter_mut().for_each(|part| part.rename(rename));
@@ -269,6 +285,7 @@ impl Flows {
             amended_times: Arc::default(),
             children: own.children.clone(),
             linked_by: own.linked_by.clone(),
+            results: OrdMap::new(),
             ..self.clone()
         }
     }
@@ -285,6 +302,7 @@ impl Flows {
             amended_times: Arc::default(),
             children: own.children.clone(),
             linked_by: own.linked_by.clone(),
+            results: OrdMap::new(),
             firsts: under(&self.firsts, prefixes),
         }
     }

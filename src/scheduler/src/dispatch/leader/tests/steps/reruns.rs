@@ -87,6 +87,32 @@ impl Cluster {
 }
 
 #[test]
+fn manual_run_of_a_child_gets_the_results_of_its_parent_in_the_newest_run() {
+    let mut cluster = night(&[daily("root", 13), child("mid", &["root"]), child("job", &["mid"])]);
+    cluster.succeed("root");
+    cluster.give("mid", json!({ "dir": "7" }));
+    cluster.fail("job");
+    cluster.pass(HOUR);
+    cluster.run();
+    assert_eq!(cluster.variable("job", "IN_DIR"), "7");
+    cluster.fail("job");
+    let request = changed!(RunRequest::default(), time = Some(time("2026-12-24T13:00:00Z")));
+    cluster.ask_for(&json!({}), Some(Arc::new(Rest { request, round: None, read_at: None })));
+    assert_eq!(cluster.variable("job", "IN_DIR"), "7", "a whole run for that time");
+    cluster.fail("job");
+    cluster.pass(HOUR * 23);
+    cluster.give("root", json!({ "dir": "8" }));
+    cluster.fail("mid");
+    cluster.run();
+    assert_eq!(cluster.variable("job", "IN_DIR"), "", "the results are those of yesterday");
+    let (mid, bench) = (job_name("mid"), &mut cluster.bench);
+    let claim =
+        bench.leader.claim_manual(bench.now.wall, bench.state.job(&mid).unwrap(), &bench.nodes);
+    cluster.apply(Command::Claim(vec![claim.unwrap()]));
+    assert_eq!(cluster.variable("mid", "IN_DIR"), "8");
+}
+
+#[test]
 fn children_run_once_after_their_parents_with_their_results() {
     let (mut always, mut handler) = (child("always", &["job"]), child("handler", &["job"]));
     (always["run_on"], handler["run_on"]) = (json!("completion"), json!("failure"));
