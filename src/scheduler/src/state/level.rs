@@ -311,7 +311,8 @@ impl Level {
     /// The first level at which problems and their acknowledgements outlast a wrong date.
     pub(super) const KEPT_PROBLEMS: Self = Self(12);
 
-    /// Jobs that one entry has created do not share the ids of requests.
+    /// Jobs that one entry has created do not share the ids of requests, and a run keeps the id of
+    /// each of its rounds.
     pub(super) const OWN_REQUEST_IDS: Self = Self(12);
 
     /// A manual run of a child gets the results of its parent.

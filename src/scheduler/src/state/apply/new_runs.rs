@@ -91,7 +91,7 @@ impl State {
         if !id.is_empty() && rows.fate != Fate::Ends {
             let is_long = *is_hook && self.level() >= Level::HOOK_EVENTS;
             let lasts = if is_long { DELIVERY_REMEMBERED_FOR } else { REMEMBERED_FOR };
-            self.writes.remember_request(key, rows.first, turn.stamp, lasts);
+            self.writes.remember_request(key, rows.first, (turn.stamp, lasts), self.level);
             self.writes.forget_requests(self.proven_time());
         }
         Ok(rows)

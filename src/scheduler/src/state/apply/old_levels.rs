@@ -43,6 +43,9 @@ impl State {
             if self.level < Level::KEPT_RIGHTS && level >= Level::KEPT_RIGHTS {
                 self.confine_open_runs();
             }
+            if self.level < Level::OWN_REQUEST_IDS && level >= Level::OWN_REQUEST_IDS {
+                self.writes.forget_replaced_requests();
+            }
             let has_tokens = self.fencing_token().is_some();
             (self.level, self.raised_by) = (level, by.to_owned());
             if !has_tokens {

@@ -78,7 +78,13 @@ fn busy() -> State {
         json!({ "job": "t-a", "revision": revision, "options": options, "times": [secs(1)] });
     let times = serde_json::from_value(times).unwrap();
     bench.run(Command::Run(RunCommand::Backfill(times).into()));
-    bench.state.writes.remember_request(Default::default(), open, secs(20), Duration::ZERO);
+    let level = bench.state.level();
+    bench.state.writes.remember_request(
+        Default::default(),
+        open,
+        (secs(20), Duration::ZERO),
+        level,
+    );
     bench.state
 }
 

@@ -18,6 +18,7 @@ use crate::model::definitions::Key;
 use crate::model::job::{Job, JobSpec};
 use crate::state::collections::{only, readers};
 use crate::state::command_result::Reject;
+use crate::state::level::Level;
 use crate::time::Wall;
 
 /// Results of past writes, parts of future ones, the owners of settings, and the texts of jobs.
@@ -66,11 +67,15 @@ impl Writes {
         &mut self,
         key: request_ids::Key,
         run: ExecutionId,
-        now: Wall,
-        lasts: Duration,
+        (now, lasts): (Wall, Duration),
+        level: Level,
     ) {
         debug_assert_eq!(self.request_ids.run_of(&key, now), None, "{key:?} has two runs");
-        self.request_ids.remember(key, run, now, lasts);
+        self.request_ids.remember(key, run, (now, lasts), level);
+    }
+
+    pub(crate) fn forget_replaced_requests(&mut self) {
+        self.request_ids.forget_replaced();
     }
 
     pub(crate) fn rename_requests(&mut self, job: &Job, to: &JobName) {

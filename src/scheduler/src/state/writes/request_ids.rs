@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::model::job::Job;
+use crate::state::level::Level;
 use crate::time::Wall;
 
 /// How long an id is remembered.
@@ -44,7 +45,10 @@ pub(crate) fn shared_key(job: &Job, id: &str) -> Key {
 #[serde(from = "Vec<(ExecutionId, (Key, Wall))>", into = "Vec<(ExecutionId, (Key, Wall))>")]
 pub(crate) struct RequestIds {
     /// Each id counts until [`REMEMBERED_FOR`] after its time, which can be in the future.
-    by_run: OrdMap<ExecutionId, (Key, Wall)>,
+    /// The rounds of a workflow are one run, so from level 12 on a run can have several ids.
+    by_run: OrdMap<(ExecutionId, Key), Wall>,
+    /// Below level 12 it also has the ids that a later id of their run has replaced. They count as
+    /// long as that one, and no snapshot has them.
     pub(super) by_key: OrdMap<Key, ExecutionId>,
 }
 
@@ -52,8 +56,13 @@ impl RequestIds {
     /// Returns the run that a request with this id has created, while the id is remembered.
     pub(crate) fn run_of(&self, key: &Key, now: Wall) -> Option<ExecutionId> {
         let run = self.by_key.get(key)?;
-        let (_, at) = self.by_run.get(run)?;
+        let own = self.by_run.get(&(*run, key.clone()));
+        let at = own.or_else(|| self.first_of(*run).map(|it| it.1))?;
         (now.saturating_since(*at) < REMEMBERED_FOR).then_some(*run)
+    }
+
+    fn first_of(&self, run: ExecutionId) -> Option<(&(ExecutionId, Key), &Wall)> {
+        self.by_run.range((run, Key::default())..).next().filter(|((of, _), _)| *of == run)
     }
 
     /// Returns the run that a request with this id has created for a job, at any level.
@@ -65,7 +74,7 @@ impl RequestIds {
     pub(super) fn rename(&mut self, job: &Job, to: &JobName) {
         self.take_all(job.created, to);
         for (id, run, at) in self.take_all(job.created, &job.spec.name) {
-            self.remember((job.created, prefix(to) + id.as_str()), run, at, REMEMBERED_FOR);
+            self.insert((job.created, prefix(to) + id.as_str()), run, at);
         }
     }
 
@@ -78,27 +87,48 @@ impl RequestIds {
             && let Some(id) = key.1.strip_prefix(prefix.as_str())
         {
             self.by_key.remove(&key);
-            if let Some((_, at)) = self.by_run.get(&run).filter(|it| it.0 == key).cloned() {
-                self.by_run.remove(&run);
+            if let Some(at) = self.by_run.remove(&(run, key.clone())) {
                 taken.push((id.to_owned(), run, at));
             }
         }
         taken
     }
 
-    pub(super) fn remember(&mut self, key: Key, run: ExecutionId, now: Wall, lasts: Duration) {
-        if let Some(earlier) = self.by_key.insert(key.clone(), run) {
-            self.by_run.remove(&earlier);
+    pub(super) fn remember(
+        &mut self,
+        key: Key,
+        run: ExecutionId,
+        (now, lasts): (Wall, Duration),
+        level: Level,
+    ) {
+        if level < Level::OWN_REQUEST_IDS {
+            for run in self.by_key.get(&key).copied().into_iter().chain([run]) {
+                if let Some(replaced) = self.first_of(run).map(|it| it.0.clone()) {
+                    self.by_run.remove(&replaced);
+                }
+            }
         }
-        self.by_run.insert(run, (key, now + lasts.saturating_sub(REMEMBERED_FOR)));
+        self.insert(key, run, now + lasts.saturating_sub(REMEMBERED_FOR));
+    }
+
+    fn insert(&mut self, key: Key, run: ExecutionId, at: Wall) {
+        if let Some(earlier) = self.by_key.insert(key.clone(), run) {
+            self.by_run.remove(&(earlier, key.clone()));
+        }
+        self.by_run.insert((run, key), at);
+    }
+
+    /// Forgets the replaced ids from below level 12, as a server does that loads a snapshot.
+    pub(super) fn forget_replaced(&mut self) {
+        self.by_key = self.by_run.keys().map(|(run, key)| (key.clone(), *run)).collect();
     }
 
     pub(super) fn forget_old(&mut self, now: Wall) {
-        while let Some((oldest, (key, at))) = self.by_run.get_min().cloned()
+        while let Some((oldest, at)) = self.by_run.get_min().cloned()
             && (self.by_run.len() > IDS_MAX || now.saturating_since(at) >= REMEMBERED_FOR)
         {
             self.by_run.remove(&oldest);
-            self.by_key.remove(&key);
+            self.by_key.remove(&oldest.1);
         }
     }
 }
@@ -106,13 +136,14 @@ impl RequestIds {
 impl From<Vec<(ExecutionId, (Key, Wall))>> for RequestIds {
     fn from(all: Vec<(ExecutionId, (Key, Wall))>) -> Self {
         let by_key = all.iter().map(|(run, (key, _))| (key.clone(), *run)).collect();
-        Self { by_run: all.into_iter().collect(), by_key }
+        let by_run = all.into_iter().map(|(run, (key, at))| ((run, key), at)).collect();
+        Self { by_run, by_key }
     }
 }
 
 impl From<RequestIds> for Vec<(ExecutionId, (Key, Wall))> {
     fn from(ids: RequestIds) -> Self {
-        ids.by_run.into_iter().collect()
+        ids.by_run.into_iter().map(|((run, key), at)| (run, (key, at))).collect()
     }
 }
 
@@ -124,9 +155,41 @@ mod tests {
     fn delivery_is_remembered_for_a_week_among_ids_that_last_a_day() {
         let (mut ids, day) = (RequestIds::default(), |day: i64| Wall::from_secs(day * 86_400));
         let key = |id: &str| (LogIndex(1), id.to_owned());
-        ids.remember(key("hook"), "1-0".parse().unwrap(), day(0), DELIVERY_REMEMBERED_FOR);
-        ids.remember(key("api"), "2-0".parse().unwrap(), day(2), REMEMBERED_FOR);
+        ids.remember(
+            key("hook"),
+            "1-0".parse().unwrap(),
+            (day(0), DELIVERY_REMEMBERED_FOR),
+            Level::KNOWN,
+        );
+        ids.remember(key("api"), "2-0".parse().unwrap(), (day(2), REMEMBERED_FOR), Level::KNOWN);
         let known = |at| ["hook", "api"].map(|id| ids.run_of(&key(id), day(at)).is_some());
         assert_eq!([2, 6, 7].map(known), [[true, true], [true, false], [false, false]]);
+    }
+
+    #[test]
+    fn each_id_of_a_run_lasts_its_own_day_also_after_a_snapshot() {
+        let hour = |hour: i64| Wall::from_secs(hour * 3_600);
+        let key = |id: &str| (LogIndex(1), id.to_owned());
+        let of_two_rounds = |level: Level| {
+            let mut ids = RequestIds::default();
+            for (id, at) in [("first", 0), ("second", 2)] {
+                ids.remember(key(id), "1-0".parse().unwrap(), (hour(at), REMEMBERED_FOR), level);
+            }
+            ids
+        };
+        let known = |ids: &RequestIds, at: i64| {
+            ["first", "second"].map(|id| ids.run_of(&key(id), hour(at)).is_some())
+        };
+        let mut ids = of_two_rounds(Level(12));
+        assert_eq!(RequestIds::from(Vec::from(ids.clone())), ids);
+        assert_eq!([23, 25].map(|at| known(&ids, at)), [[true, true], [false, true]]);
+        ids.forget_old(hour(26));
+        assert_eq!(ids, RequestIds::default());
+
+        let mut old = of_two_rounds(Level(11));
+        let loaded = RequestIds::from(Vec::from(old.clone()));
+        assert_eq!([known(&old, 25), known(&loaded, 3)], [[true, true], [false, true]], "0.7.0");
+        old.forget_replaced();
+        assert_eq!(old, loaded);
     }
 }
