@@ -10,7 +10,7 @@ use super::pieces::may_have_effect;
 use super::run::RunResults;
 use crate::history::query::{Page, Scan};
 use crate::id::{ExecutionId, LogIndex};
-use crate::model::execution::{Absence, Execution, Trigger};
+use crate::model::execution::{Absence, Execution, Outcome, Trigger};
 use crate::model::job::Job;
 use crate::model::run_values::Values;
 use crate::time::Wall;
@@ -25,6 +25,15 @@ pub(crate) struct RecordedRun {
     pub(crate) delay: Option<Duration>,
 }
 
+/// Returns the results that a parent gives to its child: those of a run on one node.
+pub(crate) fn results_of(account: &Account, records: &[Arc<Execution>]) -> Option<Values> {
+    let mark = records.iter().rfind(|it| it.mark().is_some()).map(|it| it.id);
+    let run = mark.or(account.last_run())?;
+    let good = records.iter().filter(|it| it.group == run && it.outcome == Outcome::Succeeded);
+    let [only] = Vec::from_iter(good)[..] else { return None };
+    only.course.results.as_deref().cloned()
+}
+
 /// An account with the records of its runs, sorted by id.
 #[derive(Debug)]
 pub(crate) struct TimeRecords {
@@ -35,6 +44,12 @@ pub(crate) struct TimeRecords {
 }
 
 impl TimeRecords {
+    /// Returns the results of its parent that the last run with such results has had.
+    pub(crate) fn inputs(&self) -> Option<Values> {
+        let requests = self.records.iter().filter_map(|it| it.course.request.as_ref());
+        requests.map(|it| &it.inputs).rfind(|it| !it.is_empty()).cloned()
+    }
+
     /// Returns whether damage may have destroyed records of this time, also those of child jobs.
     pub(crate) fn may_be_damaged(&self, job: &Job) -> bool {
         let Some((last, until)) = self.gap else { return false };

@@ -7,6 +7,7 @@ use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, R
 use cronclave_jobs::model::backfill::BackfillOptions;
 use cronclave_jobs::model::execution::Execution;
 use cronclave_jobs::model::job::{Concurrency, Job};
+use cronclave_jobs::model::run_values::Values;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::dispatch::missing_work::{
     ClearedChildren, HiddenChildren, Past, Repetition, Terms, Work,
@@ -125,6 +126,10 @@ async fn read(asked: &ApiCall, job: &Job, past: Past) -> Result<Past, ApiError> 
     let mut past = past.with_children(&asked.caller.role);
     past.hidden = read_hidden(asked, &job.spec.name, past.period).await?;
     past.cleared = read_cleared(asked, &job.spec.name, past.period.0).await?;
+    read_pages(asked, past).await
+}
+
+async fn read_pages(asked: &ApiCall, mut past: Past) -> Result<Past, ApiError> {
     while let Some((job, select)) = past.next_query() {
         // The history of this server is at least as new as the state that it has returned.
         let request = Request::Executions { job, select, consistency: Consistency::Stale };
@@ -176,6 +181,50 @@ pub(crate) async fn plan_time(
         Err(_) => return Ok(None),
     };
     keep_time(asked, (state, job), options, time);
+    let own = past.inputs_at(time);
+    let inputs = read_inputs(asked, (state, job), own, time).await?;
+    let notes = plan_work(asked, (state, job), options, (past, time), is_whole).await?;
+    let Some(inputs) = inputs else {
+        let text = "no record has the results of the parent job for this time, so the run may \
+                    lack CRONCLAVE_IN_*";
+        return Ok(Some(notes.map_or_else(|| text.to_owned(), |it| format!("{text}; {it}"))));
+    };
+    if !inputs.is_empty() && state.level() >= Level::MISSING_WORK {
+        let request = &mut Arc::make_mut(options.rest.get_or_insert_default()).request;
+        (request.time, request.inputs) = (Some(time), inputs);
+    }
+    Ok(notes)
+}
+
+/// Returns the results that a job gets from its parent for a time: its `own` from before, or
+/// else those in the record of the parent. `None` if they are unknown.
+async fn read_inputs(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    own: Option<Values>,
+    time: Wall,
+) -> Result<Option<Values>, ApiError> {
+    let [parent] = &job.spec.rules().parents[..] else { return Ok(Some(Values::new())) };
+    if own.is_some() {
+        return Ok(own);
+    }
+    match state.job(parent).filter(|_| !state.hides(&asked.caller.role, parent)) {
+        Some(parent) if parent.spec.is_workflow() => Ok(Some(Values::new())),
+        Some(parent) => {
+            Ok(read_pages(asked, Past::new(state, parent, (time, time))).await?.results_at(time))
+        }
+        None => Ok(None),
+    }
+}
+
+/// Checks a run for a recorded time, and narrows it to its missing work unless it `is_whole`.
+async fn plan_work(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    options: &mut RunOptions,
+    (past, time): (Past, Wall),
+    is_whole: bool,
+) -> Result<Option<String>, ApiError> {
     let is_forced = asked.params.flag("force");
     // Other settings make other work, which the records of this time say nothing about.
     if options.settings.is_some() {

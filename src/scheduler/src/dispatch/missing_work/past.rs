@@ -24,7 +24,7 @@ use crate::model::workflow_run::RepeatFrom;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
-use crate::verdict::recorded::TimeRecords;
+use crate::verdict::recorded::{TimeRecords, results_of};
 use crate::verdict::{Accounts, Verdict, may_have_effect};
 
 /// Reads the history: call [`Past::read`] with the answer to each [`Past::next_query`].
@@ -196,6 +196,18 @@ impl Past {
         let account = self.accounts_with(&Values::new()).ok()?.0.at(time);
         let is_over = !account.verdict().is_success() && account.verdict() != Verdict::Pending;
         (is_over && account.has_failure()).then_some(account.params)
+    }
+
+    /// Returns the results of its parent that the job has had for a time, if a record has some.
+    pub fn inputs_at(&self, time: Wall) -> Option<Values> {
+        self.accounts(Values::new()).with_records(time, &Values::new()).inputs()
+    }
+
+    /// Returns the results that the job gives its children for a time; `None` without a success.
+    pub fn results_at(&self, time: Wall) -> Option<Values> {
+        let time = self.accounts_with(&Values::new()).ok()?.0.with_records(time, &Values::new());
+        let results = results_of(&time.account, &time.records);
+        time.account.verdict().is_success().then(|| results.unwrap_or_default())
     }
 
     /// Returns a run with all work of a time, and with all its child jobs.

@@ -67,10 +67,8 @@ impl Work {
             params.retain(|name, _| declared.get(name).is_ok());
             request.params = declared.of_run(&params).map_err(RepeatError::Impossible)?;
         }
-        let earlier = time.records.iter().filter_map(|it| it.course.request.as_ref());
-        let inputs = earlier.map(|it| &it.inputs).rfind(|it| !it.is_empty());
         (request.time, request.inputs) =
-            (Some(time.account.time), inputs.cloned().unwrap_or_default());
+            (Some(time.account.time), time.inputs().unwrap_or_default());
         if state.level() >= Level::MISSING_WORK {
             work.rest.read_at = state.applied();
             work.request().spares_lost = !terms.includes_lost;

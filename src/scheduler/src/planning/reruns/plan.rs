@@ -11,15 +11,14 @@ use crate::codec::encode;
 use crate::dispatch::timing::time_zone_of;
 use crate::id::JobName;
 use crate::model::backfill::{BackfillOptions, BackfillTimes};
-use crate::model::execution::Outcome;
 use crate::model::job::Job;
 use crate::model::options::RunOn;
 use crate::model::rerun::{PlannedRun, PlannedRuns};
-use crate::model::run_values::Values;
 use crate::planning::report::ScheduledTime;
 use crate::state::admission::ReasonKind;
 use crate::time::Wall;
 use crate::verdict::Verdict;
+use crate::verdict::recorded::results_of;
 
 /// The most runs of one rerun.
 const RUNS_MAX: usize = 10_000;
@@ -227,7 +226,9 @@ impl Draft<'_> {
             .filter(|it| *it != time && times.at(&spec.name, *it).is_some())
             .collect();
         if let [(parent, time)] = &run.parents[..] {
-            run.request.inputs = times.at(parent, *time).and_then(results_of).unwrap_or_default();
+            let results =
+                times.at(parent, *time).and_then(|it| results_of(&it.account, &it.records));
+            run.request.inputs = results.unwrap_or_default();
         }
         Some(run)
     }
@@ -282,16 +283,6 @@ fn is_intended(time: &ScheduledTime) -> bool {
 /// Returns why the regular run of a time did not start.
 fn cause_of(time: &ScheduledTime) -> Option<ReasonKind> {
     ReasonKind::of(&time.records.first()?.reason)
-}
-
-/// Returns the results that a parent gives to its child: those of a run on one node.
-fn results_of(parent: &ScheduledTime) -> Option<Values> {
-    let mark = parent.records.iter().rfind(|it| it.mark().is_some()).map(|it| it.id);
-    let run = mark.or(parent.account.last_run())?;
-    let good =
-        parent.records.iter().filter(|it| it.group == run && it.outcome == Outcome::Succeeded);
-    let [only] = Vec::from_iter(good)[..] else { return None };
-    only.course.results.as_deref().cloned()
 }
 
 /// Returns the FNV-1a hash of some bytes.

@@ -17,7 +17,7 @@ pub(super) const NIGHT: &str = "2026-12-24T13:00:00Z";
 pub(super) const COMMANDS: [&str; 4] = ["rerun", "backfill", "rerun ID", "run --for"];
 
 impl Cluster {
-    fn read(&self, past: Past) -> Past {
+    pub(super) fn read(&self, past: Past) -> Past {
         let mut past = past.with_children(&Role::whole(Rank::Admin));
         while let Some((job, select)) = past.next_query() {
             past.read(self.store.page(&Query { job, open: Vec::new(), select }).unwrap());

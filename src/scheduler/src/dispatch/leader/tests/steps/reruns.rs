@@ -1,6 +1,7 @@
 //! Tests of reruns of missing work, and of marks.
 
 use super::*;
+use crate::dispatch::missing_work::Past;
 use crate::model::access::{Rank, Role};
 use crate::model::nodes::{NodeNews, NodeProfile};
 use crate::model::pause_scope::Scope;
@@ -110,6 +111,24 @@ fn manual_run_of_a_child_gets_the_results_of_its_parent_in_the_newest_run() {
         bench.leader.claim_manual(bench.now.wall, bench.state.job(&mid).unwrap(), &bench.nodes);
     cluster.apply(Command::Claim(vec![claim.unwrap()]));
     assert_eq!(cluster.variable("mid", "IN_DIR"), "8");
+}
+
+#[test]
+fn history_has_the_results_of_a_parent_for_a_time_before_the_newest_run() {
+    let mut cluster = night(&[daily("root", 13), child("job", &["root"])]);
+    for dir in ["7", "8"] {
+        cluster.give("root", json!({ "dir": dir }));
+        cluster.succeed("job");
+        cluster.pass(HOUR * 24);
+    }
+    cluster.fail("root");
+    let [first, failed] = ["2026-12-24T13:00:00Z", "2026-12-26T13:00:00Z"].map(time);
+    let (state, seven) = (&cluster.bench.state, Some(values(&json!({ "dir": "7" }))));
+    let past = cluster.past((first, failed));
+    assert_eq!([first, failed].map(|it| past.inputs_at(it)), [seven.clone(), None]);
+    let root = state.job(&job_name("root")).unwrap();
+    let past = cluster.read(Past::new(state, root, (first, failed)));
+    assert_eq!([first, failed].map(|it| past.results_at(it)), [seven, None]);
 }
 
 #[test]
