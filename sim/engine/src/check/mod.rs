@@ -52,6 +52,7 @@
 //! | `promises` | what each request promises |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
 //! | `schedule` | when a job is due, computed without the product |
+//! | `served` | the scheduled times that must not run again |
 //! | `terms` | the terms of the manual, such as the team or the pause of a job |
 //! | [`exemptions`] | the exceptions to rules that the manual allows |
 //! | [`coverage`] | situations that a campaign must have met |
@@ -75,6 +76,7 @@ mod promises;
 mod raft;
 pub(crate) mod runs;
 mod schedule;
+mod served;
 pub(crate) mod setup;
 mod step_runs;
 pub(crate) mod teams;

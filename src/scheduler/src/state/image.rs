@@ -19,6 +19,7 @@ use crate::model::options::Misfire;
 use crate::model::recent::Acknowledgement;
 use crate::model::run_status::Group;
 use crate::model::secrets::Secret;
+use crate::model::served_times::Served;
 use crate::schedule::Zones;
 use crate::state::alerts::Alerts;
 use crate::state::alerts::notification_queue::NotificationQueue;
@@ -135,11 +136,15 @@ struct Level12Fields {
     sources: Vec<(JobName, Arc<str>)>,
     amended_times: Arc<AmendedTimes>,
     results: Vec<(JobName, TimedResults)>,
+    deleted: Vec<(JobName, (Wall, Served))>,
 }
 
 impl Level12Fields {
     fn is_empty(&self) -> bool {
-        self.sources.is_empty() && self.amended_times.is_empty() && self.results.is_empty()
+        self.sources.is_empty()
+            && self.amended_times.is_empty()
+            && self.results.is_empty()
+            && self.deleted.is_empty()
     }
 }
 
@@ -192,6 +197,7 @@ impl Image {
                 sources: entries(writes.sources()),
                 amended_times: Arc::clone(flows.amended_times()),
                 results: entries(flows.results()),
+                deleted: entries(&state.incidents.deleted),
             },
         }
     }
@@ -206,7 +212,7 @@ impl Image {
         let (zones, counts) = ((self.timezone, self.zones), (self.tally.into(), self.totals));
         let limits = self.limits.for_teams(&self.access.teams);
         let requests = (self.dedup, self.staged, self.request_ids);
-        let Level12Fields { sources, amended_times, results } = self.level_12;
+        let Level12Fields { sources, amended_times, results, deleted } = self.level_12;
         let mut state = State {
             applied: self.applied,
             last_stamp: self.last_stamp,
@@ -224,7 +230,7 @@ impl Image {
                 counts,
             ),
             writes: Writes::restore(requests, self.deliveries, self.owners, sources),
-            incidents: self.incidents,
+            incidents: Incidents { deleted: deleted.into(), ..self.incidents },
             ..State::default()
         };
         let children = self.jobs.iter().filter(|job| state.insert_job(job));

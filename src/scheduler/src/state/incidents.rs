@@ -5,10 +5,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{JobName, LogIndex};
+use crate::model::job::Job;
 use crate::model::nodes::LostServers;
+use crate::model::served_times::Served;
 use crate::state::capacity::pauses::Pause;
 use crate::state::old_leases::OldLeases;
 use crate::time::Wall;
@@ -18,6 +21,9 @@ pub(crate) const MAY_HAVE_RUN: &str = "it may have run: the cluster has continue
 
 /// A clock that jumps by more than this may show a wrong date.
 pub(crate) const JUMP_MIN: Duration = Duration::from_secs(86_400);
+
+/// The number of deleted jobs of which the times that have run are remembered, at least.
+const DELETED_KEPT: usize = 4_096;
 
 /// See the [module](self). All of it is empty below level 11.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -39,6 +45,24 @@ pub(super) struct Incidents {
     /// When the newest whole backup was saved; `None` below level 12.
     #[serde(default, rename = "backup@2")]
     pub(super) backup: Option<Wall>,
+    /// The cursors and served times of deleted jobs, for jobs that come back with their names. A
+    /// snapshot has them among the fields of level 12.
+    #[serde(skip)]
+    pub(super) deleted: OrdMap<JobName, (Wall, Served)>,
+}
+
+impl Incidents {
+    /// Remembers the times that a deleted job has run, and forgets the oldest of too many jobs.
+    pub(super) fn remember_deleted(&mut self, job: &Job) {
+        if job.served != Served::nothing(job.cursor) {
+            self.deleted.insert(job.spec.name.clone(), (job.cursor, job.served.clone()));
+        }
+        if self.deleted.len() >= 2 * DELETED_KEPT {
+            let mut all = Vec::from_iter(std::mem::take(&mut self.deleted));
+            all.sort_by_key(|(_, (cursor, _))| *cursor);
+            self.deleted = all.into_iter().rev().take(DELETED_KEPT).collect();
+        }
+    }
 }
 
 /// The last jump of the cluster's clock by more than [`JUMP_MIN`].

@@ -318,6 +318,11 @@ impl Level {
     /// A manual run of a child gets the results of its parent.
     pub(super) const KEPT_RESULTS: Self = Self(12);
 
+    /// The first level at which a job remembers the times that have run when it is edited or
+    /// deleted, and at which the correction of a wrong date restores schedules and pauses.
+    #[doc(hidden)]
+    pub const KEPT_TIMES: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

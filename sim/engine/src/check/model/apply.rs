@@ -13,12 +13,13 @@ use cronclave_core::time::Wall;
 use cronclave_scheduler::state::trust::TrustChange;
 
 use super::executions::{ExpectedExecution, NotRun, alone};
-use super::job::{Job, Served};
+use super::job::Job;
 use super::job_times::retime;
 use super::run_counts::{Group, RunCounts};
 use super::state::Model;
 use super::steps::{EntryContext, Step, WriteKind, WriteResult};
-use crate::check::terms::{owner, owns, team_of};
+use crate::check::served::Served;
+use crate::check::terms::{has_interval, owner, owns, team_of};
 
 impl Model {
     /// Applies the command at `index`, and appends its effects to `steps`.
@@ -217,14 +218,14 @@ impl Model {
             next: None,
             late: Vec::new(),
             late_run: None,
-            served: Served::default(),
+            served: Served::inherited(&self.actual.after, &spec.name),
             last_group: None,
             counts: RunCounts::default(),
         };
         let mut job = old.cloned().unwrap_or(fresh);
         if !job.spec.has_schedule_of(spec) {
             job.anchor = timing.anchor;
-            job.served = Served::default();
+            job.served.change_times(self.level >= Level::KEPT_TIMES && !has_interval(spec));
         }
         if !keeps {
             self.stop(context, &spec.name);

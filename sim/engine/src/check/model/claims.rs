@@ -143,7 +143,7 @@ impl Model {
         }
         if claim.trigger == Trigger::Schedule {
             if let (Some(job), true) = (self.jobs.get_mut(&claim.job), is_turn(&claim.plan)) {
-                job.served.0.insert(span.first, span.last);
+                job.served.add(span.first, span.last);
             }
             let (job, has_reason) = (claim.job.clone(), !reason.is_empty());
             let has_reason = has_reason || outcome.is_open();

@@ -1,6 +1,5 @@
 //! A job in the reference model, with its scheduled times: [`Job`].
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use super::run_counts::{Group, RunCounts};
+use crate::check::served::Served;
 use crate::check::terms::has_interval;
 
 /// A job, as the log defines it.
@@ -72,7 +72,7 @@ impl Job {
         }
         let is_due = is_new && !self.served.has(claim.due);
         if is_due && matches!(claim.plan, Plan::Wait { .. }) {
-            let is_apart = self.served.0.range(self.cursor..claim.due).next().is_some();
+            let is_apart = self.served.has_between(self.cursor, claim.due);
             match self.late.last_mut().filter(|late| late.last == self.cursor && !is_apart) {
                 Some(late) => {
                     *late =
@@ -94,19 +94,5 @@ impl Job {
         self.late.retain(|late| late.last <= to);
         self.cursor = parted.map_or(to, |first| to.min(first - Duration::from_micros(1)));
         self.anchor = self.anchor.min(self.cursor);
-    }
-}
-
-/// Ranges of scheduled times that already ran: the first and the last time of each.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Served(pub(super) BTreeMap<Wall, Wall>);
-
-impl Served {
-    pub(crate) fn has(&self, due: Wall) -> bool {
-        self.0.range(..=due).next_back().is_some_and(|(_, last)| due <= *last)
-    }
-
-    pub(super) fn after(&self, from: Wall) -> Self {
-        Self(self.0.iter().filter(|(_, last)| **last > from).map(|(at, to)| (*at, *to)).collect())
     }
 }

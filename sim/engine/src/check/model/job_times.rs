@@ -10,9 +10,10 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use super::executions::{NotRun, alone};
-use super::job::{Job, Served};
+use super::job::Job;
 use super::state::Model;
 use super::steps::{EntryContext, Step};
+use crate::check::served::Served;
 use crate::check::terms::has_interval;
 
 impl Model {
@@ -20,8 +21,10 @@ impl Model {
     pub(super) fn take_all_for_served(&mut self) {
         for job in self.jobs.values_mut() {
             let first = job.anchor + Duration::from_micros(1);
-            let all = Some((first, job.cursor)).filter(|(first, last)| first <= last);
-            job.served = Served(all.into_iter().collect());
+            job.served = Served::default();
+            if first <= job.cursor {
+                job.served.add(first, job.cursor);
+            }
         }
     }
 
@@ -29,7 +32,7 @@ impl Model {
     pub(super) fn follow_zone(&mut self, context: &mut EntryContext<'_>) {
         let level = self.level;
         for job in self.jobs.values_mut().filter(|job| job.has_cluster_zone(level)) {
-            ask_anew(context, job);
+            ask_anew(context, job, level);
         }
     }
 
@@ -65,6 +68,7 @@ impl Model {
                 begin_at_cursor(context, job, None, None);
             } else {
                 job.put_back(to);
+                job.served.copy_periods(&self.actual.after, &job.spec.name);
                 let until = job.cursor;
                 begin_at_cursor(context, job, None, Some(until));
             }
@@ -87,11 +91,11 @@ impl Model {
 }
 
 /// The scheduled times of a job have changed. Those that are already due stay due.
-pub(crate) fn ask_anew(context: &mut EntryContext<'_>, job: &mut Job) {
+pub(crate) fn ask_anew(context: &mut EntryContext<'_>, job: &mut Job, level: Level) {
     job.revision = Revision(context.index.0);
     let (name, revision) = (job.spec.name.clone(), Some(job.revision));
     context.steps.push(Step::Defined { job: name, revision });
-    job.served = Served::default();
+    job.served.change_times(level >= Level::KEPT_TIMES);
     let known = job.next.filter(|next| *next <= context.stamp);
     if known.is_none() {
         job.cursor = job.cursor.max(context.stamp);

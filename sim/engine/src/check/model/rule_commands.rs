@@ -145,7 +145,7 @@ impl Model {
             None => return self.rules.calendars.remove(name).is_some(),
         }
         for job in self.jobs.values_mut().filter(|job| names(&job.spec)) {
-            ask_anew(context, job);
+            ask_anew(context, job, self.level);
         }
         true
     }

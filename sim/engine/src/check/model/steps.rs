@@ -13,7 +13,7 @@ use cronclave_core::time::Wall;
 
 use super::cluster_rules::Lateness;
 use super::executions::ExpectedExecution;
-use super::job::Served;
+use crate::check::served::Served;
 
 /// The log entry that is being applied.
 pub(crate) struct EntryContext<'a> {

@@ -278,7 +278,7 @@ impl Model {
         ]);
         self.relate(from, &job.spec.rules().parents, &[]);
         if job.spec.schedule.contains('~') && !job.spec.is_child() {
-            ask_anew(context, &mut job);
+            ask_anew(context, &mut job, self.level);
         }
         let shared = job.spec.rules().shared_with.clone();
         self.define(context, job);

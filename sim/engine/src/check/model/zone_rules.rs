@@ -74,7 +74,7 @@ impl Model {
 
     fn follow_zone_rules(&mut self, context: &mut EntryContext<'_>) {
         for job in self.jobs.values_mut().filter(|job| *job.spec.timezone == CHANGING_ZONE) {
-            ask_anew(context, job);
+            ask_anew(context, job, self.level);
         }
     }
 }

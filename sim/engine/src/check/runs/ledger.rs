@@ -24,12 +24,12 @@ use cronclave_core::time::{Mono, Wall};
 
 use crate::check::exemptions::Exemption;
 use crate::check::model::absences::ABSENCES;
-use crate::check::model::job::Served;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{RuleEffect, Step, Track};
 use crate::check::nodes::availability::Availability;
 use crate::check::observations::Start;
 use crate::check::schedule::{Next, Schedule};
+use crate::check::served::Served;
 use crate::check::setup::Setup;
 use crate::check::violations::{Count, Judge, Verdict, say};
 

@@ -116,11 +116,11 @@ impl State {
             if let Some(job) =
                 self.job(name).filter(|job| depends_on(&job.spec, &times, self.level))
             {
-                self.store_job(turn, Arc::new(asked_anew(job, turn.revision(), at)));
+                self.store_job(turn, Arc::new(asked_anew(job, turn.revision(), at, self.level)));
             }
         }
         if needs_steps {
-            self.catalog.retime_later(times, turn.revision(), at);
+            self.catalog.retime_later(times, turn.revision(), at, self.level);
         }
     }
 

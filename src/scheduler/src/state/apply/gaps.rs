@@ -22,7 +22,7 @@ use crate::model::predecessors::PREDECESSORS_MAX;
 use crate::model::served_times::Served;
 use crate::state::State;
 use crate::state::flows::joins::Ending;
-use crate::state::incidents::{Gap, MAY_HAVE_RUN};
+use crate::state::incidents::{Gap, JUMP_MIN, MAY_HAVE_RUN};
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
@@ -64,7 +64,12 @@ impl State {
             let cursor = edit.progress.as_ref()?.cursor?;
             let job = self.job(&edit.after.job()?.name)?;
             let is_new = job.created == turn.index && cursor < job.cursor;
-            is_new.then(|| Job { cursor, served: Served::nothing(cursor), ..Job::clone(job) })
+            // A backup does not say which times have run, so those of its last day count as run.
+            let mut since = cursor;
+            if self.level >= Level::KEPT_TIMES {
+                since = job.anchor.max(cursor - JUMP_MIN).min(cursor);
+            }
+            is_new.then(|| Job { cursor, served: Served::nothing(since), ..Job::clone(job) })
         });
         let restored: Vec<Job> = restored.collect();
         let Some(from) = restored.iter().map(|job| job.cursor).min() else { return };

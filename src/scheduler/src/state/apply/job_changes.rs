@@ -19,6 +19,7 @@ use crate::model::pause_scope::Scope;
 use crate::model::run_status::JobStatus;
 use crate::model::served_times::Served;
 use crate::state::State;
+use crate::state::catalog::job_times::is_interval;
 use crate::state::command::{Counts, Timing};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
@@ -51,6 +52,12 @@ impl State {
             }
             let mut job = Job::new(Arc::clone(spec), turn.index, turn.stamp);
             job.anchor = timing.anchor;
+            if let Some((cursor, mut served)) = self.incidents.deleted.remove(&spec.name)
+                && !is_interval(spec, self.level)
+            {
+                served.pass_over(cursor, cursor, turn.stamp);
+                job.served = served;
+            }
             retime(&mut job, turn, timing);
             let job = Arc::new(job);
             self.store_job(turn, Arc::clone(&job));
@@ -81,7 +88,10 @@ impl State {
         }
         if !same_schedule {
             job.anchor = timing.anchor;
-            job.served = Served::nothing(job.cursor);
+            // An interval counts from now, so none of its times has run.
+            if self.level < Level::KEPT_TIMES || is_interval(spec, self.level) {
+                job.served = Served::nothing(job.cursor);
+            }
         }
         if !keeps_next {
             miss_overdue(turn, old);
@@ -123,6 +133,9 @@ impl State {
         }
         turn.replace_source(name, self.source(name).cloned());
         let job = self.remove_job(turn, name)?;
+        if self.level >= Level::KEPT_TIMES && !job.spec.ephemeral {
+            self.incidents.remember_deleted(&job);
+        }
         self.release_alerts(turn.stamp, name, None);
         let waits = |execution: &&Arc<Execution>| execution.outcome == Outcome::Waiting;
         let waiting: Vec<Arc<Execution>> = self.open_of(&job).filter(waits).cloned().collect();

@@ -87,7 +87,10 @@ impl State {
             is_its(it).then(|| rename.name(&mut it.job)).is_some()
         });
         if Self::times_depend_on_name(&old.spec, to) {
-            self.store_job(turn, Arc::new(asked_anew(&job, turn.revision(), turn.stamp)));
+            self.store_job(
+                turn,
+                Arc::new(asked_anew(&job, turn.revision(), turn.stamp, self.level)),
+            );
         }
 
         turn.changes.push(Change::Rename { from: from.clone(), to: to.clone() });

@@ -53,14 +53,17 @@ pub(crate) fn zone_names(spec: &JobSpec) -> impl Iterator<Item = String> + use<>
 
 /// Returns the job after an entry at `stamp` has changed its time zone or calendars. What is due by
 /// then stays due, and the leader recomputes the rest.
-pub(crate) fn asked_anew(job: &Job, revision: Revision, stamp: Wall) -> Job {
+pub(crate) fn asked_anew(job: &Job, revision: Revision, stamp: Wall, level: Level) -> Job {
     // Claims in progress were made for the old times. The new revision makes them invalid.
     let mut job = Job { revision, ..job.clone() };
     if job.next.is_none_or(|next| next > stamp) {
+        job.served.pass_over(job.cursor, job.cursor, job.cursor.max(stamp));
         job.cursor = job.cursor.max(stamp);
         job.ask_next();
     }
-    job.served = Served::nothing(job.cursor);
+    if level < Level::KEPT_TIMES {
+        job.served = Served::nothing(job.cursor);
+    }
     job
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{JobName, Revision};
 use crate::model::job::JobSpec;
+use crate::state::level::Level;
 use crate::time::Wall;
 
 /// The changes that have not reached all jobs.
@@ -34,6 +35,21 @@ pub(crate) enum Work {
     Retime(Times, Revision, Wall),
     /// A pause has begun or ended for the names with these prefixes, which are those of a team.
     RelistUnder(Vec<String>),
+    /// As `Retime`, from level 12 on: the jobs remember the times that have run.
+    RetimeKeeping(Times, Revision, Wall),
+}
+
+impl Work {
+    /// Returns the change of scheduled times, and the level whose rules it follows.
+    pub(super) fn retiming(&self) -> Option<(&Times, Revision, Wall, Level)> {
+        match self {
+            Self::Retime(times, revision, at) => Some((times, *revision, *at, Level::PASSES)),
+            Self::RetimeKeeping(times, revision, at) => {
+                Some((times, *revision, *at, Level::KEPT_TIMES))
+            }
+            Self::Relist(_) | Self::RelistUnder(_) => None,
+        }
+    }
 }
 
 /// The setting by which scheduled times have changed.
@@ -55,7 +71,7 @@ impl Pass {
 
     /// Returns whether pauses have not reached all jobs.
     pub(super) fn relists(&self) -> bool {
-        self.tasks.iter().any(|task| !matches!(task.work, Work::Retime(..)))
+        self.tasks.iter().any(|task| task.work.retiming().is_none())
     }
 
     /// Returns whether one of these pauses is for this job.
@@ -63,23 +79,23 @@ impl Pass {
         self.tasks.iter().any(|task| match &task.work {
             Work::Relist(label) => spec.has_label(label),
             Work::RelistUnder(all) => all.iter().any(|it| spec.name.as_str().starts_with(it)),
-            Work::Retime(..) => false,
+            Work::Retime(..) | Work::RetimeKeeping(..) => false,
         })
     }
 
     /// Returns whether jobs may have former times.
     pub(crate) fn retimes(&self) -> bool {
-        self.tasks.iter().any(|task| matches!(task.work, Work::Retime(..)))
+        self.tasks.iter().any(|task| task.work.retiming().is_some())
     }
 
     /// Returns a new pass with the changes of times, for a view that has some of the calendars.
     pub(crate) fn of_view(&self, has_calendar: impl Fn(&str) -> bool) -> Self {
         let mut pass = Self::default();
         for Task { work, .. } in &self.tasks {
-            match work {
-                Work::Retime(Times::Calendar(name), ..) if !has_calendar(name) => {}
-                Work::Retime(..) => pass.add(work.clone()),
-                Work::Relist(_) | Work::RelistUnder(_) => {}
+            match work.retiming() {
+                Some((Times::Calendar(name), ..)) if !has_calendar(name) => {}
+                Some(_) => pass.add(work.clone()),
+                None => {}
             }
         }
         pass

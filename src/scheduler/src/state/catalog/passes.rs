@@ -42,11 +42,11 @@ impl Catalog {
         let mut retimed: Option<Job> = None;
         for task in &self.pass.tasks {
             let job = retimed.as_ref().unwrap_or(job);
-            if let Work::Retime(times, revision, stamp) = &task.work
-                && job.revision < *revision
+            if let Some((times, revision, stamp, level)) = task.work.retiming()
+                && job.revision < revision
                 && depends_on(&job.spec, times, Level::PASSES)
             {
-                retimed = Some(asked_anew(job, *revision, *stamp));
+                retimed = Some(asked_anew(job, revision, stamp, level));
             }
         }
         retimed
@@ -113,7 +113,14 @@ impl Catalog {
     }
 
     /// Leaves it to the pass to give new times to the jobs that are older than `revision`.
-    pub(crate) fn retime_later(&mut self, times: Times, revision: Revision, stamp: Wall) {
-        self.pass.add(Work::Retime(times, revision, stamp));
+    pub(crate) fn retime_later(
+        &mut self,
+        times: Times,
+        revision: Revision,
+        stamp: Wall,
+        level: Level,
+    ) {
+        let work = if level < Level::KEPT_TIMES { Work::Retime } else { Work::RetimeKeeping };
+        self.pass.add(work(times, revision, stamp));
     }
 }

@@ -164,6 +164,39 @@ fn another_schedule_knows_nothing_of_what_ran() {
     assert!(bench.take(15, run()));
 }
 
+/// Returns a cluster in which the job `a` has run at 10 and 20.
+fn after_two_runs(level: Level, spec: JobSpec) -> Bench {
+    let mut bench = Bench::default();
+    bench.run(Command::Raise { level, by: "new".to_owned() });
+    bench.put(spec);
+    assert!(bench.take(10, run()) && bench.take(20, run()));
+    bench
+}
+
+#[test]
+fn time_that_has_run_does_not_run_again_after_a_change_of_its_job() {
+    let changes: [fn(&mut Bench); 3] = [
+        |it| drop(it.put(JobSpec { schedule: "*/5 * * * * *".to_owned(), ..spec("a") })),
+        |it| drop(it.run(Command::Settings { timezone: "Europe/Berlin".to_owned() })),
+        |it| {
+            it.run(Command::DeleteJob { name: name("a") });
+            let snapshot = crate::codec::encode(&it.state);
+            it.state = crate::codec::decode("a state", &snapshot).unwrap();
+            it.put(cron("a"));
+        },
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        for level in [Level(11), Level::KEPT_TIMES] {
+            let mut bench = after_two_runs(level, cron("a"));
+            change(bench.at(22));
+            bench.set_clock(15);
+            bench.answer_next(20);
+            assert_eq!(bench.take(20, run()), level < Level::KEPT_TIMES, "{number}");
+            assert!(bench.take(30, run()));
+        }
+    }
+}
+
 #[test]
 fn jobs_without_a_zone_follow_the_clusters_at_once() {
     let mut bench = Bench::default();
