@@ -36,7 +36,7 @@ use crate::state::collections::entries;
 use crate::state::flows::TimedResults;
 use crate::state::flows::amended_times::AmendedTimes;
 use crate::state::flows::joins::Join;
-use crate::state::incidents::Incidents;
+use crate::state::incidents::{Incidents, SetBack};
 use crate::state::level::Level;
 use crate::state::security::Security;
 use crate::state::security::registry::Registry;
@@ -137,6 +137,7 @@ struct Level12Fields {
     amended_times: Arc<AmendedTimes>,
     results: Vec<(JobName, TimedResults)>,
     deleted: Vec<(JobName, (Wall, Served))>,
+    set_back: Option<Arc<SetBack>>,
 }
 
 impl Level12Fields {
@@ -145,6 +146,7 @@ impl Level12Fields {
             && self.amended_times.is_empty()
             && self.results.is_empty()
             && self.deleted.is_empty()
+            && self.set_back.is_none()
     }
 }
 
@@ -198,6 +200,7 @@ impl Image {
                 amended_times: Arc::clone(flows.amended_times()),
                 results: entries(flows.results()),
                 deleted: entries(&state.incidents.deleted),
+                set_back: state.incidents.set_back.clone(),
             },
         }
     }
@@ -212,7 +215,7 @@ impl Image {
         let (zones, counts) = ((self.timezone, self.zones), (self.tally.into(), self.totals));
         let limits = self.limits.for_teams(&self.access.teams);
         let requests = (self.dedup, self.staged, self.request_ids);
-        let Level12Fields { sources, amended_times, results, deleted } = self.level_12;
+        let Level12Fields { sources, amended_times, results, deleted, set_back } = self.level_12;
         let mut state = State {
             applied: self.applied,
             last_stamp: self.last_stamp,
@@ -230,7 +233,7 @@ impl Image {
                 counts,
             ),
             writes: Writes::restore(requests, self.deliveries, self.owners, sources),
-            incidents: Incidents { deleted: deleted.into(), ..self.incidents },
+            incidents: Incidents { deleted: deleted.into(), set_back, ..self.incidents },
             ..State::default()
         };
         let children = self.jobs.iter().filter(|job| state.insert_job(job));

@@ -49,6 +49,9 @@ pub(super) struct Incidents {
     /// snapshot has them among the fields of level 12.
     #[serde(skip)]
     pub(super) deleted: OrdMap<JobName, (Wall, Served)>,
+    /// A snapshot has this among the fields of level 12, too.
+    #[serde(skip)]
+    pub(super) set_back: Option<Arc<SetBack>>,
 }
 
 impl Incidents {
@@ -72,6 +75,15 @@ pub(super) struct Jump {
     pub(super) to: Wall,
     /// The pauses that it has ended.
     pub(super) pauses: Vec<Pause>,
+}
+
+/// The last step back of the cluster's clock by more than [`JUMP_MIN`] that has corrected no jump.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct SetBack {
+    pub(super) from: Wall,
+    pub(super) to: Wall,
+    /// The last decided time and the anchor of the jobs that cannot simply go on at `from`.
+    pub(super) jobs: BTreeMap<JobName, (Wall, Wall)>,
 }
 
 /// The time between the end of a cluster's data and its recovery or restore.

@@ -3,6 +3,9 @@
 //! Jobs have to run by it, because the cluster may really have been off for so long. But pauses
 //! wait for [`TRUSTED_AFTER`] before they end, and a correction undoes what the jump has left in
 //! the future.
+//!
+//! A clock that is set back by as much may be wrong too, as after a boot without a battery. If it
+//! returns, the jobs go on where it has left: the years between are no outage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +15,16 @@ use crate::model::job::Job;
 use crate::model::pause_scope::Scope;
 use crate::state::State;
 use crate::state::capacity::pauses::Pause;
-use crate::state::incidents::{JUMP_MIN, Jump};
+use crate::state::catalog::job_times::{is_interval, moved, put_back, put_forward};
+use crate::state::incidents::{JUMP_MIN, Jump, SetBack};
 use crate::state::level::Level;
-use crate::time::Wall;
+use crate::time::{TICK, Wall};
 
 /// How long the clock has to run after a jump before it can end a pause.
 const TRUSTED_AFTER: Duration = Duration::from_secs(600);
+
+/// A clock returns from the past if it comes at least this close to the time that it has left.
+const RETURNS_WITHIN: Duration = Duration::from_secs(3_600);
 
 impl State {
     /// Returns the time before which no pause ends by itself, if a jump has passed the end of one.
@@ -44,10 +51,12 @@ impl State {
     }
 
     /// Notes the time of a node's start. Servers that start with a wrong clock do not set it.
-    pub(super) fn note_start(&mut self, now: Wall) {
+    pub(super) fn note_start(&mut self, turn: &mut Turn, now: Wall) {
         let before = self.last_stamp;
-        self.note_jump(before, now);
-        if before < now && self.incidents.jump.as_ref().is_some_and(|it| it.to == now) {
+        let left_at = self.undo_set_back(turn, before, now);
+        self.note_jump(left_at.unwrap_or(before), now);
+        let has_jumped = self.incidents.jump.as_ref().is_some_and(|it| it.to == now);
+        if before < now && (has_jumped || left_at.is_some()) {
             self.capacity.prolong_drains(before, now);
         }
     }
@@ -59,6 +68,55 @@ impl State {
             let (from, pauses) = earlier.map_or((from, Vec::new()), |it| (it.from, it.pauses));
             self.incidents.jump = Some(Jump { from, to, pauses });
         }
+    }
+
+    /// Notes that the clock is about to be set from `from` to `to`, if that may be a wrong date.
+    pub(super) fn note_set_back(&mut self, from: Wall, to: Wall) {
+        if self.level < Level::KEPT_TIMES || from.saturating_since(to) <= JUMP_MIN {
+            return;
+        }
+        let near_to = to + JUMP_MIN;
+        if self.incidents.jump.as_ref().is_some_and(|it| it.from <= near_to && near_to < it.to) {
+            return;
+        }
+        // A date far before an old jump does not show that the jump was wrong.
+        self.incidents.jump.take_if(|it| it.to + JUMP_MIN < from);
+        // Undoing a jump forgets what has run since, so then nothing before `from` is due again.
+        let keeps_served = self.incidents.jump.is_none();
+        let jobs = self.jobs().filter_map(|job| {
+            let overdue = job.next.filter(|next| *next <= from).map(|_| job.cursor);
+            let decided = job.late.first().map(|first| first - TICK).or(overdue);
+            // The times of `@after` and `@every` count from the anchor.
+            let is_special = decided.is_some() || job.spec.schedule.contains('@');
+            let decided = decided.filter(|_| keeps_served).unwrap_or(from);
+            (is_special && !is_interval(&job.spec, self.level))
+                .then(|| (job.spec.name.clone(), (decided, job.anchor)))
+        });
+        let jobs = jobs.collect();
+        self.incidents.set_back = Some(Arc::new(SetBack { from, to, jobs }));
+    }
+
+    /// Lets the jobs go on where the clock has left, if its jump from `from` to `to` returns from
+    /// the past. Returns the time that it had left.
+    pub(super) fn undo_set_back(&mut self, turn: &mut Turn, from: Wall, to: Wall) -> Option<Wall> {
+        let back = self.incidents.set_back.take_if(|it| {
+            from + JUMP_MIN < to && from < it.from && it.from <= to + RETURNS_WITHIN
+        })?;
+        // What the clock would show if it had not been set back. The time since was an outage.
+        let unset = moved(from, back.to, back.from).min(to);
+        self.catalog.finish_pass(self.capacity.pauses());
+        let is_behind = |job: &&Arc<Job>| job.next.is_some_and(|next| next <= back.from);
+        for job in self.jobs().filter(is_behind).cloned().collect::<Vec<_>>() {
+            let job = if is_interval(&job.spec, self.level) {
+                put_back(&job, true, from, unset)
+            } else {
+                let own = back.jobs.get(&job.spec.name).copied();
+                let (decided, anchor) = own.unwrap_or((back.from, job.anchor));
+                put_forward(&job, decided.min(to), anchor)
+            };
+            self.store_job(turn, Arc::new(job));
+        }
+        Some(back.from)
     }
 
     /// Keeps a pause that is about to end by itself, if the last jump has passed its end.

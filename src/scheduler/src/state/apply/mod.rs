@@ -89,11 +89,11 @@ impl State {
         }
         spend(1);
         self.applied = Some(index);
+        let mut turn = Turn::new(index, self.last_stamp.max(entry.stamp), self.level);
         if matches!(entry.command, Command::Admit { .. }) {
-            self.note_start(entry.stamp);
+            self.note_start(&mut turn, entry.stamp);
         }
-        self.last_stamp = self.last_stamp.max(entry.stamp);
-        let mut turn = Turn::new(index, self.last_stamp, self.level);
+        self.last_stamp = turn.stamp;
         self.writes.drop_abandoned(turn.stamp);
         self.end_gap(&mut turn, entry.stamp);
         let applied = match entry.id {

@@ -97,6 +97,22 @@ pub(crate) fn put_back(job: &Job, is_interval: bool, from: Wall, to: Wall) -> Jo
     job
 }
 
+/// Returns the job after the clock has come back from a wrong date in the past. No time up to
+/// `decided` is due or late.
+pub(crate) fn put_forward(job: &Job, decided: Wall, anchor: Wall) -> Job {
+    let mut job = job.clone();
+    if job.cursor < decided {
+        job.served.pass_over(job.cursor, job.cursor, decided);
+        (job.cursor, job.anchor) = (decided, job.anchor.max(anchor));
+        job.late.edit(|late| {
+            late.spans.clear();
+            late.reason.clear();
+        });
+        job.ask_next();
+    }
+    job
+}
+
 /// Returns the time that is as far from `to` as `at` is from `from`.
 pub(crate) fn moved(at: Wall, from: Wall, to: Wall) -> Wall {
     let distance = at.as_micros().saturating_sub(from.as_micros());

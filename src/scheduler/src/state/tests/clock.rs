@@ -197,6 +197,25 @@ fn time_that_has_run_does_not_run_again_after_a_change_of_its_job() {
     }
 }
 
+const YEAR: i64 = 365 * 86_400;
+
+#[test]
+fn return_from_a_date_in_the_past_is_no_outage() {
+    for (spec, cursor) in [(cron("a"), YEAR + 14), (spec("a"), YEAR + 10)] {
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+        bench.at(YEAR).put(spec);
+        assert!(bench.take(YEAR + 10, run()));
+        bench.at(YEAR + 14).set_clock(100);
+        let snapshot = crate::codec::encode(&bench.state);
+        bench.state = crate::codec::decode("a state", &snapshot).unwrap();
+        bench.at(103).set_clock(YEAR + 60);
+        assert_eq!(bench.job("a").cursor, secs(cursor));
+        bench.answer_next(YEAR + 20);
+        assert!(bench.take(YEAR + 20, run()), "the times of the real outage are late");
+    }
+}
+
 #[test]
 fn jobs_without_a_zone_follow_the_clusters_at_once() {
     let mut bench = Bench::default();
