@@ -144,9 +144,21 @@ impl State {
         // If the clock is wrong now, the times that ran before the jump must not run again.
         let real = to.max(jump.from);
         for old in self.jobs().cloned().collect::<Vec<_>>() {
-            let job = without_future(&old, real, from);
+            let mut job = without_future(&old, real, from);
+            let mut decided = real;
+            // The times that have really passed under the wrong date are late, not missed.
+            let begin = jump.from.max(job.anchor);
+            if self.level >= Level::KEPT_TIMES
+                && begin < job.cursor
+                && !is_interval(&job.spec, self.level)
+            {
+                (job, decided) = (put_back(&job, false, from, begin), begin);
+                if job.totals.missed_at > begin {
+                    job.totals.edit(|totals| totals.missed_at = Wall::default());
+                }
+            }
             if self.level >= Level::KEPT_PROBLEMS {
-                self.alerts.forget_future(&job.spec.name, real);
+                self.alerts.forget_future(&job.spec.name, decided);
             } else if job != *old {
                 self.alerts.forget_job(&job.spec.name);
             }

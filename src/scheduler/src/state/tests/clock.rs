@@ -217,6 +217,17 @@ fn return_from_a_date_in_the_past_is_no_outage() {
 }
 
 #[test]
+fn time_that_passes_under_a_wrong_date_is_due_after_the_correction() {
+    let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
+    bench.at(25).set_clock(YEAR);
+    assert!(bench.take(30, miss()) && bench.take(40, miss()));
+    bench.set_clock(35);
+    assert!(!bench.job("a").misses_runs());
+    bench.answer_next(30);
+    assert!(bench.take(30, run()) && bench.take(40, run()));
+}
+
+#[test]
 fn jobs_without_a_zone_follow_the_clusters_at_once() {
     let mut bench = Bench::default();
     bench.raise();
