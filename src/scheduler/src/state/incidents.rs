@@ -1,6 +1,6 @@
 //! What the cluster remembers of its bad days: [`Incidents`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{JobName, LogIndex};
 use crate::model::job::Job;
 use crate::model::nodes::LostServers;
+use crate::model::pause_scope::Scope;
 use crate::model::served_times::Served;
 use crate::state::capacity::pauses::Pause;
 use crate::state::old_leases::OldLeases;
@@ -84,6 +85,8 @@ pub(super) struct SetBack {
     pub(super) to: Wall,
     /// The last decided time and the anchor of the jobs that cannot simply go on at `from`.
     pub(super) jobs: BTreeMap<JobName, (Wall, Wall)>,
+    /// The pauses whose ends have moved with the clock.
+    pub(super) pauses: BTreeSet<Scope>,
 }
 
 /// The time between the end of a cluster's data and its recovery or restore.

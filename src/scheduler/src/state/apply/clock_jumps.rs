@@ -7,6 +7,7 @@
 //! A clock that is set back by as much may be wrong too, as after a boot without a battery. If it
 //! returns, the jobs go on where it has left: the years between are no outage.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,6 +77,9 @@ impl State {
             return;
         }
         let near_to = to + JUMP_MIN;
+        // A pause that has begun under the other date keeps its remaining duration.
+        let jumped_to = self.incidents.jump.as_ref().map(|it| it.to);
+        let pauses = self.move_pauses(from, to, |it| it.from > near_to && it.until > jumped_to);
         if self.incidents.jump.as_ref().is_some_and(|it| it.from <= near_to && near_to < it.to) {
             return;
         }
@@ -93,7 +97,7 @@ impl State {
                 .then(|| (job.spec.name.clone(), (decided, job.anchor)))
         });
         let jobs = jobs.collect();
-        self.incidents.set_back = Some(Arc::new(SetBack { from, to, jobs }));
+        self.incidents.set_back = Some(Arc::new(SetBack { from, to, jobs, pauses }));
     }
 
     /// Lets the jobs go on where the clock has left, if its jump from `from` to `to` returns from
@@ -104,6 +108,9 @@ impl State {
         })?;
         // What the clock would show if it had not been set back. The time since was an outage.
         let unset = moved(from, back.to, back.from).min(to);
+        self.move_pauses(from, unset, |it| {
+            it.until < Some(back.from) || back.pauses.contains(&it.scope)
+        });
         self.catalog.finish_pass(self.capacity.pauses());
         let is_behind = |job: &&Arc<Job>| job.next.is_some_and(|next| next <= back.from);
         for job in self.jobs().filter(is_behind).cloned().collect::<Vec<_>>() {
@@ -117,6 +124,22 @@ impl State {
             self.store_job(turn, Arc::new(job));
         }
         Some(back.from)
+    }
+
+    /// Moves the ends of some pauses as far as from `from` to `to`, and returns their scopes.
+    fn move_pauses(
+        &mut self,
+        from: Wall,
+        to: Wall,
+        moves: impl Fn(&Pause) -> bool,
+    ) -> BTreeSet<Scope> {
+        let chosen = self.pauses().open().filter(|it| it.until.is_some() && moves(it));
+        let chosen: Vec<Pause> = chosen.cloned().collect();
+        for pause in &chosen {
+            let until = pause.until.map(|end| moved(end, from, to).max(to + TICK));
+            self.capacity.change_pauses(|all| all.begin(Pause { until, ..pause.clone() }));
+        }
+        chosen.into_iter().map(|pause| pause.scope).collect()
     }
 
     /// Keeps a pause that is about to end by itself, if the last jump has passed its end.

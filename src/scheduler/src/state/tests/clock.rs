@@ -3,7 +3,7 @@
 use super::*;
 use crate::model::calendars::Calendar;
 use crate::model::options::Rules;
-use crate::model::pause_scope::Scope;
+use crate::model::pause_scope::{PauseEnd, Scope};
 use crate::model::served_times::Served;
 use crate::state::command::ClusterRule;
 use crate::state::level::Level;
@@ -225,6 +225,20 @@ fn time_that_passes_under_a_wrong_date_is_due_after_the_correction() {
     assert!(!bench.job("a").misses_runs());
     bench.answer_next(30);
     assert!(bench.take(30, run()) && bench.take(40, run()));
+}
+
+#[test]
+fn pause_keeps_its_remaining_duration_across_a_wrong_date() {
+    let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
+    let (scope, reason) = (Scope::Job(name("a")), String::new());
+    let until = |bench: &Bench| bench.state.pauses().get(&Scope::Job(name("a"))).unwrap().until;
+    let end = PauseEnd::After(std::time::Duration::from_secs(60));
+    let pause = ClusterRule::PauseUntil { scope, reason, allows_edits: false, end };
+    bench.at(YEAR).run(Command::Rule(pause));
+    bench.at(YEAR + 10).set_clock(100);
+    assert_eq!(until(&bench), Some(secs(150)));
+    bench.at(105).set_clock(YEAR + 15);
+    assert_eq!(until(&bench), Some(secs(YEAR + 60)));
 }
 
 #[test]
