@@ -55,7 +55,10 @@ pub fn explain(
             rows.iter().map(|execution| row_text(view, job, execution)).collect();
         Explanation { is_due, answer: texts.join("; "), rows }
     };
-    let exact: Vec<_> = rows.iter().filter(is_of).cloned().collect();
+    // A missed time is due again after the clock was set back.
+    let is_ahead = at > now.max(job.cursor);
+    let holds = |execution: &&Arc<Execution>| !is_ahead || execution.outcome != Outcome::Missed;
+    let exact: Vec<_> = rows.iter().filter(is_of).filter(holds).cloned().collect();
     if !exact.is_empty() {
         return of_rows(true, exact);
     }
@@ -261,6 +264,10 @@ fn without_rows(state: &State, job: &Job, at: Wall, now: Wall) -> (bool, String)
             reason => reason.to_owned(),
         };
         return (true, format!("{late}: {why}"));
+    }
+    if at > job.cursor && job.served.until(at).is_some() {
+        let text = "it does not run: the clock was set back, and the job has run in that period";
+        return (true, text.to_owned());
     }
     if at > now {
         return (true, "it will be due at that time".to_owned());

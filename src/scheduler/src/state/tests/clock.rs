@@ -5,6 +5,7 @@ use crate::model::calendars::Calendar;
 use crate::model::options::Rules;
 use crate::model::pause_scope::{PauseEnd, Scope};
 use crate::model::served_times::Served;
+use crate::planning::explain::explain;
 use crate::state::command::ClusterRule;
 use crate::state::level::Level;
 
@@ -239,6 +240,19 @@ fn pause_keeps_its_remaining_duration_across_a_wrong_date() {
     assert_eq!(until(&bench), Some(secs(150)));
     bench.at(105).set_clock(YEAR + 15);
     assert_eq!(until(&bench), Some(secs(YEAR + 60)));
+}
+
+#[test]
+fn time_that_is_in_the_future_again_is_not_explained_as_missed() {
+    let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
+    assert!(bench.take(30, miss()));
+    bench.set_clock(15);
+    let all = bench.history.0.values();
+    let rows = Vec::from_iter(all.filter(|it| it.outcome == Outcome::Missed).cloned());
+    assert_eq!(rows.len(), 1);
+    let answer = |at| explain(&bench.state, bench.job("a"), &rows, secs(at), bench.now).answer;
+    assert_eq!(answer(30), "it will be due at that time");
+    assert!(answer(20).contains("the clock was set back"));
 }
 
 #[test]
