@@ -318,7 +318,7 @@ struct ApiCall {
     admitted: Caller,
     /// The team that the call has selected.
     team: Option<String>,
-    /// The time at which the call arrived.
+    /// The time at which the call arrived: see also [`Self::by_cluster_clock`].
     begun: Wall,
     /// The `traceparent` header of the caller (W3C Trace Context).
     parent: Option<String>,
@@ -364,6 +364,19 @@ impl ApiCall {
         let (caller, admitted) = (self.admitted.clone(), self.admitted.clone());
         let (api, params, seen) = (self.api.clone(), self.params.clone(), AtomicU64::new(0));
         Self { api, params, seen, caller, admitted, team: None, parent: None, ..*self }
+    }
+
+    /// Returns the call with `begun` by the clocks of the other servers, if that of this one is
+    /// known to be wrong. For calls that tell past scheduled times from future ones.
+    async fn by_cluster_clock(mut self) -> Self {
+        let status = timeout(Duration::from_secs(1), self.api.backend.request(Request::Status));
+        if let Ok(Reply::Status(status)) = status.await
+            && let Some((_, ahead)) = status.observed.clocks.iter().find(|it| it.0 == status.name)
+        {
+            let ahead = ahead.saturating_mul(1_000_000);
+            self.begun = Wall::from_micros(self.begun.as_micros().saturating_sub(ahead));
+        }
+        self
     }
 
     /// Returns the deadline for a call whose body has just arrived.

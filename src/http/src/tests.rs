@@ -83,6 +83,8 @@ enum Mood {
     Lags(RequestError),
     /// Its execution history is behind, and cannot be read.
     HistoryStalls,
+    /// It works, and knows that its clock is ten minutes behind.
+    ClockIsBehind,
     /// It knows no leader.
     Leaderless,
     /// It is stopping, and waits for its executions to end.

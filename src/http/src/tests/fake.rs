@@ -18,7 +18,7 @@ impl FakeNode {
     pub(super) fn answer(&mut self, request: Request) -> Option<Reply> {
         self.asked.push(request.clone());
         match &mut self.mood {
-            Mood::Works => {}
+            Mood::Works | Mood::ClockIsBehind => {}
             Mood::FailsAfter(0, error) | Mood::Fails(error) => {
                 return Some(Reply::Failed(error.clone()));
             }
@@ -202,6 +202,9 @@ impl FakeNode {
             is_stopping: matches!(self.mood, Mood::Stops),
             divided: Some("apart".to_owned()),
             observed: Observed {
+                clocks: Vec::from_iter(
+                    matches!(self.mood, Mood::ClockIsBehind).then(|| (node_name(), -600)),
+                ),
                 history_behind: matches!(self.mood, Mood::HistoryStalls),
                 division: Some(Division { what: "apart".to_owned(), remedy: "join".to_owned() }),
                 ..Observed::default()

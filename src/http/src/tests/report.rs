@@ -27,6 +27,15 @@ async fn report_covers_whole_days_in_its_time_zone() {
 }
 
 #[tokio::test]
+async fn report_ends_now_by_the_clocks_of_the_other_servers() {
+    let bench = Bench::start().await;
+    let right = bench.get("/v1/report").await.json();
+    bench.fake.feel(Mood::ClockIsBehind);
+    let corrected = bench.get("/v1/report").await.json();
+    assert!(corrected["to"].as_str() > right["to"].as_str(), "{corrected}");
+}
+
+#[tokio::test]
 async fn report_rejects_what_cannot_be_meant() {
     let bench = Bench::start().await;
     for (query, text) in [

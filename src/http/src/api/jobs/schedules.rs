@@ -38,7 +38,7 @@ const NEXT_COUNT: usize = 10;
 
 /// Parses a time parameter. Without an offset it is in UTC.
 pub(crate) fn time(asked: &ApiCall, key: &str) -> Result<Option<Wall>, ApiError> {
-    asked.params.time(key, asked.api.now(), &Zone::UTC)
+    asked.params.time(key, asked.begun, &Zone::UTC)
 }
 
 /// Why a job ran or did not run at a certain time.
@@ -70,6 +70,7 @@ pub(crate) async fn explain(
     path: Result<Path<String>, PathRejection>,
     asked: ApiCall,
 ) -> Result<Response, ApiError> {
+    let asked = asked.by_cluster_clock().await;
     let name = named(path)?;
     let at = time(&asked, "at")?;
     let until = ApiCall::deadline();
@@ -87,7 +88,7 @@ pub(crate) async fn explain(
         page = asked.executions(until, &name, select).await?;
     }
     let view = asked.view(until).await?;
-    let now = asked.api.now();
+    let now = asked.begun;
     let job = find(&view.state, &name)?;
     let waits = job.late.spans.last().map(|span| span.last);
     let at = at.or(waits).or(job.next).unwrap_or(now);
@@ -145,6 +146,7 @@ pub(crate) struct ForecastView {
 /// `GET /v1/forecast`: returns up to `?limit=` scheduled times from `?from=` (default: now) to
 /// `?to=` (default: one day later).
 pub(crate) async fn forecast(asked: ApiCall) -> Result<Response, ApiError> {
+    let asked = asked.by_cluster_clock().await;
     let from = time(&asked, "from")?.unwrap_or(asked.begun);
     let to = time(&asked, "to")?.unwrap_or(from + FORECAST);
     if to < from {
@@ -189,6 +191,7 @@ pub(crate) struct ScheduleView {
 /// `GET /v1/schedule?schedule=&timezone=&job=`: explains a schedule without saving a job. The
 /// values for `~` and `H` depend on the name `job`.
 pub(crate) async fn schedule(asked: ApiCall) -> Result<Response, ApiError> {
+    let asked = asked.by_cluster_clock().await;
     let params = &asked.params;
     let job = params.value("job").unwrap_or("job");
     let job = JobName::new(job).map_err(|error| ApiError::BadRequest(error.to_string()))?;
@@ -202,7 +205,7 @@ pub(crate) async fn schedule(asked: ApiCall) -> Result<Response, ApiError> {
     if let Some(text) = Schedule::ambiguity(text, &job) {
         return Err(ApiError::BadRequest(text));
     }
-    let from = asked.api.now();
+    let from = asked.begun;
     let upcoming = schedule.upcoming(from, from, Wall::from_micros(i64::MAX), NEXT_COUNT);
     let shown = |Upcoming { at, change }| DueView {
         job: job.to_string(),

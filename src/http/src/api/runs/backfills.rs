@@ -192,6 +192,7 @@ pub(crate) async fn create(
     asked: ApiCall,
     body: Body,
 ) -> Result<Response, ApiError> {
+    let asked = asked.by_cluster_clock().await;
     let name = named(path)?;
     let body: BackfillBody = read(&asked, body).await?;
     let mut begun = None;
@@ -265,6 +266,7 @@ pub(crate) async fn cancel(path: OnePath, asked: ApiCall) -> Result<Response, Ap
 /// `POST /v1/backfills/:backfill/resume`: continues a backfill with the present definition of its
 /// job, or with `?dry_run` returns the plan for that.
 pub(crate) async fn resume(path: OnePath, asked: ApiCall) -> Result<Response, ApiError> {
+    let asked = asked.by_cluster_clock().await;
     for _ in 0..ATTEMPTS_MAX {
         let view = asked.view(ApiCall::deadline()).await?;
         let backfill = by_id(&view.state, &path)?;

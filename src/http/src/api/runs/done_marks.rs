@@ -85,6 +85,7 @@ pub(crate) async fn time(
     asked: ApiCall,
     body: Body,
 ) -> Result<Response, ApiError> {
+    let asked = asked.by_cluster_clock().await;
     let name = named(path)?;
     let body: TimeDoneBody = read(&asked, body).await?;
     for _ in 0..ATTEMPTS_MAX {

@@ -33,6 +33,7 @@ pub(crate) const FORMATS: &[&str] = &["json", "csv"];
 
 /// `GET /v1/report`: returns the report as JSON, or with `?format=csv` as CSV.
 pub(crate) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
+    let asked = asked.by_cluster_clock().await;
     let is_csv = match asked.params.value("format") {
         None | Some("json") => false,
         Some("csv") => true,

@@ -92,6 +92,7 @@ pub(crate) struct RerunView {
 
 /// `POST /v1/reruns`: starts the missing work of a period, or with `?dry_run` only plans it.
 pub(crate) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
+    let asked = asked.by_cluster_clock().await;
     let body: RerunBody = read(&asked, body).await?;
     let rank = body.team.as_ref().and_then(|team| asked.caller.role.rank_in(team));
     if rank.is_some_and(|rank| rank < Rank::Operator) {
