@@ -20,7 +20,8 @@ pub(super) fn simplify(
             .remove("executor")
             .is_some_and(|name| ["approval", "job", "wait"].iter().any(|it| name == *it))
         {
-            step.insert("tags".to_owned(), json!({}));
+            // Empty tags would inherit those of the job.
+            step.insert("tags".to_owned(), json!({ "role": "cronclave:1" }));
         }
         step.remove("results");
         step.insert("executor_config".to_owned(), json!({ "command": "true" }));
