@@ -134,7 +134,7 @@ impl State {
         turn.replace_source(name, self.source(name).cloned());
         let job = self.remove_job(turn, name)?;
         if self.level >= Level::KEPT_TIMES && !job.spec.ephemeral {
-            self.incidents.remember_deleted(&job);
+            self.incidents.remember_deleted(self.catalog.retimed(&job).as_ref().unwrap_or(&job));
         }
         self.release_alerts(turn.stamp, name, None);
         let waits = |execution: &&Arc<Execution>| execution.outcome == Outcome::Waiting;
