@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`cluster_file`] | the format of files with the jobs and settings of a cluster |
+//! | [`channels`] | the channels of notification rules, and their settings |
 //! | [`job_definition`] | converts a job of the API to the form in which users write it |
 //! | [`job_source`] | the YAML text of a job: short forms, and the text of its author |
 //! | [`job_excerpts`] | finds the text of each job in a file with several |
@@ -22,6 +23,7 @@
 //! | [`setting_values`] | the error for an unknown value of a setting, and the mask for secrets |
 //! | [`wording`] | singular and plural, and other wording that crates share |
 
+pub mod channels;
 pub mod cluster_file;
 pub mod failure_cause;
 pub mod job_definition;

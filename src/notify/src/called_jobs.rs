@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
+use cronclave_formats::channels::MAIL;
 use cronclave_jobs::model::execution::Execution;
 use cronclave_jobs::model::job::JobSpec;
 use cronclave_jobs::model::notifications::{Notice, Notify};
 use cronclave_jobs::model::workflow_run::cut_at_hidden_call;
 use cronclave_schedule::id::JobName;
-
-use super::channel::MAIL;
 
 /// Returns whether the notices or their execution have the error of any called job.
 pub(super) fn are_named(notices: &[Arc<Notice>], execution: Option<&Execution>) -> bool {

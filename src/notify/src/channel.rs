@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cronclave_formats::channels::{CHANNELS, MAIL};
 use cronclave_jobs::executors::secret_refs;
 use cronclave_jobs::model::notifications::{Notice, Notify, Occasion};
 use cronclave_net::url::{below, escape};
@@ -11,35 +12,8 @@ use serde_json::{Value, json};
 use super::markup;
 use super::message::{self, Message};
 
-/// The only channel that is not an HTTP request.
-pub(super) const MAIL: &str = "mail";
-
 /// A setting of all channels: the URL of the web UI, for servers without the setting `page-url`.
 pub(super) const PAGE_URL: &str = "page_url";
-
-/// A notification channel: its name, its required setting, and its optional ones.
-pub struct Channel {
-    /// Its name.
-    pub name: &'static str,
-    /// The required setting: an address or a key.
-    pub main: &'static str,
-    /// The optional settings.
-    pub more: &'static [&'static str],
-}
-
-/// All notification channels.
-pub const CHANNELS: [Channel; 10] = [
-    Channel { name: "webhook", main: "url", more: &["method", "headers", "body"] },
-    Channel { name: MAIL, main: "to", more: &["subject", "body"] },
-    Channel { name: "slack", main: "url", more: &["body"] },
-    Channel { name: "mattermost", main: "url", more: &["body"] },
-    Channel { name: "discord", main: "url", more: &["body"] },
-    Channel { name: "teams", main: "url", more: &["body"] },
-    Channel { name: "pagerduty", main: "key", more: &["url"] },
-    Channel { name: "opsgenie", main: "key", more: &["url"] },
-    Channel { name: "healthchecks", main: "url", more: &[] },
-    Channel { name: "cronitor", main: "url", more: &[] },
-];
 
 /// Default addresses for alerts.
 const PAGERDUTY: &str = "https://events.pagerduty.com/v2/enqueue";
@@ -56,11 +30,6 @@ const CHAT_LEN_MAX: usize = 12_000;
 
 /// Number of lines in a card for Teams. Each is an element, and a card has at most 28 KB.
 const TEAMS_LINES_MAX: usize = 100;
-
-/// Returns the required setting of a channel.
-pub fn main_setting(channel: &str) -> Option<&'static str> {
-    CHANNELS.iter().find(|known| known.name == channel).map(|known| known.main)
-}
 
 /// Checks the channel and the settings of a notification rule.
 ///

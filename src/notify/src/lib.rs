@@ -23,6 +23,7 @@ use std::time::Duration;
 use cronclave_base::id::NodeName;
 use cronclave_core::node::io::Input;
 use cronclave_core::node::request::{Consistency, Reply, Request};
+use cronclave_formats::channels::MAIL;
 use cronclave_handle::client::{Backend, Client};
 use cronclave_jobs::executors::secret_refs;
 use cronclave_jobs::history::query::{Order, Select, Sort};
@@ -39,7 +40,9 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-pub use self::channel::{CHANNELS, check, main_setting};
+pub use cronclave_formats::channels::{CHANNELS, main_setting};
+
+pub use self::channel::check;
 pub use self::fuzzing::fuzz_template;
 pub use self::mail::MailConfig;
 use self::mail::{Mail, Recipients};
@@ -203,7 +206,7 @@ impl Notifier {
         if let (None, Some(url)) = (&message.page, settings.get(channel::PAGE_URL)) {
             message.page = Some(url.trim().to_owned());
         }
-        if outgoing.rule.channel == channel::MAIL {
+        if outgoing.rule.channel == MAIL {
             let mail = self
                 .mail
                 .as_ref()

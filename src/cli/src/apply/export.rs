@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use clap::Args;
+use cronclave_formats::channels::main_setting;
 use cronclave_formats::cluster_file::{ALL_LISTS, HIDDEN, SINGLE, entry_name};
 use cronclave_formats::job_source;
 use cronclave_formats::wording::counted;
 use cronclave_formats::yaml_edit::edited;
-use cronclave_notify::main_setting;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
