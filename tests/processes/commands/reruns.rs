@@ -113,7 +113,7 @@ fn a_child_is_repaired_alone_and_never_gets_an_empty_result() {
     let mark = "job mark-done fetch --for 2024-01-01 --note copied --result file=b.csv";
     let warning = nights.check(mark, 0, &[]);
     let advice = warning.split_once("use cronclave ").expect("it warns").1;
-    nights.check(advice.trim(), 0, &["load"]);
+    nights.check(advice.trim(), 0, &["load b.csv"]);
 }
 
 #[test]
