@@ -39,7 +39,6 @@ mod http;
 mod http_hosts;
 mod launch;
 mod leases;
-mod mask;
 mod message;
 mod output_files;
 mod output_tail;

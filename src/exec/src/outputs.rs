@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cronclave_formats::secret_mask::Mask;
 use cronclave_jobs::model::execution::OUTPUT_LEN_MAX;
 use cronclave_jobs::model::options::Keeps;
 use cronclave_net::outbound::Clients;
@@ -29,7 +30,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Task;
-use super::mask::Mask;
 use super::output_files::{Found, OutputFiles};
 use super::output_tail::{Tail, Text};
 use super::output_writers::OutputWriter;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::{fmt, fs, io};
 
+use cronclave_formats::secret_mask::Mask;
 use cronclave_jobs::executors::secret_refs;
 use cronclave_net::trust::Vault;
 use cronclave_providers::secret_stores::{SecretStores, without_line_end};
@@ -16,7 +17,6 @@ use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use serde::{Deserialize, Serialize};
 
 use super::confinement::Confined;
-use super::mask::Mask;
 
 /// Prefix of variables with secrets.
 pub(super) const VARIABLE: &str = "CRONCLAVE_SECRET_";

@@ -20,6 +20,7 @@
 //! | [`json`] | finds repeated keys in JSON |
 //! | [`report_csv`] | writes the report of a period for spreadsheets |
 //! | [`zoneinfo`] | reads time zone rules from a folder |
+//! | [`secret_mask`] | finds and hides the values of secrets in outputs and other texts |
 //! | [`setting_values`] | the error for an unknown value of a setting, and the mask for secrets |
 //! | [`wording`] | singular and plural, and other wording that crates share |
 
@@ -37,6 +38,7 @@ pub mod job_source;
 pub mod job_warnings;
 pub mod json;
 pub mod report_csv;
+pub mod secret_mask;
 pub mod setting_values;
 pub mod value_schemas;
 pub mod wording;

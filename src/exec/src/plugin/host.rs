@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_formats::secret_mask::Mask;
 use cronclave_jobs::executors::plugins::PluginKind;
 use cronclave_jobs::executors::{Quoted, ShellSettings};
 use cronclave_schedule::id::ExecutionId;
@@ -19,7 +20,6 @@ use tokio::time::timeout;
 use super::dirs::PluginDirs;
 use crate::ending::Ended;
 use crate::grace::KILL_GRACE;
-use crate::mask::Mask;
 use crate::process::{Machine, PluginProcess};
 use crate::secrets::Known;
 use crate::{Allowed, Task, cancelled};

@@ -17,7 +17,7 @@ const LINE_LEN_MIN: usize = 8;
 
 /// Replaces secrets in a stream that comes in pieces.
 #[derive(Debug, Default)]
-pub(super) struct Mask {
+pub struct Mask {
     secrets: Vec<String>,
     /// The secrets and their single lines by their first byte, longest first.
     patterns: BTreeMap<u8, Vec<Vec<u8>>>,
@@ -27,7 +27,7 @@ pub(super) struct Mask {
 
 impl Mask {
     /// Returns a filter for these secrets.
-    pub(super) fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Self {
+    pub fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Self {
         let secrets = secrets.filter(|secret| secret.len() >= LEN_MIN);
         let secrets: Vec<String> = secrets.map(str::to_owned).collect();
         let lines = secrets.iter().flat_map(|secret| secret.lines()).map(str::trim);
@@ -43,7 +43,7 @@ impl Mask {
     }
 
     /// Returns whether `text` contains a secret, as it is or with the escapes of JSON.
-    pub(super) fn is_in(&self, text: &str) -> bool {
+    pub fn is_in(&self, text: &str) -> bool {
         self.secrets.iter().any(|secret| {
             let json = serde_json::Value::from(secret.as_str()).to_string();
             text.contains(secret.as_str()) || text.contains(&json[1..json.len() - 1])
@@ -51,7 +51,7 @@ impl Mask {
     }
 
     /// Takes the next bytes, and returns the output that can be shown now.
-    pub(super) fn pass<'a>(&mut self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
+    pub fn pass<'a>(&mut self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
         if self.secrets.is_empty() {
             return Cow::Borrowed(bytes);
         }
@@ -60,7 +60,7 @@ impl Mask {
     }
 
     /// Returns the rest at the end of the stream.
-    pub(super) fn rest(&mut self) -> Vec<u8> {
+    pub fn rest(&mut self) -> Vec<u8> {
         self.shown(true)
     }
 
