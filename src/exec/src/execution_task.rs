@@ -7,6 +7,7 @@ use std::time::{Instant, SystemTime};
 use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_jobs::executors::{Executor as Kind, Named};
 use cronclave_jobs::model::execution::RunResult;
+use cronclave_scheduler::dispatch::agent::NODE_STOPPED;
 use cronclave_scheduler::dispatch::launch::LaunchSpec;
 use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
@@ -71,8 +72,11 @@ async fn carry_out(
         Err(reason) => return failed(reason),
     };
     let processed = task.spec.processors.iter().any(Named::is_plugin).then(|| task.clone());
-    let begun = SystemTime::now();
-    let result = execute(shared, task, starting, killed).await;
+    let (begun, mask) = (SystemTime::now(), task.secrets.mask());
+    let mut result = execute(shared, task, starting, killed).await;
+    // Reasons quote settings, programs and servers. The leader has to recognize the stop of a node.
+    let own = if result.reason.starts_with(NODE_STOPPED) { NODE_STOPPED } else { "" };
+    result.reason = format!("{own}{}", mask.masked(&result.reason[own.len()..]));
     let Some(task) = processed else { return result };
     let is_cancelled = shared.running().get(&execution).is_some_and(|it| it.kill.is_none());
     Box::pin(plugin::process(&shared.plugins, &task, begun, is_cancelled, result)).await

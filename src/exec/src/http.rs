@@ -93,14 +93,15 @@ pub(super) async fn carry_out(
 
 /// Returns the redirects that a request follows, and marks its headers that have a secret.
 fn redirects(task: &Task, settings: &HttpSettings, request: &mut Request) -> Redirects {
+    let mask = task.secrets.mask();
     for value in request.headers_mut().values_mut() {
-        if task.secrets.are_in(&String::from_utf8_lossy(value.as_bytes())) {
+        if mask.may_be_in(&String::from_utf8_lossy(value.as_bytes())) {
             value.set_sensitive(true);
         }
     }
     // A job that expects nothing else checks the redirect itself.
     match (200..300).chain(400..1_000).any(|code| settings.codes.have(code)) {
-        true => Redirects::Job { may_leave_host: !task.secrets.are_in(&settings.body) },
+        true => Redirects::Job { may_leave_host: !mask.may_be_in(&settings.body) },
         false => Redirects::Never,
     }
 }

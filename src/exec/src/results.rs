@@ -24,6 +24,8 @@ pub(super) struct Results {
     /// The names that a step has declared, with their JSON pointers. `None` if all are kept.
     declared: Option<BTreeMap<String, String>>,
     found: Result<Values, String>,
+    /// The results as `name=value` with their names as written, which can be a line of a secret.
+    written: BTreeMap<String, String>,
     /// A warning that becomes the reason of a success.
     warning: Option<String>,
 }
@@ -35,6 +37,7 @@ impl Results {
         Some(Self {
             declared: spec.run.is_step.then(|| wanted.clone()),
             found: Ok(Values::new()),
+            written: BTreeMap::new(),
             warning: None,
         })
     }
@@ -53,13 +56,20 @@ impl Results {
 
     /// Adds results. Of two with the same name, the last one counts.
     pub(super) fn add(&mut self, Fields(fields): Fields, numbers: &ExactNumbers) {
-        let Self { declared, found: Ok(found), .. } = self else { return };
+        let Self { declared, found: Ok(found), written, .. } = self else { return };
         let added = fields.iter().try_for_each(|(key, value)| {
+            let line = || format!("{key}={}", value.as_str().unwrap_or_default());
             match (run_values::name(key), &*declared) {
-                (Err(why), None) => return Err(format!("cannot read its results: {why}")),
+                (Err(why), None) => {
+                    written.insert(key.clone(), line());
+                    return Err(format!("cannot read its results: {why}"));
+                }
                 (Err(_), Some(_)) => {}
                 (Ok(name), Some(declared)) if !declared.contains_key(&name) => {}
-                (Ok(name), _) => drop(found.insert(name, Datum::exact(value, numbers))),
+                (Ok(name), _) => {
+                    written.insert(name.clone(), line());
+                    found.insert(name, Datum::exact(value, numbers));
+                }
             }
             Ok(())
         });
@@ -114,23 +124,20 @@ impl Results {
         if result.outcome != Outcome::Succeeded {
             return result;
         }
-        let mut mask = secrets.mask();
-        let has_secret = |(name, datum): &(&String, &Datum)| {
-            mask.is_in(name) || mask.is_in(datum.json()) || mask.is_in(&datum.text())
+        let mask = secrets.mask();
+        let has_secret = |datum: &Datum| mask.is_in(datum.json()) || mask.is_in(&datum.text());
+        let in_value = self.found.iter().flatten().find(|(_, datum)| has_secret(datum));
+        let in_value = in_value.map(|(name, _)| name.clone());
+        let in_name = self.written.iter().any(|(name, line)| mask.is_in(name) || mask.is_in(line));
+        let reason = match (self.found, in_value) {
+            (_, Some(name)) => format!("the result {name} contains a secret of the run"),
+            _ if in_name => "a result with its name contains a secret of the run".to_owned(),
+            (Err(reason), None) => reason,
+            (Ok(results), None) => {
+                let reason = self.warning.unwrap_or(result.reason);
+                return RunResult { results, reason, ..result };
+            }
         };
-        let reason = match self.found {
-            Ok(results) => match results.iter().find(has_secret) {
-                Some((name, _)) => format!("the result {name} contains a secret of the run"),
-                None => {
-                    let reason = self.warning.unwrap_or(result.reason);
-                    return RunResult { results, reason, ..result };
-                }
-            },
-            Err(reason) => reason,
-        };
-        // The reason can quote a name, which the job has written.
-        let reason = [mask.pass(reason.as_bytes()).into_owned(), mask.rest()].concat();
-        let reason = String::from_utf8_lossy(&reason).into_owned();
         RunResult { outcome: Outcome::Failed, reason, ..result }
     }
 }

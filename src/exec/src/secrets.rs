@@ -46,12 +46,7 @@ impl Known {
         self.0.get(name).map(String::as_str)
     }
 
-    /// Whether `text` contains the value of one of these secrets.
-    pub(super) fn are_in(&self, text: &str) -> bool {
-        self.0.values().any(|value| !value.is_empty() && text.contains(value))
-    }
-
-    /// Returns a filter that removes these secrets from an output.
+    /// Returns a filter that finds these secrets in a text, or removes them.
     pub(super) fn mask(&self) -> Mask {
         Mask::new(self.0.values().map(String::as_str))
     }

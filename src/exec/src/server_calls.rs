@@ -200,10 +200,6 @@ impl<'a> Written<'a> {
         if let Some(given) = self.given() {
             result = given.results.clone().given_to(result, &self.task.secrets);
         }
-        // Servers quote what they were sent, and Kubernetes the last lines of a log.
-        let mut mask = self.task.secrets.mask();
-        let reason = [mask.pass(result.reason.as_bytes()).into_owned(), mask.rest()].concat();
-        result.reason = String::from_utf8_lossy(&reason).into_owned();
         let text = self.outputs.end(self.task.spec.execution, &self.live);
         RunResult { output: text.text, output_truncated: text.truncated, ..result }
     }

@@ -1,10 +1,14 @@
-//! Removes secrets from outputs: [`Mask`].
+//! Finds and hides the values of secrets in outputs and other texts: [`Mask`].
+//!
+//! This module alone decides what counts as the text of a secret: its value, also without the white
+//! space around it, and each of its longer lines, all as they are or with the escapes of JSON.
 //!
 //! **Left out on purpose**
 //! - Secrets in another form, such as base64.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// Replacement for a secret.
 const STARS: &[u8] = b"***";
@@ -16,43 +20,48 @@ const LEN_MIN: usize = 4;
 const LINE_LEN_MIN: usize = 8;
 
 /// Replaces secrets in a stream that comes in pieces.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Mask {
-    secrets: Vec<String>,
-    /// The secrets and their single lines by their first byte, longest first.
+    /// The texts of all secrets, even of those that are too short to be masked.
+    texts: Vec<String>,
+    /// The texts that are masked by their first byte, longest first.
     patterns: BTreeMap<u8, Vec<Vec<u8>>>,
     /// The end of the stream so far, if it may be the beginning of a secret.
     held: Vec<u8>,
 }
 
+impl fmt::Debug for Mask {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Mask")
+    }
+}
+
 impl Mask {
     /// Returns a filter for these secrets.
     pub fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Self {
-        let secrets = secrets.filter(|secret| secret.len() >= LEN_MIN);
-        let secrets: Vec<String> = secrets.map(str::to_owned).collect();
-        let lines = secrets.iter().flat_map(|secret| secret.lines()).map(str::trim);
-        let mut all: Vec<&str> = lines.filter(|line| line.len() >= LINE_LEN_MIN).collect();
-        all.extend(secrets.iter().map(String::as_str));
-        all.sort_by_key(|text| (std::cmp::Reverse(text.len()), *text));
-        all.dedup();
+        let mut texts: Vec<String> = secrets.flat_map(texts_of).collect();
+        texts.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
+        texts.dedup();
         let mut patterns = BTreeMap::<u8, Vec<Vec<u8>>>::new();
-        for bytes in all.into_iter().map(str::as_bytes) {
+        for bytes in texts.iter().map(String::as_bytes).filter(|it| it.len() >= LEN_MIN) {
             patterns.entry(bytes[0]).or_default().push(bytes.to_vec());
         }
-        Self { secrets, patterns, held: Vec::new() }
+        Self { texts, patterns, held: Vec::new() }
     }
 
-    /// Returns whether `text` contains a secret, as it is or with the escapes of JSON.
+    /// Returns whether `text` contains anything that would be masked.
     pub fn is_in(&self, text: &str) -> bool {
-        self.secrets.iter().any(|secret| {
-            let json = serde_json::Value::from(secret.as_str()).to_string();
-            text.contains(secret.as_str()) || text.contains(&json[1..json.len() - 1])
-        })
+        self.texts.iter().any(|it| it.len() >= LEN_MIN && text.contains(it.as_str()))
+    }
+
+    /// Like [`is_in`](Self::is_in), but also finds secrets that are too short to be masked.
+    pub fn may_be_in(&self, text: &str) -> bool {
+        self.texts.iter().any(|it| text.contains(it.as_str()))
     }
 
     /// Takes the next bytes, and returns the output that can be shown now.
     pub fn pass<'a>(&mut self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
-        if self.secrets.is_empty() {
+        if self.patterns.is_empty() {
             return Cow::Borrowed(bytes);
         }
         self.held.extend_from_slice(bytes);
@@ -62,6 +71,12 @@ impl Mask {
     /// Returns the rest at the end of the stream.
     pub fn rest(&mut self) -> Vec<u8> {
         self.shown(true)
+    }
+
+    /// Returns a whole text without the secrets.
+    pub fn masked(mut self, text: &str) -> String {
+        self.held.extend_from_slice(text.as_bytes());
+        String::from_utf8_lossy(&self.rest()).into_owned()
     }
 
     fn shown(&mut self, is_end: bool) -> Vec<u8> {
@@ -84,6 +99,15 @@ impl Mask {
         self.held.drain(..at);
         shown
     }
+}
+
+/// Returns the texts that reveal a secret.
+fn texts_of(secret: &str) -> impl Iterator<Item = String> {
+    let lines = secret.lines().map(str::trim).filter(|line| line.len() >= LINE_LEN_MIN);
+    [secret, secret.trim()].into_iter().chain(lines).filter(|it| !it.is_empty()).flat_map(|text| {
+        let json = serde_json::Value::from(text).to_string();
+        [text.to_owned(), json[1..json.len() - 1].to_owned()]
+    })
 }
 
 #[cfg(test)]
@@ -110,6 +134,20 @@ mod tests {
         let mut mask = Mask::new([secret].into_iter());
         let text = format!("> key:\n> first-line\n> second-line\n{secret}\n");
         assert_eq!(&*mask.pass(text.as_bytes()), b"> key:\n> ***\n> ***\n***\n");
+    }
+
+    #[test]
+    fn text_that_is_masked_is_also_found() {
+        let mask =
+            || Mask::new(["key:\n  first-line\n  \"second\"", "hunter2\n", "no"].into_iter());
+        for text in ["first-line", "\"second\"", r#"\"second\""#, "hunter2"] {
+            assert!(mask().is_in(text), "{text}");
+            assert_eq!(mask().masked(&format!("<{text}>")), "<***>");
+        }
+        for (text, may_be_in) in [("key:", false), ("no", true)] {
+            assert_eq!((mask().is_in(text), mask().may_be_in(text)), (false, may_be_in));
+            assert_eq!(mask().masked(text), text);
+        }
     }
 
     #[test]

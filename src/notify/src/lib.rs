@@ -24,6 +24,7 @@ use cronclave_base::id::NodeName;
 use cronclave_core::node::io::Input;
 use cronclave_core::node::request::{Consistency, Reply, Request};
 use cronclave_formats::channels::MAIL;
+use cronclave_formats::secret_mask::Mask;
 use cronclave_handle::client::{Backend, Client};
 use cronclave_jobs::executors::secret_refs;
 use cronclave_jobs::history::query::{Order, Select, Sort};
@@ -190,7 +191,7 @@ impl Notifier {
         while let Some(result) = results.next().await {
             all = all.and(result.map(|message| sent.push(message)));
         }
-        all
+        all.map_err(|why: String| Mask::new(secrets.iter().map(String::as_str)).masked(&why))
     }
 
     /// Sends one message, and returns the recipients that did not get it.

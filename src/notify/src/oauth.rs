@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use cronclave_formats::secret_mask::Mask;
 use cronclave_net::outbound::{Client, body, with_form};
 use cronclave_net::tls;
 use serde_json::Value;
@@ -99,12 +100,8 @@ impl Tokens {
         let text = |key: &str| answer[key].as_str().filter(|text| !text.is_empty());
         let (true, Some(token)) = (status.is_success(), text("access_token")) else {
             let why = text("error_description").or_else(|| text("error"));
-            let mut why = why.unwrap_or("the answer has no access_token").to_owned();
-            for secret in [&config.client_secret, &config.refresh_token] {
-                if !secret.is_empty() {
-                    why = why.replace(secret, "***");
-                }
-            }
+            let mask = Mask::new([&*config.client_secret, &*config.refresh_token].into_iter());
+            let mut why = mask.masked(why.unwrap_or("the answer has no access_token"));
             why.truncate(why.floor_char_boundary(SHOWN_LEN_MAX));
             return Err(format!("status {status}: {}", why.replace(char::is_control, " ")));
         };

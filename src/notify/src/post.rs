@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_formats::secret_mask::Mask;
 use cronclave_net::outbound::{
     Client, Redirects, describe_error, is_script_result, is_web_page, with_body,
 };
@@ -22,9 +23,6 @@ const ANSWER_LEN_MAX: usize = 64 << 10;
 
 /// Timeout for the text of an answer after its status has arrived.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Shorter secrets are not masked: they would match too much other text.
-const SECRET_LEN_MIN: usize = 4;
 
 /// Minimum length from which a part of an address or header counts as a token.
 const TOKEN_LEN_MIN: usize = 12;
@@ -74,12 +72,13 @@ pub(super) async fn send(
     }
     let request = with_body(request.header("x-cronclave-id", id), &method, &call.body);
     let mut request = request.build().map_err(describe_error)?;
+    let mask = Mask::new(secrets.iter().map(String::as_str));
     for value in request.headers_mut().values_mut() {
-        if has_secret(&String::from_utf8_lossy(value.as_bytes()), secrets) {
+        if mask.may_be_in(&String::from_utf8_lossy(value.as_bytes())) {
             value.set_sensitive(true);
         }
     }
-    let may_leave_host = !stays_on_host && !has_secret(&call.body, secrets);
+    let may_leave_host = !stays_on_host && !mask.may_be_in(&call.body);
     let (answer, route) = client.follow(request, Redirects::Message { may_leave_host }).await?;
     let status = answer.status();
     if let Some((to, why)) = &route.refused {
@@ -94,16 +93,8 @@ pub(super) async fn send(
         refusal(&text)
     };
     let Some(reason) = reason else { return Ok(()) };
-    let reason = masked(reason, call, secrets);
+    let reason = masked(&reason, call, secrets);
     Err(format!("status {status}: {}", &reason[..reason.floor_char_boundary(SHOWN_LEN_MAX)]))
-}
-
-/// Whether `text` contains a secret, as it is or escaped for JSON.
-fn has_secret(text: &str, secrets: &[String]) -> bool {
-    secrets.iter().map(|it| it.trim()).filter(|it| !it.is_empty()).any(|secret| {
-        let quoted = serde_json::Value::from(secret).to_string();
-        text.contains(secret) || text.contains(&quoted[1..quoted.len() - 1])
-    })
 }
 
 /// Judges a redirect that was not followed for the reason `why`.
@@ -137,14 +128,10 @@ async fn text(mut answer: Response) -> String {
 }
 
 /// Removes secrets and tokens from `text`. Some servers quote an address that they do not know.
-fn masked(mut text: String, call: &Call, secrets: &[String]) -> String {
+fn masked(text: &str, call: &Call, secrets: &[String]) -> String {
     let address = call.url.split_once("://").map_or("", |(_, address)| address);
     let tokens = address.split(['/', '?', '&', '=', ':', '@']).skip(1);
     let headers = call.headers.iter().flat_map(|(_, value)| value.split_whitespace());
     let tokens = tokens.chain(headers).filter(|token| token.len() >= TOKEN_LEN_MIN);
-    let secrets = secrets.iter().map(String::as_str).filter(|it| it.len() >= SECRET_LEN_MIN);
-    for secret in secrets.chain(tokens) {
-        text = text.replace(secret, "***");
-    }
-    text
+    Mask::new(secrets.iter().map(String::as_str).chain(tokens)).masked(text)
 }

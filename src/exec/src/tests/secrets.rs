@@ -10,7 +10,7 @@ async fn run(vault: Option<Vault>, spec: LaunchSpec) -> RunResult {
     std::fs::write(dir.path().join("db"), "it's \"$HOME\" `id`\r\n").unwrap();
     let secrets = Secrets { vault, dir: Some(dir.path().to_owned()) };
     let (events, receiver) = mpsc::channel(16);
-    let terms = Terms { secrets, ..Terms::default() };
+    let terms = Terms { secrets, agent: rand::random::<u64>().to_string(), ..Terms::default() };
     let executor = Executor::with(events, Handle::current(), terms, Outputs::default());
     executor.launch(spec);
     finished(receiver).await.0
@@ -54,4 +54,24 @@ async fn a_secret_of_the_cluster_is_opened_by_nodes_with_its_key() {
     }
     let result = run(None, launch(&config)).await;
     assert_eq!(result.reason, "there is no secret api for this job");
+}
+
+#[tokio::test]
+async fn line_of_a_secret_is_in_no_result_and_no_reason() {
+    let vault = Vault::draw();
+    let secrets = BTreeMap::from([("k".to_owned(), vault.close("k", "first-line\nKEY=abcdef"))]);
+    let in_name = "a result with its name contains a secret";
+    for (command, reason) in [
+        ("echo key=first-line > $CRONCLAVE_RESULT", "the result key contains a secret"),
+        ("echo KEY=abcdef > $CRONCLAVE_RESULT", in_name),
+        ("echo first-line=1 > $CRONCLAVE_RESULT", in_name),
+    ] {
+        let spec = launch(&[("command", command), ("shell", "true"), ("env", "K=${secret:k}")]);
+        let spec = results::wanting(LaunchSpec { secrets: secrets.clone(), ..spec }, &[]);
+        let result = run(Some(vault.clone()), spec).await;
+        assert!(result.results.is_empty() && result.reason.contains(reason), "{result:?}");
+    }
+    let spec = launch(&[("command", "/nowhere/first-line"), ("env", "K=${secret:k}")]);
+    let result = run(Some(vault), LaunchSpec { secrets, ..spec }).await;
+    assert!(result.reason.contains("/nowhere/***"), "{result:?}");
 }
