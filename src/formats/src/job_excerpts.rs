@@ -166,6 +166,15 @@ mod tests {
     }
 
     #[test]
+    fn blank_lines_belong_to_a_job_if_its_last_value_keeps_them() {
+        for (style, kept) in [("|+", "\n\n"), (">+", "\n\n"), ("|", ""), (">-", "")] {
+            let job = format!("  - name: a\n    command: {style}\n      ls\n\n\n");
+            let right = format!("name: a\ncommand: {style}\n  ls\n{kept}");
+            assert_eq!(texts(&format!("jobs:\n{job}{job}")), [right.as_str(); 2]);
+        }
+    }
+
+    #[test]
     fn job_on_one_line_keeps_its_comment() {
         assert_eq!(texts("jobs:\n  - {name: a} # Never twice\n"), ["{name: a} # Never twice\n"]);
     }

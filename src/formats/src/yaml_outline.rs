@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use serde_saphyr::granit_parser::{Event, Parser, StructureStyle};
+use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StructureStyle};
 
 use crate::job_parts::canonical;
 
@@ -97,7 +97,10 @@ impl Outline {
                     let last = node.children.last().filter(|_| node.is_block);
                     Node { last_line: last.map_or(last_line, |it| it.last_line), ..node }
                 }
-                Event::Scalar(text, ..) if !open.is_empty() => Node { text: text.into(), ..node },
+                Event::Scalar(text, style, ..) if !open.is_empty() => {
+                    let last_line = last_line + blank_lines_at_end(&text, style);
+                    Node { text: text.into(), last_line, ..node }
+                }
                 Event::Alias(_) => {
                     outline.aliases.push((line, column..span.end.col()));
                     node
@@ -128,4 +131,12 @@ impl Outline {
         }
         lines
     }
+}
+
+/// Returns the number of blank lines that are the end of a scalar's value, as after `|+`.
+fn blank_lines_at_end(value: &str, style: ScalarStyle) -> usize {
+    if !matches!(style, ScalarStyle::Literal | ScalarStyle::Folded) {
+        return 0;
+    }
+    value.lines().rev().take_while(|line| line.trim().is_empty()).count()
 }
