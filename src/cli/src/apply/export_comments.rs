@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use cronclave_base::codec::text_encoding;
 use cronclave_formats::job_excerpts::Excerpts;
 use cronclave_formats::job_source::{comments, rewritten};
 use cronclave_formats::yaml;
@@ -128,17 +129,7 @@ pub(super) fn warn_of_removed(old: &[(PathBuf, Vec<String>)], changed: &[String]
         if !changed.contains(&name) {
             continue;
         }
-        let mut kept = BTreeMap::<String, usize>::new();
-        for comment in comments(&fs::read_to_string(path).unwrap_or_default()) {
-            *kept.entry(comment).or_default() += 1;
-        }
-        let mut removed = Vec::new();
-        for comment in old {
-            match kept.get_mut(comment) {
-                Some(count) if *count > 0 => *count -= 1,
-                Some(_) | None => removed.push(plain(comment)),
-            }
-        }
+        let removed = removed(path, old);
         if !removed.is_empty() {
             complain(&format!(
                 "warning: {}: these comments were removed; to keep one, add it again and apply \
@@ -150,6 +141,23 @@ pub(super) fn warn_of_removed(old: &[(PathBuf, Vec<String>)], changed: &[String]
     }
 }
 
+/// Returns the `old` comments that a file no longer has.
+fn removed(path: &Path, old: &[String]) -> Vec<String> {
+    let bytes = fs::read(path).unwrap_or_default();
+    let mut kept = BTreeMap::<String, usize>::new();
+    for comment in comments(&String::from_utf8_lossy(&text_encoding::plain(&bytes))) {
+        *kept.entry(comment).or_default() += 1;
+    }
+    let mut removed = Vec::new();
+    for comment in old {
+        match kept.get_mut(comment) {
+            Some(count) if *count > 0 => *count -= 1,
+            Some(_) | None => removed.push(plain(comment)),
+        }
+    }
+    removed
+}
+
 fn warn(files: &Files, name: &str, place: &Place) {
     let text = format!(
         "warning: {}: {name}: the cluster has other comments, which cannot be written here because \
@@ -157,4 +165,17 @@ fn warn(files: &Files, name: &str, place: &Place) {
         files.position(place)
     );
     complain(&(plain(&text) + "\n"));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comment_that_a_file_in_utf16_keeps_is_not_listed_as_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, text) = (dir.path().join("a.yaml"), "\u{feff}name: a # Kept\n");
+        fs::write(&path, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+        assert_eq!(removed(&path, &["# Kept", "# Gone"].map(str::to_owned)), ["# Gone"]);
+    }
 }
