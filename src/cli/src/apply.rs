@@ -9,6 +9,7 @@
 //! | `plan_text` | a plan as text for a terminal |
 //! | `export` | `cronclave export` |
 //! | `export_comments` | gives the jobs in existing files the comments of the cluster |
+//! | `toml_text` | the comments and line ends of TOML |
 //! | `trial` | `cronclave job test` |
 //! | `validate` | `cronclave validate` |
 
@@ -16,6 +17,7 @@ mod export;
 mod export_comments;
 mod files;
 pub(crate) mod plan_text;
+mod toml_text;
 pub(crate) mod trial;
 mod validate;
 

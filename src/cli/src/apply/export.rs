@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use super::TIMEOUT;
 use super::export_comments;
 use super::files::{EntryKey, File, Files, Place, key_of};
+use super::toml_text;
 use crate::cluster_client::{ClusterClient, list, plain};
 use crate::complain;
 use crate::config_file::ending;
@@ -295,11 +296,11 @@ fn write(file: &File, documents: &[Value], source: Option<&String>) -> io::Resul
         return fs::remove_file(&file.path);
     };
     let text = match ending(&file.path).as_str() {
-        "json" => format!("{first:#}\n"),
+        "json" => format!("{first:#}\n").replace('\n', file.line_end()),
         "toml" => {
-            let comments = file.text.split_inclusive('\n').filter(|it| it.trim().starts_with('#'));
-            let comments = comments.map(|comment| comment.trim().to_owned() + "\n");
-            comments.chain([toml::to_string(first).map_err(io::Error::other)?]).collect()
+            let mut parts = toml_text::comments(&file.text);
+            parts.push(toml::to_string(first).map_err(io::Error::other)?);
+            toml_text::with_line_ends(&parts.join("\n"), file.line_end())
         }
         _ => source.cloned().unwrap_or_else(|| edited(&file.text, &file.documents, documents)),
     };
@@ -335,6 +336,23 @@ mod tests {
             (HIDDEN, to("http://old"), setting(HIDDEN)),
         ] {
             assert_eq!(with_addresses(&setting(stored), &written, &is_stored).unwrap(), wanted);
+        }
+    }
+
+    #[test]
+    fn changed_json_and_toml_keep_their_comments_and_line_ends() {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, old, new) in [
+            ("a.json", "{\"name\": \"a\"}\n", "{\n  \"name\": \"b\"\n}\n"),
+            ("a.toml", "# One\nname = 'a' # Two\n", "# One\n# Two\nname = \"b\"\n"),
+        ] {
+            for end in ["\n", "\r\n"] {
+                let path = dir.path().join(name);
+                fs::write(&path, old.replace('\n', end)).unwrap();
+                let files = Files::read(std::slice::from_ref(&path)).unwrap();
+                write(&files.files[0], &[json!({ "name": "b" })], None).unwrap();
+                assert_eq!(fs::read_to_string(&path).unwrap(), new.replace('\n', end));
+            }
         }
     }
 

@@ -15,6 +15,7 @@ use cronclave_formats::yaml;
 use serde_json::Value;
 
 use super::files::{File, Files, Place};
+use super::toml_text;
 use crate::cluster_client::plain;
 use crate::complain;
 use crate::config_file::ending;
@@ -101,7 +102,7 @@ fn replaced(file: &File, all: &[Replacement]) -> Option<(String, Vec<Value>)> {
         lines.splice(one.lines.clone(), one.text.lines());
         one.set_in(&mut documents);
     }
-    let end = if file.text.contains("\r\n") { "\r\n" } else { "\n" };
+    let end = file.line_end();
     let text = lines.join(end) + end;
     (yaml::documents(&text).ok()? == documents).then_some((text, documents))
 }
@@ -115,10 +116,18 @@ impl Replacement {
     }
 }
 
-/// Returns the comments of each YAML file.
+/// Returns the comments of each file.
 pub(super) fn of_files(files: &Files) -> Vec<(PathBuf, Vec<String>)> {
-    let is_yaml = |file: &&File| !["json", "toml"].contains(&ending(&file.path).as_str());
-    files.files.iter().filter(is_yaml).map(|it| (it.path.clone(), comments(&it.text))).collect()
+    files.files.iter().map(|it| (it.path.clone(), comments_in(&it.path, &it.text))).collect()
+}
+
+/// Returns the comments in the text of a file.
+fn comments_in(path: &Path, text: &str) -> Vec<String> {
+    match ending(path).as_str() {
+        "json" => Vec::new(),
+        "toml" => toml_text::comments(text),
+        _ => comments(text),
+    }
 }
 
 /// Prints the `old` comments that the `changed` files no longer have.
@@ -145,7 +154,7 @@ pub(super) fn warn_of_removed(old: &[(PathBuf, Vec<String>)], changed: &[String]
 fn removed(path: &Path, old: &[String]) -> Vec<String> {
     let bytes = fs::read(path).unwrap_or_default();
     let mut kept = BTreeMap::<String, usize>::new();
-    for comment in comments(&String::from_utf8_lossy(&text_encoding::plain(&bytes))) {
+    for comment in comments_in(path, &String::from_utf8_lossy(&text_encoding::plain(&bytes))) {
         *kept.entry(comment).or_default() += 1;
     }
     let mut removed = Vec::new();

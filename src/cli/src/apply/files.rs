@@ -87,6 +87,11 @@ impl File {
         Ok(Self { text, has_mark, start, documents, warnings, ..Self::new(path.to_owned()) })
     }
 
+    /// Returns the end that the lines of this file have.
+    pub(super) fn line_end(&self) -> &'static str {
+        if self.text.contains("\r\n") { "\r\n" } else { "\n" }
+    }
+
     /// Returns a new text in the encoding of this file, with a byte order mark if it has one.
     pub(super) fn encoded(&self, text: &str) -> Vec<u8> {
         let has_mark = self.has_mark || matches!(self.start[..], [0xff | 0xfe, ..]);
