@@ -8,7 +8,7 @@ use cronclave_schedule::id::ExecutionId;
 use serde_json::{Value, json};
 use similar::TextDiff;
 
-use crate::cluster_client::{ClusterClient, plain, table, text};
+use crate::cluster_client::{ClusterClient, list, plain, table, text};
 use crate::terminal::{Tone, paint};
 
 /// Returns the changes of a job, newest first. There is at least one.
@@ -47,7 +47,8 @@ fn changed_fields(version: &Value) -> Option<String> {
     let (before, after) = (version["before"].as_object()?, version["after"].as_object()?);
     let fields: BTreeSet<&str> = before.keys().chain(after.keys()).map(String::as_str).collect();
     let changed = fields.into_iter().filter(|field| before.get(*field) != after.get(*field));
-    Some(changed.collect::<Vec<_>>().join(", "))
+    let comments = (version["comments_before"] != version["comments_after"]).then_some("comments");
+    Some(changed.chain(comments).collect::<Vec<_>>().join(", "))
 }
 
 /// Prints the differences between two versions: by default the newest one and the one before.
@@ -59,14 +60,21 @@ pub(super) fn diff(
 ) -> Result<(), ExitError> {
     let versions = fetch(client, job)?;
     let new = to.map_or(Ok(&versions[0]), |id| find(&versions, job, id))?;
-    let (to, after) = (text(new, "id"), &new["after"]);
-    let (from, before) = match from {
-        Some(id) => (id.to_owned(), &find(&versions, job, id)?["after"]),
-        None => (format!("before {to}"), &new["before"]),
+    let to = text(new, "id");
+    let (from, old, [definition, comments]) = match from {
+        Some(id) => (id.to_owned(), find(&versions, job, id)?, ["after", "comments_after"]),
+        None => (format!("before {to}"), new, ["before", "comments_before"]),
     };
-    client.show(&json!({ "before": before, "after": after }), || match before == after {
-        true => "no differences\n".to_owned(),
-        false => unified([before, after], [&from, &to]),
+    let (before, after) = (&old[definition], &new["after"]);
+    let (comments_before, comments_after) = (&old[comments], &new["comments_after"]);
+    let both = json!({ "before": before, "after": after,
+        "comments_before": list(comments_before), "comments_after": list(comments_after) });
+    client.show(&both, || {
+        let texts = [commented(before, comments_before), commented(after, comments_after)];
+        match texts[0] == texts[1] {
+            true => "no differences\n".to_owned(),
+            false => unified(texts, [&from, &to]),
+        }
     });
     Ok(())
 }
@@ -78,11 +86,17 @@ pub(crate) fn changes_since(client: &ClusterClient, job: &str, revision: u64) ->
     let entry = |it: &Value| text(it, "id").parse().map_or(0, |id: ExecutionId| id.claim.0);
     let first = versions.iter().rfind(|it| entry(it) > revision && it["before"].is_object())?;
     let last = versions.iter().find(|it| it["after"].is_object())?;
-    Some(unified([&first["before"], &last["after"]], ["original", "current"]))
+    let texts = [&first["before"], &last["after"]].map(|it| commented(it, &Value::Null));
+    Some(unified(texts, ["original", "current"]))
 }
 
-fn unified(definitions: [&Value; 2], [from, to]: [&str; 2]) -> String {
-    let [old, new] = definitions.map(|it| if it.is_null() { String::new() } else { yaml(it) });
+/// Returns a definition as YAML below its comments; nothing for a job that does not exist.
+fn commented(definition: &Value, comments: &Value) -> String {
+    let lines = list(comments).iter().filter_map(Value::as_str).map(|it| format!("{it}\n"));
+    lines.chain((!definition.is_null()).then(|| yaml(definition))).collect()
+}
+
+fn unified([old, new]: [String; 2], [from, to]: [&str; 2]) -> String {
     let diff = TextDiff::from_lines(&old, &new).unified_diff().header(from, to).to_string();
     let lines = diff.lines().map(plain).map(|line| match line.chars().next() {
         Some('-') => paint(Tone::Bad, &line),
@@ -90,4 +104,18 @@ fn unified(definitions: [&Value; 2], [from, to]: [&str; 2]) -> String {
         Some(_) | None => line,
     });
     lines.map(|line| line + "\n").collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn change_of_comments_alone_is_shown() {
+        let (job, comments) = (json!({ "name": "a" }), json!(["# New"]));
+        let version = json!({ "before": job, "after": job, "comments_after": comments });
+        assert_eq!(changed_fields(&version).unwrap(), "comments");
+        let texts = [&Value::Null, &comments].map(|it| commented(&job, it));
+        assert!(unified(texts, ["old", "new"]).contains("+# New"));
+    }
 }

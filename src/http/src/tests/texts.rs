@@ -224,3 +224,15 @@ async fn empty_value_in_a_step_gets_a_warning_in_the_editor() {
     assert!(remark["text"].as_str().unwrap().starts_with("step s: user is empty"), "{checked}");
     assert_eq!(remark["line"], 7);
 }
+
+#[tokio::test]
+async fn versions_have_their_comments_also_after_a_change_without_a_text() {
+    let bench = Bench::with_text(TEXT).await;
+    assert_eq!(bench.save_text(&TEXT.replace("First v0", "First v1"), None).await["saved"], true);
+    bench.send_json("/v1/jobs/a/toggle", json!({})).await;
+    let versions = bench.get("/v1/jobs/a/versions").await.json();
+    let (old, new) = (json!(["# First v0", "# Last v0"]), json!(["# First v1", "# Last v0"]));
+    for (at, right) in [(&new, &new), (&old, &new), (&Value::Null, &old)].into_iter().enumerate() {
+        assert_eq!((&versions[at]["comments_before"], &versions[at]["comments_after"]), right);
+    }
+}

@@ -7,6 +7,7 @@ use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 use cronclave_core::node::request::{Reply, Request};
 use cronclave_formats::job_definition::bare;
+use cronclave_formats::job_source;
 use cronclave_jobs::history::audit_entry::{Act, AuditEntry, Versions};
 use cronclave_jobs::history::query::{Select, Subject};
 use cronclave_jobs::history::retention::DEEDS_PAGE_MAX;
@@ -21,6 +22,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::api::jobs::job_in_path::named;
+use crate::computing::compute;
 use crate::error::ApiError;
 use crate::query::invalid;
 use crate::{ApiCall, mismatch};
@@ -61,6 +63,12 @@ pub(crate) struct AuditEntryView<'a> {
     /// Definition of the job after the change. Only in the list of a job's versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<Value>,
+    /// Comments in the job's YAML text before the change. Only in the list of a job's versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    comments_before: Option<Vec<String>>,
+    /// Comments in the job's YAML text after the change. Only in the list of a job's versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    comments_after: Option<Vec<String>>,
 }
 
 /// Returns a job definition in the form in which clients write it.
@@ -80,6 +88,8 @@ impl<'a> From<&'a AuditEntry> for AuditEntryView<'a> {
             note: &entry.note,
             before: entry.before.as_deref().map(written),
             after: None,
+            comments_before: None,
+            comments_after: None,
         }
     }
 }
@@ -192,6 +202,34 @@ pub(crate) fn without_hidden_version(role: &Role, mut entry: Arc<AuditEntry>) ->
     entry
 }
 
+/// Returns the comments that a job had before and after each of its versions, which are newest
+/// first. A definition that is hidden from the caller has none.
+fn comments_of_versions(versions: &[Version]) -> Vec<[Vec<String>; 2]> {
+    let of = |text: Option<&str>, spec: Option<&JobSpec>| {
+        let (text, spec) = text.zip(spec)?;
+        Some(job_source::comments(&job_source::rewritten(text, &written(spec))))
+    };
+    // A change without a text keeps that of the change before it.
+    let (mut all, mut text) = (Vec::new(), None);
+    for (entry, spec) in versions.iter().rev() {
+        let before = entry.before.as_ref().and(entry.source_before.as_deref().or(text));
+        text = spec.as_ref().and(entry.source.as_deref().or(before));
+        all.push([of(before, entry.before.as_deref()), of(text, spec.as_deref())]);
+    }
+    all.reverse();
+    // If that change is no longer in the audit log, the next one with a text has replaced it.
+    let mut later = None::<Vec<String>>;
+    let filled = versions.iter().zip(all).map(|((entry, spec), [mut before, mut after])| {
+        if after.is_none() && spec.is_some() {
+            after = later.take();
+            before = entry.before.as_ref().and_then(|_| after.clone());
+        }
+        later.clone_from(&before);
+        [before, after].map(Option::unwrap_or_default)
+    });
+    filled.collect()
+}
+
 /// `GET /v1/audit`: the audit log. A restricted role reads the part that it manages.
 pub(crate) async fn all(asked: ApiCall) -> Result<Response, ApiError> {
     let entries = asked.audit().await?;
@@ -209,9 +247,12 @@ pub(crate) async fn versions(
     let view = asked.view(ApiCall::deadline()).await?;
     let now = view.state.job(&name).map(|job| Arc::clone(&job.spec));
     let versions = asked.versions(&name, now).await?;
-    let views = versions.iter().map(|(entry, after)| {
+    let work = compute(move || (comments_of_versions(&versions), versions));
+    let (comments, versions) = work.await.map_err(|_| ApiError::Mismatch)?;
+    let views = versions.iter().zip(comments).map(|((entry, after), comments)| {
         let after = after.as_deref().map(written);
-        AuditEntryView { after, ..AuditEntryView::from(&**entry) }
+        let [comments_before, comments_after] = comments.map(|it| (!it.is_empty()).then_some(it));
+        AuditEntryView { after, comments_before, comments_after, ..AuditEntryView::from(&**entry) }
     });
     Ok(asked.answer_read(&views.collect::<Vec<_>>()))
 }
