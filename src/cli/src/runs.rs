@@ -183,8 +183,7 @@ fn mark_done(args: &MarkArgs, client: &ClusterClient) -> Result<(), ExitError> {
     let MarkArgs { run, step, note, result, consent } = args;
     let body = consent.added_to(json!({ "note": note, "results": results(result)? }));
     let next = run.post(client, &["steps", step, "done"], &body)?;
-    let steps = Vec::from_iter(list(&next["steps"]).iter().filter_map(Value::as_str)).join(", ");
-    let steps = if steps.is_empty() { steps } else { format!("runs now: {steps}\n") };
+    let steps = planned(&next, "runs now");
     client.show(&next, || {
         format!("step {step} of {} is marked as done\n{steps}{}", title(&next), again(&next))
     });
@@ -254,18 +253,30 @@ fn repeat(args: &RepeatArgs, client: &ClusterClient) -> Result<Value, ExitError>
     }
     let next = answer.good()?.body;
     client.show(&next, || {
-        let names = |field: &str| {
-            Vec::from_iter(list(&next[field]).iter().filter_map(Value::as_str)).join(", ")
-        };
-        let (steps, kept, round) = (names("steps"), names("kept"), &next["round"]);
+        let (steps, kept, round) = (planned(&next, "runs"), names(&next, "kept"), &next["round"]);
+        let kept = kept.join(", ");
         let kept = if kept.is_empty() { kept } else { format!("keeps: {kept}\n") };
         let end = again(&next) + if args.dry_run { "nothing was changed\n" } else { "" };
         match list(&run["steps"]).is_empty() {
             true => format!("{} runs: {}\n{end}", title(&next), plain(&text(&next, "work"))),
-            false => format!("round {round} of {} runs: {steps}\n{kept}{end}", title(&run)),
+            false => format!("round {round} of {} {}\n{kept}{end}", title(&run), steps.trim_end()),
         }
     });
     Ok(next)
+}
+
+fn names<'a>(next: &'a Value, field: &str) -> Vec<&'a str> {
+    list(&next[field]).iter().filter_map(Value::as_str).collect()
+}
+
+/// Returns the lines with the steps of a round. `verb` introduces them if none is an approval.
+fn planned(next: &Value, verb: &str) -> String {
+    let (mut steps, approvals) = (names(next, "steps"), names(next, "approvals"));
+    steps.retain(|step| !approvals.contains(step));
+    let verb = if approvals.is_empty() { verb } else { "other steps" };
+    let lines = [("asks for approval", approvals), (verb, steps)].into_iter();
+    let lines = lines.filter(|(_, names)| !names.is_empty());
+    lines.map(|(label, names)| format!("{label}: {}", names.join(", ")) + "\n").collect()
 }
 
 /// Returns the line with the finished work that a round runs again, if there is any.
@@ -396,4 +407,20 @@ fn note_of(step: &Value) -> String {
 fn pairs(values: &Value) -> String {
     let names = values.as_object().into_iter().flat_map(|all| all.keys());
     Vec::from_iter(names.map(|name| format!("{name}={}", text(values, name)))).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn approval_of_a_round_is_not_said_to_run() {
+        for (steps, approvals, right) in [
+            (json!(["go"]), json!(["go"]), "asks for approval: go\n"),
+            (json!(["go", "pay"]), json!(["go"]), "asks for approval: go\nother steps: pay\n"),
+            (json!(["pay", "book"]), Value::Null, "runs: pay, book\n"),
+        ] {
+            assert_eq!(planned(&json!({ "steps": steps, "approvals": approvals }), "runs"), right);
+        }
+    }
 }

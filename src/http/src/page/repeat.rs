@@ -81,6 +81,7 @@ fn label((step, progress): (&Step, &StepProgress), is_planned: bool, link: Strin
     let (class, text) = match (is_planned, progress.status == StepStatus::Pending) {
         (false, _) => (class, word.to_owned()),
         (true, false) => ("pending", format!("kept: {word}")),
+        (true, true) if step.approval().is_some() => ("again", "asks again".to_owned()),
         (true, true) => ("again", format!("runs {}", items(progress).unwrap_or("again".into()))),
     };
     Label { link: Some(link), opens: None, class, text, is_chosen: false }

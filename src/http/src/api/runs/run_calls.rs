@@ -102,6 +102,8 @@ pub(crate) struct RepeatView {
     revision: u64,
     /// The steps that are decided again.
     steps: Vec<String>,
+    /// Those of them that are approvals, and wait for a new decision.
+    approvals: Vec<String>,
     /// The steps that keep their outcomes and results.
     kept: Vec<String>,
     /// The first 20 pieces of work that run.
@@ -389,6 +391,9 @@ impl RepeatView {
                 .filter(|it| (it.1.status == StepStatus::Pending) == is_pending);
             steps.map(|(step, _)| step.name.clone()).collect()
         };
+        let approvals = round.iter().flat_map(|it| it.iter());
+        let approvals =
+            approvals.filter(|it| it.1.status == StepStatus::Pending && it.0.approval().is_some());
         Self {
             id: execution.id.to_string(),
             job: execution.job.to_string(),
@@ -399,6 +404,7 @@ impl RepeatView {
             repeats: Repetition::listed(work.repeats.clone()),
             repeated_work: Repetition::describe(&work.repeats),
             steps: names(true),
+            approvals: approvals.map(|(step, _)| step.name.clone()).collect(),
             kept: names(false),
             dry_run,
         }
