@@ -20,3 +20,20 @@ async fn rerun_needs_consent_if_a_child_has_lost_its_history_since_the_run() {
     bench.post(&path, "{}").await.assert_error(409, "conflict", "its child job copy may have run");
     bench.change(Method::POST, &path, json!({ "allow_repeats": true })).await;
 }
+
+#[tokio::test]
+async fn rerun_needs_consent_if_a_child_was_deleted_and_has_come_back() {
+    for (name, why) in [("load", "its history was deleted"), ("copy", "it was created since")] {
+        let bench = Bench::start().await;
+        bench.apply_level();
+        save_step(&bench, "id").await;
+        bench.put("load", json!({ "parent_job": "web-a" })).await;
+        let run = begin_workflow(&bench).await;
+        bench.fake.apply(Command::Cancel { execution: run, reason: "no need".to_owned() });
+        bench.change(Method::DELETE, "/v1/jobs/load", json!({})).await;
+        bench.put(name, json!({ "parent_job": "web-a" })).await;
+        let path = format!("/v1/jobs/web-a/runs/{run}/repeat?dry_run");
+        bench.post(&path, "{}").await.assert_error(409, "conflict", why);
+        bench.change(Method::POST, &path, json!({ "allow_repeats": true })).await;
+    }
+}

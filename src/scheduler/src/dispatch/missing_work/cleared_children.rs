@@ -1,4 +1,8 @@
-//! The child jobs whose history a user has deleted: [`ClearedChildren`].
+//! The child jobs whose history may not cover a time: [`ClearedChildren`].
+//!
+//! A missing record proves that a child has not run only if its history is complete. So the child
+//! has to be older than the records of that time, and no history under one of its names may have
+//! been deleted since.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,8 +11,9 @@ use super::check::Repetition;
 use crate::history::audit_entry::Act;
 use crate::history::query::{Page, Scan, Select, Subject};
 use crate::history::retention::DEEDS_PAGE_MAX;
-use crate::id::{ExecutionId, JobName};
+use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::model::access::Role;
+use crate::model::execution::Execution;
 use crate::model::options::RunOn;
 use crate::model::rerun::PlannedRuns;
 use crate::state::State;
@@ -23,11 +28,13 @@ pub struct ClearedChildren {
     since: Wall,
     /// The oldest entry that was read; `None` if all is read.
     before: Option<ExecutionId>,
-    /// The present name of each job, by its name before that entry.
+    /// The present name of each job, by each name that it has had since that entry.
     names: BTreeMap<JobName, JobName>,
     /// The jobs whose names the client must not see.
     hidden: BTreeSet<JobName>,
-    /// When the history of each job was last deleted.
+    /// The log entry with which the history of each job begins.
+    created: BTreeMap<JobName, LogIndex>,
+    /// When the history of each job, or an earlier job of the same name, was last deleted.
     pub(crate) deleted_at: BTreeMap<JobName, Wall>,
 }
 
@@ -63,7 +70,9 @@ impl ClearedChildren {
             if whole.hides(role, &name) {
                 children.hidden.insert(name.clone());
             }
-            if whole.job(&name).is_some_and(|it| it.spec.rules().run_on != RunOn::Failure) {
+            let job = whole.job(&name).filter(|it| it.spec.rules().run_on != RunOn::Failure);
+            if let Some(job) = job {
+                children.created.insert(name.clone(), job.created);
                 children.names.insert(name.clone(), name);
             }
         }
@@ -86,28 +95,38 @@ impl ClearedChildren {
         self.before = page.deeds.last().filter(|it| it.at >= self.since).map(|it| it.id);
         for entry in &page.deeds {
             let Some(name) = &entry.job else { continue };
-            if entry.act == Act::Create {
-                let present = self.names.remove(name);
-                self.names.extend(entry.renamed_from().zip(present));
-            } else if entry.act == Act::Forget
-                && let Some(present) = self.names.get(name)
-            {
-                self.deleted_at.entry(present.clone()).or_insert(entry.at);
+            let Some(present) = self.names.get(name).cloned() else { continue };
+            let deletes_job = entry.act == Act::Delete && entry.other_name().is_none();
+            if let Some(former) = entry.renamed_from() {
+                self.names.insert(former, present);
+            } else if deletes_job || entry.act == Act::Forget {
+                self.deleted_at.entry(present).or_insert(entry.at);
             }
         }
     }
 
-    /// Returns the repetition if one of these jobs would follow a time whose first record is from
-    /// `recorded`. The `spared` jobs do not follow.
-    pub(super) fn repetition(&self, recorded: Wall, spared: &[JobName]) -> Option<Repetition> {
-        let (job, _) =
-            self.deleted_at.iter().find(|(job, at)| **at >= recorded && !spared.contains(job))?;
+    /// Returns the repetition if one of these jobs would follow a `time`, and may lack records of
+    /// it. `first` is the parent's oldest record of that time. The `spared` jobs do not follow.
+    pub(super) fn repetition(
+        &self,
+        (time, first): (Wall, Option<&Execution>),
+        spared: &[JobName],
+    ) -> Option<Repetition> {
+        // The parent can have lost its earlier records too, and a time can run before it has come.
+        let is_since = |at: Wall| at > time || first.is_some_and(|it| at >= it.claimed_at);
+        let deleted = self.deleted_at.iter().filter(|(_, at)| is_since(**at));
+        let deleted = deleted.map(|(job, _)| (job, "its history was deleted"));
+        let is_later = |index: LogIndex| first.is_some_and(|it| index > it.group.claim);
+        let newer = self.created.iter().filter(|(_, index)| is_later(**index));
+        let newer =
+            newer.map(|(job, _)| (job, "it was created since, and may replace another job"));
+        let (job, why) = deleted.chain(newer).find(|(job, _)| !spared.contains(job))?;
         let child = if self.hidden.contains(job) {
             "a child job that is hidden from your role".to_owned()
         } else {
             format!("its child job {job}")
         };
-        Some(Repetition::of_run(format!("{child} may have run, because its history was deleted")))
+        Some(Repetition::of_run(format!("{child} may have run, because {why}")))
     }
 
     /// Keeps the hidden jobs from following the planned runs for times before the deletion.

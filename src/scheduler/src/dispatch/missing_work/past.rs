@@ -46,7 +46,7 @@ pub struct Past {
     /// The work of the jobs after it that the client cannot see.
     #[doc(hidden)]
     pub hidden: HiddenChildren,
-    /// The jobs after it whose history was deleted.
+    /// The jobs after it whose history was deleted, or has begun later.
     #[doc(hidden)]
     pub cleared: ClearedChildren,
     /// The jobs after it that may lack records because of the limits of the history.
@@ -298,7 +298,7 @@ impl Past {
         work.complete().map(Some)
     }
 
-    /// Asks for consent if a child would follow that may have lost records since one of `records`.
+    /// Asks for consent if a child would follow whose history may not cover a time with `records`.
     fn check_cleared<'a>(
         &self,
         work: &mut Work,
@@ -306,11 +306,10 @@ impl Past {
         records: impl Iterator<Item = &'a Arc<Execution>>,
         terms: &Terms,
     ) {
-        let first = records.map(|it| it.claimed_at).min();
-        let unclear = first.and_then(|first| {
-            let cleared = self.cleared.repetition(first, work.spared());
-            cleared.or_else(|| self.trimmed_child((time, first), work.spared()))
-        });
+        let first = records.min_by_key(|it| (it.claimed_at, it.id)).map(|it| &**it);
+        let cleared = self.cleared.repetition((time, first), work.spared());
+        let unclear =
+            cleared.or_else(|| self.trimmed_child((time, first?.claimed_at), work.spared()));
         if let Some(unclear) = unclear
             && !work.request().is_without_children
         {

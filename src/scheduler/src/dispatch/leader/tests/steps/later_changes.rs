@@ -98,6 +98,18 @@ fn child_whose_history_was_deleted_follows_only_with_consent() {
 }
 
 #[test]
+fn child_whose_history_was_deleted_needs_consent_also_if_its_parent_has_no_record() {
+    let (mut cluster, at) = (with_finished_child(), time(NIGHT));
+    for name in [job_name("child"), cluster.job().spec.name.clone()] {
+        cluster.apply(Command::ForgetRuns { name });
+    }
+    let mut past = cluster.past((at, at));
+    past.cleared.deleted_at.insert(job_name("child"), at + MINUTE);
+    let plan = past.of_time(at, &Values::new(), &Terms::new(false));
+    assert!(plan.unwrap_err().to_string().contains("job child may have run"));
+}
+
+#[test]
 fn child_whose_records_a_limit_has_deleted_follows_only_with_consent() {
     let (cluster, at) = (with_finished_child(), time(NIGHT));
     let past = Past::new(&cluster.bench.state, &cluster.job(), (at, at));
