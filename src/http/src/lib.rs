@@ -62,7 +62,9 @@ use axum::response::{IntoResponse, Response};
 use cronclave_base::codec::text_encoding;
 use cronclave_base::id::NodeName;
 use cronclave_base::time::Wall;
-use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, View, Write};
+use cronclave_core::node::request::{
+    Consistency, NodeStatus, Reply, Request, RequestError, View, Write,
+};
 use cronclave_formats::job_warnings;
 pub use cronclave_handle::client::Backend;
 use cronclave_handle::counters::Counters;
@@ -366,17 +368,25 @@ impl ApiCall {
         Self { api, params, seen, caller, admitted, team: None, parent: None, ..*self }
     }
 
-    /// Returns the call with `begun` by the clocks of the other servers, if that of this one is
-    /// known to be wrong. For calls that tell past scheduled times from future ones.
+    /// Returns the call with `begun` by [`Self::cluster_time`]. For calls that tell past scheduled
+    /// times from future ones. `begun` then no longer shows how long the call has taken.
     async fn by_cluster_clock(mut self) -> Self {
-        let status = timeout(Duration::from_secs(1), self.api.backend.request(Request::Status));
-        if let Ok(Reply::Status(status)) = status.await
-            && let Some((_, ahead)) = status.observed.clocks.iter().find(|it| it.0 == status.name)
-        {
-            let ahead = ahead.saturating_mul(1_000_000);
-            self.begun = Wall::from_micros(self.begun.as_micros().saturating_sub(ahead));
-        }
+        self.begun = self.cluster_time().await;
         self
+    }
+
+    /// Returns the time to compare with those in the history: see [`Self::time_by`].
+    async fn cluster_time(&self) -> Wall {
+        let status = timeout(Duration::from_secs(1), self.api.backend.request(Request::Status));
+        let Ok(Reply::Status(status)) = status.await else { return self.api.now() };
+        self.time_by(&status)
+    }
+
+    /// Returns the time of this server, or that of the others if `status` says that it is wrong.
+    fn time_by(&self, status: &NodeStatus) -> Wall {
+        let own = status.observed.clocks.iter().find(|it| it.0 == status.name);
+        let ahead = own.map_or(0, |it| it.1.saturating_mul(1_000_000));
+        Wall::from_micros(self.api.now().as_micros().saturating_sub(ahead))
     }
 
     /// Returns the deadline for a call whose body has just arrived.

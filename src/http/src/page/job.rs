@@ -31,7 +31,6 @@ use crate::ApiCall;
 use crate::api::cluster::audit::written;
 use crate::api::cluster::problem_groups::Member;
 use crate::api::jobs::job_in_path::{find, named};
-use crate::api::jobs::schedules::time;
 use crate::error::ApiError;
 
 /// Maximum number of executions in the bar chart.
@@ -220,7 +219,7 @@ pub(super) async fn show(
     let look = Look::at(&asked).await?;
     let (state, now) = (&look.view.state, look.now);
     let job = find(state, &name)?;
-    let (spec, wanted) = (&job.spec, time(&asked, "at")?);
+    let (spec, wanted) = (&job.spec, asked.params.time("at", now, &cronclave_schedule::Zone::UTC)?);
     // The record of a run with steps can be large.
     let is_short = spec.is_workflow() && wanted.is_none();
     let rows = newest(&asked, &name, if is_short { STRIP_LEN as u64 } else { LOOK_MAX }).await;

@@ -286,7 +286,7 @@ impl Look {
         let (who, role) = (asked.caller.name.clone(), Role::clone(&asked.caller.role));
         let has_token = matches!(asked.caller.credential, Some(Credential::Token(_)));
         let (whole_role, team) = (Arc::clone(&asked.admitted.role), asked.team.clone());
-        let (teams, now) = (selectable_teams(asked, &view).await, asked.api.now());
+        let (teams, now) = (selectable_teams(asked, &view).await, asked.time_by(&status));
         Ok(Self {
             view,
             status,

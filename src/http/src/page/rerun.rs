@@ -161,7 +161,7 @@ async fn sections(
     form: &RerunBody,
 ) -> Result<Vec<Section>, ApiError> {
     // The call of the button has the user's whole role, and must arrive at the same plan.
-    let asked = asked.unfiltered();
+    let asked = ApiCall { begun: look.now, ..asked.unfiltered() };
     let view =
         if look.team.is_some() { &asked.view(ApiCall::deadline()).await? } else { &look.view };
     let plan = reruns::plan(&asked, &view.state, form).await?;

@@ -36,6 +36,15 @@ async fn report_ends_now_by_the_clocks_of_the_other_servers() {
 }
 
 #[tokio::test]
+async fn list_of_runs_ends_now_by_the_clocks_of_the_other_servers() {
+    let bench = Bench::start().await;
+    let right = bench.get("/v1/executions?since=1h").await.json();
+    bench.fake.feel(Mood::ClockIsBehind);
+    let corrected = bench.get("/v1/executions?since=1h").await.json();
+    assert!(corrected["since"].as_str() > right["since"].as_str(), "{corrected}");
+}
+
+#[tokio::test]
 async fn report_rejects_what_cannot_be_meant() {
     let bench = Bench::start().await;
     for (query, text) in [

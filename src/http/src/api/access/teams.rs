@@ -246,11 +246,11 @@ pub(crate) async fn one(
 
 async fn views(asked: &ApiCall) -> Result<Vec<TeamView>, ApiError> {
     let state = asked.whole_state(asked.params.consistency()).await?;
+    let now = asked.cluster_time().await.max(state.last_stamp());
     let teams = state.teams().iter().filter(|(name, _)| {
         let key = Key { kind: DefinitionKind::Team, name: (*name).to_owned() };
         state.shows_setting(&asked.caller.role, &key)
     });
-    let now = asked.begun.max(state.last_stamp());
     Ok(teams.map(|(name, team)| TeamView::new(name, team, state.usage(name, now))).collect())
 }
 

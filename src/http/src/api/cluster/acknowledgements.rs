@@ -86,7 +86,7 @@ async fn change(asked: &ApiCall, body: Body, is_saved: bool) -> Result<Response,
     let (status, members) = (status(asked, until).await?, fetch_members(asked, until).await?);
     let found = problems::list(asked, &status, &members, Some(&view.state));
     let mut command = Acknowledge::default();
-    command.jobs = jobs(&body, &view.state, found.jobs, asked.api.now())?;
+    command.jobs = jobs(&body, &view.state, found.jobs, asked.time_by(&status))?;
     // A note for a problem that is over would hide the next one.
     let is_over = match body.jobs.is_empty() {
         true => is_saved && found.cluster.iter().all(|it| it.name != name),

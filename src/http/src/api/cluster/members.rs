@@ -231,7 +231,7 @@ pub(crate) async fn stats(asked: ApiCall) -> Result<Response, ApiError> {
         Some(days) => return Err(invalid("days", &days.to_string(), "a number from 1 to 365")),
     };
     let view = asked.view(ApiCall::deadline()).await?;
-    let today = asked.api.now().as_secs().div_euclid(86_400);
+    let today = asked.cluster_time().await.as_secs().div_euclid(86_400);
     let counted: BTreeMap<_, _> = view.state.tally().days().map(|day| (day.number, *day)).collect();
     let recent = (today + 1 - i64::try_from(days).unwrap_or(0)..=today)
         .map(|number| counted.get(&number).copied().unwrap_or(Day { number, ..Day::default() }));

@@ -246,7 +246,7 @@ pub(crate) async fn show(asked: ApiCall, url: PublicUrl) -> Result<Response, Api
     let view = fetch_stale(&asked, until, &status).await?;
     let state = view.as_ref().map(|view| &view.state);
     let Problems { cluster, jobs, count } = list(&asked, &status, &members, state);
-    let (empty, now) = (State::default(), asked.api.now());
+    let (empty, now) = (State::default(), asked.time_by(&status));
     let state = state.unwrap_or(&empty);
     let with_note = |problem: Problem| ClusterProblemView {
         acknowledgement: state.acknowledgement(None, problem.name, now).map(|it| (&**it).into()),

@@ -37,7 +37,7 @@ const ROWS_MAX: u64 = 100_000;
 const NEXT_COUNT: usize = 10;
 
 /// Parses a time parameter. Without an offset it is in UTC.
-pub(crate) fn time(asked: &ApiCall, key: &str) -> Result<Option<Wall>, ApiError> {
+fn time(asked: &ApiCall, key: &str) -> Result<Option<Wall>, ApiError> {
     asked.params.time(key, asked.begun, &Zone::UTC)
 }
 

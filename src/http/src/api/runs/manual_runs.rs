@@ -62,6 +62,9 @@ pub(crate) async fn run(
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let given = Given::read(&asked, &headers, body).await?;
+    // The trace of the call goes by the clock of this server.
+    let begun = asked.begun;
+    let asked = if given.has_time() { asked.by_cluster_clock().await } else { asked };
     let patience = asked.params.duration("wait", WAIT_MAX)?;
     // Acquired before the run is claimed, so that a rejected call runs nothing.
     let _open = patience.map(|_| asked.api.runs.begin(false)).transpose()?;
@@ -72,7 +75,7 @@ pub(crate) async fn run(
         (JobView::within(find(&view.state, &name)?, &view.state), ApiCall::deadline());
     let is_known = rows.is_some_and(|rows| rows.fate == Fate::Known);
     if let Some(Rows { first, .. }) = rows.filter(|_| !is_known) {
-        let (begun, parent) = (asked.begun, asked.parent.clone());
+        let parent = asked.parent.clone();
         let called =
             RunCall { job: name.clone(), run: first, parent, begun, ended: asked.api.now() };
         asked.api.config.feed.publish_call(called);

@@ -117,7 +117,8 @@ impl EntryView {
 /// `GET /v1/executions`: counts and lists the executions that match the filters.
 pub(crate) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
     let limit = asked.params.number("limit")?.unwrap_or(LISTED_DEFAULT).min(NEWEST_MAX);
-    let (until, now, is_by_job) = (ApiCall::deadline(), asked.begun, asked.params.flag("by_job"));
+    let (until, is_by_job) = (ApiCall::deadline(), asked.params.flag("by_job"));
+    let now = asked.cluster_time().await;
     let (view, members) = (asked.view(until).await?, fetch_members(&asked, until).await?);
     let state = &view.state;
     let filter = RunFilter::read(&asked.params, now, &state.default_zone())?;

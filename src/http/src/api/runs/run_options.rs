@@ -86,6 +86,11 @@ impl Given {
         Ok(Self { options, unread })
     }
 
+    /// Returns whether the run is for a chosen day or time.
+    pub(crate) fn has_time(&self) -> bool {
+        !self.options.time.is_empty()
+    }
+
     /// Returns the options for a run of `job`, with those of the run that `?again` names. The
     /// second value is a warning.
     pub(crate) async fn options(

@@ -43,7 +43,8 @@ pub(super) async fn read(
 ) -> Result<(Option<Wall>, Past), ApiError> {
     let (at, changes) = match undo {
         Undo::At(text) => {
-            time(text, asked.begun, state).map(|at| (Some(at), Changes::After(at)))?
+            let now = asked.cluster_time().await;
+            time(text, now, state).map(|at| (Some(at), Changes::After(at)))?
         }
         Undo::Change(id) if id != "last" => {
             let index = id.trim().split('-').next().and_then(|index| index.parse().ok());
