@@ -16,6 +16,8 @@ use cronclave_core::time::Wall;
 pub(crate) struct Served {
     /// The first and the last time of each range.
     ranges: BTreeMap<Wall, Wall>,
+    /// The ranges of earlier schedules, while the job has an interval.
+    aside: BTreeMap<Wall, Wall>,
     periods: served_times::Served,
     has_other_times: bool,
 }
@@ -46,6 +48,21 @@ impl Served {
         }
     }
 
+    /// The job has got an interval, or its interval has moved. None of its times has run.
+    pub(crate) fn begin_interval(&mut self, keeps_ranges: bool) {
+        let mut aside = std::mem::take(&mut self.aside);
+        if keeps_ranges {
+            aside.append(&mut self.ranges);
+        }
+        *self = Self { aside, ..Self::default() };
+    }
+
+    /// The job has no interval any more, so the times of its earlier schedules count again.
+    pub(crate) fn end_interval(&mut self, state: &State, job: &JobName) {
+        self.ranges.append(&mut self.aside);
+        self.copy_periods(state, job);
+    }
+
     pub(crate) fn has(&self, due: Wall) -> bool {
         self.ranges.range(..=due).next_back().is_some_and(|(_, last)| due <= *last)
             || (self.has_other_times && self.periods.until(due).is_some())
@@ -60,6 +77,6 @@ impl Served {
     pub(crate) fn after(&self, from: Wall) -> Self {
         let ranges = self.ranges.iter().filter(|(_, last)| **last > from);
         let ranges = ranges.map(|(first, last)| (*first, *last)).collect();
-        Self { ranges, periods: self.periods.clone(), ..*self }
+        Self { ranges, aside: BTreeMap::new(), periods: self.periods.clone(), ..*self }
     }
 }

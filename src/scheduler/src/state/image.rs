@@ -19,7 +19,6 @@ use crate::model::options::Misfire;
 use crate::model::recent::Acknowledgement;
 use crate::model::run_status::Group;
 use crate::model::secrets::Secret;
-use crate::model::served_times::Served;
 use crate::schedule::Zones;
 use crate::state::alerts::Alerts;
 use crate::state::alerts::notification_queue::NotificationQueue;
@@ -38,6 +37,7 @@ use crate::state::flows::amended_times::AmendedTimes;
 use crate::state::flows::joins::Join;
 use crate::state::incidents::{Incidents, SetBack};
 use crate::state::level::Level;
+use crate::state::past_times::{self, PastTimes};
 use crate::state::security::Security;
 use crate::state::security::registry::Registry;
 use crate::state::writes::Writes;
@@ -136,7 +136,7 @@ struct Level12Fields {
     sources: Vec<(JobName, Arc<str>)>,
     amended_times: Arc<AmendedTimes>,
     results: Vec<(JobName, TimedResults)>,
-    deleted: Vec<(JobName, (Wall, Served))>,
+    past_times: Vec<(JobName, past_times::Record)>,
     set_back: Option<Arc<SetBack>>,
 }
 
@@ -145,7 +145,7 @@ impl Level12Fields {
         self.sources.is_empty()
             && self.amended_times.is_empty()
             && self.results.is_empty()
-            && self.deleted.is_empty()
+            && self.past_times.is_empty()
             && self.set_back.is_none()
     }
 }
@@ -199,7 +199,7 @@ impl Image {
                 sources: entries(writes.sources()),
                 amended_times: Arc::clone(flows.amended_times()),
                 results: entries(flows.results()),
-                deleted: entries(&state.incidents.deleted),
+                past_times: entries(&state.incidents.past_times.0),
                 set_back: state.incidents.set_back.clone(),
             },
         }
@@ -215,7 +215,7 @@ impl Image {
         let (zones, counts) = ((self.timezone, self.zones), (self.tally.into(), self.totals));
         let limits = self.limits.for_teams(&self.access.teams);
         let requests = (self.dedup, self.staged, self.request_ids);
-        let Level12Fields { sources, amended_times, results, deleted, set_back } = self.level_12;
+        let Level12Fields { sources, amended_times, results, past_times, set_back } = self.level_12;
         let mut state = State {
             applied: self.applied,
             last_stamp: self.last_stamp,
@@ -233,7 +233,11 @@ impl Image {
                 counts,
             ),
             writes: Writes::restore(requests, self.deliveries, self.owners, sources),
-            incidents: Incidents { deleted: deleted.into(), set_back, ..self.incidents },
+            incidents: Incidents {
+                past_times: PastTimes(past_times.into()),
+                set_back,
+                ..self.incidents
+            },
             ..State::default()
         };
         let children = self.jobs.iter().filter(|job| state.insert_job(job));

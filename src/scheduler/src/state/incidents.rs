@@ -5,16 +5,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{JobName, LogIndex};
-use crate::model::job::Job;
 use crate::model::nodes::LostServers;
 use crate::model::pause_scope::Scope;
-use crate::model::served_times::Served;
 use crate::state::capacity::pauses::Pause;
 use crate::state::old_leases::OldLeases;
+use crate::state::past_times::PastTimes;
 use crate::time::Wall;
 
 /// The reason of all work that a cluster may have done in a [`Gap`].
@@ -22,9 +20,6 @@ pub(crate) const MAY_HAVE_RUN: &str = "it may have run: the cluster has continue
 
 /// A clock that jumps by more than this may show a wrong date.
 pub(crate) const JUMP_MIN: Duration = Duration::from_secs(86_400);
-
-/// The number of deleted jobs of which the times that have run are remembered, at least.
-const DELETED_KEPT: usize = 4_096;
 
 /// See the [module](self). All of it is empty below level 11.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -46,27 +41,12 @@ pub(super) struct Incidents {
     /// When the newest whole backup was saved; `None` below level 12.
     #[serde(default, rename = "backup@2")]
     pub(super) backup: Option<Wall>,
-    /// The cursors and served times of deleted jobs, for jobs that come back with their names. A
-    /// snapshot has them among the fields of level 12.
+    /// A snapshot has these among the fields of level 12.
     #[serde(skip)]
-    pub(super) deleted: OrdMap<JobName, (Wall, Served)>,
+    pub(super) past_times: PastTimes,
     /// A snapshot has this among the fields of level 12, too.
     #[serde(skip)]
     pub(super) set_back: Option<Arc<SetBack>>,
-}
-
-impl Incidents {
-    /// Remembers the times that a deleted job has run, and forgets the oldest of too many jobs.
-    pub(super) fn remember_deleted(&mut self, job: &Job) {
-        if job.served != Served::nothing(job.cursor) {
-            self.deleted.insert(job.spec.name.clone(), (job.cursor, job.served.clone()));
-        }
-        if self.deleted.len() >= 2 * DELETED_KEPT {
-            let mut all = Vec::from_iter(std::mem::take(&mut self.deleted));
-            all.sort_by_key(|(_, (cursor, _))| *cursor);
-            self.deleted = all.into_iter().rev().take(DELETED_KEPT).collect();
-        }
-    }
 }
 
 /// The last jump of the cluster's clock by more than [`JUMP_MIN`].

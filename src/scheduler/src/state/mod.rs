@@ -24,6 +24,7 @@
 //! | [`admission`], `reasons`, `node_turns` | whether a run may start, and why it waits |
 //! | [`cluster_state`], `queries` | the state, and all other questions that it answers |
 //! | `incidents`, `old_leases` | recoveries and their leases, lost servers, jumps of the clock |
+//! | `past_times` | the times that have run under the name of a deleted or changed job |
 //! | `image`, [`saved_rules`] | the state in a snapshot; settings in a backup |
 //! | `check`, `invariants` | the invariants between the parts; the error of all checks |
 //! | `collections` | what the parts have in common |
@@ -55,6 +56,7 @@ pub mod moved_runs;
 mod node_turns;
 mod old_leases;
 pub mod parts;
+mod past_times;
 mod queries;
 mod reasons;
 pub mod run_command;

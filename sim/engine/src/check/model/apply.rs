@@ -19,7 +19,7 @@ use super::run_counts::{Group, RunCounts};
 use super::state::Model;
 use super::steps::{EntryContext, Step, WriteKind, WriteResult};
 use crate::check::served::Served;
-use crate::check::terms::{has_interval, owner, owns, team_of};
+use crate::check::terms::{owner, owns, team_of};
 
 impl Model {
     /// Applies the command at `index`, and appends its effects to `steps`.
@@ -225,7 +225,7 @@ impl Model {
         let mut job = old.cloned().unwrap_or(fresh);
         if !job.spec.has_schedule_of(spec) {
             job.anchor = timing.anchor;
-            job.served.change_times(self.level >= Level::KEPT_TIMES && !has_interval(spec));
+            self.carry_over_times(&mut job, spec);
         }
         if !keeps {
             self.stop(context, &spec.name);

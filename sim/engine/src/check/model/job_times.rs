@@ -61,7 +61,7 @@ impl Model {
         for job in self.jobs.values_mut().filter(|job| job.cursor > to) {
             if has_interval(&job.spec) {
                 (job.anchor, job.cursor) = (moved(job.anchor), moved(job.cursor));
-                job.served = Served::default();
+                job.served.begin_interval(false);
                 for late in &mut job.late {
                     (late.first, late.last) = (moved(late.first), moved(late.last));
                 }
@@ -72,6 +72,17 @@ impl Model {
                 let until = job.cursor;
                 begin_at_cursor(context, job, None, Some(until));
             }
+        }
+    }
+
+    /// Follows a change of the schedule of `job` to that of `spec` in the times that have run.
+    pub(super) fn carry_over_times(&self, job: &mut Job, spec: &JobSpec) {
+        let is_kept = self.level >= Level::KEPT_TIMES;
+        if has_interval(spec) {
+            job.served.begin_interval(is_kept && !has_interval(&job.spec));
+        } else {
+            job.served.end_interval(&self.actual.after, &spec.name);
+            job.served.change_times(is_kept);
         }
     }
 

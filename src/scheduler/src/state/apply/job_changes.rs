@@ -52,11 +52,8 @@ impl State {
             }
             let mut job = Job::new(Arc::clone(spec), turn.index, turn.stamp);
             job.anchor = timing.anchor;
-            if let Some((cursor, mut served)) = self.incidents.deleted.remove(&spec.name)
-                && !is_interval(spec, self.level)
-            {
-                served.pass_over(cursor, cursor, turn.stamp);
-                job.served = served;
+            if !is_interval(spec, self.level) {
+                self.incidents.past_times.return_periods(&mut job);
             }
             retime(&mut job, turn, timing);
             let job = Arc::new(job);
@@ -88,10 +85,7 @@ impl State {
         }
         if !same_schedule {
             job.anchor = timing.anchor;
-            // An interval counts from now, so none of its times has run.
-            if self.level < Level::KEPT_TIMES || is_interval(spec, self.level) {
-                job.served = Served::nothing(job.cursor);
-            }
+            self.carry_over_times(old, &mut job);
         }
         if !keeps_next {
             miss_overdue(turn, old);
@@ -100,6 +94,21 @@ impl State {
         let job = Arc::new(job);
         self.store_job(turn, Arc::clone(&job));
         job
+    }
+
+    /// Keeps the times that have run as `old` from running again, when `job` has a new schedule.
+    fn carry_over_times(&mut self, old: &Job, job: &mut Job) {
+        if self.level < Level::KEPT_TIMES {
+            job.served = Served::nothing(job.cursor);
+        } else if is_interval(&job.spec, self.level) {
+            if !is_interval(&old.spec, self.level) {
+                self.incidents.past_times.keep_periods(old);
+            }
+            // An interval counts from now, so none of its times has run.
+            job.served = Served::nothing(job.cursor);
+        } else {
+            self.incidents.past_times.return_periods(job);
+        }
     }
 
     pub(super) fn delete_job(
@@ -134,7 +143,8 @@ impl State {
         turn.replace_source(name, self.source(name).cloned());
         let job = self.remove_job(turn, name)?;
         if self.level >= Level::KEPT_TIMES && !job.spec.ephemeral {
-            self.incidents.remember_deleted(self.catalog.retimed(&job).as_ref().unwrap_or(&job));
+            let retimed = self.catalog.retimed(&job);
+            self.incidents.past_times.keep_periods(retimed.as_ref().unwrap_or(&job));
         }
         self.release_alerts(turn.stamp, name, None);
         let waits = |execution: &&Arc<Execution>| execution.outcome == Outcome::Waiting;

@@ -133,11 +133,12 @@ impl State {
         }
     }
 
-    /// Renames a job in the steps of the active runs that run it or wait for it, and in what an
-    /// old cluster has left.
+    /// Renames a job in the steps of the active runs that run it or wait for it, in its past times,
+    /// and in what an old cluster has left.
     fn relink_runs(&mut self, Rename { from, to }: Rename<'_>) {
         self.rename_in_old_leases(from, to);
         self.rename_in_gaps(from, to);
+        self.incidents.past_times.rename(from, to);
         let runs = self.open().filter_map(|it| {
             let steps = it.course.workflow.as_ref()?.definition.relinked(from, to)?;
             self.is_visible_to(from, &it.job).then_some((it.id, steps))

@@ -198,6 +198,28 @@ fn time_that_has_run_does_not_run_again_after_a_change_of_its_job() {
     }
 }
 
+#[test]
+fn time_that_has_run_does_not_run_again_after_its_job_was_an_interval() {
+    // The clock is set back before or after the job has its schedule again.
+    for (is_early, is_deleted) in [(false, false), (true, false), (true, true)] {
+        let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
+        bench.at(22).put(spec("a"));
+        if is_early {
+            bench.set_clock(5);
+            bench.answer_next(15);
+            assert!(bench.take(15, run()), "the interval is not held up");
+        }
+        if is_deleted {
+            bench.run(Command::DeleteJob { name: name("a") });
+        }
+        bench.put(cron("a"));
+        if !is_early {
+            bench.set_clock(15);
+        }
+        assert!(bench.job("a").served.until(secs(20)).is_some(), "{is_early} {is_deleted}");
+    }
+}
+
 const YEAR: i64 = 365 * 86_400;
 
 #[test]

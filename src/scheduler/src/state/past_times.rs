@@ -1,0 +1,72 @@
+//! The times that have run under the name of a job, while the job cannot hold them: [`PastTimes`].
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use crate::id::JobName;
+use crate::model::job::Job;
+use crate::model::served_times::Served;
+use crate::time::{TICK, Wall};
+
+/// The number of names that are remembered, at least.
+const NAMES_KEPT: usize = 4_096;
+
+/// The times that have run, of jobs that were deleted or have become intervals. An interval moves
+/// with the clock, so they must not hold it up.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct PastTimes(pub(super) OrdMap<JobName, Record>);
+
+/// The times that have run under one name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Record {
+    /// The last cursor of the job. The records with the oldest ones are forgotten first.
+    cursor: Wall,
+    /// The periods in which the job has run. Only the closed spans count.
+    served: Served,
+}
+
+impl PastTimes {
+    /// Remembers the periods in which a job has run.
+    pub(super) fn keep_periods(&mut self, job: &Job) {
+        if job.served != Served::nothing(job.cursor) {
+            let mut served = job.served.clone();
+            served.pass_over(job.cursor, job.cursor, job.cursor);
+            self.edit(job, |record| add_spans(&mut record.served, &served));
+        }
+    }
+
+    /// Gives a job the periods that are remembered for its name.
+    pub(super) fn return_periods(&mut self, job: &mut Job) {
+        let Some(record) = self.0.remove(&job.spec.name) else { return };
+        add_spans(&mut job.served, &record.served);
+    }
+
+    pub(super) fn rename(&mut self, from: &JobName, to: &JobName) {
+        if let Some(record) = self.0.remove(from) {
+            self.0.insert(to.clone(), record);
+        }
+    }
+
+    /// Changes the record of a job, and forgets the oldest of too many records.
+    fn edit(&mut self, job: &Job, change: impl FnOnce(&mut Record)) {
+        let record = self.0.entry(job.spec.name.clone()).or_default();
+        record.cursor = job.cursor;
+        change(record);
+        if self.0.len() >= 2 * NAMES_KEPT {
+            let mut all = Vec::from_iter(std::mem::take(&mut self.0));
+            all.sort_by_key(|(_, record)| record.cursor);
+            self.0 = all.into_iter().rev().take(NAMES_KEPT).collect();
+        }
+    }
+}
+
+/// Adds the closed spans of `other` to `served`.
+fn add_spans(served: &mut Served, other: &Served) {
+    let mut after = Wall::from_micros(i64::MIN);
+    while let Some(from) = other.next_span(after)
+        && let Some(to) = other.until(from + TICK)
+    {
+        served.add(from, to);
+        after = to;
+    }
+}
