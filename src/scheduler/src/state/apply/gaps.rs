@@ -64,12 +64,11 @@ impl State {
             let cursor = edit.progress.as_ref()?.cursor?;
             let job = self.job(&edit.after.job()?.name)?;
             let is_new = job.created == turn.index && cursor < job.cursor;
-            // A backup does not say which times have run, so those of its last day count as run.
-            let mut since = cursor;
-            if self.level >= Level::KEPT_TIMES {
-                since = job.anchor.max(cursor - JUMP_MIN).min(cursor);
-            }
-            is_new.then(|| Job { cursor, served: Served::nothing(since), ..Job::clone(job) })
+            is_new.then(|| Job {
+                cursor,
+                served: self.served_in_backup(job, cursor),
+                ..Job::clone(job)
+            })
         });
         let restored: Vec<Job> = restored.collect();
         let Some(from) = restored.iter().map(|job| job.cursor).min() else { return };
@@ -84,6 +83,19 @@ impl State {
             job.ask_next();
             self.store_job(turn, Arc::new(job));
         }
+    }
+
+    /// Returns the times that count as run for a new job whose backup ends at `end`.
+    fn served_in_backup(&self, job: &Job, end: Wall) -> Served {
+        if self.level < Level::KEPT_TIMES {
+            return Served::nothing(end);
+        }
+        // It has the periods of a deleted job with its name. The gap decides those after `end`.
+        let mut served = job.served.clone();
+        served.remove(end, job.cursor);
+        // A backup does not say which times have run, so those of its last day count as run.
+        served.pass_over(job.cursor, job.cursor, end - JUMP_MIN);
+        served
     }
 
     /// Renames a job in the periods that the gaps have for single jobs.

@@ -2,12 +2,14 @@
 
 use super::*;
 use crate::model::calendars::Calendar;
+use crate::model::definitions::{Definition, Edit};
 use crate::model::options::Rules;
 use crate::model::pause_scope::{PauseEnd, Scope};
 use crate::model::served_times::Served;
 use crate::planning::explain::explain;
 use crate::state::command::ClusterRule;
 use crate::state::level::Level;
+use crate::state::parts::Part;
 
 fn cron(job: &str) -> JobSpec {
     JobSpec { schedule: "*/10 * * * * *".to_owned(), ..spec(job) }
@@ -218,6 +220,19 @@ fn time_that_has_run_does_not_run_again_after_its_job_was_an_interval() {
         }
         assert!(bench.job("a").served.until(secs(20)).is_some(), "{is_early} {is_deleted}");
     }
+}
+
+#[test]
+fn last_day_of_a_backup_has_run_in_spite_of_a_later_schedule() {
+    let mut bench = Bench::default();
+    bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+    let mut edit = Edit::new(Definition::Job(name("a"), None).into(), Arc::new(cron("a")).into());
+    edit.progress.get_or_insert_default().cursor = Some(secs(30));
+    let timing = Timing { anchor: secs(25), next: Some(secs(40)) };
+    bench.at(35).run(Command::Transaction(Part::new(0, 1, vec![(edit, timing)])));
+    bench.set_clock(15);
+    bench.answer_next(20);
+    assert!(!bench.take(20, run()));
 }
 
 const YEAR: i64 = 365 * 86_400;
