@@ -11,8 +11,11 @@ use crate::time::{TICK, Wall};
 /// The number of names that are remembered, at least.
 const NAMES_KEPT: usize = 4_096;
 
-/// The times that have run, of jobs that were deleted or have become intervals. An interval moves
-/// with the clock, so they must not hold it up.
+/// The most times of `@at` and `@after` that are remembered for one name.
+const SINGLE_TIMES_MAX: usize = 16;
+
+/// The times that have run, of jobs that were deleted or have got another schedule. A job holds its
+/// periods itself unless it is an interval, which they must not hold up.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct PastTimes(pub(super) OrdMap<JobName, Record>);
 
@@ -23,6 +26,9 @@ pub(super) struct Record {
     cursor: Wall,
     /// The periods in which the job has run. Only the closed spans count.
     served: Served,
+    /// The times of `@at` and `@after` for which it has run, the last added at the end. A job that
+    /// is saved in the window of an `@after` runs later than that time, so periods do not show it.
+    single_times: Vec<Wall>,
 }
 
 impl PastTimes {
@@ -39,6 +45,25 @@ impl PastTimes {
     pub(super) fn return_periods(&mut self, job: &mut Job) {
         let Some(record) = self.0.remove(&job.spec.name) else { return };
         add_spans(&mut job.served, &record.served);
+        if !record.single_times.is_empty() {
+            self.0.insert(job.spec.name.clone(), Record { served: Served::default(), ..record });
+        }
+    }
+
+    /// Remembers that a job has run for these times of `@at` and `@after`.
+    pub(super) fn keep_single_times(&mut self, job: &Job, times: &[Wall]) {
+        if !times.is_empty() {
+            self.edit(job, |Record { single_times: all, .. }| {
+                all.retain(|at| !times.contains(at));
+                all.extend(times);
+                all.drain(..all.len().saturating_sub(SINGLE_TIMES_MAX));
+            });
+        }
+    }
+
+    /// Returns the times of `@at` and `@after` that are remembered for a name.
+    pub(super) fn single_times(&self, name: &JobName) -> &[Wall] {
+        self.0.get(name).map_or(&[], |record| &record.single_times)
     }
 
     pub(super) fn rename(&mut self, from: &JobName, to: &JobName) {

@@ -268,10 +268,12 @@ pub fn with_timings_after<'a>(
     let timed = edits.iter().map(|edit| {
         let mut timing = Timing { anchor: stamp, next: None };
         if let Some(spec) = edit.after.job() {
-            let stored = state.job(old_names.get(&spec.name).copied().unwrap_or(&spec.name));
+            let name = old_names.get(&spec.name).copied().unwrap_or(&spec.name);
+            let stored = state.job(name);
             let kept = stored.filter(|job| state.keeps_anchor(job, spec)).map(|job| job.anchor);
             let restored = edit.progress.as_ref().and_then(|progress| progress.anchor);
-            timing.anchor = kept.or(restored.filter(|anchor| *anchor < stamp)).unwrap_or(stamp);
+            let known = kept.or(restored.filter(|anchor| *anchor < stamp));
+            timing.anchor = known.unwrap_or_else(|| state.new_anchor(name, spec, stamp));
             timing.next = first_after(&calendars, spec, stamp, timing.anchor)
                 .map_err(|error| TimingError::Schedule(spec.name.clone(), error))?;
         } else if let Definition::Timezone(zone) = &edit.after.definition {

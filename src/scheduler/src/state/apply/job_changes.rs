@@ -100,7 +100,10 @@ impl State {
     fn carry_over_times(&mut self, old: &Job, job: &mut Job) {
         if self.level < Level::KEPT_TIMES {
             job.served = Served::nothing(job.cursor);
-        } else if is_interval(&job.spec, self.level) {
+            return;
+        }
+        self.keep_single_times(old);
+        if is_interval(&job.spec, self.level) {
             if !is_interval(&old.spec, self.level) {
                 self.incidents.past_times.keep_periods(old);
             }
@@ -142,10 +145,6 @@ impl State {
         }
         turn.replace_source(name, self.source(name).cloned());
         let job = self.remove_job(turn, name)?;
-        if self.level >= Level::KEPT_TIMES && !job.spec.ephemeral {
-            let retimed = self.catalog.retimed(&job);
-            self.incidents.past_times.keep_periods(retimed.as_ref().unwrap_or(&job));
-        }
         self.release_alerts(turn.stamp, name, None);
         let waits = |execution: &&Arc<Execution>| execution.outcome == Outcome::Waiting;
         let waiting: Vec<Arc<Execution>> = self.open_of(&job).filter(waits).cloned().collect();
@@ -153,8 +152,19 @@ impl State {
             self.remove_open(turn, execution.id);
             self.leave_group(&execution);
         }
+        if self.level >= Level::KEPT_TIMES && !job.spec.ephemeral {
+            let retimed = self.catalog.retimed(&job);
+            let last = retimed.as_ref().unwrap_or(&job);
+            self.incidents.past_times.keep_periods(last);
+            self.keep_single_times(last);
+        }
         self.forget_ended(turn, name);
         Some(job)
+    }
+
+    fn keep_single_times(&mut self, job: &Job) {
+        let times = self.done_single_times(job);
+        self.incidents.past_times.keep_single_times(job, &times);
     }
 
     pub(super) fn toggle_job(

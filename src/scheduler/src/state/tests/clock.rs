@@ -1,6 +1,7 @@
 //! Tests of changes of the cluster's clock and default time zone.
 
 use super::*;
+use crate::dispatch::timing::first_after;
 use crate::model::calendars::Calendar;
 use crate::model::definitions::{Definition, Edit};
 use crate::model::options::Rules;
@@ -233,6 +234,31 @@ fn last_day_of_a_backup_has_run_in_spite_of_a_later_schedule() {
     bench.set_clock(15);
     bench.answer_next(20);
     assert!(!bench.take(20, run()));
+}
+
+#[test]
+fn job_that_gets_its_after_back_does_not_run_for_it_again() {
+    let after = |second| JobSpec {
+        schedule: format!("@after 1970-01-01T00:00:{second}Z <PT2H"),
+        ..spec("a")
+    };
+    let changes: [fn(&mut Bench); 2] =
+        [|it| drop(it.run(Command::DeleteJob { name: name("a") })), |it| drop(it.put(cron("a")))];
+    for (change, has_run) in changes.into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+        bench.put(after(10));
+        assert!(bench.take(10, if has_run { run() } else { miss() }));
+        for now in [20, 30] {
+            change(bench.at(now));
+            let is_due = |spec: JobSpec| {
+                let anchor = bench.state.anchor_for(&spec, bench.now);
+                first_after(&bench.state, &spec, bench.now, anchor).unwrap().is_some()
+            };
+            assert_eq!([is_due(after(10)), is_due(after(11))], [!has_run, true]);
+            bench.put(after(10));
+        }
+    }
 }
 
 const YEAR: i64 = 365 * 86_400;
