@@ -35,7 +35,7 @@ use crate::state::collections::entries;
 use crate::state::flows::TimedResults;
 use crate::state::flows::amended_times::AmendedTimes;
 use crate::state::flows::joins::Join;
-use crate::state::incidents::{Incidents, SetBack};
+use crate::state::incidents::{Incidents, Jump, JumpStart, SetBack};
 use crate::state::level::Level;
 use crate::state::past_times::{self, PastTimes};
 use crate::state::security::Security;
@@ -138,6 +138,7 @@ struct Level12Fields {
     results: Vec<(JobName, TimedResults)>,
     past_times: Vec<(JobName, past_times::Record)>,
     set_back: Option<Arc<SetBack>>,
+    jump_start: Option<Arc<JumpStart>>,
 }
 
 impl Level12Fields {
@@ -147,6 +148,7 @@ impl Level12Fields {
             && self.results.is_empty()
             && self.past_times.is_empty()
             && self.set_back.is_none()
+            && self.jump_start.is_none()
     }
 }
 
@@ -201,6 +203,7 @@ impl Image {
                 results: entries(flows.results()),
                 past_times: entries(&state.incidents.past_times.0),
                 set_back: state.incidents.set_back.clone(),
+                jump_start: state.incidents.jump.as_ref().and_then(|it| it.start.clone()),
             },
         }
     }
@@ -215,7 +218,11 @@ impl Image {
         let (zones, counts) = ((self.timezone, self.zones), (self.tally.into(), self.totals));
         let limits = self.limits.for_teams(&self.access.teams);
         let requests = (self.dedup, self.staged, self.request_ids);
-        let Level12Fields { sources, amended_times, results, past_times, set_back } = self.level_12;
+        let Level12Fields { sources, amended_times, results, past_times, set_back, jump_start } =
+            self.level_12;
+        let past_times = PastTimes(past_times.into());
+        let mut incidents = Incidents { past_times, set_back, ..self.incidents };
+        incidents.jump = incidents.jump.map(|jump| Jump { start: jump_start, ..jump });
         let mut state = State {
             applied: self.applied,
             last_stamp: self.last_stamp,
@@ -233,11 +240,7 @@ impl Image {
                 counts,
             ),
             writes: Writes::restore(requests, self.deliveries, self.owners, sources),
-            incidents: Incidents {
-                past_times: PastTimes(past_times.into()),
-                set_back,
-                ..self.incidents
-            },
+            incidents,
             ..State::default()
         };
         let children = self.jobs.iter().filter(|job| state.insert_job(job));

@@ -56,6 +56,18 @@ pub(super) struct Jump {
     pub(super) to: Wall,
     /// The pauses that it has ended.
     pub(super) pauses: Vec<Pause>,
+    /// `None` below level 12. A snapshot has this among the fields of that level.
+    #[serde(skip)]
+    pub(super) start: Option<Arc<JumpStart>>,
+}
+
+/// The state of the jobs right before a [`Jump`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct JumpStart {
+    /// The entry of the jump.
+    pub(super) index: LogIndex,
+    /// The last decided time of the jobs that cannot simply go on at the start of the jump.
+    pub(super) decided: BTreeMap<JobName, Wall>,
 }
 
 /// The last step back of the cluster's clock by more than [`JUMP_MIN`] that has corrected no jump.

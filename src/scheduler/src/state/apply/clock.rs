@@ -44,7 +44,7 @@ impl State {
             self.put_back_notes(from, to);
         }
         let left_at = self.undo_set_back(turn, from, to);
-        self.note_jump(left_at.unwrap_or(from), to);
+        self.note_jump(turn, left_at.unwrap_or(from), to);
         self.undo_jump(turn, from, to);
         // A recovery by a clock that was ahead must not keep jobs from running until then.
         self.incidents.gaps.iter_mut().for_each(|gap| gap.until = gap.until.min(to));

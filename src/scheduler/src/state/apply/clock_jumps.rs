@@ -17,7 +17,7 @@ use crate::model::pause_scope::Scope;
 use crate::state::State;
 use crate::state::capacity::pauses::Pause;
 use crate::state::catalog::job_times::{is_interval, moved, put_back, put_forward};
-use crate::state::incidents::{JUMP_MIN, Jump, SetBack};
+use crate::state::incidents::{JUMP_MIN, Jump, JumpStart, SetBack};
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
@@ -55,7 +55,7 @@ impl State {
     pub(super) fn note_start(&mut self, turn: &mut Turn, now: Wall) {
         let before = self.last_stamp;
         let left_at = self.undo_set_back(turn, before, now);
-        self.note_jump(left_at.unwrap_or(before), now);
+        self.note_jump(turn, left_at.unwrap_or(before), now);
         let has_jumped = self.incidents.jump.as_ref().is_some_and(|it| it.to == now);
         if before < now && (has_jumped || left_at.is_some()) {
             self.capacity.prolong_drains(before, now);
@@ -63,12 +63,22 @@ impl State {
     }
 
     /// Notes that the clock has gone from `from` to `to` without a sign that this time has passed.
-    pub(super) fn note_jump(&mut self, from: Wall, to: Wall) {
-        if self.level >= Level::INCIDENTS && to.saturating_since(from) > JUMP_MIN {
-            let earlier = self.incidents.jump.take().filter(|it| from < it.to + JUMP_MIN);
-            let (from, pauses) = earlier.map_or((from, Vec::new()), |it| (it.from, it.pauses));
-            self.incidents.jump = Some(Jump { from, to, pauses });
+    pub(super) fn note_jump(&mut self, turn: &Turn, from: Wall, to: Wall) {
+        if self.level < Level::INCIDENTS || to.saturating_since(from) <= JUMP_MIN {
+            return;
         }
+        let earlier = self.incidents.jump.take().filter(|it| from < it.to + JUMP_MIN);
+        let jump = earlier.unwrap_or_else(|| {
+            let start = (self.level >= Level::KEPT_TIMES).then(|| self.jump_start(turn, from));
+            Jump { from, to, pauses: Vec::new(), start }
+        });
+        self.incidents.jump = Some(Jump { to, ..jump });
+    }
+
+    fn jump_start(&mut self, turn: &Turn, from: Wall) -> Arc<JumpStart> {
+        self.catalog.finish_pass(self.capacity.pauses());
+        let own = |job: &Arc<Job>| last_decided(job, from).map(|at| (job.spec.name.clone(), at));
+        Arc::new(JumpStart { index: turn.index, decided: self.jobs().filter_map(own).collect() })
     }
 
     /// Notes that the clock is about to be set from `from` to `to`, if that may be a wrong date.
@@ -88,8 +98,7 @@ impl State {
         // Undoing a jump forgets what has run since, so then nothing before `from` is due again.
         let keeps_served = self.incidents.jump.is_none();
         let jobs = self.jobs().filter_map(|job| {
-            let overdue = job.next.filter(|next| *next <= from).map(|_| job.cursor);
-            let decided = job.late.first().map(|first| first - TICK).or(overdue);
+            let decided = last_decided(job, from);
             // The times of `@after` and `@every` count from the anchor.
             let is_special = decided.is_some() || job.spec.schedule.contains('@');
             let decided = decided.filter(|_| keeps_served).unwrap_or(from);
@@ -170,7 +179,8 @@ impl State {
             let mut job = without_future(&old, real, from);
             let mut decided = real;
             // The times that have really passed under the wrong date are late, not missed.
-            let begin = jump.from.max(job.anchor);
+            let own = jump.start.as_ref().and_then(|it| it.decided.get(&job.spec.name));
+            let begin = own.map_or(jump.from, |own| real.min(*own)).max(job.anchor);
             if self.level >= Level::KEPT_TIMES
                 && begin < job.cursor
                 && !is_interval(&job.spec, self.level)
@@ -190,6 +200,16 @@ impl State {
             }
         }
     }
+}
+
+/// Returns the time after which a job has still to run, unless that is `now`. A disabled job has no
+/// such times, wherever the clock goes on.
+fn last_decided(job: &Job, now: Wall) -> Option<Wall> {
+    if job.spec.disabled {
+        return Some(Wall::from_micros(i64::MAX));
+    }
+    let overdue = job.next.filter(|next| *next <= now).map(|_| job.cursor);
+    job.late.first().map(|first| first - TICK).or(overdue)
 }
 
 /// Returns a job for which nothing after `now`, and up to `last`, is missed or done.

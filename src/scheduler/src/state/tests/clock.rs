@@ -292,6 +292,30 @@ fn time_that_passes_under_a_wrong_date_is_due_after_the_correction() {
 }
 
 #[test]
+fn time_that_is_due_at_a_jump_is_due_after_the_correction() {
+    let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
+    // The leader starts no runs while it waits for the clocks to agree.
+    bench.at(32).set_clock(YEAR);
+    let snapshot = crate::codec::encode(&bench.state);
+    bench.state = crate::codec::decode("a state", &snapshot).unwrap();
+    assert!(bench.take(30, miss()) && bench.take(40, miss()));
+    bench.set_clock(35);
+    assert_eq!(bench.job("a").cursor, secs(20));
+    bench.answer_next(30);
+    assert!(bench.take(30, run()));
+}
+
+#[test]
+fn job_that_is_enabled_under_a_wrong_date_has_no_times_from_before() {
+    let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
+    bench.put(JobSpec { disabled: true, ..cron("a") });
+    bench.at(25).set_clock(YEAR);
+    bench.at(YEAR + 10).put(cron("a"));
+    bench.set_clock(35);
+    assert_eq!(bench.job("a").cursor, secs(35));
+}
+
+#[test]
 fn pause_keeps_its_remaining_duration_across_a_wrong_date() {
     let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
     let (scope, reason) = (Scope::Job(name("a")), String::new());
