@@ -1,7 +1,7 @@
 //! What the cluster remembers of its bad days: [`Incidents`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::id::{JobName, LogIndex};
 use crate::model::nodes::LostServers;
 use crate::model::pause_scope::Scope;
 use crate::state::capacity::pauses::Pause;
+use crate::state::catalog::job_times::moved;
 use crate::state::old_leases::OldLeases;
 use crate::state::past_times::PastTimes;
 use crate::time::Wall;
@@ -61,6 +62,19 @@ pub(super) struct Jump {
     pub(super) start: Option<Arc<JumpStart>>,
 }
 
+impl Jump {
+    /// Returns whether a clock that is set back to `to` undoes it.
+    pub(super) fn is_undone_at(&self, to: Wall) -> bool {
+        to + JUMP_MIN < self.to
+    }
+
+    /// Returns the correction that undoes it in the entry `index`; `None` below level 12.
+    pub(super) fn correction(&self, index: LogIndex, from: Wall, to: Wall) -> Option<Correction> {
+        let start = self.start.as_ref().filter(|_| self.is_undone_at(to))?;
+        Some(Correction { entries: start.index..index, from, to, left: self.from })
+    }
+}
+
 /// The state of the jobs right before a [`Jump`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct JumpStart {
@@ -73,12 +87,34 @@ pub(super) struct JumpStart {
 /// The last step back of the cluster's clock by more than [`JUMP_MIN`] that has corrected no jump.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct SetBack {
+    /// The entry that has set the clock.
+    pub(super) index: LogIndex,
     pub(super) from: Wall,
     pub(super) to: Wall,
     /// The last decided time and the anchor of the jobs that cannot simply go on at `from`.
     pub(super) jobs: BTreeMap<JobName, (Wall, Wall)>,
     /// The pauses whose ends have moved with the clock.
     pub(super) pauses: BTreeSet<Scope>,
+}
+
+/// The end of a wrong date: the clock was set from `from` to `to`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Correction {
+    /// The entries that were written under the wrong date.
+    pub(crate) entries: Range<LogIndex>,
+    pub(super) from: Wall,
+    pub(super) to: Wall,
+    /// The time that the clock had left for the wrong date.
+    pub(super) left: Wall,
+}
+
+impl Correction {
+    /// Returns the real time of a time stamp of one of its entries.
+    pub(crate) fn real_time(&self, at: Wall) -> Wall {
+        // The first of two jumps in a row may have been right.
+        let is_right = self.to < self.from && at <= self.to;
+        if is_right { at } else { moved(at, self.from, self.to).max(self.left) }
+    }
 }
 
 /// The time between the end of a cluster's data and its recovery or restore.

@@ -66,6 +66,17 @@ impl PastTimes {
         self.0.get(name).map_or(&[], |record| &record.single_times)
     }
 
+    /// Forgets what has run after `now` and up to `last`, under a date that was wrong.
+    pub(super) fn forget_future(&mut self, now: Wall, last: Wall) {
+        let all = std::mem::take(&mut self.0).into_iter().map(|(name, mut record)| {
+            record.cursor = record.cursor.min(now);
+            record.served.remove(now, last);
+            record.single_times.retain(|at| *at <= now);
+            (name, record)
+        });
+        self.0 = all.collect();
+    }
+
     pub(super) fn rename(&mut self, from: &JobName, to: &JobName) {
         if let Some(record) = self.0.remove(from) {
             self.0.insert(to.clone(), record);

@@ -29,7 +29,8 @@ impl State {
     /// Sets the cluster's clock to `to`. Before that it shows the time stamp of `turn`.
     pub(super) fn set_clock(&mut self, turn: &mut Turn, to: Wall) -> Applied {
         let from = turn.stamp;
-        self.note_set_back(from, to);
+        self.note_set_back(turn, from, to);
+        self.correct_anchors(turn, from, to);
         self.last_stamp = to;
         self.last_claim.0 = moved(self.last_claim.0, from, to);
         self.runs.move_times(|at| moved(at, from, to));

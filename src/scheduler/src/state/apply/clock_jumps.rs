@@ -12,12 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::turn::Turn;
+use crate::id::LogIndex;
 use crate::model::job::Job;
 use crate::model::pause_scope::Scope;
 use crate::state::State;
 use crate::state::capacity::pauses::Pause;
 use crate::state::catalog::job_times::{is_interval, moved, put_back, put_forward};
-use crate::state::incidents::{JUMP_MIN, Jump, JumpStart, SetBack};
+use crate::state::incidents::{Correction, JUMP_MIN, Jump, JumpStart, SetBack};
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
@@ -82,7 +83,7 @@ impl State {
     }
 
     /// Notes that the clock is about to be set from `from` to `to`, if that may be a wrong date.
-    pub(super) fn note_set_back(&mut self, from: Wall, to: Wall) {
+    pub(super) fn note_set_back(&mut self, turn: &Turn, from: Wall, to: Wall) {
         if self.level < Level::KEPT_TIMES || from.saturating_since(to) <= JUMP_MIN {
             return;
         }
@@ -106,7 +107,8 @@ impl State {
                 .then(|| (job.spec.name.clone(), (decided, job.anchor)))
         });
         let jobs = jobs.collect();
-        self.incidents.set_back = Some(Arc::new(SetBack { from, to, jobs, pauses }));
+        let back = SetBack { index: turn.index, from, to, jobs, pauses };
+        self.incidents.set_back = Some(Arc::new(back));
     }
 
     /// Lets the jobs go on where the clock has left, if its jump from `from` to `to` returns from
@@ -121,10 +123,19 @@ impl State {
             it.until < Some(back.from) || back.pauses.contains(&it.scope)
         });
         self.catalog.finish_pass(self.capacity.pauses());
-        let is_behind = |job: &&Arc<Job>| job.next.is_some_and(|next| next <= back.from);
+        let correction = Correction { entries: back.index..turn.index, from, to, left: back.from };
+        // The step back has left no anchor after its end.
+        let is_saved_since = |job: &Job| job.anchor > back.to;
+        let is_behind =
+            |job: &&Arc<Job>| is_saved_since(job) || job.next.is_some_and(|next| next <= back.from);
         for job in self.jobs().filter(is_behind).cloned().collect::<Vec<_>>() {
             let job = if is_interval(&job.spec, self.level) {
-                put_back(&job, true, from, unset)
+                put_back(&job, true, from, if is_saved_since(&job) { to } else { unset })
+            } else if is_saved_since(&job) {
+                let saved = correction.real_time(job.anchor).min(to);
+                // A later anchor could make an `@after` due again.
+                let has_run = !self.done_single_times(&job).is_empty();
+                put_forward(&job, saved, if has_run { job.anchor } else { saved })
             } else {
                 let own = back.jobs.get(&job.spec.name).copied();
                 let (decided, anchor) = own.unwrap_or((back.from, job.anchor));
@@ -161,9 +172,27 @@ impl State {
         }
     }
 
+    /// Gives the schedules that were saved under a date in the future the real time of that change,
+    /// if the clock is about to be corrected. The anchor of an interval moves with the clock.
+    pub(super) fn correct_anchors(&mut self, turn: &mut Turn, from: Wall, to: Wall) {
+        let jump = self.incidents.jump.as_ref();
+        let Some(correction) = jump.and_then(|it| it.correction(turn.index, from, to)) else {
+            return;
+        };
+        self.catalog.finish_pass(self.capacity.pauses());
+        let is_ahead = |job: &&Arc<Job>| {
+            job.anchor > to.max(correction.left) && !is_interval(&job.spec, self.level)
+        };
+        for job in self.jobs().filter(is_ahead).cloned().collect::<Vec<_>>() {
+            let anchor = correction.real_time(job.anchor);
+            self.store_job(turn, Arc::new(Job { anchor, ..Job::clone(&job) }));
+        }
+    }
+
     /// Undoes the last jump, if the clock has been set back from `from` to long before its end.
     pub(super) fn undo_jump(&mut self, turn: &mut Turn, from: Wall, to: Wall) {
-        let Some(jump) = self.incidents.jump.take_if(|it| to + JUMP_MIN < it.to) else { return };
+        let Some(jump) = self.incidents.jump.take_if(|it| it.is_undone_at(to)) else { return };
+        let correction = jump.correction(turn.index, from, to);
         for pause in jump.pauses.into_iter().filter(|pause| pause.until > Some(to)) {
             let scope = pause.scope.clone();
             let is_deleted = matches!(&scope, Scope::Job(name) if self.job(name).is_none());
@@ -175,8 +204,15 @@ impl State {
         }
         // If the clock is wrong now, the times that ran before the jump must not run again.
         let real = to.max(jump.from);
+        self.incidents.past_times.forget_future(real, from);
         for old in self.jobs().cloned().collect::<Vec<_>>() {
             let mut job = without_future(&old, real, from);
+            // A period can reach to the next time of a schedule that has been replaced since.
+            if let Some(it) = &correction
+                && it.entries.contains(&LogIndex(job.revision.0))
+            {
+                job.served.remove(it.real_time(jump.to), from);
+            }
             let mut decided = real;
             // The times that have really passed under the wrong date are late, not missed.
             let own = jump.start.as_ref().and_then(|it| it.decided.get(&job.spec.name));

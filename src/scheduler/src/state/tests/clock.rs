@@ -316,6 +316,30 @@ fn job_that_is_enabled_under_a_wrong_date_has_no_times_from_before() {
 }
 
 #[test]
+fn schedule_that_is_saved_under_a_future_date_counts_from_its_real_time() {
+    let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
+    bench.at(21).set_clock(YEAR);
+    assert!(bench.take(30, miss()));
+    bench.at(YEAR + 2).put(JobSpec { schedule: "25 * * * * *".to_owned(), ..spec("a") });
+    bench.at(YEAR + 6).set_clock(27);
+    assert_eq!(bench.job("a").cursor, secs(23));
+    bench.answer_next(25);
+    assert!(bench.take(25, run()));
+}
+
+#[test]
+fn job_that_is_created_under_a_past_date_counts_from_its_real_time() {
+    for spec in [cron("a"), spec("a")] {
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+        bench.at(YEAR).set_clock(100);
+        bench.at(105).put(spec);
+        bench.at(108).set_clock(YEAR + 60);
+        assert_eq!([bench.job("a").anchor, bench.job("a").cursor], [secs(YEAR + 57); 2]);
+    }
+}
+
+#[test]
 fn pause_keeps_its_remaining_duration_across_a_wrong_date() {
     let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
     let (scope, reason) = (Scope::Job(name("a")), String::new());
