@@ -124,6 +124,7 @@ impl State {
         });
         self.catalog.finish_pass(self.capacity.pauses());
         let correction = Correction { entries: back.index..turn.index, from, to, left: back.from };
+        self.move_notes(|at| moved(at, from, if at > back.to { to } else { unset }));
         // The step back has left no anchor after its end.
         let is_saved_since = |job: &Job| job.anchor > back.to;
         let is_behind =

@@ -6,7 +6,6 @@ use super::turn::Turn;
 use crate::history::change::Change;
 use crate::id::{JobName, LogIndex};
 use crate::model::execution::{Execution, Outcome};
-use crate::model::job::Job;
 use crate::model::recent::{ACKNOWLEDGED_FOR, Acknowledge, Acknowledgement};
 use crate::state::State;
 use crate::state::alerts::run_counts::DailyCounts;
@@ -80,15 +79,20 @@ impl State {
 
     /// Lets the acknowledgements that lie ahead of a clock which was set back keep their age.
     pub(super) fn put_back_notes(&mut self, from: Wall, to: Wall) {
+        self.move_notes(|at| if at > to { moved(at, from, to).min(to) } else { at });
+    }
+
+    /// Replaces the times of all acknowledgements.
+    pub(super) fn move_notes(&mut self, new_time: impl Fn(Wall) -> Wall) {
+        let moves = |note: &Arc<Acknowledgement>| new_time(note.at) != note.at;
         let change = |all: &mut Vec<Arc<Acknowledgement>>| {
-            for note in all.iter_mut().filter(|it| it.at > to).map(Arc::make_mut) {
-                note.at = moved(note.at, from, to).min(to);
+            for note in all.iter_mut().filter(|it| moves(it)).map(Arc::make_mut) {
+                note.at = new_time(note.at);
             }
         };
         self.alerts.change_notes(change);
-        let is_ahead = |job: &&Arc<Job>| job.recent.acknowledged.iter().any(|it| it.at > to);
-        let ahead = Vec::from_iter(self.jobs().filter(is_ahead).map(|it| it.spec.name.clone()));
-        for job in &ahead {
+        let jobs = self.jobs().filter(|job| job.recent.acknowledged.iter().any(moves));
+        for job in &Vec::from_iter(jobs.map(|it| it.spec.name.clone())) {
             self.catalog.edit(job, |job| job.recent.edit(|it| change(&mut it.acknowledged)));
         }
     }

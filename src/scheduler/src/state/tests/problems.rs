@@ -97,3 +97,15 @@ fn acknowledgement_holds_for_a_day_in_spite_of_a_wrong_date() {
         }
     }
 }
+
+#[test]
+fn acknowledgement_outlasts_a_date_in_the_past() {
+    let bench = &mut bench(Level::KNOWN);
+    let mut it = Acknowledge::default();
+    (it.jobs, it.problem, it.note) = (vec![name("a")], "failed".to_owned(), Some(String::new()));
+    bench.at(YEAR).run(Command::Acknowledge(Box::new(it)));
+    set_clock(bench.at(YEAR + 10), 100);
+    set_clock(bench.at(105), YEAR + 60);
+    let note = bench.state.acknowledgement(Some(&name("a")), "failed", secs(YEAR + 60));
+    assert_eq!(note.map(|it| it.at), Some(secs(YEAR)));
+}
