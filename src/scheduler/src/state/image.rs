@@ -35,7 +35,7 @@ use crate::state::collections::entries;
 use crate::state::flows::TimedResults;
 use crate::state::flows::amended_times::AmendedTimes;
 use crate::state::flows::joins::Join;
-use crate::state::incidents::{Incidents, Jump, JumpStart, SetBack};
+use crate::state::incidents::{Correction, Incidents, Jump, JumpStart, SetBack};
 use crate::state::level::Level;
 use crate::state::past_times::{self, PastTimes};
 use crate::state::security::Security;
@@ -139,6 +139,7 @@ struct Level12Fields {
     past_times: Vec<(JobName, past_times::Record)>,
     set_back: Option<Arc<SetBack>>,
     jump_start: Option<Arc<JumpStart>>,
+    corrections: Vec<Correction>,
 }
 
 impl Level12Fields {
@@ -149,6 +150,7 @@ impl Level12Fields {
             && self.past_times.is_empty()
             && self.set_back.is_none()
             && self.jump_start.is_none()
+            && self.corrections.is_empty()
     }
 }
 
@@ -203,6 +205,7 @@ impl Image {
                 results: entries(flows.results()),
                 past_times: entries(&state.incidents.past_times.0),
                 set_back: state.incidents.set_back.clone(),
+                corrections: state.incidents.corrections.clone(),
                 jump_start: state.incidents.jump.as_ref().and_then(|it| it.start.clone()),
             },
         }
@@ -218,10 +221,17 @@ impl Image {
         let (zones, counts) = ((self.timezone, self.zones), (self.tally.into(), self.totals));
         let limits = self.limits.for_teams(&self.access.teams);
         let requests = (self.dedup, self.staged, self.request_ids);
-        let Level12Fields { sources, amended_times, results, past_times, set_back, jump_start } =
-            self.level_12;
+        let Level12Fields {
+            sources,
+            amended_times,
+            results,
+            past_times,
+            set_back,
+            jump_start,
+            corrections,
+        } = self.level_12;
         let past_times = PastTimes(past_times.into());
-        let mut incidents = Incidents { past_times, set_back, ..self.incidents };
+        let mut incidents = Incidents { past_times, set_back, corrections, ..self.incidents };
         incidents.jump = incidents.jump.map(|jump| Jump { start: jump_start, ..jump });
         let mut state = State {
             applied: self.applied,

@@ -22,6 +22,9 @@ pub(crate) const MAY_HAVE_RUN: &str = "it may have run: the cluster has continue
 /// A clock that jumps by more than this may show a wrong date.
 pub(crate) const JUMP_MIN: Duration = Duration::from_secs(86_400);
 
+/// The most corrections of a wrong date that are remembered.
+const CORRECTIONS_MAX: usize = 16;
+
 /// See the [module](self). All of it is empty below level 11.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Incidents {
@@ -48,6 +51,16 @@ pub(super) struct Incidents {
     /// A snapshot has this among the fields of level 12, too.
     #[serde(skip)]
     pub(super) set_back: Option<Arc<SetBack>>,
+    /// The last corrections of a wrong date, the oldest first; also among the fields of level 12.
+    #[serde(skip)]
+    pub(super) corrections: Vec<Correction>,
+}
+
+impl Incidents {
+    pub(super) fn add_correction(&mut self, correction: Correction) {
+        self.corrections.push(correction);
+        self.corrections.drain(..self.corrections.len().saturating_sub(CORRECTIONS_MAX));
+    }
 }
 
 /// The last jump of the cluster's clock by more than [`JUMP_MIN`].

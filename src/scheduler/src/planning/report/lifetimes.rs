@@ -15,6 +15,7 @@ use crate::model::definitions::{Definition, Edit};
 use crate::model::job::{Job, JobSpec};
 use crate::schedule::Schedule;
 use crate::state::State;
+use crate::state::incidents::Correction;
 use crate::time::{TICK, Wall};
 
 /// A time before all others.
@@ -160,6 +161,7 @@ pub(super) struct Lifetimes {
     existing: BTreeMap<JobName, usize>,
     /// For each name, the oldest job that was created with it.
     successors: BTreeMap<JobName, usize>,
+    corrections: Vec<Correction>,
     from: Wall,
     /// The time of the entry that was read last.
     reached: Wall,
@@ -183,6 +185,7 @@ impl Lifetimes {
             earlier: state.calendars_after(std::iter::empty()),
             existing: state.jobs().map(|job| job.spec.name.clone()).zip(0..).collect(),
             successors: BTreeMap::new(),
+            corrections: state.corrections().to_vec(),
             from,
             reached: now,
             before: Some(ExecutionId {
@@ -205,6 +208,7 @@ impl Lifetimes {
             matches!(entry.act, Act::Timezone | Act::Calendar) && entry.setting.is_none()
         };
         for entry in page {
+            let entry = &self.with_real_time(entry);
             (self.before, self.reached) = (Some(entry.id), self.reached.min(entry.at));
             if self.reached >= self.from && lacks_value(entry) {
                 return self.end_log();
@@ -220,6 +224,15 @@ impl Lifetimes {
         } else if self.reached < self.from && !self.all.iter().any(lacks_anchor) {
             self.before = None;
         }
+    }
+
+    /// Returns an entry with its real time, if it was written under a date that was corrected.
+    fn with_real_time(&self, entry: &Arc<AuditEntry>) -> Arc<AuditEntry> {
+        let mut entry = Arc::clone(entry);
+        if let Some(it) = self.corrections.iter().find(|it| it.entries.contains(&entry.id.claim)) {
+            Arc::make_mut(&mut entry).at = it.real_time(entry.at);
+        }
+        entry
     }
 
     /// Returns whether a job had the same parents in a version as now, under any of their names.

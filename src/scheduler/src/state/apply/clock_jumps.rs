@@ -144,6 +144,7 @@ impl State {
             };
             self.store_job(turn, Arc::new(job));
         }
+        self.incidents.add_correction(correction);
         Some(back.from)
     }
 
@@ -235,6 +236,9 @@ impl State {
             if job != *old {
                 self.store_job(turn, Arc::new(job));
             }
+        }
+        if let Some(correction) = correction {
+            self.incidents.add_correction(correction);
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::model::job::Job;
 use crate::model::lineage::Purpose;
 use crate::model::nodes::LostServers;
 use crate::state::State;
-use crate::state::incidents::Gap;
+use crate::state::incidents::{Correction, Gap};
 use crate::time::{TICK, Wall};
 use crate::verdict::recorded::TimeRecords;
 
@@ -35,6 +35,11 @@ impl State {
     /// Returns whether the gap of a recovery has no end yet. Nothing may start until it has.
     pub(crate) fn is_recovering(&self) -> bool {
         self.incidents.recovery.is_some()
+    }
+
+    /// Returns the last corrections of a wrong date, the oldest first.
+    pub(crate) fn corrections(&self) -> &[Correction] {
+        &self.incidents.corrections
     }
 
     pub(crate) fn gaps(&self) -> &[Gap] {

@@ -181,6 +181,23 @@ fn interval_before_a_clock_was_set_back_is_a_gap() {
 }
 
 #[test]
+fn changes_under_a_wrong_date_count_at_their_real_time() {
+    const YEAR: i64 = 365 * 1_440;
+    let mut world = world_with(&json!({ "schedule": TEN_MINUTES }));
+    world.apply(Command::SetClock { to: minute(YEAR) });
+    world.wall = minute(YEAR + 12);
+    world.apply(Command::DeleteJob { name: name("a") });
+    world.put("b", &json!({ "schedule": "@every 10m" }));
+    world.apply(Command::SetClock { to: minute(12) });
+    world.succeed_at([22, 32]);
+    let report = world.report(0, 40);
+    let deleted =
+        "00:10 unknown: the job was deleted at 2026-10-24T00:12:00Z, and its history with it";
+    let all = Vec::from_iter(report.jobs.iter().flat_map(lines));
+    assert_eq!(all, [deleted, "00:22 on_time", "00:32 on_time"]);
+}
+
+#[test]
 fn restored_job_has_unknown_times_before_its_restore() {
     let mut world = world_with(&json!({ "schedule": TEN_MINUTES }));
     let spec =
