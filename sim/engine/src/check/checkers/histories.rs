@@ -25,8 +25,12 @@ impl Checkers {
 
     /// Returns whether neither a limit nor a user has deleted the record of an execution.
     pub(crate) fn is_record_kept(&self, id: ExecutionId) -> bool {
-        let known = self.model.executions.get(id);
-        known.is_some_and(|it| it.forgotten_by.is_none() && it.is_of(&self.model.jobs))
+        let Some(known) = self.model.executions.get(id) else { return false };
+        // A run that is open again has the record of its last round, until a user deletes that.
+        let has_record = !known.outcome.is_open() || self.model.history.has(&known.job, id);
+        has_record
+            && known.forgotten_by.is_none()
+            && known.is_of(&self.model.jobs)
             && !self.model.history.is_deleted(id, LogIndex(u64::MAX))
     }
 }

@@ -165,6 +165,11 @@ impl KeptRecords {
         self.sizes.range(..=index).next_back().map_or((0, 0), |(_, size)| *size)
     }
 
+    /// Returns whether a job has this record now.
+    pub(crate) fn has(&self, job: &JobName, id: ExecutionId) -> bool {
+        self.by_job.get(job).is_some_and(|own| own.contains_key(&id))
+    }
+
     /// Returns whether a limit has deleted this record, as of the entry at `index`.
     pub(crate) fn is_deleted(&self, id: ExecutionId, index: LogIndex) -> bool {
         self.deletions_of(id).iter().rfind(|(by, _)| *by <= index).is_some_and(|(_, is_so)| *is_so)
