@@ -712,7 +712,7 @@ impl<'a> Promise<'a> {
                 self.refusals.push((Changed, at == 0));
             }
             let possible: &[Reject] = match (&edit.after.definition, edit.renames()) {
-                (_, Some(_)) => &[NameTaken, Circle, Changed, QuotaOfJobs(0)],
+                (_, Some(_)) => &[NameTaken, Circle, Changed, RunIsActive, QuotaOfJobs(0)],
                 (Definition::Job(_, Some(_)), _) => {
                     &[ParentNotFound, Circle, RuleNotFound, QuotaOfJobs(0)]
                 }
