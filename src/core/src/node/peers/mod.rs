@@ -517,17 +517,23 @@ impl Peers {
                 targets.insert(id, peer.addr.clone());
             }
         }
+        let listed = targets.clone();
         let dials = |them: &&Gossiper| them.server && (!me.server || them.id > me.id);
         for them in self.roster.members().filter(dials) {
             targets.insert(them.id, them.peer_addr().to_string());
         }
         // Gossip may still name the address of a copy of the server, long after that copy has died.
-        // So the address of the last session is tried too, under an id that no node has.
-        let last_seen = |(id, addr): (&NodeId, &String)| {
-            let peer = self.links.peer(*id).filter(|it| it.session.is_none())?;
-            (peer.hello.peer_addr != *addr).then(|| (NodeId(!id.0), peer.hello.peer_addr.clone()))
+        // So another address is tried too, under an id that no node has: that of the last session,
+        // or before the first one, that from the Raft configuration or the leader.
+        let other = |(id, addr): (&NodeId, &String)| {
+            let known = match self.links.peer(*id) {
+                Some(peer) if peer.session.is_some() => return None,
+                Some(peer) => &peer.hello.peer_addr,
+                None => listed.get(id)?,
+            };
+            (known != addr).then(|| (NodeId(!id.0), known.clone()))
         };
-        let others = Vec::from_iter(targets.iter().filter_map(last_seen));
+        let others = Vec::from_iter(targets.iter().filter_map(other));
         targets.extend(others);
         targets.extend(self.possible_successors());
         targets

@@ -94,6 +94,27 @@ fn an_agent_that_loses_its_leader_knows_of_none() {
 }
 
 #[test]
+fn a_node_that_never_met_a_server_dials_its_listed_address_beside_that_of_a_copy() {
+    let mut peers = alone(NodeRole::Agent);
+    let (id, gossip) = (NodeId(7), SocketAddr::from(([10, 0, 0, 8], 8_946)));
+    let mut settings = roster_config(&peers.config, peers.me());
+    settings.me = Gossiper { id, gossip, server: true, ..settings.me };
+    settings.join = vec!["n1".to_owned()];
+    let mut copy = Roster::new(settings, 1, NOW);
+    copy.on_timeout(NOW);
+    copy.on_resolved(NOW, "n1", Ok(vec![peers.config.gossip_addr]));
+    while let Some(effect) = copy.poll_effect() {
+        if let RosterEffect::Datagram { bytes, .. } = effect {
+            peers.on_datagram(NOW, gossip, &bytes);
+        }
+    }
+    assert_eq!(Vec::from_iter(peers.targets().into_values()), ["10.0.0.8:6868"]);
+
+    peers.named_servers = vec![(id, "10.0.0.2:6868".to_owned())];
+    assert_eq!(Vec::from_iter(peers.targets().into_values()), ["10.0.0.8:6868", "10.0.0.2:6868"]);
+}
+
+#[test]
 fn a_server_that_has_left_believes_other_servers_about_the_leader() {
     let role = NodeRole::Server { bootstrap_expect: 3 };
     let mut peers = alone(role);
