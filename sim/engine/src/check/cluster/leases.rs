@@ -218,7 +218,8 @@ pub(crate) fn check_choice_of_node(view: &View<'_>, sink: &mut Sink, execution: 
         view.lacks_leases(host)
             && execution.node.as_ref().is_some_and(|it| it.name == machine.config.name)
     };
-    let is_chosen = execution.attempt == 1 && execution.required_nodes().is_empty();
+    // A step has tags of its own, and keeps them when its job stops being a workflow.
+    let is_chosen = execution.begins_run() && execution.required_nodes().is_empty();
     if execution.course.lease.is_none() || !is_chosen || !view.hosts().any(is_on_it) {
         return;
     }
