@@ -127,7 +127,9 @@ impl Schedule {
             // A job with parents has no scheduled times.
             false => Rule::Manually,
         };
-        let (rests, zone) = (Vec::new(), Zone::named(zone));
+        // `TZ=` before a cron expression also decides when holidays begin.
+        let zone = if let Rule::Cron(cron) = &rule { cron.zone.clone() } else { Zone::named(zone) };
+        let rests = Vec::new();
         Self { rule, rests, zone, starts_at: spec.starts_at, expires_at: spec.expires_at }
     }
 
@@ -511,6 +513,15 @@ mod tests {
             let due = Wall::from_secs(BEGIN + hours * 3_600);
             assert_eq!(oracle.next(anchor, anchor), Next::At(due), "{zone} {rest}");
         }
+    }
+
+    #[test]
+    fn days_of_rest_are_those_of_the_zone_in_the_schedule() {
+        let rests = vec![Arc::new(Calendar { days: vec!["11-23".parse().unwrap()] })];
+        let spec = spec("a", "TZ=UTC @every 1d from 2026-11-21T02:00:43");
+        let oracle = Schedule::new(&spec, "America/New_York").resting_on(rests);
+        let anchor = Wall::from_secs(BEGIN);
+        assert_eq!(oracle.next(anchor, anchor), Next::At(Wall::from_secs(BEGIN + 86_443)));
     }
 
     #[test]
