@@ -254,7 +254,7 @@ pub(crate) fn lateness_by(cluster: Misfire, spec: &JobSpec) -> Lateness {
 }
 
 impl Limit {
-    fn is_reached(&self) -> bool {
+    pub(super) fn is_reached(&self) -> bool {
         self.runs.len() >= self.max as usize
     }
 }

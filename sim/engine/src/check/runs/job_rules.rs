@@ -316,6 +316,7 @@ impl JobRules {
         for expected in model.executions.all_waiting() {
             if expected.not_before <= model.last_stamp
                 && model.blocker_of(expected).is_none()
+                && !model.awaits_lent_place(expected)
                 && !model.is_at_quota(&expected.job)
             {
                 self.free.entry(expected.id).or_insert(at);
