@@ -16,6 +16,7 @@ use cronclave_core::jobs::backfill::BackfillStatus;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
+use cronclave_core::state::level::Level;
 use cronclave_core::state::run_command::RunCommand;
 use cronclave_core::time::Wall;
 
@@ -179,7 +180,10 @@ impl Reruns {
             Exemption::TimeForgotten
                 .allows(history != Limits::default() && earlier.iter().any(begins_anew))
         };
-        if let Some(done) = earlier.iter().filter(has_done_it).find(|it| !is_forgotten(it)) {
+        let is_allowed = |done: &Execution| {
+            is_forgotten(done) || is_repeated_as_lost(state, execution, (done, earlier), history)
+        };
+        if let Some(done) = earlier.iter().filter(has_done_it).find(|it| !is_allowed(it)) {
             return Some(format!("repeats the work that {} has done for {time}", done.id));
         }
         let regular = earlier
@@ -207,6 +211,25 @@ impl Reruns {
         let other = others.find(|it| rerun_of(it) == rerun_of(execution) && it.time() == time)?;
         Some(format!("and {} of {} do not run parent first", other.id, other.job))
     }
+}
+
+/// Returns whether a whole run may repeat `done`. If the history keeps only later runs for some
+/// nodes, it cannot tell what the other nodes have done, and `--lost` runs all work.
+fn is_repeated_as_lost(
+    state: &State,
+    execution: &Execution,
+    (done, earlier): (&Execution, &[Arc<Execution>]),
+    history: Limits,
+) -> bool {
+    let request = execution.course.request.as_ref().filter(|_| state.level() >= Level(11));
+    let has_consent = request.is_some_and(|it| !it.spares_lost && it.nodes.is_empty());
+    let has_failed_later = earlier.iter().any(|it| {
+        it.group > done.group
+            && it.outcome != Outcome::Succeeded
+            && it.course.request.as_ref().is_some_and(|it| !it.nodes.is_empty())
+    });
+    Exemption::SuccessForgotten
+        .allows(history != Limits::default() && has_consent && has_failed_later)
 }
 
 fn wrong_progress(state: &State, id: ExecutionId, at_once: u32) -> Option<String> {
