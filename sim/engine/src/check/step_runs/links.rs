@@ -335,13 +335,17 @@ impl StepRuns {
             return Some("is dropped, although later times depend on it".to_owned());
         }
         let own = self.of_job(state, job);
+        // A skipped time counts once somebody runs it after all.
+        let has_run = |time| own.clone().any(|it| it.time() == time && has_succeeded(it));
         let scheduled = own.clone().filter(|it| {
             // A child that has lost its parent misses a time without a run of that.
             let is_of_child = it.course.lineage.is_some() || it.trigger == Trigger::Parent;
-            it.trigger == Trigger::Schedule || is_of_child && !it.is_manual()
+            // For a rerun, the previous time can be one that only a backfill has run.
+            let is_backfilled = begins_rerun
+                && it.course.request.as_ref().is_some_and(|it| it.is_by_present_schedule)
+                && has_run(it.time());
+            it.trigger == Trigger::Schedule || is_of_child && !it.is_manual() || is_backfilled
         });
-        // A skipped time counts once somebody runs it after all.
-        let has_run = |time| own.clone().any(|it| it.time() == time && has_succeeded(it));
         let times = scheduled.filter_map(|it| {
             let time = it.span.map_or(it.time(), |it| it.last);
             (it.outcome != Outcome::Skipped || has_run(time)).then_some((time, &it.job))
@@ -349,7 +353,7 @@ impl StepRuns {
         let (last, _) =
             times.filter(|it| it.0 < execution.time()).max().filter(|it| *it.1 == execution.job)?;
         let mut own = own.filter(|it| it.times().any(|it| it == last));
-        // The job was a child then, and may have followed a manual run.
+        // It was backfilled, or the job was a child then and may have followed a manual run.
         if own.clone().all(|it| it.trigger != Trigger::Schedule) {
             return None;
         }
