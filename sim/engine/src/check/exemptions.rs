@@ -159,6 +159,8 @@ exemptions! {
         "Times without a record run, unless they",
     ParametersForgotten in "guides/rerun":
         "If the history has deleted the regular run, the parameters get their present defaults.",
+    CallerMarked in "guides/rerun":
+        "A mark does not cover the runs of other jobs that the marked work has called.",
     WrongClocks in "internals/guarantees":
         "The guarantees assume that a majority of the servers keeps its synced data and has \
          correct clocks.",

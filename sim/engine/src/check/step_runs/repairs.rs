@@ -18,6 +18,7 @@ use super::StepRuns;
 use super::pieces::{Names, Piece, Place};
 use super::rounds::StepRecords;
 use crate::check::Setup;
+use crate::check::exemptions::Exemption;
 use crate::check::model::actual::Actual;
 use crate::check::terms::roots_of;
 use crate::check::violations::Judge;
@@ -48,6 +49,8 @@ pub(super) struct Origin {
     /// That entry for the first of its parents, and the backfill that has led to it.
     pub(super) cause: Option<(LogIndex, Option<ExecutionId>)>,
     follows_parent: bool,
+    /// Whether a client has rerun it, or one of its callers, without the step that had called that.
+    is_without_caller: bool,
     /// Whether it is part of a step that runs again without consent, such as a cleanup.
     may_repeat: bool,
     /// The newest execution of a step before its own, or before one of its callers.
@@ -149,12 +152,14 @@ impl StepRuns {
                 let parent = run.course.after.filter(|_| follows_parent);
                 let parent = parent.and_then(|it| self.repairs.origins.get(&it)?.cause);
                 let requested = run.is_rerun().then_some(index);
+                let is_without_caller = known.as_ref().is_some_and(|it| !it.places.is_empty());
                 Origin {
                     above: known.unwrap_or(Piece { time, places: Vec::new() }),
                     round,
                     requested,
                     cause: requested.map(|it| parent.unwrap_or((it, run.backfill()))),
                     follows_parent,
+                    is_without_caller,
                     may_repeat: false,
                     input: None,
                     revisions: Vec::new(),
@@ -258,18 +263,29 @@ impl Repairs {
             (it.outcome == Outcome::Lost && !is_marked)
                 || (it.outcome == Outcome::Succeeded && !is_allowed)
         };
+        let is_only_caller_marked = || {
+            let is_step_marked = self.mark_of_step(piece).is_some_and(|it| it < requested);
+            Exemption::CallerMarked.allows(own.origin.is_without_caller && !is_step_marked)
+        };
         let wrong = repeated(tries, &own.node, |it| is_known(it) && counts(it))
             .map(|it| format!("{} has {}", it.last, it.outcome.as_str()))
-            .or_else(|| (is_marked && !may_repeat).then(|| "it is marked as done".to_owned()));
+            .or_else(|| {
+                (is_marked && !may_repeat && !is_only_caller_marked())
+                    .then(|| "it is marked as done".to_owned())
+            });
         Some(wrong.map(|why| format!("starts {piece} again without consent, though {why}")))
     }
 
     /// Returns the entry that has marked the time of a piece as done, or its step.
     pub(super) fn mark_of(&self, piece: &Piece) -> Option<LogIndex> {
-        let (first, (last, above)) = (piece.places.first()?, piece.places.split_last()?);
-        let of_time = vec![Place { job: first.job, step: None, item: None }];
-        let of_step = [above, &[Place { item: None, ..last.clone() }]].concat();
-        let all = [of_time, of_step].map(|places| Piece { time: piece.time, places });
-        all.iter().filter_map(|it| self.marks.get(it)).min().copied()
+        let places = vec![Place { job: piece.places.first()?.job, step: None, item: None }];
+        let of_time = self.marks.get(&Piece { time: piece.time, places }).copied();
+        of_time.into_iter().chain(self.mark_of_step(piece)).min()
+    }
+
+    fn mark_of_step(&self, piece: &Piece) -> Option<LogIndex> {
+        let (last, above) = piece.places.split_last()?;
+        let places = [above, &[Place { item: None, ..last.clone() }]].concat();
+        self.marks.get(&Piece { time: piece.time, places }).copied()
     }
 }
