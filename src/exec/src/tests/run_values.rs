@@ -149,9 +149,10 @@ async fn program_gets_values_in_its_settings() {
         let request: Value =
             serde_json::from_str(&run(order("exec", &config, value)).await.output).unwrap();
         let config = &request["config"];
+        // Only the exact secret is masked, here with the escapes of JSON.
         assert_eq!(
             (&config["title"], &config["key"]),
-            (&json!(format!("{value}!")), &json!(SECRET))
+            (&json!(format!("{value}!")), &json!("***"))
         );
     }
 }
