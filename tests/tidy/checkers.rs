@@ -5,7 +5,7 @@ use super::{File, files, report, used_modules, without_comment};
 const CHECKERS: &str = "sim/engine/src/check/";
 
 /// The most lines of the reference model. The number only goes down.
-const MODEL_LEN_MAX: usize = 4_685;
+const MODEL_LEN_MAX: usize = 4_680;
 
 /// Calls by which the product decides whose a job is, and what holds it back.
 const DECISIONS: [&str; 21] = [

@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 
 use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::served_times;
 use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
+
+use super::terms::has_interval;
 
 /// The times of a job that already ran, or were skipped on purpose.
 ///
@@ -57,10 +61,20 @@ impl Served {
         *self = Self { aside, ..Self::default() };
     }
 
-    /// The job has no interval any more, so the times of its earlier schedules count again.
-    pub(crate) fn end_interval(&mut self, state: &State, job: &JobName) {
+    /// The job gets another schedule. After an interval, the times of earlier ones count again.
+    pub(crate) fn change_schedule(
+        &mut self,
+        (old, new): (&JobSpec, &JobSpec),
+        level: Level,
+        after: &State,
+    ) {
+        let is_kept = level >= Level::KEPT_TIMES;
+        if has_interval(new) {
+            return self.begin_interval(is_kept && !has_interval(old));
+        }
         self.ranges.append(&mut self.aside);
-        self.copy_periods(state, job);
+        self.copy_periods(after, &new.name);
+        self.change_times(is_kept);
     }
 
     pub(crate) fn has(&self, due: Wall) -> bool {

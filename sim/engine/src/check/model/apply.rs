@@ -225,7 +225,7 @@ impl Model {
         let mut job = old.cloned().unwrap_or(fresh);
         if !job.spec.has_schedule_of(spec) {
             job.anchor = timing.anchor;
-            self.carry_over_times(&mut job, spec);
+            job.served.change_schedule((&job.spec, spec), self.level, &self.actual.after);
         }
         if !keeps {
             self.stop(context, &spec.name);

@@ -254,7 +254,7 @@ pub(crate) fn lateness_by(cluster: Misfire, spec: &JobSpec) -> Lateness {
 }
 
 impl Limit {
-    pub(super) fn is_reached(&self) -> bool {
+    pub(crate) fn is_reached(&self) -> bool {
         self.runs.len() >= self.max as usize
     }
 }

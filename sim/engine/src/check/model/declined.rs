@@ -18,7 +18,6 @@ use super::executions::ExpectedExecution;
 use super::run_counts::{Days, Ends, Group, RunCounts};
 use super::state::Model;
 use super::steps::{EntryContext, RuleEffect, Step};
-use crate::check::terms::{has_label, is_under};
 
 /// See the [module](self).
 #[derive(Debug, Default)]
@@ -48,58 +47,10 @@ fn is_for_older_time(before: &State, new: &Execution) -> bool {
         && job.is_some_and(|job| before.open_of(job).any(|it| it.time() > new.time()))
 }
 
-/// Returns whether the job or the step of an execution has a label.
-fn is_labelled(state: &State, execution: &Execution, label: &str) -> bool {
-    state.job_of(execution).is_some_and(|job| has_label(&job.spec, label))
-}
-
-/// Returns the calling step or run that lends its place in the limit of a label to an execution.
-fn lender_of(state: &State, execution: &Execution, label: &str) -> Option<ExecutionId> {
-    let (mut next, mut outermost) = (execution.caller(), None);
-    while let Some(caller) = next {
-        let mut around =
-            [caller.step, caller.run].into_iter().filter_map(|id| state.open_execution(id));
-        if let Some(lender) = around.find(|it| is_labelled(state, it, label)) {
-            return Some(lender.id);
-        }
-        outermost = Some(caller.run);
-        next = state.open_execution(caller.run).and_then(|it| it.caller());
-    }
-    outermost
-}
-
 impl Model {
     /// Returns whether an execution is copied from the product.
     pub(crate) fn is_copied(&self, id: ExecutionId) -> bool {
         self.executions.get(id).is_some_and(|it| it.copy.is_some() || self.declined.has(&it.job))
-    }
-
-    /// Returns whether an execution waits at a full limit, because the place of its caller serves
-    /// another one. That one keeps the place between its attempts.
-    pub(crate) fn awaits_lent_place(&self, ours: &ExpectedExecution) -> bool {
-        let state = &self.actual.after;
-        let Some((own, spec)) = state.open_execution(ours.id).zip(self.spec_of(ours)) else {
-            return false;
-        };
-        let is_full = |label: &String| {
-            let limit = self.rules.limits.get(label);
-            limit.is_some_and(|it| it.is_reached() && !it.runs.contains(&ours.group))
-                && is_under(&self.rules.teams, spec, label)
-        };
-        let is_taken = |label: &String| {
-            state.open().any(|other| {
-                other.group != own.group
-                    && (other.outcome != Outcome::Waiting || other.is_retry())
-                    && other.lent_labels().contains(label)
-                    && !state.has_own_place(other.group, label)
-                    && is_labelled(state, other, label)
-                    && lender_of(state, other, label) == lender_of(state, own, label)
-            })
-        };
-        self.level >= Level::MISSING_WORK
-            && !own.is_retry()
-            && !ours.is_forced
-            && own.lent_labels().iter().any(|label| is_full(label) && is_taken(label))
     }
 
     /// Decides which jobs are declined in an entry. Returns the ids of the copies that it changes.

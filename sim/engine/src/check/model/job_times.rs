@@ -75,17 +75,6 @@ impl Model {
         }
     }
 
-    /// Follows a change of the schedule of `job` to that of `spec` in the times that have run.
-    pub(super) fn carry_over_times(&self, job: &mut Job, spec: &JobSpec) {
-        let is_kept = self.level >= Level::KEPT_TIMES;
-        if has_interval(spec) {
-            job.served.begin_interval(is_kept && !has_interval(&job.spec));
-        } else {
-            job.served.end_interval(&self.actual.after, &spec.name);
-            job.served.change_times(is_kept);
-        }
-    }
-
     /// Ends the scheduled times of a job.
     pub(super) fn stop(&mut self, context: &mut EntryContext<'_>, name: &JobName) {
         let Some(job) = self.jobs.get(name).filter(|job| !job.spec.disabled) else { return };

@@ -21,6 +21,7 @@ use cronclave_core::state::claim::Plan;
 use cronclave_core::time::Mono;
 
 use super::ledger_end::BOOKED_MAX;
+use super::lent_places::awaits_lent_place;
 use super::targets::{Wants, placed_as};
 use super::workflow_runs::WorkflowRuns;
 use crate::check::applied_entry::AppliedEntry;
@@ -316,7 +317,7 @@ impl JobRules {
         for expected in model.executions.all_waiting() {
             if expected.not_before <= model.last_stamp
                 && model.blocker_of(expected).is_none()
-                && !model.awaits_lent_place(expected)
+                && !awaits_lent_place(model, expected)
                 && !model.is_at_quota(&expected.job)
             {
                 self.free.entry(expected.id).or_insert(at);

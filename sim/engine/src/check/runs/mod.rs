@@ -8,6 +8,7 @@
 //! | `reasons` | why runs are late, missed or skipped |
 //! | `deadlines` | a scheduled run that has waited starts within its misfire grace |
 //! | `job_rules` | workflows, queues, limits, pauses, cancelled and lost runs |
+//! | `lent_places` | a called run waits for the place of its caller in a limit |
 //! | `workflow_runs` | a job reads one run of its workflow, and has a record of each |
 //! | `next_run_times` | the next scheduled time that a job shows |
 //! | `planned_runs` | batches, and the runs that their plans promise |
@@ -31,6 +32,7 @@ pub(crate) mod job_counters;
 pub(crate) mod job_rules;
 pub(crate) mod ledger;
 pub(crate) mod ledger_end;
+mod lent_places;
 pub(crate) mod next_run_times;
 pub(crate) mod notifications;
 mod open_alerts;
