@@ -6,9 +6,13 @@
 //! **Left out on purpose**
 //! - Secrets in another form, such as base64.
 
+mod escapes;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
+
+use escapes::Start;
 
 /// Replacement for a secret.
 const STARS: &[u8] = b"***";
@@ -19,12 +23,15 @@ const LEN_MIN: usize = 4;
 /// Shorter lines of a secret are not masked by themselves: most are syntax, such as `users:`.
 const LINE_LEN_MIN: usize = 8;
 
+/// How often a text is decoded in a search: JSON can have a text that is JSON itself.
+const DECODINGS_MAX: usize = 3;
+
 /// Replaces secrets in a stream that comes in pieces.
 #[derive(Default)]
 pub struct Mask {
     /// The texts of all secrets, even of those that are too short to be masked.
     texts: Vec<String>,
-    /// The texts that are masked by their first byte, longest first.
+    /// The texts that are masked by their first byte.
     patterns: BTreeMap<u8, Vec<Vec<u8>>>,
     /// The end of the stream so far, if it may be the beginning of a secret.
     held: Vec<u8>,
@@ -40,7 +47,7 @@ impl Mask {
     /// Returns a filter for these secrets.
     pub fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Self {
         let mut texts: Vec<String> = secrets.flat_map(texts_of).collect();
-        texts.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
+        texts.sort_unstable();
         texts.dedup();
         let mut patterns = BTreeMap::<u8, Vec<Vec<u8>>>::new();
         for bytes in texts.iter().map(String::as_bytes).filter(|it| it.len() >= LEN_MIN) {
@@ -51,12 +58,20 @@ impl Mask {
 
     /// Returns whether `text` contains anything that would be masked.
     pub fn is_in(&self, text: &str) -> bool {
-        self.texts.iter().any(|it| it.len() >= LEN_MIN && text.contains(it.as_str()))
+        self.finds(text, LEN_MIN)
     }
 
     /// Like [`is_in`](Self::is_in), but also finds secrets that are too short to be masked.
     pub fn may_be_in(&self, text: &str) -> bool {
-        self.texts.iter().any(|it| text.contains(it.as_str()))
+        self.finds(text, 0)
+    }
+
+    fn finds(&self, text: &str, len_min: usize) -> bool {
+        let decoded = |text: &Cow<'_, str>| escapes::decoded(text).map(Cow::Owned);
+        let forms = std::iter::successors(Some(Cow::Borrowed(text)), decoded);
+        forms.take(1 + DECODINGS_MAX).any(|form| {
+            self.texts.iter().any(|it| it.len() >= len_min && form.contains(it.as_str()))
+        })
     }
 
     /// Takes the next bytes, and returns the output that can be shown now.
@@ -82,22 +97,43 @@ impl Mask {
     fn shown(&mut self, is_end: bool) -> Vec<u8> {
         let (mut shown, mut at) = (Vec::with_capacity(self.held.len()), 0);
         while at < self.held.len() {
-            let rest = &self.held[at..];
-            let patterns = self.patterns.get(&rest[0]).map(Vec::as_slice).unwrap_or_default();
-            let is_part = |secret: &&Vec<u8>| secret.len() > rest.len() && secret.starts_with(rest);
-            if !is_end && patterns.iter().any(|secret| is_part(&secret)) {
-                break;
-            }
-            if let Some(secret) = patterns.iter().find(|secret| rest.starts_with(secret)) {
-                shown.extend_from_slice(STARS);
-                at += secret.len();
-            } else {
-                shown.push(self.held[at]);
-                at += 1;
+            match self.start(&self.held[at..], is_end) {
+                Start::Open => break,
+                Start::Len(len) => {
+                    shown.extend_from_slice(STARS);
+                    at += len;
+                }
+                Start::No => {
+                    shown.push(self.held[at]);
+                    at += 1;
+                }
             }
         }
         self.held.drain(..at);
         shown
+    }
+
+    /// Returns the longest secret with which `rest` begins, unless more bytes could change that.
+    fn start(&self, rest: &[u8], is_end: bool) -> Start {
+        if !is_end && escapes::is_cut(rest) {
+            return Start::Open;
+        }
+        let mut found = Start::No;
+        for byte in [Some(rest[0]), escapes::first_byte(rest)].into_iter().flatten() {
+            for secret in self.patterns.get(&byte).into_iter().flatten() {
+                let plain = match rest.starts_with(secret) {
+                    true => Start::Len(secret.len()),
+                    false if secret.starts_with(rest) => Start::Open,
+                    false => Start::No,
+                };
+                for start in [plain, escapes::start(rest, secret)] {
+                    if !is_end || start != Start::Open {
+                        found = found.max(start);
+                    }
+                }
+            }
+        }
+        found
     }
 }
 
@@ -148,6 +184,31 @@ mod tests {
             assert_eq!((mask().is_in(text), mask().may_be_in(text)), (false, may_be_in));
             assert_eq!(mask().masked(text), text);
         }
+    }
+
+    #[test]
+    fn escapes_of_every_encoder_are_read() {
+        let mask = || Mask::new(["\u{df}&/\"\\n\u{1f511}"].into_iter());
+        for escaped in [
+            "\u{df}&/\"\\n\u{1f511}",
+            r#"\u00df&/\"\\n\ud83d\udd11"#,
+            "\u{df}\\u0026/\\\"\\\\n\u{1f511}",
+            r#"\u00df&\/\"\\n\ud83d\udd11"#,
+            r"\u00DF\u0026/\u0022\\n\uD83D\uDD11",
+        ] {
+            let text = format!(r"\u00df \ud83d \x {escaped} \u00");
+            assert!(mask().is_in(&text), "{text}");
+            assert!(mask().is_in(&serde_json::Value::from(&*text).to_string()), "{text}");
+            for piece in 1..=text.len() {
+                let (mut mask, mut shown) = (mask(), Vec::new());
+                for part in text.as_bytes().chunks(piece) {
+                    shown.extend_from_slice(&mask.pass(part));
+                }
+                shown.extend(mask.rest());
+                assert_eq!(shown, br"\u00df \ud83d \x *** \u00", "{text} in pieces of {piece}");
+            }
+        }
+        assert!(!mask().is_in(r#"\u00de&/\"\\n\ud83d\udd11"#));
     }
 
     #[test]
