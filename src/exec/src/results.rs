@@ -125,7 +125,11 @@ impl Results {
             return result;
         }
         let mask = secrets.mask();
-        let has_secret = |datum: &Datum| mask.is_in(datum.json()) || mask.is_in(&datum.text());
+        let has_secret = |datum: &Datum| {
+            mask.is_in(datum.json())
+                || mask.is_in(&datum.text())
+                || mask.has_members_in(&datum.value())
+        };
         let in_value = self.found.iter().flatten().find(|(_, datum)| has_secret(datum));
         let in_value = in_value.map(|(name, _)| name.clone());
         let in_name = self.written.iter().any(|(name, line)| mask.is_in(name) || mask.is_in(line));
@@ -133,6 +137,9 @@ impl Results {
             (_, Some(name)) => format!("the result {name} contains a secret of the run"),
             _ if in_name => "a result with its name contains a secret of the run".to_owned(),
             (Err(reason), None) => reason,
+            (Ok(results), None) if mask.has_members_in(&run_values::as_json(&results)) => {
+                "its results together contain a secret of the run".to_owned()
+            }
             (Ok(results), None) => {
                 let reason = self.warning.unwrap_or(result.reason);
                 return RunResult { results, reason, ..result };

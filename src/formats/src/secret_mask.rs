@@ -2,17 +2,21 @@
 //!
 //! This module alone decides what counts as the text of a secret: its value, also without the white
 //! space around it, and each of its longer lines, all as they are or with the escapes of JSON.
+//! Of a secret that is JSON, each confidential member counts as a secret too.
 //!
 //! **Left out on purpose**
 //! - Secrets in another form, such as base64.
 
 mod escapes;
+mod members;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use escapes::Start;
+use members::Member;
+use serde_json::Value;
 
 /// Replacement for a secret.
 const STARS: &[u8] = b"***";
@@ -33,6 +37,8 @@ pub struct Mask {
     texts: Vec<String>,
     /// The texts that are masked by their first byte.
     patterns: BTreeMap<u8, Vec<Vec<u8>>>,
+    /// The members of each secret that is JSON.
+    records: Vec<BTreeSet<Member>>,
     /// The end of the stream so far, if it may be the beginning of a secret.
     held: Vec<u8>,
 }
@@ -46,14 +52,20 @@ impl fmt::Debug for Mask {
 impl Mask {
     /// Returns a filter for these secrets.
     pub fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Self {
-        let mut texts: Vec<String> = secrets.flat_map(texts_of).collect();
+        let (mut texts, mut records) = (Vec::<String>::new(), Vec::<BTreeSet<Member>>::new());
+        for secret in secrets {
+            texts.extend(texts_of(secret));
+            records.extend(members::of_secret(secret));
+        }
+        let confidential = records.iter().flatten().filter(|member| member.is_confidential());
+        texts.extend(confidential.flat_map(|member| texts_of(&member.text)));
         texts.sort_unstable();
         texts.dedup();
         let mut patterns = BTreeMap::<u8, Vec<Vec<u8>>>::new();
         for bytes in texts.iter().map(String::as_bytes).filter(|it| it.len() >= LEN_MIN) {
             patterns.entry(bytes[0]).or_default().push(bytes.to_vec());
         }
-        Self { texts, patterns, held: Vec::new() }
+        Self { texts, patterns, records, held: Vec::new() }
     }
 
     /// Returns whether `text` contains anything that would be masked.
@@ -64,6 +76,15 @@ impl Mask {
     /// Like [`is_in`](Self::is_in), but also finds secrets that are too short to be masked.
     pub fn may_be_in(&self, text: &str) -> bool {
         self.finds(text, 0)
+    }
+
+    /// Returns whether `json` has all members of a secret that is JSON, in any order and depth.
+    pub fn has_members_in(&self, json: &Value) -> bool {
+        if self.records.is_empty() {
+            return false;
+        }
+        let found = members::of_searched(json);
+        self.records.iter().any(|record| record.is_subset(&found))
     }
 
     fn finds(&self, text: &str, len_min: usize) -> bool {
@@ -141,7 +162,7 @@ impl Mask {
 fn texts_of(secret: &str) -> impl Iterator<Item = String> {
     let lines = secret.lines().map(str::trim).filter(|line| line.len() >= LINE_LEN_MIN);
     [secret, secret.trim()].into_iter().chain(lines).filter(|it| !it.is_empty()).flat_map(|text| {
-        let json = serde_json::Value::from(text).to_string();
+        let json = Value::from(text).to_string();
         [text.to_owned(), json[1..json.len() - 1].to_owned()]
     })
 }
@@ -198,7 +219,7 @@ mod tests {
         ] {
             let text = format!(r"\u00df \ud83d \x {escaped} \u00");
             assert!(mask().is_in(&text), "{text}");
-            assert!(mask().is_in(&serde_json::Value::from(&*text).to_string()), "{text}");
+            assert!(mask().is_in(&Value::from(&*text).to_string()), "{text}");
             for piece in 1..=text.len() {
                 let (mut mask, mut shown) = (mask(), Vec::new());
                 for part in text.as_bytes().chunks(piece) {
@@ -209,6 +230,19 @@ mod tests {
             }
         }
         assert!(!mask().is_in(r#"\u00de&/\"\\n\ud83d\udd11"#));
+    }
+
+    #[test]
+    fn only_confidential_members_of_a_secret_are_masked() {
+        let secret = r#"{"type": "service_account", "user": "app", "auth": "basic", "port": 5432,
+            "token_uri": "https://example.com/token", "use_password": true, "PIN": 9876,
+            "db": {"Password": "hunter2", "url": "pg://a:b@c"}, "api-keys": ["abcdefgh"],
+            "private_key": "first-line\nsecond-line\n", "x": "Zm9vYmFyMTIzNDU2Nzg5"}"#;
+        let masked = |text: &str| Mask::new([secret].into_iter()).masked(text);
+        let harmless = "service_account app basic 5432 https://example.com/token true";
+        assert_eq!(masked(harmless), harmless);
+        let confidential = "9876 hunter2 pg://a:b@c abcdefgh second-line Zm9vYmFyMTIzNDU2Nzg5";
+        assert_eq!(masked(confidential), "*** *** *** *** *** ***");
     }
 
     #[test]

@@ -56,6 +56,42 @@ async fn a_secret_of_the_cluster_is_opened_by_nodes_with_its_key() {
     assert_eq!(result.reason, "there is no secret api for this job");
 }
 
+#[test]
+fn secret_that_is_json_is_in_no_result() {
+    let login = r#"{"user":"app","password":"hunter2hunter2"}"#;
+    let account =
+        "{\n  \"type\": \"service_account\",\n  \"private_key\": \"abcdefgh\\nijkl\"\n}\n";
+    // No name tells which member is confidential.
+    let terse = r#"{"u": "app", "P": "hunter2", "n": 1}"#;
+    let list = format!(r#"[{terse}, {{"u": "b", "P": "other"}}]"#);
+    let is_kept = |secret: &str, names: &[&str], source: &str| {
+        let known = serde_json::from_value(serde_json::json!({ "s": secret })).unwrap();
+        let spec = results::wanting(launch(&[]), names);
+        let mut found = crate::results::Results::of(&spec).unwrap();
+        match names.iter().any(|name| name.contains('/')) {
+            true => found.read_response(source.as_bytes()),
+            false => found.read_file(source.as_bytes()),
+        }
+        let result = found.given_to(succeeded(), &known);
+        assert_eq!(result.results.is_empty(), result.reason.contains("a secret"), "{result:?}");
+        !result.results.is_empty()
+    };
+    for secret in [login, account, terse, &list, r#"["one", "two"]"#] {
+        let again = secret.parse::<serde_json::Value>().unwrap();
+        for form in [r#"{"r": @}"#, r#"{"r": {"a": [1, @]}}"#] {
+            assert!(!is_kept(secret, &["r"], &form.replace('@', secret)), "{secret} in {form}");
+        }
+        assert!(!is_kept(secret, &["r"], &format!("r={again}")), "{secret}");
+        assert!(!is_kept(secret, &["r/a/0"], &format!(r#"{{"a": [{secret}]}}"#)), "{secret}");
+        assert!(is_kept(secret, &[], r#"{"type": "service_account", "u": "app", "r": ["one"]}"#));
+    }
+    for (secret, source) in [(login, login), (account, account), (terse, terse), (&*list, terse)] {
+        assert!(!is_kept(secret, &[], source), "{secret}");
+    }
+    assert!(!is_kept(login, &["r/password"], login));
+    assert!(is_kept(login, &["user"], login));
+}
+
 #[tokio::test]
 async fn line_of_a_secret_is_in_no_result_and_no_reason() {
     let vault = Vault::draw();
