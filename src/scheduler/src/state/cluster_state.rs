@@ -172,10 +172,11 @@ impl State {
 
     /// Returns the time from which `@every` will count if `spec` is saved now: the stored anchor if
     /// schedule and time zone do not change or its `@after` has run, else `stamp` or a time before
-    /// an `@after` that has run under its name. For [`Timing`](super::command::Timing).
+    /// an `@after` that has run under its name. An `@after` in its window that has not run gives a
+    /// changed schedule `stamp`. For [`Timing`](super::command::Timing).
     pub fn anchor_for(&self, spec: &JobSpec, stamp: Wall) -> Wall {
         match self.job(&spec.name) {
-            Some(job) if self.keeps_anchor(job, spec) => job.anchor,
+            Some(job) if self.keeps_anchor(job, spec, stamp) => job.anchor,
             Some(_) | None => self.new_anchor(&spec.name, spec, stamp),
         }
     }

@@ -270,7 +270,8 @@ pub fn with_timings_after<'a>(
         if let Some(spec) = edit.after.job() {
             let name = old_names.get(&spec.name).copied().unwrap_or(&spec.name);
             let stored = state.job(name);
-            let kept = stored.filter(|job| state.keeps_anchor(job, spec)).map(|job| job.anchor);
+            let kept =
+                stored.filter(|job| state.keeps_anchor(job, spec, stamp)).map(|job| job.anchor);
             let restored = edit.progress.as_ref().and_then(|progress| progress.anchor);
             let known = kept.or(restored.filter(|anchor| *anchor < stamp));
             timing.anchor = known.unwrap_or_else(|| state.new_anchor(name, spec, stamp));

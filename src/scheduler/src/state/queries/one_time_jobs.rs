@@ -3,57 +3,90 @@
 //! Such a job is due at once if its anchor lies in its window. So an edit keeps the anchor of a job
 //! that has run, although a new schedule or time zone otherwise gives it another one. A job that
 //! gets such a time back, after a deletion or another schedule, gets an anchor before that time.
+//!
+//! All times in their windows share one run. So if one of them has not run, the job gets a new
+//! anchor whatever the others have done.
 
 use crate::id::JobName;
 use crate::model::job::{Job, JobSpec};
 use crate::schedule::Schedule;
 use crate::state::State;
+use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
 impl State {
-    /// Returns whether `job` keeps its anchor when it gets the definition `spec`.
-    pub(crate) fn keeps_anchor(&self, job: &Job, spec: &JobSpec) -> bool {
-        let has_run = |at: &Wall| self.done_single_times(job).contains(at);
-        job.spec.has_schedule_of(spec) || self.single_times(spec, &["@after"]).iter().any(has_run)
+    /// Returns whether `job` keeps its anchor when it gets the definition `spec` at `stamp`.
+    pub(crate) fn keeps_anchor(&self, job: &Job, spec: &JobSpec, stamp: Wall) -> bool {
+        if job.spec.has_schedule_of(spec) {
+            return true;
+        }
+        let done = self.done_single_times(job);
+        let has_run =
+            |at: &Wall| done.contains(at) || self.has_run_under(&job.spec.name, spec, *at);
+        self.single_times(spec, &["@after"]).iter().any(|at| done.contains(at))
+            && self.times_due_at_once(spec, stamp).iter().all(has_run)
     }
 
     /// Returns the anchor of a job that is saved at `stamp` and keeps none. It lies before each
-    /// `@after` that would be due at once, but has run under this `name`.
+    /// `@after` that would be due at once, if all of them have run. `name` is that of the job before
+    /// a rename in the same change.
     pub(crate) fn new_anchor(&self, name: &JobName, spec: &JobSpec, stamp: Wall) -> Wall {
-        let done = self.incidents.past_times.single_times(name);
-        if done.is_empty() {
+        let times = self.times_due_at_once(spec, stamp);
+        if !times.iter().all(|at| self.has_run_under(name, spec, *at)) {
             return stamp;
         }
-        let window =
-            Schedule::parse_form(&spec.schedule, &spec.name).ok().and_then(|it| it.grace());
-        let mut times = self.single_times(spec, &["@after"]);
-        times.retain(|at| done.contains(at) && Some(stamp.saturating_since(*at)) <= window);
         times.into_iter().map(|at| at - TICK).fold(stamp, Wall::min)
     }
 
     /// Returns the times of a job's `@at` and `@after` for which it has run or is running.
     pub(crate) fn done_single_times(&self, job: &Job) -> Vec<Wall> {
-        let mut times = self.single_times(&job.spec, &["@at", "@after"]);
-        times.retain(|&at| {
-            at <= job.cursor
-                && (job.status_time >= at || self.live_of(job).any(|it| it.time() >= at))
+        let has_run =
+            |due: Wall| job.status_time >= due || self.live_of(job).any(|it| it.time() >= due);
+        let rules = self.single_rules(&job.spec, &["@at", "@after"]).into_iter();
+        let done = rules.filter(|(at, rule)| {
+            // A run before the anchor was for another time. But below this level, nothing else
+            // remembers what has run under an earlier anchor.
+            let due = match self.level < Level::KEPT_TIMES {
+                true => Some(*at),
+                false => rule.next_after(*at - TICK, job.anchor),
+            };
+            *at <= job.cursor && due.is_some_and(has_run)
         });
-        times
+        done.map(|(at, _)| at).collect()
     }
 
     /// Returns the times of those schedules of a job that begin with one of these `words`.
     pub(crate) fn single_times(&self, spec: &JobSpec, words: &[&str]) -> Vec<Wall> {
+        self.single_rules(spec, words).into_iter().map(|(at, _)| at).collect()
+    }
+
+    /// Returns whether a run for the time `at` is remembered for `name` or the name in `spec`.
+    fn has_run_under(&self, name: &JobName, spec: &JobSpec, at: Wall) -> bool {
+        let past = &self.incidents.past_times;
+        past.single_times(name).contains(&at) || past.single_times(&spec.name).contains(&at)
+    }
+
+    /// Returns the times of a job's `@after` in whose windows `stamp` lies.
+    fn times_due_at_once(&self, spec: &JobSpec, stamp: Wall) -> Vec<Wall> {
+        let rules = self.single_rules(spec, &["@after"]).into_iter();
+        let due =
+            rules.filter(|(at, rule)| *at <= stamp && rule.next_after(stamp, stamp).is_some());
+        due.map(|(at, _)| at).collect()
+    }
+
+    /// As [`Self::single_times`], each with its own schedule.
+    fn single_rules(&self, spec: &JobSpec, words: &[&str]) -> Vec<(Wall, Schedule)> {
         if !spec.schedule.contains('@') {
             return Vec::new();
         }
         let zones = (&**self.zones(), self.timezone());
-        let parsed = Schedule::parse_in(&spec.schedule, &spec.timezone, zones, &spec.name);
-        let canonical = parsed.map(|it| it.to_string()).unwrap_or_default();
-        let time_of = |rule: &str| {
+        let parse = |text: &str| Schedule::parse_in(text, &spec.timezone, zones, &spec.name).ok();
+        let canonical = parse(&spec.schedule).map(|it| it.to_string()).unwrap_or_default();
+        let with_time = |rule: &str| {
             let mut parts = rule.split(' ');
             parts.next().filter(|it| words.contains(it))?;
-            crate::values::time(parts.next()?, None).ok()
+            Some((crate::values::time(parts.next()?, None).ok()?, parse(rule)?))
         };
-        canonical.split("; ").filter_map(time_of).collect()
+        canonical.split("; ").filter_map(with_time).collect()
     }
 }

@@ -261,6 +261,52 @@ fn job_that_gets_its_after_back_does_not_run_for_it_again() {
     }
 }
 
+/// Returns the job `a` with an `@after` for each of these seconds.
+fn after_each(times: &[i64]) -> JobSpec {
+    let rules = Vec::from_iter(times.iter().map(|at| format!("@after {} <PT2H", secs(*at))));
+    JobSpec { schedule: rules.join("; "), ..spec("a") }
+}
+
+impl Bench {
+    /// Saves a job as the leader does, and returns its next scheduled time.
+    fn put_timed(&mut self, spec: JobSpec) -> Option<Wall> {
+        let anchor = self.state.anchor_for(&spec, self.now);
+        let next = first_after(&self.state, &spec, self.now, anchor).unwrap();
+        self.run(Command::PutJob { spec: Arc::new(spec), timing: Timing { anchor, next } });
+        next
+    }
+
+    /// Runs `a` to its end for its last scheduled time, which must be `due`.
+    fn run_last(&mut self, due: i64) {
+        assert_eq!(self.at(due).job("a").next, Some(secs(due)));
+        let claim = Claim { next: None, ..self.claim_of("a", Trigger::Schedule, run()) };
+        let execution = self.claim_this(claim).unwrap().first;
+        self.finish(execution, Outcome::Succeeded);
+    }
+}
+
+#[test]
+fn added_after_runs_once_beside_one_that_has_run() {
+    for (added, is_deleted) in [(5, false), (15, false), (5, true), (15, true)] {
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+        bench.at(20).put_timed(after_each(&[10]));
+        bench.run_last(21);
+        if is_deleted {
+            bench.run(Command::DeleteJob { name: name("a") });
+        }
+        assert_eq!(bench.at(30).put_timed(after_each(&[10, added])), Some(secs(31)));
+        // The added time has not run yet, however the job is edited.
+        assert_eq!(bench.put_timed(after_each(&[added])), Some(secs(31)));
+        assert_eq!(bench.put_timed(after_each(&[10])), None);
+        assert_eq!(bench.put_timed(after_each(&[10, added])), Some(secs(31)));
+        bench.run_last(31);
+        for times in [&[added][..], &[added, 10][..], &[10][..]] {
+            assert_eq!(bench.at(40).put_timed(after_each(times)), None, "{times:?}");
+        }
+    }
+}
+
 const YEAR: i64 = 365 * 86_400;
 
 #[test]
