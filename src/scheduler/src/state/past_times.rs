@@ -14,8 +14,8 @@ const NAMES_KEPT: usize = 4_096;
 /// The most times of `@at` and `@after` that are remembered for one name.
 const SINGLE_TIMES_MAX: usize = 16;
 
-/// The times that have run, of jobs that were deleted or have got another schedule. A job holds its
-/// periods itself unless it is an interval, which they must not hold up.
+/// The times that have run, of jobs that were deleted, renamed or given another schedule. A job
+/// holds its periods itself unless it is an interval, which they must not hold up.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct PastTimes(pub(super) OrdMap<JobName, Record>);
 
@@ -31,13 +31,22 @@ pub(super) struct Record {
     single_times: Vec<Wall>,
 }
 
+impl Record {
+    fn add_single_times(&mut self, times: &[Wall]) {
+        let all = &mut self.single_times;
+        all.retain(|at| !times.contains(at));
+        all.extend(times);
+        all.drain(..all.len().saturating_sub(SINGLE_TIMES_MAX));
+    }
+}
+
 impl PastTimes {
     /// Remembers the periods in which a job has run.
     pub(super) fn keep_periods(&mut self, job: &Job) {
         if job.served != Served::nothing(job.cursor) {
             let mut served = job.served.clone();
             served.pass_over(job.cursor, job.cursor, job.cursor);
-            self.edit(job, |record| add_spans(&mut record.served, &served));
+            self.edit(&job.spec.name, job.cursor, |record| add_spans(&mut record.served, &served));
         }
     }
 
@@ -53,11 +62,7 @@ impl PastTimes {
     /// Remembers that a job has run for these times of `@at` and `@after`.
     pub(super) fn keep_single_times(&mut self, job: &Job, times: &[Wall]) {
         if !times.is_empty() {
-            self.edit(job, |Record { single_times: all, .. }| {
-                all.retain(|at| !times.contains(at));
-                all.extend(times);
-                all.drain(..all.len().saturating_sub(SINGLE_TIMES_MAX));
-            });
+            self.edit(&job.spec.name, job.cursor, |record| record.add_single_times(times));
         }
     }
 
@@ -77,16 +82,22 @@ impl PastTimes {
         self.0 = all.collect();
     }
 
+    /// Adds the record of a job to that of its new name. The old name keeps the single times.
     pub(super) fn rename(&mut self, from: &JobName, to: &JobName) {
-        if let Some(record) = self.0.remove(from) {
-            self.0.insert(to.clone(), record);
+        let Some(old) = self.0.remove(from) else { return };
+        self.edit(to, old.cursor, |record| {
+            add_spans(&mut record.served, &old.served);
+            record.add_single_times(&old.single_times);
+        });
+        if !old.single_times.is_empty() {
+            self.0.insert(from.clone(), Record { served: Served::default(), ..old });
         }
     }
 
     /// Changes the record of a job, and forgets the oldest of too many records.
-    fn edit(&mut self, job: &Job, change: impl FnOnce(&mut Record)) {
-        let record = self.0.entry(job.spec.name.clone()).or_default();
-        record.cursor = job.cursor;
+    fn edit(&mut self, name: &JobName, cursor: Wall, change: impl FnOnce(&mut Record)) {
+        let record = self.0.entry(name.clone()).or_default();
+        record.cursor = cursor;
         change(record);
         if self.0.len() >= 2 * NAMES_KEPT {
             let mut all = Vec::from_iter(std::mem::take(&mut self.0));

@@ -162,7 +162,7 @@ impl State {
         Some(job)
     }
 
-    fn keep_single_times(&mut self, job: &Job) {
+    pub(super) fn keep_single_times(&mut self, job: &Job) {
         let times = self.done_single_times(job);
         self.incidents.past_times.keep_single_times(job, &times);
     }

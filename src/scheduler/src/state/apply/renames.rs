@@ -138,7 +138,12 @@ impl State {
     fn relink_runs(&mut self, Rename { from, to }: Rename<'_>) {
         self.rename_in_old_leases(from, to);
         self.rename_in_gaps(from, to);
-        self.incidents.past_times.rename(from, to);
+        if self.level >= Level::KEPT_TIMES
+            && let Some(job) = self.job(from).cloned()
+        {
+            self.keep_single_times(&job);
+            self.incidents.past_times.rename(from, to);
+        }
         let runs = self.open().filter_map(|it| {
             let steps = it.course.workflow.as_ref()?.definition.relinked(from, to)?;
             self.is_visible_to(from, &it.job).then_some((it.id, steps))

@@ -307,6 +307,20 @@ fn added_after_runs_once_beside_one_that_has_run() {
     }
 }
 
+#[test]
+fn both_names_of_a_renamed_job_remember_their_after() {
+    let mut bench = Bench::default();
+    bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+    for (at, now) in [(10, 20), (11, 30)] {
+        bench.at(now).put_timed(after_each(&[at]));
+        bench.run_last(now + 1);
+        bench.rename("a", "b");
+        assert_eq!(bench.put_timed(after_each(&[at])), None);
+        bench.run(Command::DeleteJob { name: name("b") });
+    }
+    assert_eq!(bench.put_timed(JobSpec { name: name("b"), ..after_each(&[10, 11]) }), None);
+}
+
 const YEAR: i64 = 365 * 86_400;
 
 #[test]

@@ -19,7 +19,7 @@ use crate::state::level::Level;
 const JOBS: [&str; 6] = ["extract", "other", "fast", "slow", "load", "clean"];
 
 impl Bench {
-    fn rename(&mut self, from: &str, to: &str) -> Applied {
+    pub(super) fn rename(&mut self, from: &str, to: &str) -> Applied {
         let old = Arc::clone(&self.job(from).spec);
         let new = Arc::new(JobSpec { name: name(to), ..JobSpec::clone(&old) });
         self.commit(&[Edit::new(old.into(), new.into())])
