@@ -61,6 +61,34 @@ impl Incidents {
         self.corrections.push(correction);
         self.corrections.drain(..self.corrections.len().saturating_sub(CORRECTIONS_MAX));
     }
+
+    /// Renames a job in what the correction of a wrong date needs.
+    pub(super) fn rename_in_jumps(&mut self, from: &JobName, to: &JobName) {
+        let (old, new) = (Scope::Job(from.clone()), Scope::Job(to.clone()));
+        if let Some(jump) = &mut self.jump {
+            jump.pauses.retain(|it| it.scope != new);
+            for pause in jump.pauses.iter_mut().filter(|it| it.scope == old) {
+                pause.scope = new.clone();
+            }
+            if let Some(start) = &mut jump.start {
+                move_entry(&mut Arc::make_mut(start).decided, from, to);
+            }
+        }
+        if let Some(back) = self.set_back.as_mut().map(Arc::make_mut) {
+            move_entry(&mut back.jobs, from, to);
+            back.pauses.remove(&new);
+            if back.pauses.remove(&old) {
+                back.pauses.insert(new);
+            }
+        }
+    }
+}
+
+/// Gives the entry of a job its new name. What a deleted job has left under that name is dropped.
+fn move_entry<T>(map: &mut BTreeMap<JobName, T>, from: &JobName, to: &JobName) {
+    let entry = map.remove(from);
+    map.remove(to);
+    map.extend(entry.map(|it| (to.clone(), it)));
 }
 
 /// The last jump of the cluster's clock by more than [`JUMP_MIN`].

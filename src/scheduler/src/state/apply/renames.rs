@@ -134,7 +134,7 @@ impl State {
     }
 
     /// Renames a job in the steps of the active runs that run it or wait for it, in its past times,
-    /// and in what an old cluster has left.
+    /// in the jumps of the clock, and in what an old cluster has left.
     fn relink_runs(&mut self, Rename { from, to }: Rename<'_>) {
         self.rename_in_old_leases(from, to);
         self.rename_in_gaps(from, to);
@@ -143,6 +143,7 @@ impl State {
         {
             self.keep_single_times(&job);
             self.incidents.past_times.rename(from, to);
+            self.incidents.rename_in_jumps(from, to);
         }
         let runs = self.open().filter_map(|it| {
             let steps = it.course.workflow.as_ref()?.definition.relinked(from, to)?;

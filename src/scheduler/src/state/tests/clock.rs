@@ -366,6 +366,24 @@ fn time_that_is_due_at_a_jump_is_due_after_the_correction() {
 }
 
 #[test]
+fn job_that_is_renamed_under_a_wrong_date_keeps_its_due_times() {
+    let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
+    bench.at(32).set_clock(YEAR);
+    assert!(bench.take(30, miss()) && bench.take(40, miss()));
+    bench.rename("a", "b");
+    bench.set_clock(35);
+    assert_eq!(bench.job("b").cursor, secs(20));
+
+    let mut bench = Bench::default();
+    bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+    bench.at(YEAR).put(cron("a"));
+    bench.at(YEAR + 14).set_clock(100);
+    bench.rename("a", "b");
+    bench.at(103).set_clock(YEAR + 60);
+    assert_eq!(bench.job("b").cursor, secs(YEAR));
+}
+
+#[test]
 fn job_that_is_enabled_under_a_wrong_date_has_no_times_from_before() {
     let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
     bench.put(JobSpec { disabled: true, ..cron("a") });
