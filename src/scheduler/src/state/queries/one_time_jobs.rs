@@ -28,8 +28,8 @@ impl State {
     }
 
     /// Returns the anchor of a job that is saved at `stamp` and keeps none. It lies before each
-    /// `@after` that would be due at once, if all of them have run. `name` is that of the job before
-    /// a rename in the same change.
+    /// `@after` that would be due at once, if all of them have run. `name` is that of the job
+    /// before a rename in the same change.
     pub(crate) fn new_anchor(&self, name: &JobName, spec: &JobSpec, stamp: Wall) -> Wall {
         let times = self.times_due_at_once(spec, stamp);
         if !times.iter().all(|at| self.has_run_under(name, spec, *at)) {
