@@ -252,8 +252,8 @@ async fn plan_work(
         }
         (Ok(Some(work)), _) => work,
         (Ok(None), whole) => {
-            let warning = "this time was done before, and runs again";
-            return Ok(whole.map(|()| Some(warning.to_owned()))?);
+            let warning = done_before(state, &job.spec.name, asked.caller.role.is_narrow(), time);
+            return Ok(whole.map(|()| Some(warning))?);
         }
         (Err(RepeatError::Active), whole) if passes_active => return Ok(whole.map(|()| None)?),
         (Err(why), Ok(())) => {
@@ -279,6 +279,19 @@ async fn plan_work(
     // It travels in a header.
     let notes = notes.replace(|it: char| !(' '..='~').contains(&it), "?");
     Ok((!notes.is_empty()).then(|| format!("{notes}. To run all of it: --whole")))
+}
+
+/// Returns the warning for a time that is done, and so runs again with all child jobs. If these
+/// `may_be_hidden` from the caller, the text does not depend on whether there are any.
+fn done_before(state: &State, job: &JobName, may_be_hidden: bool, time: Wall) -> String {
+    let text = "this time was done before, and runs again";
+    if !may_be_hidden && state.children_of(job).next().is_none() {
+        return text.to_owned();
+    }
+    format!(
+        "{text}; any child jobs follow again, also those that have succeeded. To repair only a \
+         failed child: cronclave job run CHILD --for {time}"
+    )
 }
 
 /// Returns the first of the jobs that do not follow a run, as far as the caller may see them.
@@ -409,5 +422,26 @@ mod tests {
         let job: &Job = state.jobs().next().unwrap();
         let warns = |day: &str| ahead_of_schedule((&state, job), day, now).is_some();
         assert_eq!(["yesterday", "today"].map(warns), [false, true]);
+    }
+
+    #[test]
+    fn warning_for_a_done_time_says_that_children_follow_and_how_to_repair_one() {
+        let (mut state, now) = (State::default(), Wall::from_secs(86_400));
+        let jobs = [r#""name":"a","schedule":"@daily""#, r#""name":"b","parents":["a"]"#];
+        for (index, job) in (1..).zip(jobs) {
+            let json =
+                format!(r#"{{{job},"executor":"shell","executor_config":{{"command":"true"}}}}"#);
+            let spec = Arc::new(parse_job(json.as_bytes(), &|_| Ok(())).unwrap());
+            let command = Command::PutJob { spec, timing: Timing { anchor: now, next: None } };
+            state.apply(LogIndex(index), &Stamped { stamp: now, id: None, command, by: None });
+        }
+        let warning = |job: &str, may_be_hidden| {
+            done_before(&state, &JobName::new(job).unwrap(), may_be_hidden, now)
+        };
+        let of_parent = warning("a", false);
+        assert!(of_parent.contains("child jobs follow again"), "{of_parent}");
+        assert!(of_parent.ends_with(&format!("job run CHILD --for {now}")), "{of_parent}");
+        assert_eq!(warning("b", false), "this time was done before, and runs again");
+        assert_eq!(warning("b", true), of_parent);
     }
 }
