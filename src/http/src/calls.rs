@@ -757,7 +757,7 @@ fn of_audit() -> Vec<Call> {
             audit::versions,
             "List the versions of a job, even of a deleted one",
         )
-        .asks(&[STALE])
+        .asks(&[Param::flag("sources", "Add the field source: the YAML of each version."), STALE])
         .gives::<Vec<audit::AuditEntryView<'static>>>(),
     ]
 }

@@ -12,8 +12,12 @@ use crate::cluster_client::{ClusterClient, list, plain, table, text};
 use crate::terminal::{Tone, paint};
 
 /// Returns the changes of a job, newest first. There is at least one.
-fn fetch(client: &ClusterClient, job: &str) -> Result<Vec<Value>, ExitError> {
-    let versions = client.get(&["v1", "jobs", job, "versions"], &[])?;
+fn fetch(
+    client: &ClusterClient,
+    job: &str,
+    query: &[(&str, &str)],
+) -> Result<Vec<Value>, ExitError> {
+    let versions = client.get(&["v1", "jobs", job, "versions"], query)?;
     let none = || ExitError::Environment(format!("the audit log has no version of job {job:?}"));
     versions.as_array().filter(|list| !list.is_empty()).cloned().ok_or_else(none)
 }
@@ -27,11 +31,12 @@ fn find<'a>(versions: &'a [Value], job: &str, id: &str) -> Result<&'a Value, Exi
 
 /// Lists the versions of a job, or prints the definition of the one with this `id`.
 pub(super) fn show(client: &ClusterClient, job: &str, id: Option<&str>) -> Result<(), ExitError> {
-    let versions = fetch(client, job)?;
+    let query = id.map(|_| ("sources", "true"));
+    let versions = fetch(client, job, query.as_slice())?;
     if let Some(id) = id {
         let deleted = || ExitError::Environment(format!("{id} is the deletion of job {job}"));
-        let definition = find(&versions, job, id)?.get("after").ok_or_else(deleted)?;
-        client.show(definition, || yaml(definition));
+        let version = find(&versions, job, id)?;
+        client.show(version.get("after").ok_or_else(deleted)?, || text_of(version));
         return Ok(());
     }
     let rows = versions.iter().map(|version| {
@@ -41,6 +46,14 @@ pub(super) fn show(client: &ClusterClient, job: &str, id: Option<&str>) -> Resul
     });
     client.show(&json!(versions), || table(&["VERSION", "TIME", "TOKEN", "ACT", "FIELDS"], rows));
     Ok(())
+}
+
+/// Returns a version as its author wrote it, or its definition if the server has no such text.
+fn text_of(version: &Value) -> String {
+    match version["source"].as_str() {
+        Some(text) => text.trim_start_matches('\u{feff}').replace("\r\n", "\n"),
+        None => yaml(&version["after"]),
+    }
 }
 
 fn changed_fields(version: &Value) -> Option<String> {
@@ -58,7 +71,7 @@ pub(super) fn diff(
     from: Option<&str>,
     to: Option<&str>,
 ) -> Result<(), ExitError> {
-    let versions = fetch(client, job)?;
+    let versions = fetch(client, job, &[])?;
     let new = to.map_or(Ok(&versions[0]), |id| find(&versions, job, id))?;
     let to = text(new, "id");
     let (from, old, [definition, comments]) = match from {
@@ -82,7 +95,7 @@ pub(super) fn diff(
 /// Returns the differences between the definition that a job had at `revision` and its present one,
 /// if the audit log still has both.
 pub(crate) fn changes_since(client: &ClusterClient, job: &str, revision: u64) -> Option<String> {
-    let versions = fetch(client, job).ok()?;
+    let versions = fetch(client, job, &[]).ok()?;
     let entry = |it: &Value| text(it, "id").parse().map_or(0, |id: ExecutionId| id.claim.0);
     let first = versions.iter().rfind(|it| entry(it) > revision && it["before"].is_object())?;
     let last = versions.iter().find(|it| it["after"].is_object())?;
@@ -117,5 +130,13 @@ mod tests {
         assert_eq!(changed_fields(&version).unwrap(), "comments");
         let texts = [&Value::Null, &comments].map(|it| commented(&job, it));
         assert!(unified(texts, ["old", "new"]).contains("+# New"));
+    }
+
+    #[test]
+    fn version_is_printed_as_it_was_written() {
+        let mut version = json!({ "after": { "name": "a" } });
+        assert_eq!(text_of(&version), "name: a\n");
+        version["source"] = json!("\u{feff}# Why\r\nname: a # How\r\n");
+        assert_eq!(text_of(&version), "# Why\nname: a # How\n");
     }
 }

@@ -236,3 +236,13 @@ async fn versions_have_their_comments_also_after_a_change_without_a_text() {
         assert_eq!((&versions[at]["comments_before"], &versions[at]["comments_after"]), right);
     }
 }
+
+#[tokio::test]
+async fn versions_have_their_texts_on_request() {
+    let bench = Bench::with_text(TEXT).await;
+    bench.send_json("/v1/jobs/a/toggle", json!({})).await;
+    let versions = bench.get("/v1/jobs/a/versions?sources").await.json();
+    assert_eq!(versions[0]["source"], TEXT.replace("enabled: true", "enabled: false"));
+    assert_eq!(versions[1]["source"], TEXT);
+    assert!(bench.get("/v1/jobs/a/versions").await.json()[1]["source"].is_null());
+}

@@ -69,6 +69,9 @@ pub(crate) struct AuditEntryView<'a> {
     /// Comments in the job's YAML text after the change. Only in the list of a job's versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     comments_after: Option<Vec<String>>,
+    /// The job's YAML text after the change. Only in the list of a job's versions, with `sources`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source: Option<String>,
 }
 
 /// Returns a job definition in the form in which clients write it.
@@ -90,6 +93,7 @@ impl<'a> From<&'a AuditEntry> for AuditEntryView<'a> {
             after: None,
             comments_before: None,
             comments_after: None,
+            source: None,
         }
     }
 }
@@ -202,30 +206,30 @@ pub(crate) fn without_hidden_version(role: &Role, mut entry: Arc<AuditEntry>) ->
     entry
 }
 
-/// Returns the comments that a job had before and after each of its versions, which are newest
+/// Returns the YAML texts that a job had before and after each of its versions, which are newest
 /// first. A definition that is hidden from the caller has none.
-fn comments_of_versions(versions: &[Version]) -> Vec<[Vec<String>; 2]> {
+fn texts_of_versions(versions: &[Version]) -> Vec<[Option<String>; 2]> {
     let of = |text: Option<&str>, spec: Option<&JobSpec>| {
-        let (text, spec) = text.zip(spec)?;
-        Some(job_source::comments(&job_source::rewritten(text, &written(spec))))
+        let (text, spec) = text.filter(|it| !it.is_empty()).zip(spec)?;
+        Some(job_source::rewritten(text, &written(spec)))
     };
     // A change without a text keeps that of the change before it.
     let (mut all, mut text) = (Vec::new(), None);
     for (entry, spec) in versions.iter().rev() {
         let before = entry.before.as_ref().and(entry.source_before.as_deref().or(text));
         text = spec.as_ref().and(entry.source.as_deref().or(before));
-        all.push([of(before, entry.before.as_deref()), of(text, spec.as_deref())]);
+        all.push([before, text]);
     }
     all.reverse();
     // If that change is no longer in the audit log, the next one with a text has replaced it.
-    let mut later = None::<Vec<String>>;
+    let mut later = None::<&str>;
     let filled = versions.iter().zip(all).map(|((entry, spec), [mut before, mut after])| {
         if after.is_none() && spec.is_some() {
-            after = later.take();
-            before = entry.before.as_ref().and_then(|_| after.clone());
+            after = later;
+            before = entry.before.as_ref().and(after);
         }
-        later.clone_from(&before);
-        [before, after].map(Option::unwrap_or_default)
+        later = before;
+        [of(before, entry.before.as_deref()), of(after, spec.as_deref())]
     });
     filled.collect()
 }
@@ -247,12 +251,20 @@ pub(crate) async fn versions(
     let view = asked.view(ApiCall::deadline()).await?;
     let now = view.state.job(&name).map(|job| Arc::clone(&job.spec));
     let versions = asked.versions(&name, now).await?;
-    let work = compute(move || (comments_of_versions(&versions), versions));
-    let (comments, versions) = work.await.map_err(|_| ApiError::Mismatch)?;
-    let views = versions.iter().zip(comments).map(|((entry, after), comments)| {
-        let after = after.as_deref().map(written);
-        let [comments_before, comments_after] = comments.map(|it| (!it.is_empty()).then_some(it));
-        AuditEntryView { after, comments_before, comments_after, ..AuditEntryView::from(&**entry) }
+    let has_sources = asked.params.flag("sources");
+    let work = compute(move || {
+        let texts = texts_of_versions(&versions).into_iter().map(|[before, after]| {
+            let comments = [&before, &after]
+                .map(|text| text.as_deref().map(job_source::comments).filter(|it| !it.is_empty()));
+            (comments, if has_sources { after } else { None })
+        });
+        (texts.collect::<Vec<_>>(), versions)
+    });
+    let (texts, versions) = work.await.map_err(|_| ApiError::Mismatch)?;
+    let views = versions.iter().zip(texts).map(|((entry, after), (comments, source))| {
+        let (after, view) = (after.as_deref().map(written), AuditEntryView::from(&**entry));
+        let [comments_before, comments_after] = comments;
+        AuditEntryView { after, comments_before, comments_after, source, ..view }
     });
     Ok(asked.answer_read(&views.collect::<Vec<_>>()))
 }
