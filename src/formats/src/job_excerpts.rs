@@ -56,22 +56,19 @@ impl Excerpts {
     }
 
     /// Returns another `text` for a job, with all comments between its first and its last line.
-    /// Those above and below these lines move inside, unless the file has them outside of the job.
+    /// Those above and below these lines move inside, unless the file has them next to the job.
     /// Returns `None` if the text has no place for them.
     pub fn enclosed(&self, document: usize, pointer: &str, text: &str) -> Option<String> {
         let (node, _) = self.find(document, pointer)?;
         let (outline, lines) = (Outline::of(text), Vec::from_iter(text.lines()));
         let root = outline.documents.first()?;
-        let is_in_file = |comment: &str| {
-            let mut all = self.outline.comments.iter();
-            all.any(|(at, it)| !(node.line..=node.last_line).contains(at) && it.trim() == comment)
-        };
+        let around = self.comments_around(node);
         let keys = Vec::from_iter(root.children.iter().step_by(2).map(|key| key.line));
         let mut own = Vec::from_iter(
             lines.get(root.line..=root.last_line)?.iter().map(|line| format!("{line}\n")),
         );
         for (at, comment) in outline.comments.iter().rev() {
-            if (root.line..=root.last_line).contains(at) || is_in_file(comment.trim()) {
+            if (root.line..=root.last_line).contains(at) || around.contains(&comment.trim()) {
                 continue;
             }
             let next = if *at < root.line { keys.get(1) } else { keys.last() };
@@ -107,6 +104,17 @@ impl Excerpts {
         let lead = self.lines.get(node.line)?.get(..node.column)?;
         // The entries of a list in brackets can share a line.
         (node.is_block || pointer.is_empty() || lead.trim() == "-").then_some((node, lead))
+    }
+
+    /// Returns the comments directly above and below the lines of a job.
+    fn comments_around(&self, node: &Node) -> Vec<&str> {
+        let has_no_value = |at: &usize| {
+            let code = self.lines.get(*at).and_then(|line| line.split('#').next());
+            code.is_some_and(|it| matches!(it.trim(), "" | "-" | "---" | "..."))
+        };
+        let above = (0..node.line).rev().take_while(has_no_value);
+        let below = (node.last_line + 1..self.lines.len()).take_while(has_no_value);
+        above.chain(below).filter_map(|at| Some(self.outline.comments.get(&at)?.trim())).collect()
     }
 
     fn has_alias(&self, node: &Node) -> bool {
@@ -163,6 +171,13 @@ mod tests {
         let text = excerpts.enclosed(0, "/jobs/0", text).unwrap();
         let right = "  - name: a\n    # New\n    owner: c\n    # Last\n    cwd: b\n";
         assert_eq!(excerpts.replacement(0, "/jobs/0", &text), Some((2..4, right.to_owned())));
+    }
+
+    #[test]
+    fn comment_is_not_left_out_because_another_job_has_it_too() {
+        let excerpts = Excerpts::of("- name: a\n  cwd: b\n- name: c # Ask\n");
+        let text = excerpts.enclosed(0, "/0", "# Ask\nname: a\ncwd: b\n").unwrap();
+        assert_eq!(text, "name: a\n# Ask\ncwd: b\n");
     }
 
     #[test]

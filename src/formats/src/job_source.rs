@@ -3,6 +3,8 @@
 //! The cluster keeps the text with which a job was last saved. It decides nothing. Changes without
 //! a text are [`rewritten`] into it when it is shown, so it always defines the stored job.
 
+use std::collections::BTreeMap;
+
 use cronclave_jobs::executors::Executor;
 use cronclave_jobs::executors::plugins::Plugins;
 use cronclave_jobs::model::json::{ShortKey, normalize, parse_job_with_plugins};
@@ -83,6 +85,22 @@ pub fn without_defaults(job: &Value) -> Value {
 pub fn comments(text: &str) -> Vec<String> {
     let comments = Outline::of(text.trim_start_matches(BOM)).comments.into_values();
     comments.map(|comment| format!("#{}", comment.trim_end())).collect()
+}
+
+/// Returns the `comments` that are not among the `others`, in any order. Repetitions count.
+pub fn missing_comments(comments: &[String], others: &[String]) -> Vec<String> {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for comment in others {
+        *counts.entry(comment.as_str()).or_default() += 1;
+    }
+    let mut missing = Vec::new();
+    for comment in comments {
+        match counts.get_mut(comment.as_str()) {
+            Some(count) if *count > 0 => *count -= 1,
+            Some(_) | None => missing.push(comment.clone()),
+        }
+    }
+    missing
 }
 
 /// Returns the text of a job that has none of an author.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use cronclave_base::codec::text_encoding;
 use cronclave_formats::job_excerpts::Excerpts;
-use cronclave_formats::job_source::{comments, rewritten};
+use cronclave_formats::job_source::{comments, missing_comments, rewritten};
 use cronclave_formats::yaml;
 use serde_json::Value;
 
@@ -153,18 +153,8 @@ pub(super) fn warn_of_removed(old: &[(PathBuf, Vec<String>)], changed: &[String]
 /// Returns the `old` comments that a file no longer has.
 fn removed(path: &Path, old: &[String]) -> Vec<String> {
     let bytes = fs::read(path).unwrap_or_default();
-    let mut kept = BTreeMap::<String, usize>::new();
-    for comment in comments_in(path, &String::from_utf8_lossy(&text_encoding::plain(&bytes))) {
-        *kept.entry(comment).or_default() += 1;
-    }
-    let mut removed = Vec::new();
-    for comment in old {
-        match kept.get_mut(comment) {
-            Some(count) if *count > 0 => *count -= 1,
-            Some(_) | None => removed.push(plain(comment)),
-        }
-    }
-    removed
+    let kept = comments_in(path, &String::from_utf8_lossy(&text_encoding::plain(&bytes)));
+    missing_comments(old, &kept).iter().map(String::as_str).map(plain).collect()
 }
 
 fn warn(files: &Files, name: &str, place: &Place) {

@@ -246,3 +246,13 @@ async fn versions_have_their_texts_on_request() {
     assert_eq!(versions[1]["source"], TEXT);
     assert!(bench.get("/v1/jobs/a/versions").await.json()[1]["source"].is_null());
 }
+
+#[tokio::test]
+async fn other_order_of_comments_is_stored_as_layout() {
+    let rest = "schedule: '@daily'\ncommand: date\n";
+    let bench = Bench::with_text(&format!("# Head\nname: a # Beside\n{rest}")).await;
+    let moved = format!("name: a # Beside\n# Head\n{rest}");
+    let report = bench.save_text(&moved, None).await;
+    assert!(report["changes"][0].is_null(), "{report}");
+    assert_eq!(bench.text_of("a").await.0, moved);
+}

@@ -23,7 +23,6 @@ use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::level::Level;
 use schemars::JsonSchema;
 use serde::Serialize;
-use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 use crate::api::cluster::audit::written;
 use crate::computing::compute;
@@ -59,18 +58,13 @@ pub(crate) struct CommentChanges {
 }
 
 impl CommentChanges {
-    /// Compares two texts; `None` if they have the same comments.
+    /// Compares two texts; `None` if they have the same comments. Their order is layout, because an
+    /// export into a list has to move those above and below a job.
     pub(crate) fn between(before: &str, after: &str) -> Option<Self> {
         let [before, after] = [before, after].map(job_source::comments);
-        let mut changes = Self::default();
-        for step in capture_diff_slices(Algorithm::Myers, &before, &after) {
-            let (tag, old, new) = step.as_tag_tuple();
-            if tag != DiffTag::Equal {
-                changes.removed.extend_from_slice(&before[old]);
-                changes.added.extend_from_slice(&after[new]);
-            }
-        }
-        (before != after).then_some(changes)
+        let removed = job_source::missing_comments(&before, &after);
+        let added = job_source::missing_comments(&after, &before);
+        (!removed.is_empty() || !added.is_empty()).then_some(Self { removed, added })
     }
 }
 
