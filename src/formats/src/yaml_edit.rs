@@ -1,6 +1,7 @@
 //! Gives a YAML text other values, and keeps its comments and all lines that need no change:
 //! [`edited`].
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde_json::{Map, Value, json};
@@ -42,8 +43,8 @@ pub(crate) fn render(value: &Value) -> String {
 struct Editor<'a> {
     lines: Vec<&'a str>,
     outline: &'a Outline,
-    /// Ranges of lines, and the lines that replace them.
-    splices: Vec<(Range<usize>, Vec<String>)>,
+    /// Ranges of lines, the column of their entry, and the lines that replace them.
+    splices: Vec<(Range<usize>, usize, Vec<String>)>,
 }
 
 impl Editor<'_> {
@@ -119,7 +120,7 @@ impl Editor<'_> {
         let mut lines = Vec::new();
         if value.is_null() {
             lines.extend(Some(lead.trim_end().to_owned()).filter(|dash| !dash.is_empty()));
-            return self.splices.push((range, lines));
+            return self.splices.push((range, column, lines));
         }
         let mut beside = String::new();
         for (line, comment) in self.outline.comments.range(range.clone()) {
@@ -133,18 +134,60 @@ impl Editor<'_> {
             (_, "") => String::new(),
             _ => format!("{indent}{line}"),
         }));
-        self.splices.push((range, lines));
+        self.splices.push((range, column, lines));
     }
 
     fn finish(mut self) -> String {
-        self.splices.sort_by_key(|(range, _)| (range.start, range.end));
-        let (mut all, mut next) = (Vec::<&str>::new(), 0);
-        for (range, lines) in &self.splices {
+        self.splices.sort_by_key(|(range, ..)| (range.start, range.end));
+        let (mut all, mut next, mut ends) = (Vec::<&str>::new(), 0, Vec::new());
+        for (range, column, lines) in &self.splices {
             all.extend(self.lines.get(next..range.start).unwrap_or_default());
             all.extend(lines.iter().map(String::as_str));
+            ends.push((all.len(), *column));
             next = range.end;
         }
         all.extend(self.lines.get(next..).unwrap_or_default());
-        all.join("\n") + "\n"
+        joined(&all, &ends)
+    }
+}
+
+/// Joins the lines of an edited text. `ends` has the line after each splice, and its column. The
+/// blank lines and comments there must not become a part of a block scalar above them, so such a
+/// blank line is left out, and such a comment moves to the column.
+fn joined(lines: &[&str], ends: &[(usize, usize)]) -> String {
+    let in_blocks = Outline::of(&(lines.join("\n") + "\n")).block_lines;
+    let mut columns = BTreeMap::new();
+    for &(end, column) in ends {
+        let absorbed = (end..lines.len()).take_while(|at| {
+            let line = lines[*at].trim_start();
+            in_blocks.contains(at) && (line.is_empty() || line.starts_with('#'))
+        });
+        columns.extend(absorbed.map(|at| (at, column)));
+    }
+    let lines = lines.iter().enumerate().map(|(at, line)| match columns.get(&at) {
+        None => format!("{line}\n"),
+        Some(_) if line.trim().is_empty() => String::new(),
+        Some(column) => format!("{}{}\n", " ".repeat(*column), line.trim_start()),
+    });
+    lines.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_after_a_change_do_not_become_a_part_of_a_block_scalar() {
+        for (old, new) in [
+            ("a: |+\n  x\n\nb: 2\n\n# Foot\n", "a: |+\n  x\n\n# Foot\n"),
+            ("a: |+\n  x\nb: 2\n\nc: 3\n", "a: |+\n  x\nc: 3\n"),
+            ("a: x\n\n# Foot\n", "a: |+\n  x\n\n# Foot\n"),
+            ("a: |\n  x\nb: 2\n  # Deep\nc: 3\n", "a: |\n  x\n# Deep\nc: 3\n"),
+            ("a: |\n  x\nb: 2\n\n# Foot\n", "a: |\n  x\n\n# Foot\n"),
+        ] {
+            let [old, new] = [old, new].map(|it| format!("name: k # Why\n{it}"));
+            let [before, after] = [&old, &new].map(|it| yaml::documents(it).unwrap());
+            assert_eq!(edited(&old, &before, &after), new);
+        }
     }
 }

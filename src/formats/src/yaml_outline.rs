@@ -1,7 +1,7 @@
 //! The positions of the values and comments in a YAML or JSON text: [`Outline`]. Lines and columns
 //! are counted from 0.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StructureStyle};
@@ -60,6 +60,8 @@ pub struct Outline {
     pub comments: BTreeMap<usize, String>,
     /// The line and the columns of each alias, such as `*defaults`.
     pub(crate) aliases: Vec<(usize, Range<usize>)>,
+    /// The lines of the scalars that begin with `|` or `>`.
+    pub(crate) block_lines: BTreeSet<usize>,
 }
 
 impl Outline {
@@ -99,6 +101,9 @@ impl Outline {
                 }
                 Event::Scalar(text, style, ..) if !open.is_empty() => {
                     let last_line = last_line + blank_lines_at_end(&text, style);
+                    if matches!(style, ScalarStyle::Literal | ScalarStyle::Folded) {
+                        outline.block_lines.extend(line..=last_line);
+                    }
                     Node { text: text.into(), last_line, ..node }
                 }
                 Event::Alias(_) => {
