@@ -302,7 +302,7 @@ fn write(file: &File, documents: &[Value], source: Option<&String>) -> io::Resul
             parts.push(toml::to_string(first).map_err(io::Error::other)?);
             toml_text::with_line_ends(&parts.join("\n"), file.line_end())
         }
-        _ => source.cloned().unwrap_or_else(|| edited(&file.text, &file.documents, documents)),
+        _ => source.cloned().unwrap_or_else(|| yaml_text(file, documents)),
     };
     let Ok(path) = file.path.canonicalize() else {
         file.path.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -313,6 +313,16 @@ fn write(file: &File, documents: &[Value], source: Option<&String>) -> io::Resul
     fs::write(&new, file.encoded(&text))?;
     fs::set_permissions(&new, fs::metadata(&path)?.permissions())?;
     new.persist(path).map(drop).map_err(|failed| failed.error)
+}
+
+/// Returns the text of a YAML file with other documents.
+fn yaml_text(file: &File, documents: &[Value]) -> String {
+    let text = edited(&file.text, &file.documents, documents);
+    let has_job = documents.iter().any(|it| !entry_name("jobs", it).is_empty());
+    if has_job && documents.len() > 1 {
+        return export_comments::separated(&text, file.line_end()).unwrap_or(text);
+    }
+    text
 }
 
 fn unwritable(path: &Path, cause: &io::Error) -> ExitError {
@@ -372,6 +382,27 @@ mod tests {
                 write(&files.files[0], &[json!({ "name": "b" })], None).unwrap();
                 assert_eq!(fs::read(&path).unwrap(), encode(&format!("{mark}name: b\n")));
             }
+        }
+    }
+
+    #[test]
+    fn comments_around_the_last_job_of_a_file_stay_outside_of_its_text() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = [dir.path().join("a.yaml")];
+        for (old, new) in [
+            ("name: a\n---\n# B\nname: b\n", "# B\n---\nname: b\n"),
+            ("name: a\n--- # B\nname: b\n", "# B\n---\nname: b\n"),
+            ("# B\nname: b\n---\nname: a\n", "# B\n---\nname: b\n---\n"),
+            ("name: b\n# B\n---\nname: a\n", "name: b\n---\n# B\n"),
+            ("name: a\n---\nname: b\n", "---\nname: b\n"),
+        ] {
+            fs::write(&paths[0], old).unwrap();
+            let files = Files::read(&paths).unwrap();
+            let mut documents = files.files[0].documents.clone();
+            documents.iter_mut().find(|it| it["name"] == "a").unwrap().take();
+            write(&files.files[0], &documents, None).unwrap();
+            assert_eq!(fs::read_to_string(&paths[0]).unwrap(), new);
+            assert!(job_source::comments(&Files::read(&paths).unwrap().sources()[0].2).is_empty());
         }
     }
 }

@@ -12,9 +12,10 @@ use cronclave_base::codec::text_encoding;
 use cronclave_formats::job_excerpts::Excerpts;
 use cronclave_formats::job_source::{comments, missing_comments, rewritten};
 use cronclave_formats::yaml;
+use cronclave_formats::yaml_outline::Outline;
 use serde_json::Value;
 
-use super::files::{File, Files, Place};
+use super::files::{File, Files, Place, after_marker, is_one_part};
 use super::toml_text;
 use crate::cluster_client::plain;
 use crate::complain;
@@ -114,6 +115,36 @@ impl Replacement {
             job.clone_from(&self.job);
         }
     }
+}
+
+/// Returns the text of a file that has lost all documents but one job, with a `---` between the job
+/// and the comments around it. Without that they would become a part of the job's text. Returns
+/// `None` if no marker is needed.
+pub(super) fn separated(text: &str, line_end: &str) -> Option<String> {
+    if !is_one_part(text) {
+        return None;
+    }
+    let (outline, lines) = (Outline::of(text), Vec::from_iter(text.lines()));
+    let job = outline.documents.first()?;
+    let all = if outline.comments.range(..job.line).next().is_some() {
+        let (above, rest) = lines.split_at_checked(job.line)?;
+        [without_markers(above), vec!["---"], rest.to_vec()].concat()
+    } else {
+        outline.comments.range(job.last_line + 1..).next()?;
+        let (rest, below) = lines.split_at_checked(job.last_line + 1)?;
+        [rest.to_vec(), vec!["---"], without_markers(below)].concat()
+    };
+    let new = all.join(line_end) + line_end;
+    (yaml::documents(&new) == yaml::documents(text)).then_some(new)
+}
+
+/// Removes the markers between documents from lines, and keeps the comments beside them.
+fn without_markers<'a>(lines: &[&'a str]) -> Vec<&'a str> {
+    let kept = lines.iter().copied().filter_map(|line| match after_marker(line) {
+        Some(rest) => Some(rest.trim_start()).filter(|it| !it.is_empty()),
+        None => Some(line),
+    });
+    kept.collect()
 }
 
 /// Returns the comments of each file.

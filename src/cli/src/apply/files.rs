@@ -47,13 +47,7 @@ pub(super) struct File {
 impl File {
     /// Returns whether the file has one document, and none that is commented out.
     pub(super) fn is_one_document(&self) -> bool {
-        let is_marker = |line: &&str| {
-            let rest = line.strip_prefix("---").or_else(|| line.strip_prefix("..."));
-            rest.is_some_and(|it| it.is_empty() || it.starts_with(char::is_whitespace))
-        };
-        let lines = Vec::from_iter(self.text.lines().filter(|it| !it.trim().is_empty()));
-        let parts = lines.split(is_marker).filter(|part| !part.is_empty());
-        self.documents.len() == 1 && parts.count() <= 1
+        self.documents.len() == 1 && is_one_part(&self.text)
     }
 
     /// Returns a file that does not exist yet.
@@ -126,6 +120,19 @@ impl File {
         lines.extend(offsets.into_iter().map(|(pointer, offset)| ((0, pointer), line(offset))));
         lines
     }
+}
+
+/// Returns the rest of a line that begins with a marker between YAML documents.
+pub(super) fn after_marker(line: &str) -> Option<&str> {
+    let rest = line.strip_prefix("---").or_else(|| line.strip_prefix("..."));
+    rest.filter(|it| it.is_empty() || it.starts_with(char::is_whitespace))
+}
+
+/// Returns whether no marker divides the values and comments of a YAML text.
+pub(super) fn is_one_part(text: &str) -> bool {
+    let lines = Vec::from_iter(text.lines().filter(|it| !it.trim().is_empty()));
+    let parts = lines.split(|line| after_marker(line).is_some());
+    parts.filter(|part| !part.is_empty()).count() <= 1
 }
 
 /// Returns the pointers and the offsets of the steps and parameters of the job at `pointer`.
