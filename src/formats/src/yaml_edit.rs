@@ -156,7 +156,7 @@ impl Editor<'_> {
 /// blank line is left out, and such a comment moves to the column.
 fn joined(lines: &[&str], ends: &[(usize, usize)]) -> String {
     let in_blocks = Outline::of(&(lines.join("\n") + "\n")).block_lines;
-    let mut columns = BTreeMap::new();
+    let mut columns = BTreeMap::<usize, usize>::new();
     for &(end, column) in ends {
         let absorbed = (end..lines.len()).take_while(|at| {
             let line = lines[*at].trim_start();
