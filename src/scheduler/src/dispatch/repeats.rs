@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::model::execution::{Execution, Trigger};
+use crate::model::execution::{Execution, Outcome, Trigger};
 use crate::model::run_values::Values;
 use crate::model::workflow_run::{RepeatFrom, WorkflowRun};
 use crate::state::State;
@@ -36,11 +36,15 @@ pub enum RepeatError {
 }
 
 /// Returns the last round of a run. Below level 12, a record in doubt shows the steps that a lost
-/// cluster may have run as blocked.
+/// cluster may have run as blocked. A round that has waited at a recovery shows them as pending.
 pub(crate) fn recorded_round(execution: &Execution) -> Option<Arc<WorkflowRun>> {
     let mut round = Arc::clone(execution.course.workflow.as_ref()?);
     if execution.course.is_in_doubt {
-        Arc::make_mut(&mut round).lose_later_steps(MAY_HAVE_RUN);
+        let round = Arc::make_mut(&mut round);
+        round.lose_later_steps(MAY_HAVE_RUN);
+        if execution.outcome == Outcome::Skipped {
+            round.lose_pending_steps(MAY_HAVE_RUN);
+        }
     }
     Some(round)
 }

@@ -62,6 +62,21 @@ impl TimeRecords {
                 || (self.account.time < until && !self.records.iter().any(begins_later)))
     }
 
+    /// Returns whether a newer run than the workflow to continue has waited at a recovery, so that
+    /// the lost cluster may have done its steps. A round that has begun since had the consent.
+    pub(crate) fn has_newer_run_in_doubt(&self) -> bool {
+        let last = self.last_run().filter(|it| it.course.workflow.is_some());
+        let Some(last) = last.filter(|_| !self.account.verdict().is_success()) else {
+            return false;
+        };
+        let newer = self.records.iter().filter(|it| it.id > last.id && self.account.counts(it));
+        newer.filter(|it| is_called(it) == is_called(last)).any(|it| {
+            it.course.is_in_doubt
+                && it.outcome == Outcome::Skipped
+                && it.finished_at > last.started_at
+        })
+    }
+
     /// Returns the first record of the run to continue: the newest one that has had an effect. A
     /// called run and one of the job's own lack each other's work, so each kind continues its own.
     pub(crate) fn last_run(&self) -> Option<&Execution> {

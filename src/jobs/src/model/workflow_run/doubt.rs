@@ -32,6 +32,18 @@ impl WorkflowRun {
             Arc::make_mut(&mut self.steps[at]).lose(reason);
         }
     }
+
+    /// Turns the steps of a round that has not begun into lost steps, except its handlers.
+    #[doc(hidden)]
+    pub fn lose_pending_steps(&mut self, reason: &str) {
+        for (step, progress) in self.definition.all().iter().zip(self.steps.iter_mut()) {
+            if progress.status == StepStatus::Pending && step.run_on != StepRunOn::Failure {
+                let progress = Arc::make_mut(progress);
+                progress.round = self.round;
+                progress.lose(reason);
+            }
+        }
+    }
 }
 
 impl StepProgress {

@@ -97,7 +97,7 @@ impl Work {
             (_, _, nodes) => Start::Nodes(nodes),
         };
         let Findings { mut lost, repeats } = Findings::of(time, start, &terms.from);
-        if lost.is_empty() && state.may_have_run(job, time) {
+        if lost.is_empty() && (state.may_have_run(job, time) || time.has_newer_run_in_doubt()) {
             lost.extend(self.pieces.iter().map(|it| MissingPiece { lost: true, ..it.clone() }));
         }
         repeats.into_iter().for_each(|it| self.add_repeat(it, terms));

@@ -70,6 +70,27 @@ fn each_later_step_can_be_marked() {
 }
 
 #[test]
+fn steps_of_a_repair_that_has_waited_are_lost() {
+    // The first command opens another round, and the second one a new run.
+    for command in ["rerun ID", "run --for"] {
+        let mut job = daily("job", 13);
+        (job["steps"], job["concurrency"]) = (json!([{ "name": "pay" }]), json!("queue"));
+        let mut cluster = night(&[job]);
+        cluster.fail("pay");
+        cluster.pass(HOUR * 24);
+        cluster.repair(command, time(NIGHT), false).unwrap();
+        cluster.recover(HOUR);
+        cluster.succeed("pay");
+        assert!(cluster.refusal(&Terms::new(false)).contains("add --lost"), "{command}");
+        assert_eq!(cluster.repair("rerun ID", time(NIGHT), false), None, "{command}");
+        cluster.repair("rerun ID", time(NIGHT), true).unwrap();
+        cluster.fail("pay");
+        cluster.repair("rerun ID", time(NIGHT), false).unwrap();
+        assert_eq!(cluster.active(), "pay", "{command}");
+    }
+}
+
+#[test]
 fn failure_with_a_retry_left_counts_as_lost() {
     for (retries, outcome) in [(0, Outcome::Failed), (1, Outcome::Lost)] {
         let mut job = daily("job", 13);
