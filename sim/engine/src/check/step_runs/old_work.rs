@@ -11,11 +11,13 @@ use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeName};
 use cronclave_core::jobs::backfill::BackfillStatus;
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
 
 use super::StepRuns;
 use super::pieces::Piece;
 use super::repairs::{Repairs, Try, has_one_run_a_time, repeated};
 use crate::check::Setup;
+use crate::check::exemptions::Exemption;
 
 #[derive(Debug)]
 pub(crate) struct OldWork {
@@ -78,7 +80,10 @@ impl OldWork {
                 && execution.time() <= self.data.last_stamp()
                 && it.origin.revisions.iter().any(|it| Some(LogIndex(it.0)) > self.data.applied());
             let is_known = self.could_know(it, &piece) && !is_moved;
-            it.has_started && is_known && (is_hidden || (is_done && stays_done))
+            it.has_started
+                && is_known
+                && (is_hidden || (is_done && stays_done))
+                && !Exemption::OlderLevel.allows(self.is_forgotten_plan(it))
         };
         let old = repeated(self.repairs.pieces.get(&piece)?, node, counts)?;
         let (id, job, outcome) = (execution.id, &execution.job, old.outcome.as_str());
@@ -97,6 +102,14 @@ impl OldWork {
             Some(index) <= self.data.applied()
                 || running.any(|it| Some(it.id) == backfill && it.plan.times.contains(&piece.time))
         })
+    }
+
+    /// Returns whether a try is for a remaining time of a backfill or a rerun, which a recovery
+    /// notes only from level 12 on.
+    fn is_forgotten_plan(&self, it: &Try) -> bool {
+        self.has_history
+            && self.data.level() < Level::RECORDED_WORK
+            && it.origin.cause.is_some_and(|(index, _)| Some(index) > self.data.applied())
     }
 
     fn piece_of(&mut self, state: &State, execution: &Execution) -> Option<Piece> {
