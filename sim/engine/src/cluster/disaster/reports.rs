@@ -51,17 +51,21 @@ pub(super) fn wrong_report(
     }
     let report = reporter.finish().jobs.pop();
     let has_gap = report.as_ref().is_some_and(|it| !it.gaps.is_empty());
-    let Some(verdict) = report.and_then(|it| it.times?.pop()).map(|it| it.verdict) else {
+    let Some(line) = report.and_then(|it| it.times?.pop()) else {
         // A backup lacks the earlier schedules of its jobs, so their times lie in a gap.
         let is_in_gap = has_gap && is_restored && time <= state.job(job)?.anchor;
         return (!is_in_gap).then(|| format!("the report does not list {time} of {job}"));
     };
+    // After `job clear-history`, a cancelled time can be unknown. It still is no lost work.
+    let is_cancelled = line.reason.contains("deleted a success; before it: cancelled");
+    let verdict = line.verdict;
     let says_not_run = matches!(verdict, Verdict::Missed | Verdict::Skipped | Verdict::Disabled);
     let why = if says_not_run && has_started == Some(true) {
         "the lost cluster has started it"
     } else if verdict.is_success() && has_started == Some(false) {
         "no process has started for it"
     } else if matches!(verdict, Verdict::Unknown | Verdict::Lost)
+        && !is_cancelled
         && !is_offered((state, store), (job, time))?
     {
         "rerun --lost does not offer it"
