@@ -10,6 +10,7 @@ use cronclave_core::history::store::Store;
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::execution::Trigger;
+use cronclave_core::jobs::job::Job;
 use cronclave_core::schedule::Zone;
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
@@ -52,8 +53,9 @@ pub(super) fn wrong_report(
     let report = reporter.finish().jobs.pop();
     let has_gap = report.as_ref().is_some_and(|it| !it.gaps.is_empty());
     let Some(line) = report.and_then(|it| it.times?.pop()) else {
-        // A backup lacks the earlier schedules of its jobs, so their times lie in a gap.
-        let is_in_gap = has_gap && is_restored && time <= state.job(job)?.anchor;
+        // A backup lacks the earlier schedules and calendars of jobs, so their times lie in a gap.
+        let may_be_edited = |it: &Job| time <= it.anchor || !it.spec.rules().calendars.is_empty();
+        let is_in_gap = has_gap && is_restored && may_be_edited(state.job(job)?);
         return (!is_in_gap).then(|| format!("the report does not list {time} of {job}"));
     };
     // After `job clear-history`, a cancelled time can be unknown. It still is no lost work.

@@ -11,7 +11,8 @@ use super::findings::{Finding, Findings, Piece};
 use super::lifetimes::{EARLIEST, LATEST, Lifetime, Lifetimes};
 use super::result::Verdict;
 use super::runs::{after_reruns, describe};
-use super::timetable::Timetable;
+use super::timetable::{Timetable, job_of};
+use crate::dispatch::timing::Schedules;
 use crate::history::query::Scan;
 use crate::id::ExecutionId;
 use crate::model::execution::{Execution, Trigger};
@@ -132,6 +133,7 @@ impl<'a> JobPeriod<'a> {
         if let Some(range) = life.job.as_ref().and_then(|job| self.state.lost_schedules_of(job)) {
             let reason = "a run of an earlier schedule was active at the backup";
             self.add_gap(range, reason);
+            self.add_new_holiday(range.0);
         }
         for version in life.versions.iter().rev() {
             let Some((from, to)) = version.within(self.period()) else { continue };
@@ -156,6 +158,19 @@ impl<'a> JobPeriod<'a> {
         for range in self.timetable.remove_shifted(&recorded) {
             self.add_gap(range, "@every counted from another time then, which is not known");
         }
+    }
+
+    /// Adds a gap if `first`, the oldest open time of a backup, lies on one of its holidays. The
+    /// calendar has got that day later, so the backup does not say which times it had.
+    fn add_new_holiday(&mut self, first: Wall) -> Option<()> {
+        let (version, restored) = (self.life.oldest(), self.life.created?);
+        let change = self.lifetimes.settings.iter().rfind(|it| it.at > restored);
+        let state = change.map_or(self.state, |it| &it.before);
+        let job = job_of(version, version.anchor?);
+        let next = Schedules::default().after_holiday(state, &job, (first, restored))?;
+        let reason = "a run was active at the backup, and its day had become a holiday";
+        self.add_gap((first, next - TICK), reason);
+        Some(())
     }
 
     /// Adds a gap for the part of a range in which the definition of a job is not known.

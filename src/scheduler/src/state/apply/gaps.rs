@@ -72,10 +72,12 @@ impl State {
         });
         let restored: Vec<Job> = restored.collect();
         let Some(from) = restored.iter().map(|job| job.cursor).min() else { return };
-        // A cursor before the anchor is that of an active run of an earlier schedule.
+        // A cursor before the anchor is that of an active run of an earlier schedule. Whether
+        // a calendar has lost the time of such a run is for the report to calculate.
         let edited = restored
             .iter()
-            .filter(|job| job.cursor < job.anchor && self.level >= Level::RECORDED_WORK)
+            .filter(|job| job.cursor < job.anchor || !job.spec.rules().calendars.is_empty())
+            .filter(|_| self.level >= Level::RECORDED_WORK)
             .map(|job| (job.spec.name.clone(), (job.cursor + TICK, job.anchor)));
         let (jobs, planned) = (turn.index..=turn.index, edited.collect());
         self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned });

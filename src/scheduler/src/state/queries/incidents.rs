@@ -52,7 +52,8 @@ impl State {
     }
 
     /// Returns the period in which a restored job had active runs of schedules that its backup
-    /// lacks. The first moment is the scheduled time of such a run.
+    /// lacks. The first moment is the scheduled time of such a run. For a job with calendars, the
+    /// period can be empty, and still begins with the first moment that the backup has not decided.
     pub(crate) fn lost_schedules_of(&self, job: &Job) -> Option<(Wall, Wall)> {
         let mut restores = self.gaps_of(job).filter(|gap| gap.is_restore());
         restores.find_map(|gap| gap.planned.get(&job.spec.name)).copied()
