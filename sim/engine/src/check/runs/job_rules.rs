@@ -429,6 +429,10 @@ pub(crate) fn has_node(
     if model.may_deadlock(expected) {
         return false;
     }
+    // A step needs the lease and the slots that its job has now.
+    let step = expected.copy.as_ref().filter(|_| expected.is_step());
+    let step = step.and_then(|it| model.actual.after.job_of(it));
+    let spec = step.as_ref().map_or(spec, |it| &it.spec);
     let spec = &*placed_as(spec, expected.attempt);
     if let Some(copy) = &expected.copy
         && let Some(link) = copy.link()
