@@ -323,6 +323,10 @@ impl Level {
     #[doc(hidden)]
     pub const KEPT_TIMES: Self = Self(12);
 
+    /// The first level at which a caller lends no place in an exceeded limit beside a called run.
+    #[doc(hidden)]
+    pub const EXCEEDED_LIMITS: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

@@ -22,11 +22,13 @@ pub(super) fn awaits_lent_place(model: &Model, ours: &ExpectedExecution) -> bool
             && is_under(&model.rules.teams, spec, label)
     };
     let is_taken = |label: &String| {
+        let is_exceeded =
+            model.level >= Level::EXCEEDED_LIMITS && state.limits().is_exceeded(label);
         state.open().any(|other| {
             other.group != own.group
                 && (other.outcome != Outcome::Waiting || other.is_retry())
                 && other.lent_labels().contains(label)
-                && !state.has_own_place(other.group, label)
+                && (is_exceeded || !state.has_own_place(other.group, label))
                 && is_labelled(state, other, label)
                 && lender_of(state, other, label) == lender_of(state, own, label)
         })

@@ -55,7 +55,11 @@ fn exceeded_limit(Actual { before, after, .. }: &Actual, execution: &Execution) 
     let beside = after.open_of(job).filter(|it| has_begun(it) && it.revision == job.revision);
     let beside = beside.filter(|it| it.caller().is_some_and(|it| it.run == caller));
     let runs = BTreeSet::from_iter(beside.map(|it| it.group));
-    let mut own = labels(&job.spec).filter(|it| reaches(after.teams(), it, &execution.job));
+    // Older levels lend a place even in a limit that is exceeded already.
+    let is_judged =
+        |it: &str| after.level() >= Level::EXCEEDED_LIMITS || !before.limits().is_exceeded(it);
+    let mut own =
+        labels(&job.spec).filter(|it| reaches(after.teams(), it, &execution.job) && is_judged(it));
     let label =
         own.find(|it| after.limits().max_of(it).is_some_and(|max| runs.len() > max as usize))?;
     Some(format!("makes {runs:?} exceed the limit of {label}"))

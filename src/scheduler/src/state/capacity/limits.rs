@@ -182,6 +182,12 @@ impl Limits {
         max.saturating_sub(self.count(label))
     }
 
+    /// Returns whether more runs count than a limit allows, as after it was set or lowered.
+    #[doc(hidden)]
+    pub fn is_exceeded(&self, label: &str) -> bool {
+        self.max_of(label).is_some_and(|max| self.count(label) > max)
+    }
+
     /// Returns whether the job has a label that is limited.
     pub fn concerns(&self, spec: &JobSpec) -> bool {
         !self.of(spec).is_empty()

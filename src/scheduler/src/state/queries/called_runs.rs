@@ -69,11 +69,13 @@ impl State {
         };
         let (own, outermost) =
             (lender(execution), self.enclosing(execution).last().map(|it| it.id));
+        // In an exceeded limit, a run that counts for itself can still be without a real place.
+        let is_exceeded = self.level >= Level::EXCEEDED_LIMITS && self.limits().is_exceeded(label);
         self.runs.open().range(outermost.unwrap_or_default()..).any(|(_, other)| {
             (other.outcome != Outcome::Waiting || other.is_retry())
                 && other.lent_labels().contains(label)
                 && other.group != execution.group
-                && !self.has_own_place(other.group, label)
+                && (is_exceeded || !self.has_own_place(other.group, label))
                 && has_label(other)
                 && lender(other) == own
         })

@@ -301,6 +301,25 @@ fn called_runs_use_the_place_of_their_caller_one_at_a_time() {
 }
 
 #[test]
+fn limit_that_is_set_during_a_called_run_holds_the_next_items() {
+    let (mut step, labels) = (call("load"), json!({ "db": "a" }));
+    step["for_each"] = json!([1, 2, 3]);
+    let mut cluster = Cluster::new(json!({ "metadata": labels, "steps": [step] }));
+    cluster.put(json!({ "name": "load", "metadata": labels, "tags": { "dc": "1:1" } }));
+    cluster.limit_label("db=a");
+    let run = cluster.run();
+    cluster.pass(MINUTE);
+    cluster.limit_label("db");
+    cluster.apply(Command::Rule(ClusterRule::Limit { label: "db=a".into(), max: None }));
+    for _ in 0..3 {
+        cluster.pass(MINUTE);
+        assert_eq!(cluster.running.len(), 1);
+        cluster.succeed("load");
+    }
+    assert_eq!(cluster.outcome(run), "succeeded: succeeded");
+}
+
+#[test]
 fn only_a_pause_that_spares_the_caller_holds_a_called_run() {
     use crate::model::pause_scope::Scope;
     for (scope, active) in [(Scope::Cluster, "start"), (Scope::Job(job_name("start")), "")] {
