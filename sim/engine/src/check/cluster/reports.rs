@@ -65,7 +65,7 @@ pub(crate) struct Reports {
     statuses: BTreeMap<usize, (NodeStatus, usize)>,
     members: BTreeMap<usize, Vec<Member>>,
     /// The open requests for outputs, each with its position, and with whether it has to go to a
-    /// node whose version does not send outputs.
+    /// node that has left, or whose version does not send outputs.
     outputs: BTreeMap<OpId, (usize, bool)>,
     /// The errors in the last reports, each with its machine.
     untruths: Stopwatches<(usize, String)>,
@@ -116,7 +116,9 @@ impl Reports {
     ) {
         if calm_since(view).is_some() && view.machine(via).node.is_some() {
             let is_too_old = via != host && view.machine(host).level < Level::RULES;
-            self.outputs.insert(op, (from, is_too_old));
+            // A process that cannot be ended outlives a node that leaves.
+            let is_gone = view.machine(host).has_left && view.machine(host).node.is_none();
+            self.outputs.insert(op, (from, is_too_old || is_gone));
         }
     }
 
@@ -146,13 +148,13 @@ impl Reports {
         written: &str,
         answer: &Answer,
     ) {
-        if let Some((from, is_too_old)) = self.outputs.remove(&op) {
+        if let Some((from, is_unavailable)) = self.outputs.remove(&op) {
             let is_right = |answer: &output::Answer| match answer {
                 output::Answer::Part(part) => part.bytes == written.as_bytes()[from..],
                 output::Answer::Absent => true,
                 output::Answer::Busy => false,
             };
-            let holds = if is_too_old {
+            let holds = if is_unavailable {
                 matches!(answer, Answer::Reply(Reply::Failed(RequestError::OutputUnavailable(_))))
             } else {
                 matches!(answer, Answer::Reply(Reply::Output(it)) if is_right(it))
