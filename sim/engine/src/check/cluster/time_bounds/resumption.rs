@@ -109,7 +109,8 @@ impl Resumption {
 
     /// Returns a session in which both sides have got all that the other has sent a while ago.
     fn session_between(&self, view: &View<'_>, a: usize, b: usize) -> Option<ConnId> {
-        view.sound_session(a, b, view.now - self.hop(view))
+        // The hop is that of the servers. An agent may be further away.
+        view.sound_session(a, b, view.now - self.hop(view).max(view.round_trip(a, b)))
     }
 
     /// Returns the sessions that are missing between machines in service which have had one before.
