@@ -66,9 +66,12 @@ impl Resumption {
         stages.extend(self.stages_now(view, &hosts, &servers));
         let (hop, has_damage) = (self.hop(view), view.machines().any(|it| it.disk.was_damaged));
         for (stage, since) in self.stages.run_only(view.now, stages) {
-            let mut delays = Delays { hop, has_damage, refused_snapshot_at: None };
+            let mut delays =
+                Delays { hop, has_damage, awaits_snapshot: false, refused_snapshot_at: None };
             if let Stage::CatchUp(host, ..) = stage {
                 delays.refused_snapshot_at = view.machine(host).refused_snapshot_at;
+            } else if stage == Stage::Election {
+                delays.awaits_snapshot = awaits_snapshot(view, &servers);
             }
             Wait::Stage(&stage, delays).judge(Pace::of(view), sink, since);
         }
@@ -215,4 +218,11 @@ impl Resumption {
         self.delays.front().map_or(Duration::ZERO, |it| it.1)
             + Duration::from_micros(view.options.turn.to + tail)
     }
+}
+
+/// Returns whether `servers` are a quorum only with one that has to fetch its snapshot first. Such
+/// a server has no state, and cannot vote.
+fn awaits_snapshot(view: &View<'_>, servers: &[usize]) -> bool {
+    let has_state = |it: &usize| view.machine(*it).node.is_some_and(|it| it.state().is_some());
+    !view.has_quorum(&Vec::from_iter(servers.iter().copied().filter(has_state)))
 }

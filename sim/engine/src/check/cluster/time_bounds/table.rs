@@ -103,6 +103,8 @@ pub(super) struct Delays {
     pub(super) hop: Duration,
     /// Whether a file was ever damaged.
     pub(super) has_damage: bool,
+    /// Whether an election needs a server that is still fetching its snapshot.
+    pub(super) awaits_snapshot: bool,
     /// The last time that the server which has to catch up could not write a snapshot.
     pub(super) refused_snapshot_at: Option<Mono>,
 }
@@ -185,7 +187,10 @@ impl Wait<'_> {
                 (RESUMPTION, RECONNECT + LINKS_EVERY * 2 + it.hop * 4)
             }
             // The lease of the last leader runs out, and votes can be split several times.
-            Self::Stage(Stage::Election, it) => (RESUMPTION, timeout * 6 + it.hop * 24),
+            // A snapshot may have been asked of that leader, until its session times out.
+            Self::Stage(Stage::Election, it) => {
+                (RESUMPTION, timeout * 6 + it.hop * 24 + REPAIR * u32::from(it.awaits_snapshot))
+            }
             // A leader pauses before it tries a follower again.
             Self::Stage(Stage::Commit(_) | Stage::CatchUp(..), it) => {
                 (RESUMPTION, timeout * 4 + it.hop * 12 + REPAIR * u32::from(it.has_damage))
@@ -314,9 +319,16 @@ mod tests {
             assert!(found.2.starts_with(text), "{}", found.2);
         };
         check(Wait::Write(0), 12_001, "service", "n1 has failed each write since 0.000000");
-        let delays = Delays { hop: Duration::ZERO, has_damage: false, refused_snapshot_at: None };
+        let delays = Delays {
+            hop: Duration::ZERO,
+            has_damage: false,
+            awaits_snapshot: false,
+            refused_snapshot_at: None,
+        };
         check(Wait::Stage(&Stage::Session(0, 1), delays), 3_701, "resumption", "n2 does not");
         check(Wait::Stage(&Stage::Election, delays), 1_501, "resumption", "no leader is elected");
+        let fetches = Delays { awaits_snapshot: true, ..delays };
+        check(Wait::Stage(&Stage::Election, fetches), 16_501, "resumption", "no leader is elected");
         check(Wait::Stage(&Stage::Commit(None), delays), 1_001, "resumption", "the leader");
         let retried = Delays { refused_snapshot_at: Some(MONO_BEGIN), ..delays };
         check(Wait::Stage(&Stage::CatchUp(2, None, 0), retried), 11_001, "resumption", "n3 does");
