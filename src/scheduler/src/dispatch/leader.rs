@@ -201,6 +201,8 @@ pub struct Leader {
     pace: ClaimPace,
     order_scan: OrderScan,
     reporting: BTreeSet<(ExecutionId, bool)>,
+    /// The executions whose only proposed end is this leader's verdict that they are lost.
+    giving_up: BTreeSet<ExecutionId>,
     /// The executions whose survivors are proposed but not applied.
     surviving: BTreeSet<ExecutionId>,
     sent: BTreeMap<ExecutionId, (SessionId, Mono)>,
@@ -263,6 +265,7 @@ impl Leader {
             pace: ClaimPace::default(),
             order_scan: OrderScan::default(),
             reporting: BTreeSet::new(),
+            giving_up: BTreeSet::new(),
             surviving: BTreeSet::new(),
             sent: BTreeMap::new(),
             silent_since: BTreeMap::new(),
@@ -391,6 +394,9 @@ impl Leader {
     }
 
     fn give_up(&mut self, execution: ExecutionId, reason: &str, step: &mut Step) {
+        if !self.reporting.contains(&(execution, true)) {
+            self.giving_up.insert(execution);
+        }
         self.end(execution, lost(reason), step);
     }
 
@@ -420,7 +426,9 @@ impl Leader {
             | Progress::NeedsLease(_)
             | Progress::Leased { .. } => return None,
         };
-        self.reporting.insert((execution, ended)).then_some(command)
+        // The result follows a proposed loss, or its node would get no runs until it repeats it.
+        let is_correction = ended && self.giving_up.remove(&execution);
+        (self.reporting.insert((execution, ended)) || is_correction).then_some(command)
     }
 
     /// Allows further reports on an execution. To be called when a proposed one is applied, or has
@@ -428,6 +436,7 @@ impl Leader {
     pub fn on_reported(&mut self, execution: ExecutionId) {
         self.reporting.remove(&(execution, false));
         self.reporting.remove(&(execution, true));
+        self.giving_up.remove(&execution);
     }
 }
 

@@ -331,6 +331,21 @@ fn an_execution_is_lost_when_its_node_is_silent_or_comes_back_without_its_disk()
 }
 
 #[test]
+fn a_result_is_proposed_behind_a_loss_that_is_under_way() {
+    let mut bench = Bench::new(&[("alpha", &[])]);
+    bench.put("@every 10m", &[]);
+    bench.pass(MINUTE * 10);
+    bench.claim();
+    bench.nodes[0].session = None;
+    bench.step();
+    bench.pass(Patience::default().lost_after);
+    let execution = bench.step().lost[0].0;
+    let report = Report { execution, progress: Progress::Finished(lost("x")) };
+    assert!(bench.leader.on_report(report.clone()).is_some());
+    assert!(bench.leader.on_report(report).is_none());
+}
+
+#[test]
 fn a_report_is_proposed_once_while_it_is_under_way() {
     let mut bench = Bench::new(&[("alpha", &[])]);
     let execution = ExecutionId { claim: LogIndex(4), slot: 0 };
