@@ -227,8 +227,20 @@ impl Peers {
         if leads {
             self.effects.push_back(PeersEffect::Report);
             if let Some(watch) = watch {
-                self.leadership.watch((term, from), watch);
+                self.on_watch((term, from), watch);
             }
+        }
+    }
+
+    /// Records what a leader has observed. A server passes a new list of the servers on, because an
+    /// agent may know no other server.
+    fn on_watch(&mut self, by: (Term, NodeId), watch: Watch) {
+        let before = self.leadership.watched().map(|it| it.servers.clone());
+        self.leadership.watch(by, watch);
+        let is_new =
+            self.leadership.watched().is_some_and(|it| before.as_ref() != Some(&it.servers));
+        if is_new && self.config.is_server() {
+            self.send_leader();
         }
     }
 

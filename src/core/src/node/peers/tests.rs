@@ -2,10 +2,10 @@
 
 use rand::SeedableRng;
 
-use super::message::Envelope;
+use super::message::{Envelope, Watch};
 use super::*;
-use crate::codec::encode;
 use crate::codec::record::Recovered;
+use crate::codec::{decode, encode};
 use crate::id::{Incarnation, Term};
 use crate::node::config::NodeRole;
 use crate::node::tests::config;
@@ -112,6 +112,25 @@ fn a_node_that_never_met_a_server_dials_its_listed_address_beside_that_of_a_copy
 
     peers.named_servers = vec![(id, "10.0.0.2:6868".to_owned())];
     assert_eq!(Vec::from_iter(peers.targets().into_values()), ["10.0.0.8:6868", "10.0.0.2:6868"]);
+}
+
+#[test]
+fn a_follower_passes_on_each_new_list_of_the_servers_once() {
+    let mut peers = alone(NodeRole::Server { bootstrap_expect: 3 });
+    let s1 = meet(&mut peers, 1, "s1", &[]);
+    peers.learn_leader(Term(3), Some(s1));
+    let mut passes_on = |addr: &str| {
+        let watch = Watch { servers: vec![(s1, addr.to_owned())], ..Watch::default() };
+        peers.on_leads(NOW, s1, Term(3), Some(s1), Some(watch), &Replica::default());
+        peers.flush(Now { mono: NOW, wall: Wall::EPOCH }).into_iter().any(|output| {
+            let Output::Send { payload, .. } = output else { return false };
+            let sent = decode::<Envelope>("envelope", &payload).unwrap().messages;
+            sent.iter().any(|it| matches!(it, Message::Leads { watch: Some(_), .. }))
+        })
+    };
+    assert!(passes_on("s1:6868"));
+    assert!(!passes_on("s1:6868"));
+    assert!(passes_on("s1:7000"));
 }
 
 #[test]
