@@ -327,6 +327,9 @@ impl Level {
     #[doc(hidden)]
     pub const EXCEEDED_LIMITS: Self = Self(12);
 
+    /// The first level at which a run with a marked step counts only with the regular parameters.
+    pub(crate) const MARKED_STEPS: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

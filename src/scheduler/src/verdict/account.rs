@@ -9,6 +9,7 @@ use super::run::{NodeResult, RunResults, decisive};
 use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::Execution;
 use crate::model::run_values::Values;
+use crate::state::level::Level;
 use crate::time::Wall;
 
 /// The regular run of a scheduled time, and all other runs for it.
@@ -153,7 +154,12 @@ impl Account {
 
     /// Returns whether the run of `execution` counts for this time.
     pub(crate) fn counts(&self, execution: &Execution) -> bool {
-        self.difference(&RunResults::new(execution, false)).is_none()
+        self.counts_at(execution, Level::KNOWN)
+    }
+
+    /// As [`Self::counts`], by the rules that the replicated state has at `level`.
+    pub(crate) fn counts_at(&self, execution: &Execution, level: Level) -> bool {
+        self.difference(&RunResults::at_level(execution, false, level)).is_none()
     }
 
     /// Returns why a run does not count for this time; `None` if it does.

@@ -18,6 +18,7 @@ use crate::model::job::Job;
 use crate::model::late_times::Span;
 use crate::model::lineage::Purpose;
 use crate::model::run_values::{Values, len_of};
+use crate::state::level::Level;
 use crate::time::Wall;
 
 /// How long after a scheduled time its account is kept: over a long weekend, and some days more.
@@ -98,7 +99,7 @@ impl RecentAccounts {
     }
 
     /// Takes the record of an execution that has ended, or its late result.
-    pub(crate) fn add(&mut self, job: &Job, execution: &Execution) {
+    pub(crate) fn add(&mut self, job: &Job, execution: &Execution, level: Level) {
         let mut is_late = false;
         for entry in &mut self.entries {
             if let Some(at) = entry.account.runs.iter().position(|run| run.has(execution)) {
@@ -115,7 +116,7 @@ impl RecentAccounts {
             let was_own = execution.time() <= job.cursor && job.revision.0 != job.created.0;
             let is_again = (has_entry || was_own) && execution.course.lineage.is_some();
             let is_regular = execution.purpose() == Purpose::Scheduled && !is_again;
-            let mut results = RunResults::new(execution, is_regular);
+            let mut results = RunResults::at_level(execution, is_regular, level);
             results.add(execution);
             let times = match execution.span {
                 Some(span) => vec![span],

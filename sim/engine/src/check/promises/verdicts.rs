@@ -70,13 +70,15 @@ fn is_again(execution: &Execution) -> bool {
         || execution.course.workflow.as_ref().is_some_and(|it| it.round > 1)
 }
 
-/// Returns whether a rerun has the command and the parameters of the regular run.
+/// Returns whether a rerun has the command and the parameters of the regular run, or is the mark of
+/// the whole time.
 fn is_like(rerun: &Execution, regular: &Execution) -> bool {
     let both = rerun.course.request.as_ref().zip(regular.course.request.as_ref());
     let agree = both.is_none_or(|(new, old)| {
         old.params.iter().all(|(name, value)| new.params.get(name).is_none_or(|it| it == value))
     });
-    rerun.mark().is_some() || (agree && rerun.course.with.is_none())
+    let is_mark = rerun.mark().is_some() && rerun.course.workflow.is_none();
+    is_mark || (agree && rerun.course.with.is_none())
 }
 
 impl Verdicts {
@@ -159,6 +161,14 @@ impl Verdicts {
     fn note(&mut self, state: &State, execution: &Arc<Execution>) {
         let Some(nights) = self.jobs.get_mut(&execution.job) else { return };
         let Some(night) = nights.all.get_mut(&execution.time()) else { return };
+        // Below level 12 the state counts each run with a marked step, and the report does not.
+        if state.level() < Level(12)
+            && execution.mark().is_some()
+            && !is_like(execution, &night.regular)
+        {
+            nights.all.remove(&execution.time());
+            return;
+        }
         if is_again(execution) && night.before_rerun.is_none() {
             night.before_rerun = Some(night.records.clone());
         }

@@ -231,13 +231,19 @@ impl Alerts {
     }
 
     /// Adds an ended execution to the accounts of its job. Returns whether that can matter.
-    pub(crate) fn book(&mut self, job: &Job, execution: &Execution, now: Wall) -> bool {
+    pub(crate) fn book(
+        &mut self,
+        job: &Job,
+        execution: &Execution,
+        now: Wall,
+        level: Level,
+    ) -> bool {
         let known = self.accounts.get(&execution.job);
         let matters = RecentAccounts::begins_with(execution)
             || known.is_some_and(|it| it.concerns(execution) || it.has_old(now));
         if matters {
             Arc::make_mut(self.accounts.entry(execution.job.clone()).or_default())
-                .add(job, execution);
+                .add(job, execution, level);
         }
         matters
     }

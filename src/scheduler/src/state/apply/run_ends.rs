@@ -107,7 +107,7 @@ impl State {
     pub(super) fn is_variant(&self, execution: &Execution) -> bool {
         let differs = || {
             self.account_of(execution).is_some_and(|account| {
-                !account.counts(execution) && !account.verdict().is_success()
+                !account.counts_at(execution, self.level) && !account.verdict().is_success()
             })
         };
         execution.follows_variant() || (execution.is_rerun() && differs())
@@ -144,7 +144,7 @@ impl State {
                 Change::Put(execution) if execution.course.step.is_none() => {
                     if let Some(job) = self.catalog.jobs().get(&execution.job)
                         && job.created == execution.job_created
-                        && self.alerts.book(job, execution, turn.stamp)
+                        && self.alerts.book(job, execution, turn.stamp, self.level)
                     {
                         turn.accounts.insert(execution.job.clone());
                     }

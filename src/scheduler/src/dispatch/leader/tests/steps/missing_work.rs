@@ -263,6 +263,21 @@ fn marked_time_needs_the_results_that_its_children_read() {
 }
 
 #[test]
+fn marked_step_of_a_run_with_other_parameters_makes_up_for_nothing() {
+    let mut job = daily("job", 13);
+    (job["steps"], job["params"]) = (json!([{ "name": "pay" }]), json!({ "mode": "real" }));
+    let mut cluster = night(&[job]);
+    cluster.fail("pay");
+    let run = cluster.ask(&json!({ "for": NIGHT, "params": { "mode": "dry" } })).first;
+    cluster.fail("pay");
+    cluster.repeat(run, decision().about_step("pay".to_owned(), Values::new()), None);
+    assert_eq!(cluster.row(run).outcome, Outcome::Succeeded);
+    assert_eq!(cluster.missing(|_| ()).runs.len(), 1);
+    let problems = cluster.bench.state.problems_of(&job_name("job"));
+    assert_eq!(problems.iter().map(|it| it.arrears.count).sum::<u64>(), 1);
+}
+
+#[test]
 fn marked_fan_out_needs_a_result_for_each_item() {
     let mut cluster = Cluster::new(json!({ "steps": [
         { "name": "export", "for_each": [1, 2], "results": ["file"] },
