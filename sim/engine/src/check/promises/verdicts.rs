@@ -175,7 +175,9 @@ impl Verdicts {
         night.records.insert(execution.id, Arc::clone(execution));
         let (is_good, regular) = (execution.outcome == Outcome::Succeeded, night.regular.id);
         if is_again(execution) || execution.group != regular {
-            night.has_later_success |= is_good && is_like(execution, &night.regular);
+            night.has_later_success |= is_good
+                && (is_like(execution, &night.regular)
+                    || night.follower().is_some_and(|it| is_like(execution, it)));
             let mut open = state.job(&execution.job).into_iter().flat_map(|job| state.open_of(job));
             night.is_overtaken |= open.any(|it| it.group == regular);
             return;
@@ -286,6 +288,16 @@ impl Verdicts {
 }
 
 impl Night {
+    /// Returns the first run that has followed a parent after the regular run was skipped. It
+    /// counts with the defaults that it has.
+    fn follower(&self) -> Option<&Arc<Execution>> {
+        self.records.get(&self.regular.id).filter(|it| it.outcome == Outcome::Skipped)?;
+        self.records.values().find(|it| {
+            let has_begun = it.node.is_some() || it.course.workflow.is_some();
+            it.trigger == Trigger::Parent && has_begun && !it.follows_variant()
+        })
+    }
+
     /// Returns whether the time had a better verdict before its last reruns, if these have ended.
     fn was_better(&mut self, state: &State, job: &Job, (time, now): (Wall, TimeVerdict)) -> bool {
         let rank = |it: TimeVerdict| (it.is_success(), it == TimeVerdict::OnTime);
