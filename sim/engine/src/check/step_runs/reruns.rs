@@ -51,6 +51,20 @@ fn have_same_params(one: &Execution, other: &Execution) -> bool {
     one.params.iter().all(|(name, value)| other.params.get(name).is_none_or(|it| it == value))
 }
 
+/// Returns whether `done` does not count for its time because of a parameter that the job no longer
+/// has: the regular run has begun with another value, and `rerun` agrees with both.
+fn differs_in_removed_param(
+    done: &Execution,
+    rerun: &Execution,
+    earlier: &[Arc<Execution>],
+) -> bool {
+    let begun = earlier.iter().filter(|it| it.node.is_some() || it.course.workflow.is_some());
+    let regular = begun.filter(|it| !it.is_manual() && !it.follows_variant());
+    regular
+        .min_by_key(|it| it.id)
+        .is_some_and(|it| !have_same_params(it, done) && have_same_params(it, rerun))
+}
+
 impl StepRuns {
     fn check_owed(&mut self, judge: &mut Judge, Actual { after, records, .. }: &Actual) {
         self.reruns.owed.retain(|(id, job, time)| {
@@ -169,6 +183,7 @@ impl Reruns {
             it.outcome == Outcome::Succeeded
                 && it.course.with.is_none()
                 && have_same_params(it, execution)
+                && !differs_in_removed_param(it, execution, earlier)
                 && is_same_work
         };
         // A backfill begins a time anew whose records are gone, and a rerun continues that run.
