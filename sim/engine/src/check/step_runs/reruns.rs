@@ -208,9 +208,15 @@ impl Reruns {
             let defaults = spec.rules().params.with_defaults(Default::default());
             execution.course.request.as_ref().is_some_and(|it| it.params == defaults)
         };
+        let continues_backfill = || {
+            earlier.iter().any(|it| {
+                it.course.request.as_ref().is_some_and(|it| it.is_by_present_schedule)
+                    && have_same_params(it, execution)
+            })
+        };
         if let Some(regular) = regular.filter(|it| !have_same_params(it, execution))
             && !Exemption::ParametersForgotten
-                .allows(history != Limits::default() && has_defaults())
+                .allows(history != Limits::default() && (has_defaults() || continues_backfill()))
         {
             return Some(format!("has other parameters than {}", regular.id));
         }
