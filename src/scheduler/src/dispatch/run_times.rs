@@ -173,9 +173,13 @@ pub fn period(text: &str, zone: &Zone, now: Wall) -> Result<(Wall, Wall), String
 }
 
 /// Returns the last instant that a client can mean by a time. An interval has times with
-/// microseconds, and people write seconds. A time in the next second is another one.
-pub(crate) fn end_of_second(time: Wall) -> Wall {
-    Wall::from_secs(time.as_secs() + 1) - TICK
+/// microseconds, but people write seconds, and some programs keep only milliseconds.
+pub(crate) fn last_meant(time: Wall) -> Wall {
+    match time.as_micros() {
+        micros if micros % 1_000_000 == 0 => time + Duration::from_secs(1) - TICK,
+        micros if micros % 1_000 == 0 => time + Duration::from_millis(1) - TICK,
+        _ => time,
+    }
 }
 
 /// Returns the scheduled time of `job` that a client means by a day or a time. A job without
@@ -195,7 +199,7 @@ pub fn meant_by(state: &State, job: &Job, text: &str, now: Wall) -> Result<Wall,
     let (from, to) = period(text, &time_zone_of(state, &job.spec), now)?;
     let mut schedules = Schedules::default();
     let mut after = |at: Wall| schedules.unbounded(state, job).and_then(|next| next(at));
-    let to = to.max(end_of_second(from));
+    let to = to.max(last_meant(from));
     let first = after(from - TICK);
     let second = first.and_then(&mut after);
     let shown = |time| local_text(state, &job.spec, time);

@@ -10,7 +10,7 @@ use chrono::NaiveDate;
 
 use super::check::Repetition;
 use super::past::Past;
-use crate::dispatch::run_times::{self, end_of_second, period, zone_at};
+use crate::dispatch::run_times::{self, last_meant, period, zone_at};
 use crate::dispatch::timing::{Schedules, local_text, time_zone_of};
 use crate::model::backfill::TIMES_MAX;
 use crate::model::job::Job;
@@ -32,7 +32,7 @@ impl Past {
     pub fn for_text(state: &State, job: &Job, text: &str, now: Wall) -> Result<Self, String> {
         let (from, to) = period(text, &time_zone_of(state, &job.spec), now)?;
         if from == to {
-            return Ok(Self::new(state, job, (from, end_of_second(from))));
+            return Ok(Self::new(state, job, (from, last_meant(from))));
         }
         let roots = state.firsts_of(&job.spec.name);
         let roots = roots.iter().filter(|_| job.spec.is_child()).filter_map(|it| state.job(it));
@@ -55,7 +55,7 @@ impl Past {
         let zone = time_zone_of(state, &job.spec);
         let (from, to) = period(text, &zone, now)?;
         let is_meant = |(time, day): &(Wall, NaiveDate)| match from == to {
-            true => (from..=end_of_second(from)).contains(time),
+            true => (from..=last_meant(from)).contains(time),
             false => *day == zone.local(from).date_naive(),
         };
         let accounts = self.accounts(Values::new());

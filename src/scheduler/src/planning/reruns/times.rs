@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
+use crate::dispatch::run_times::last_meant;
 use crate::dispatch::timing::Schedules;
 use crate::id::{JobName, NodeName};
 use crate::model::access::{Rank, Role};
@@ -14,7 +14,7 @@ use crate::planning::report::result::Report;
 use crate::planning::report::{PERIOD_MAX, ScheduledTime};
 use crate::state::State;
 use crate::state::level::Level;
-use crate::time::{TICK, Wall};
+use crate::time::Wall;
 use crate::verdict::Verdict;
 
 pub(super) const BAD: [Verdict; 4] =
@@ -81,8 +81,7 @@ impl Selection {
 
     /// Selects the times of a job that can be marked as done.
     pub fn for_mark(job: &JobName, (since, until): (Wall, Wall)) -> Self {
-        // An interval has times with microseconds, and people write seconds.
-        let all = Self::new(since, until.max(since + (Duration::from_secs(1) - TICK)));
+        let all = Self::new(since, until.max(last_meant(since)));
         Self { jobs: vec![job.to_string()], includes_skipped: true, lists_unknown: true, ..all }
     }
 

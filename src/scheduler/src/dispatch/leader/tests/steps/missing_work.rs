@@ -278,6 +278,15 @@ fn marked_step_of_a_run_with_other_parameters_makes_up_for_nothing() {
 }
 
 #[test]
+fn mark_for_a_time_with_a_fraction_does_not_reach_the_next_second() {
+    let mut cluster = night(&[daily("job", 13)]);
+    cluster.fail("job");
+    let (job, at) = (job_name("job"), time("2026-12-24T12:59:59.158243Z"));
+    let planner = cluster.planner(Selection::for_mark(&job, (at, at)));
+    assert!(planner.mark(&job, decision()).is_err());
+}
+
+#[test]
 fn marked_fan_out_needs_a_result_for_each_item() {
     let mut cluster = Cluster::new(json!({ "steps": [
         { "name": "export", "for_each": [1, 2], "results": ["file"] },

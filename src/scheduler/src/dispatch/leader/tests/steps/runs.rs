@@ -407,3 +407,16 @@ fn time_with_a_fraction_never_means_the_next_second() {
     let error = meant("2026-12-01T02:00:17.030637Z").unwrap_err();
     assert!(error.contains("is not scheduled for"), "{error}");
 }
+
+#[test]
+fn time_with_a_fraction_never_means_another_one_in_its_second() {
+    let cluster = Cluster::new(json!({ "schedule": "@at 2026-12-25T02:00:07.969544Z" }));
+    let (state, job, now) = (&cluster.bench.state, cluster.job(), cluster.bench.now.wall);
+    let meant = |text: &str| meant_by(state, &job, &format!("2026-12-25T02:00:{text}Z"), now);
+    for text in ["07", "07.969", "07.969544"] {
+        assert_eq!(meant(text), Ok(time("2026-12-25T02:00:07.969544Z")), "{text}");
+    }
+    for text in ["07.158", "07.158243"] {
+        assert!(meant(text).unwrap_err().contains("is not scheduled for"), "{text}");
+    }
+}
