@@ -196,7 +196,11 @@ impl State {
         {
             return Err(Reject::Changed);
         }
-        Ok(Applied::Claimed(vec![Ok(self.open_round(turn, repeat, None, false)?)]))
+        let rows = self.open_round(turn, repeat, None, false)?;
+        if repeat.round.marks().next().is_some() {
+            self.spare(turn, &execution.job, execution.time());
+        }
+        Ok(Applied::Claimed(vec![Ok(rows)]))
     }
 
     /// Opens the next round of a run. One that `can_wait` is never skipped, and replaces no run.

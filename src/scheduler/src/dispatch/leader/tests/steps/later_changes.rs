@@ -182,6 +182,32 @@ fn child_that_is_marked_during_a_rerun_does_not_follow() {
 }
 
 #[test]
+fn child_whose_step_is_marked_during_a_rerun_does_not_follow() {
+    for command in &COMMANDS[1..] {
+        let (mut root, mut follower) = (daily("child", 13), child("child", &["job"]));
+        let steps = json!([{ "name": "ship" }]);
+        (root["steps"], follower["steps"]) = (steps.clone(), steps);
+        let mut cluster = night(&[payer("job"), root]);
+        let select = Select::One(cluster.variable("ship", "RUN").parse().unwrap());
+        cluster.fail("pay");
+        cluster.fail("ship");
+        cluster.repair(command, time(NIGHT), false).unwrap();
+        cluster.put(follower);
+        let query = Query { job: job_name("child"), open: Vec::new(), select };
+        let record = cluster.store.page(&query).unwrap().rows.remove(0);
+        let from = decision().about_step("ship".to_owned(), Values::new());
+        let mark = crate::dispatch::repeats::plan(
+            &cluster.bench.state,
+            &record,
+            &from,
+            Some(Version::Original),
+        );
+        cluster.command(RunCommand::Repeat(mark.unwrap())).unwrap();
+        assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["mail", "pay"], "{command}");
+    }
+}
+
+#[test]
 fn rerun_by_a_restricted_role_spares_the_finished_children_that_it_cannot_see() {
     let (mut cluster, at) = (with_finished_child(), time(NIGHT));
     let past = night_of_restricted_role(&cluster);
