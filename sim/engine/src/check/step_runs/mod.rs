@@ -72,6 +72,8 @@ pub(crate) struct StepRuns {
     moved: BTreeSet<ExecutionId>,
     /// The places in limits that the active runs have had.
     places: BTreeSet<(ExecutionId, String)>,
+    /// Since when each limit allows a single run.
+    single_limits: BTreeMap<String, Wall>,
     processes: Processes,
     requests: Requests,
     reruns: reruns::Reruns,
@@ -101,6 +103,7 @@ impl StepRuns {
             cancelled: BTreeSet::new(),
             moved: BTreeSet::new(),
             places: BTreeSet::new(),
+            single_limits: BTreeMap::new(),
             processes: Processes::default(),
             requests: Requests::default(),
             reruns: reruns::Reruns::default(),

@@ -3,11 +3,13 @@
 //! - A wait does not fail while its idle run keeps that job out of a limit.
 //! - A run that has given up a place has it back before any of its steps gets a node.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::state::State;
 use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
 
 use super::StepRuns;
 use crate::check::model::actual::Actual;
@@ -32,17 +34,25 @@ impl StepRuns {
                 own.find(|(run, label)| !after.has_own_place(*run, label))
                     .map(|it| format!("gets a node without the place {it:?}"))
             } else {
-                withheld_label(before, execution).map(|it| {
+                withheld_label(before, execution, &self.single_limits).map(|it| {
                     format!("fails while its idle run keeps the job out of the limit {it}")
                 })
             };
             self.report(judge, execution, wrong);
         }
+        self.single_limits.retain(|label, _| after.limits().max_of(label) == Some(1));
+        for (label, ..) in after.limits().iter().filter(|it| it.1 == 1) {
+            self.single_limits.entry(label.to_owned()).or_insert(after.last_stamp());
+        }
     }
 }
 
 /// Returns a limit that the job of a failed wait needs, and that only the waiting run fills.
-fn withheld_label(state: &State, step: &Execution) -> Option<String> {
+fn withheld_label(
+    state: &State,
+    step: &Execution,
+    single_limits: &BTreeMap<String, Wall>,
+) -> Option<String> {
     let old = state
         .open_execution(step.id)
         .filter(|_| step.outcome == Outcome::Failed && state.level() >= Level(11))?;
@@ -53,13 +63,16 @@ fn withheld_label(state: &State, step: &Execution) -> Option<String> {
     });
     // The leader has had time to look at the wait.
     let is_known = old.link()?.is_blocked && step.due + Duration::from_secs(3) < state.last_stamp();
+    // It has also had time to see the limit before the timeout.
+    let end = old.not_before.min(state.last_stamp());
+    let is_in_time = |since: &Wall| *since + Duration::from_secs(1) < end;
     let is_held_up = state.open_of(other).any(|it| it.outcome == Outcome::Waiting);
     labels(&other.spec).find(|label| {
         is_idle
             && is_known
             && is_held_up
             && reaches(state.teams(), label, &link.job)
-            && state.limits().max_of(label) == Some(1)
+            && single_limits.get(label).is_some_and(is_in_time)
             && state.has_own_place(step.run(), label)
     })
 }
