@@ -22,6 +22,7 @@ use cronclave_core::time::Mono;
 
 use super::ledger_end::BOOKED_MAX;
 use super::lent_places::awaits_lent_place;
+use super::previous_times::awaits_previous_time;
 use super::targets::{Wants, placed_as};
 use super::workflow_runs::WorkflowRuns;
 use crate::check::applied_entry::AppliedEntry;
@@ -318,6 +319,7 @@ impl JobRules {
             if expected.not_before <= model.last_stamp
                 && model.blocker_of(expected).is_none()
                 && !awaits_lent_place(model, expected)
+                && !awaits_previous_time(model, expected)
                 && !model.is_at_quota(&expected.job)
             {
                 self.free.entry(expected.id).or_insert(at);

@@ -9,6 +9,7 @@
 //! | `deadlines` | a scheduled run that has waited starts within its misfire grace |
 //! | `job_rules` | workflows, queues, limits, pauses, cancelled and lost runs |
 //! | `lent_places` | a called run waits for the place of its caller in a limit |
+//! | `previous_times` | with `depends_on_past`, a rerun waits for an active earlier time |
 //! | `workflow_runs` | a job reads one run of its workflow, and has a record of each |
 //! | `next_run_times` | the next scheduled time that a job shows |
 //! | `planned_runs` | batches, and the runs that their plans promise |
@@ -38,6 +39,7 @@ pub(crate) mod notifications;
 mod open_alerts;
 pub(crate) mod pauses_and_retries;
 pub(crate) mod planned_runs;
+mod previous_times;
 pub(crate) mod reasons;
 pub(crate) mod retention;
 mod saved_options;
