@@ -167,8 +167,14 @@ impl Lead {
         }
         let now = context.now.mono;
         let is_new = |peer: &Peer| !peer.hello.left && now < peer.seen + NODE_WAIT;
+        // Each Hello makes a peer new again, so only one that will take the run may hold it up.
+        let will_take = |Peer { hello, session, team, .. }: &Peer| {
+            (session.is_none() || hello.cluster != context.peers.me().cluster)
+                && is_fit(&hello.tags)
+                && hello.audience(context.state.teams(), team.as_deref()).takes(&job.spec.name)
+        };
         now < self.booted + self.config.patience.settle
-            || context.peers.all().any(|(_, peer)| is_new(peer) && is_fit(&peer.hello.tags))
+            || context.peers.all().any(|(_, peer)| is_new(peer) && will_take(peer))
     }
 
     /// Returns whether the log may contain a change of the cluster's time zone or its rules that

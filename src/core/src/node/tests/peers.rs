@@ -183,6 +183,24 @@ fn a_run_waits_for_a_node_that_is_about_to_take_orders() {
     assert!(refused(&mut bench, id), "it never does");
 }
 
+#[test]
+fn a_run_does_not_wait_for_a_node_that_would_not_take_it() {
+    let mut bench = Bench::start();
+    let tags = || BTreeMap::from([("kind".to_owned(), "agent".to_owned())]);
+    let job = JobSpec { tags: StringMap::from(tags()), ..(*spec("a")).clone() };
+    bench.write(Write::PutJob(Arc::new(job)));
+    let is_refused = |bench: &mut Bench| {
+        let id = bench.ask(Request::Write(Write::RunJob(name("a"))));
+        matches!(bench.error(id), Some(RequestError::Invalid(_)))
+    };
+    let session = bench.meet(1, "a1", |hello| {
+        (hello.server, hello.tags, hello.refuses_jobs) = (false, tags(), true);
+    });
+    assert!(is_refused(&mut bench), "it has just joined");
+    bench.part(session);
+    assert!(is_refused(&mut bench), "it may be reconnecting");
+}
+
 /// The engine reports its last applied entry before the node has taken the effects of the entries.
 #[test]
 fn the_end_of_a_served_session_does_not_overtake_changes_of_the_history() {
