@@ -40,6 +40,18 @@ impl Fact {
         }
     }
 
+    /// A backfill stays with its job when an entry renames that.
+    pub(super) fn follow_rename(&mut self, (before, after): (&State, &State), by: &Command) {
+        let Self::Stopped(job, id) = self else { return };
+        let has_it = |name: &JobName| after.backfill_of(name).is_some_and(|it| it.id == *id);
+        let mut renames = before.edits_of(by).filter_map(|(edit, _)| edit.renames());
+        if !has_it(job)
+            && let Some((_, new)) = renames.find(|(_, new)| has_it(new))
+        {
+            job.clone_from(new);
+        }
+    }
+
     /// Returns whether both are about the same thing, so that the later one replaces the other.
     pub(super) fn replaces(&self, other: &Self) -> bool {
         match (self, other) {

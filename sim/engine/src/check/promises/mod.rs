@@ -129,7 +129,8 @@ impl Requests {
             }
             _ => Vec::new(),
         };
-        self.facts.retain(|(since, fact)| {
+        self.facts.retain_mut(|(since, fact)| {
+            fact.follow_rename((before, after.state), command);
             let holds = fact.holds(after.state);
             let is_replaced = new.iter().any(|it| it.replaces(fact));
             self.count.check(
