@@ -138,9 +138,8 @@ impl Sim {
                 && state.level() >= Level::OLD_CLUSTER;
             left.job == *job && (is_leased || is_taken_along)
         };
-        let is_forced = || state.open_execution(id).is_some_and(|it| it.course.is_forced);
         if let Some((&(on, old), _)) = self.old_cluster.left.iter().find(collides)
-            && !Exemption::Forced.allows(is_forced())
+            && !Exemption::Forced.allows(is_forced(&state, id))
         {
             let on = host_name(on);
             self.violated(RECOVERY, &format!("{id} starts {job} beside the old {old} on {on}"));
@@ -197,6 +196,15 @@ impl Sim {
         self.after(MEETS_WITHIN * 2, next);
         true
     }
+}
+
+/// Returns whether an execution belongs to a forced run, or to a run that such a run has called.
+fn is_forced(state: &State, id: ExecutionId) -> bool {
+    state.open_execution(id).is_some_and(|it| {
+        let run = it.course.step.as_ref().map(|step| step.run);
+        let above = run.or_else(|| Some(it.caller()?.run));
+        it.course.is_forced || above.is_some_and(|above| is_forced(state, above))
+    })
 }
 
 /// Returns a job that waits for a lease of its own, although neither it nor a caller can have one.
