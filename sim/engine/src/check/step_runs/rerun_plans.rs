@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use cronclave_core::id::ExecutionId;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::options::RunOn;
@@ -35,9 +36,11 @@ impl StepRuns {
                 .get(&job.spec.name)
                 .into_iter()
                 .flat_map(|it| it.range(since..=state.last_stamp()));
-            for (time, records) in
-                all.filter(|(time, records)| is_plain(state, job, **time, records))
-            {
+            let all = all.filter(|(time, records)| is_plain(state, job, **time, records));
+            for (time, records) in all {
+                if self.is_passed_again(job, *time, records[0].id) {
+                    continue;
+                }
                 let wrong = self.wrong_plan((state, job), (*time, records), plan);
                 self.count.check(judge, wrong.is_none(), || {
                     format!(
@@ -48,6 +51,15 @@ impl StepRuns {
                 });
             }
         }
+    }
+
+    /// Returns whether a range of times of an `@every` was decided after the `regular` run, and has
+    /// its time again. Only such a job ignores what has run before the clock was set back.
+    fn is_passed_again(&self, job: &Job, time: Wall, regular: ExecutionId) -> bool {
+        let ended = self.reruns.ended.get(&job.spec.name);
+        let mut earlier = ended.into_iter().flat_map(|it| it.range(..time)).flat_map(|it| it.1);
+        job.spec.schedule.starts_with("@every")
+            && earlier.any(|it| it.id > regular && it.span.is_some_and(|span| time <= span.last))
     }
 
     fn wrong_plan(
