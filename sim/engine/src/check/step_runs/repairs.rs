@@ -44,6 +44,8 @@ pub(super) struct Origin {
     /// The steps that have called it. Its work stays theirs if a client reruns it.
     pub(super) above: Piece,
     round: usize,
+    /// The run above it that no step has called, and whether that is a manual run without `--for`.
+    top: (ExecutionId, bool),
     /// The entry that has opened it or its first caller, if that is a rerun.
     pub(super) requested: Option<LogIndex>,
     /// That entry for the first of its parents, and the backfill that has led to it.
@@ -134,6 +136,8 @@ impl StepRuns {
         if known.is_some_and(|it| it.round >= round) {
             return None;
         }
+        let is_by_hand = round == 0 && run.is_manual() && run.chosen_time().is_none();
+        let top = known.map_or((run.group, is_by_hand), |it| it.top);
         let (known, job) = (known.map(|it| it.above.clone()), state.job(&run.job)?);
         let number = self.repairs.names.job(&run.job, run.job_created);
         let origin = match run.caller() {
@@ -156,6 +160,7 @@ impl StepRuns {
                 Origin {
                     above: known.unwrap_or(Piece { time, places: Vec::new() }),
                     round,
+                    top,
                     requested,
                     cause: requested.map(|it| parent.unwrap_or((it, run.backfill()))),
                     follows_parent,
@@ -258,8 +263,12 @@ impl Repairs {
                 || (it.origin.revisions != own.origin.revisions && !is_of_last_round)
         };
         let counts = |it: &Try| {
-            let is_allowed =
-                may_repeat || it.origin.may_repeat || (setup.allows_repeats && is_listed(it));
+            // A manual run of a child asks for all work of its time, whatever older runs do.
+            let is_asked_for = own.origin.top.1 && it.origin.top.0 < own.origin.top.0;
+            let is_allowed = may_repeat
+                || it.origin.may_repeat
+                || is_asked_for
+                || (setup.allows_repeats && is_listed(it));
             (it.outcome == Outcome::Lost && !is_marked)
                 || (it.outcome == Outcome::Succeeded && !is_allowed)
         };
