@@ -60,9 +60,16 @@ fn exceeded_limit(Actual { before, after, .. }: &Actual, execution: &Execution) 
         |it: &str| after.level() >= Level::EXCEEDED_LIMITS || !before.limits().is_exceeded(it);
     let mut own =
         labels(&job.spec).filter(|it| reaches(after.teams(), it, &execution.job) && is_judged(it));
-    let label =
-        own.find(|it| after.limits().max_of(it).is_some_and(|max| runs.len() > max as usize))?;
-    Some(format!("makes {runs:?} exceed the limit of {label}"))
+    own.find_map(|label| {
+        let max = after.limits().max_of(&label)?;
+        // A run that only waits for another job can have given up its place.
+        let has_yielded = |run: &ExecutionId| {
+            after.limits().yielded().get(run).is_some_and(|it| it.contains(&label))
+        };
+        let holders = BTreeSet::from_iter(runs.iter().copied().filter(|it| !has_yielded(it)));
+        (holders.len() > max as usize)
+            .then(|| format!("makes {holders:?} exceed the limit of {label}"))
+    })
 }
 
 impl StepRuns {
