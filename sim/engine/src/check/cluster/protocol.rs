@@ -107,6 +107,17 @@ struct Doubt {
 }
 
 impl Protocol {
+    /// Remembers a request. If there are too many, forgets the older half, so that requests to a
+    /// server that never answers do not displace those whose answers are still to come.
+    fn remember_call(&mut self, key: (ConnId, usize, RpcId), call: Call) {
+        self.calls.insert(key, call);
+        if self.calls.len() > CALLS_MAX {
+            let mut times: Vec<Mono> = self.calls.values().map(|it| it.at.0).collect();
+            let middle = *times.select_nth_unstable(CALLS_MAX / 2).1;
+            self.calls.retain(|_, it| it.at.0 >= middle);
+        }
+    }
+
     fn on_answer(&mut self, (leader, by): (usize, NodeId), answer: Answer) {
         let known = self.answers.entry((leader, by)).or_insert(answer);
         *known = Answer { term: known.term.max(answer.term), at: known.at.max(answer.at) };
@@ -276,10 +287,7 @@ impl Protocol {
         let (term, log) = (vote.leader_id.term, view.log.durable_log(to));
         let found = (log.term(), log.last_id(), self.server(to).lease);
         let call = Call { term, ballot, last, at: (view.now, view.clock_of(to)), found };
-        self.calls.insert((conn, from, rpc), call);
-        if self.calls.len() > CALLS_MAX {
-            self.calls.pop_first();
-        }
+        self.remember_call((conn, from, rpc), call);
         let is_synced = ballot == Some(Ballot::Pre) || view.log.durable_log(from).term() >= term;
         require(is_synced, "uses a term that is not synced")?;
         require(self.server(from).doubt.is_none(), "campaigns or leads with a cut log")?;
