@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Write};
+use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::time::Mono;
 
-use super::clients::{PATIENCE, Requester};
+use super::clients::{PATIENCE, Requester, TICK};
 use super::{Event, Sim};
 use crate::check::clients::liveness::{Expectation, ProbeResult, STILL_ATTEMPTS, Tally};
 use crate::check::observations::Answer;
@@ -174,7 +175,8 @@ impl Sim {
     fn judge(&mut self, number: usize) {
         let works_elsewhere = self.probes.works_elsewhere(number);
         let was_paused = self.pauses.cluster_since(self.probes.all[number].since);
-        let can_start = !was_paused && self.agents_work(&self.probes.all[number].hosts);
+        let hosts = &self.probes.all[number].hosts;
+        let can_start = !was_paused && self.agents_work(hosts) && !self.survivors_fill_tick(hosts);
         let (now, starts) = (self.since_begin(), self.totals.starts);
         let probe = &mut self.probes.all[number];
         probe.judged_at = Some(now);
@@ -208,6 +210,16 @@ impl Sim {
         self.machines.iter().enumerate().any(|(index, machine)| {
             machine.disk_faults.is_full
                 && text.starts_with(&format!("server n{} cannot write", index + 1))
+        })
+    }
+
+    /// Returns whether one of these servers knows of so many executions of [`TICK`] that cannot be
+    /// ended that they fill the job's limit of active executions. Its runs are then skipped.
+    fn survivors_fill_tick(&self, hosts: &[usize]) -> bool {
+        let nodes = hosts.iter().filter_map(|&host| self.machines[host].host.as_ref());
+        nodes.filter(|it| it.is_at_rest()).filter_map(|it| it.view().state()).any(|state| {
+            let survivors = state.survivors().filter(|it| it.job.as_str() == TICK).count();
+            survivors >= limit(Limit::OpenPerJob, usize::MAX)
         })
     }
 
