@@ -53,8 +53,12 @@ pub(super) fn wrong_report(
     let report = reporter.finish().jobs.pop();
     let has_gap = report.as_ref().is_some_and(|it| !it.gaps.is_empty());
     let Some(line) = report.and_then(|it| it.times?.pop()) else {
-        // A backup lacks the earlier schedules and calendars of jobs, so their times lie in a gap.
-        let may_be_edited = |it: &Job| time <= it.anchor || !it.spec.rules().calendars.is_empty();
+        // A backup lacks earlier schedules, calendars and default zones. Their times lie in a gap.
+        let may_be_edited = |it: &Job| {
+            time <= it.anchor
+                || !it.spec.rules().calendars.is_empty()
+                || it.spec.timezone.is_empty()
+        };
         let is_in_gap = has_gap && is_restored && may_be_edited(state.job(job)?);
         return (!is_in_gap).then(|| format!("the report does not list {time} of {job}"));
     };

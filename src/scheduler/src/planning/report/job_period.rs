@@ -133,7 +133,7 @@ impl<'a> JobPeriod<'a> {
         if let Some(range) = life.job.as_ref().and_then(|job| self.state.lost_schedules_of(job)) {
             let reason = "a run of an earlier schedule was active at the backup";
             self.add_gap(range, reason);
-            self.add_new_holiday(range.0);
+            self.add_changed_setting(range.0);
         }
         for version in life.versions.iter().rev() {
             let Some((from, to)) = version.within(self.period()) else { continue };
@@ -160,16 +160,25 @@ impl<'a> JobPeriod<'a> {
         }
     }
 
-    /// Adds a gap if `first`, the oldest open time of a backup, lies on one of its holidays. The
-    /// calendar has got that day later, so the backup does not say which times it had.
-    fn add_new_holiday(&mut self, first: Wall) -> Option<()> {
+    /// Adds a gap if `first`, the oldest open time of a backup, is no scheduled time with its
+    /// calendars and default zone. They have changed since, so it does not say which times it had.
+    fn add_changed_setting(&mut self, first: Wall) -> Option<()> {
         let (version, restored) = (self.life.oldest(), self.life.created?);
         let change = self.lifetimes.settings.iter().rfind(|it| it.at > restored);
         let state = change.map_or(self.state, |it| &it.before);
         let job = job_of(version, version.anchor?);
-        let next = Schedules::default().after_holiday(state, &job, (first, restored))?;
-        let reason = "a run was active at the backup, and its day had become a holiday";
-        self.add_gap((first, next - TICK), reason);
+        let mut schedules = Schedules::default();
+        if let Some(next) = schedules.after_holiday(state, &job, (first, restored)) {
+            let reason = "a run was active at the backup, and its day had become a holiday";
+            self.add_gap((first, next - TICK), reason);
+        } else if first > job.anchor
+            && State::is_open_in_default_zone(&job, first)
+            && schedules.late_after(state, &job, first - TICK) != Some(first)
+        {
+            // The backup does not say when the zone was changed.
+            let reason = "a run of an earlier default time zone was active at the backup";
+            self.add_gap((first, restored), reason);
+        }
         Some(())
     }
 

@@ -73,10 +73,14 @@ impl State {
         let restored: Vec<Job> = restored.collect();
         let Some(from) = restored.iter().map(|job| job.cursor).min() else { return };
         // A cursor before the anchor is that of an active run of an earlier schedule. Whether
-        // a calendar has lost the time of such a run is for the report to calculate.
+        // a calendar or the default zone has lost the time of a run is for the report to calculate.
         let edited = restored
             .iter()
-            .filter(|job| job.cursor < job.anchor || !job.spec.rules().calendars.is_empty())
+            .filter(|job| {
+                job.cursor < job.anchor
+                    || !job.spec.rules().calendars.is_empty()
+                    || Self::is_open_in_default_zone(job, job.cursor + TICK)
+            })
             .filter(|_| self.level >= Level::RECORDED_WORK)
             .map(|job| (job.spec.name.clone(), (job.cursor + TICK, job.anchor)));
         let (jobs, planned) = (turn.index..=turn.index, edited.collect());

@@ -5,6 +5,7 @@ use crate::model::job::Job;
 use crate::model::lineage::Purpose;
 use crate::model::nodes::LostServers;
 use crate::state::State;
+use crate::state::catalog::job_times::uses_default_zone;
 use crate::state::incidents::{Correction, Gap};
 use crate::time::{TICK, Wall};
 use crate::verdict::recorded::TimeRecords;
@@ -52,11 +53,17 @@ impl State {
     }
 
     /// Returns the period in which a restored job had active runs of schedules that its backup
-    /// lacks. The first moment is the scheduled time of such a run. For a job with calendars, the
-    /// period can be empty, and still begins with the first moment that the backup has not decided.
+    /// lacks. The first moment is the scheduled time of such a run. With calendars or the default
+    /// zone, the period can be empty, and still begins with the backup's first undecided moment.
     pub(crate) fn lost_schedules_of(&self, job: &Job) -> Option<(Wall, Wall)> {
         let mut restores = self.gaps_of(job).filter(|gap| gap.is_restore());
         restores.find_map(|gap| gap.planned.get(&job.spec.name)).copied()
+    }
+
+    /// Returns whether `first`, the first undecided moment of a backup, is an open time of a job in
+    /// the default zone. Local times are whole seconds, and a backup ends just before an open one.
+    pub(crate) fn is_open_in_default_zone(job: &Job, first: Wall) -> bool {
+        first == Wall::from_secs(first.as_secs()) && uses_default_zone(&job.spec)
     }
 
     /// Returns whether a time lies in a gap of this job.

@@ -248,6 +248,26 @@ fn restored_job_has_a_gap_for_the_active_run_on_a_new_holiday() {
 }
 
 #[test]
+fn restored_job_has_a_gap_for_the_active_run_of_an_earlier_default_zone() {
+    let (active, local) = (minute(10) - crate::time::TICK, "0 10 1 * * *");
+    for (schedule, cursor, gaps) in
+        [(local, active, 1), (local, minute(10), 0), (TEN_MINUTES, active, 0)]
+    {
+        let mut world = world_with(&json!({ "schedule": "@manually" }));
+        let mut spec = JobSpec::clone(&world.state.jobs().next().unwrap().spec);
+        (spec.name, spec.schedule) = (name("b"), schedule.into());
+        spec.timezone = String::new().into();
+        let mut edit = Edit::new(Definition::Job(name("b"), None).into(), Arc::new(spec).into());
+        edit.progress.get_or_insert_default().cursor = Some(cursor);
+        let timing = Timing { anchor: minute(1), next: Some(minute(70)) };
+        world.wall = minute(25);
+        world.apply(Command::Transaction(Part::new(0, 1, vec![(edit, timing)])));
+        let found: usize = world.report(5, 22).jobs.iter().map(|it| it.gaps.len()).sum();
+        assert_eq!(found, gaps, "{schedule} {cursor}");
+    }
+}
+
+#[test]
 fn restored_job_has_its_earlier_times_in_the_restored_time_zone() {
     let mut world = world_with(&json!({ "schedule": "@manually" }));
     let mut spec = JobSpec::clone(&world.state.jobs().next().unwrap().spec);
