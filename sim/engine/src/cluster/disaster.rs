@@ -78,6 +78,8 @@ pub(crate) struct Disaster {
     data: State,
     lost_at: Wall,
     is_restored: bool,
+    /// Whether only single jobs were restored, and so not the time zone of the cluster.
+    is_selective: bool,
     /// The times that `--catch-up` runs, which is a consent.
     caught_up: BTreeSet<Wall>,
     /// The jobs for which the lost cluster has started processes, with the times of their runs as
@@ -100,6 +102,7 @@ impl Disaster {
                 data: State::default(),
                 lost_at: Wall::EPOCH,
                 is_restored: false,
+                is_selective: false,
                 caught_up: BTreeSet::new(),
                 started: BTreeSet::new(),
                 due: BTreeSet::new(),
@@ -274,6 +277,11 @@ impl Sim {
             let same = |state: &State| state.job(name).map(|it| it.spec.clone());
             let store = machine.store().filter(|_| is_complete && same(&state) == same(data));
             let (Some(store), Some(job)) = (store, data.job(name)) else { continue };
+            // A job without a zone of its own has the times of the cluster that it has moved to.
+            let has_other_zone = disaster.is_selective && state.timezone() != data.timezone();
+            if has_other_zone && job.spec.timezone.is_empty() {
+                continue;
+            }
             let is_kept =
                 last.and_then(|it| it.job(name)).is_some_and(|it| it.created == job.created);
             let has_started = (is_kept && !job.spec.is_workflow())

@@ -79,6 +79,7 @@ impl Sim {
         }
         let (catches_up, is_whole) =
             (disaster.draws.chance(500_000), disaster.draws.chance(750_000));
+        disaster.is_selective = !is_whole;
         if !is_whole {
             let jobs = backup.jobs.keys().filter(|_| disaster.draws.chance(800_000));
             backup.select(state, &Vec::from_iter(jobs.cloned()))?;
