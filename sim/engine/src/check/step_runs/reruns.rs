@@ -51,20 +51,6 @@ fn have_same_params(one: &Execution, other: &Execution) -> bool {
     one.params.iter().all(|(name, value)| other.params.get(name).is_none_or(|it| it == value))
 }
 
-/// Returns whether `done` does not count for its time because of a parameter that the job no longer
-/// has: the regular run has begun with another value, and `rerun` agrees with both.
-fn differs_in_removed_param(
-    done: &Execution,
-    rerun: &Execution,
-    earlier: &[Arc<Execution>],
-) -> bool {
-    let begun = earlier.iter().filter(|it| it.node.is_some() || it.course.workflow.is_some());
-    let regular = begun.filter(|it| !it.is_manual() && !it.follows_variant());
-    regular
-        .min_by_key(|it| it.id)
-        .is_some_and(|it| !have_same_params(it, done) && have_same_params(it, rerun))
-}
-
 impl StepRuns {
     fn check_owed(&mut self, judge: &mut Judge, Actual { after, records, .. }: &Actual) {
         self.reruns.owed.retain(|(id, job, time)| {
@@ -165,6 +151,28 @@ impl Reruns {
         self.ended.get(job).and_then(|it| it.get(&time)).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns whether `done` does not count for its time because of a parameter that the job no
+    /// longer has: the regular run has another value, and `rerun` agrees with both.
+    fn differs_in_removed_param(&self, done: &Execution, rerun: &Execution) -> bool {
+        let (job, time) = (&rerun.job, rerun.time());
+        let earlier = self.ended(job, time).iter();
+        let begun = earlier.filter(|it| it.node.is_some() || it.course.workflow.is_some());
+        let regular = begun.filter(|it| !it.is_manual() && !it.follows_variant());
+        // One record can stand for several times that were skipped or missed.
+        let not_begun = || {
+            let all = self.ended.get(job)?.values().flatten();
+            all.filter(|it| it.trigger == Trigger::Schedule)
+                .filter(|it| {
+                    it.span.map_or(it.time() == time, |it| (it.first..=it.last).contains(&time))
+                })
+                .max_by_key(|it| it.id)
+        };
+        regular
+            .min_by_key(|it| it.id)
+            .or_else(not_begun)
+            .is_some_and(|it| !have_same_params(it, done) && have_same_params(it, rerun))
+    }
+
     /// Returns what is wrong with a new run of a rerun.
     fn wrong_start(&self, state: &State, execution: &Execution, history: Limits) -> Option<String> {
         let (spec, time) = (&state.job(&execution.job)?.spec, execution.time());
@@ -183,7 +191,7 @@ impl Reruns {
             it.outcome == Outcome::Succeeded
                 && it.course.with.is_none()
                 && have_same_params(it, execution)
-                && !differs_in_removed_param(it, execution, earlier)
+                && !self.differs_in_removed_param(it, execution)
                 && is_same_work
         };
         // A backfill begins a time anew whose records are gone, and a rerun continues that run.
