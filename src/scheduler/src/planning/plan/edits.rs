@@ -10,7 +10,7 @@ use crate::model::access::{Denial, Role};
 use crate::model::definitions::{Definition, Edit, Item, Key};
 use crate::model::job::JobSpec;
 use crate::model::pause_scope::Scope;
-use crate::schedule::ScheduleError;
+use crate::schedule::{Schedule, ScheduleError};
 use crate::state::State;
 use crate::state::command::{Command, Timing};
 use crate::state::command_result::Reject;
@@ -273,6 +273,8 @@ pub fn with_timings_after<'a>(
             let kept =
                 stored.filter(|job| state.keeps_anchor(job, spec, stamp)).map(|job| job.anchor);
             let restored = edit.progress.as_ref().and_then(|progress| progress.anchor);
+            // The next backup has only the anchor to say when the schedule of a job was changed.
+            let restored = restored.filter(|_| stored.is_none() || counts_from_anchor(spec));
             let known = kept.or(restored.filter(|anchor| *anchor < stamp));
             timing.anchor = known.unwrap_or_else(|| state.new_anchor(name, spec, stamp));
             timing.next = first_after(&calendars, spec, stamp, timing.anchor)
@@ -283,6 +285,12 @@ pub fn with_timings_after<'a>(
         Ok((edit.clone(), timing))
     });
     timed.collect()
+}
+
+/// Returns whether the times of a job depend on when it got its schedule.
+fn counts_from_anchor(spec: &JobSpec) -> bool {
+    let schedule = Schedule::parse_form(&spec.schedule, &spec.name);
+    schedule.is_ok_and(|it| it.has_interval() || it.grace().is_some())
 }
 
 /// Returns the names that jobs have before these edits, by the names to which they are renamed.

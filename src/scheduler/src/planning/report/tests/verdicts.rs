@@ -268,6 +268,22 @@ fn restored_job_has_a_gap_for_the_active_run_of_an_earlier_default_zone() {
 }
 
 #[test]
+fn schedule_that_is_restored_over_another_begins_at_the_restore() {
+    use crate::planning::plan::edits::with_timings_after;
+    for (schedule, begin) in [(TEN_MINUTES, 25), ("@every 10m", 1)] {
+        let world = world_with(&json!({ "schedule": "@manually" }));
+        let old = Arc::clone(&world.state.jobs().next().unwrap().spec);
+        let mut spec = JobSpec::clone(&old);
+        spec.schedule = schedule.into();
+        let mut edit = Edit::new(old.into(), Arc::new(spec).into());
+        edit.progress.get_or_insert_default().anchor = Some(minute(1));
+        let edits = [edit];
+        let timed = with_timings_after(&world.state, std::iter::empty(), &edits, minute(25));
+        assert_eq!(timed.unwrap()[0].1.anchor, minute(begin), "{schedule}");
+    }
+}
+
+#[test]
 fn restored_job_has_its_earlier_times_in_the_restored_time_zone() {
     let mut world = world_with(&json!({ "schedule": "@manually" }));
     let mut spec = JobSpec::clone(&world.state.jobs().next().unwrap().spec);
