@@ -136,7 +136,7 @@ impl StepRuns {
         for execution in steps.iter().filter(|it| actual.records.contains_key(&it.run())) {
             self.count_late_success(execution);
         }
-        self.on_steps(judge, &steps, &entry.command);
+        self.on_steps(judge, &steps, &actual.before, &entry.command);
         self.follow_work(actual);
         self.check_prohibitions(judge, actual);
         self.check_places(judge, actual);

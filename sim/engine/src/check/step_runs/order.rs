@@ -15,6 +15,7 @@ use cronclave_core::jobs::options::steps::{Elements, Source, Step, StepRunOn};
 use cronclave_core::jobs::run_details::StepExecution;
 use cronclave_core::jobs::run_values::{Datum, Values};
 use cronclave_core::jobs::workflow_run::StepStatus;
+use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
 use cronclave_core::state::run_command::RunCommand;
 
@@ -30,6 +31,7 @@ impl StepRuns {
         &mut self,
         judge: &mut Judge,
         records: &[&Arc<Execution>],
+        before: &State,
         command: &Command,
     ) {
         let all = || records.iter().filter_map(|it| Some((*it, it.course.step.as_deref()?)));
@@ -69,7 +71,7 @@ impl StepRuns {
                 && (execution.id == execution.group || execution.course.cancelled.is_none())
             {
                 // One entry can give a step its further nodes, and then cancel it.
-                wrong_decision(round, step, records)
+                wrong_decision(round, step, records, precedes_cancel(execution, before))
                     .or_else(|| wrong_item(round, (step, records), place, &run.params))
                     .or_else(|| (place.round == 1).then(|| wrong_branch(round, step, records))?)
             } else {
@@ -117,14 +119,15 @@ impl StepRuns {
         }
         if is_new {
             let part = step.parts.get(&place.part);
-            if step.is_kept || part.is_some_and(|part| part.is_kept && execution.outcome.is_open())
-            {
+            // One entry can open an execution and cancel it. No decision has that outcome.
+            let was_open = execution.outcome.is_open() || execution.outcome == Outcome::Cancelled;
+            if step.is_kept || part.is_some_and(|part| part.is_kept && was_open) {
                 return Err("repeats what the round keeps".to_owned());
             }
             if !self.active.contains(&place.run) || step.has_ended() {
                 return Err("is created after the end of its step or run".to_owned());
             }
-            if !execution.outcome.is_open() {
+            if !was_open {
                 step.passed = Some(Arc::clone(execution));
                 let has_run = step.parts.values().any(|part| !part.is_kept);
                 return if has_run { Err("is a second decision".to_owned()) } else { Ok(()) };
@@ -237,7 +240,18 @@ pub(super) fn awaited<'a>(round: &'a Round, step: &Step) -> Option<&'a Step> {
     all.find(|(at, (other, it))| comes_first(*at, other) && !it.has_ended()).map(|(_, it)| it.0)
 }
 
-fn wrong_decision(round: &Round, step: &Step, records: &StepRecords) -> Option<String> {
+/// Returns whether the entry that has created an execution has also cancelled it and its run.
+fn precedes_cancel(new: &Execution, before: &State) -> bool {
+    new.outcome == Outcome::Cancelled
+        && before.open_execution(new.run()).is_none_or(|run| run.course.cancelled.is_none())
+}
+
+fn wrong_decision(
+    round: &Round,
+    step: &Step,
+    records: &StepRecords,
+    precedes_cancel: bool,
+) -> Option<String> {
     if let Some(other) = awaited(round, step) {
         return Some(format!("is created before the end of {}", other.name));
     }
@@ -265,7 +279,9 @@ fn wrong_decision(round: &Round, step: &Step, records: &StepRecords) -> Option<S
         return (!has_cause).then(|| format!("is skipped without a cause, with run_on {run_on}"));
     }
     // A cancel that is sent again may be in the log twice, and counts once.
-    let is_stopped = is_cancelled && step.run_on != StepRunOn::Always;
+    let is_stopped = is_cancelled
+        && step.run_on != StepRunOn::Always
+        && (round.has_timed_out || !precedes_cancel);
     (is_stopped || !may_run)
         .then(|| format!("runs in spite of a cancel or of its parents, with run_on {run_on}"))
 }
