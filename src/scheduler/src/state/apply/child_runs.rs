@@ -269,9 +269,15 @@ impl State {
         loop {
             while let Some((child, end)) = turn.ends.pop_front() {
                 let (parents, run_on) = (self.parents(&child), self.run_on(&child));
-                if let Some(decision) =
+                let in_doubt = Some(end.run).filter(|run| {
+                    self.level >= Level::RECORDED_WORK && turn.in_doubt.contains(run)
+                });
+                if let Some(mut decision) =
                     self.flows.edit_join(&child, |it| it.add(&parents, run_on, end))
                 {
+                    // A skip can name a parent that has ended in an earlier entry. The lost cluster
+                    // may have decided this run all the same, and started the jobs after it.
+                    decision.after = in_doubt.unwrap_or(decision.after);
                     self.carry_out_decision(turn, &child, decision);
                 }
                 if !parents.shared().is_empty() {

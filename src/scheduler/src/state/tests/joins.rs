@@ -8,6 +8,7 @@ use crate::model::options::RunOn::{Completion, Failure, Success};
 use crate::model::pause_scope::Scope;
 use crate::planning::explain::{activity, explain};
 use crate::state::command::{ClusterRule, Placement};
+use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::joins::{OPEN_RUNS_MAX, RECORDED_RUNS_MAX};
 use crate::state::level::Level;
 
@@ -96,6 +97,22 @@ fn failure_gives_each_later_job_a_record_and_leaves_the_next_night_in_order() {
     bench.check_image();
     bench.check_good_night(2);
     assert_eq!(bench.nights("load"), [(1, Skipped), (2, Succeeded)]);
+}
+
+#[test]
+fn skip_at_a_join_passes_on_the_doubt_of_a_recovery() {
+    let mut bench = pipeline_at(Level::RECORDED_WORK);
+    bench.night("extract", 1, Succeeded);
+    bench.place("n1");
+    for job in ["fast", "slow"] {
+        bench.run(Command::Started { execution: bench.open_in(job, 1), at: bench.now });
+    }
+    bench.run(Command::Refound { cluster: ClusterId(8), fork: None });
+    bench.at(DAY + 120).end("fast", 1, Failed);
+    bench.succeed(&["slow"], 1);
+    for job in ["load", "report", "clean"] {
+        assert_eq!(bench.newest(job), (Skipped, MAY_HAVE_RUN), "{job}");
+    }
 }
 
 #[test]
