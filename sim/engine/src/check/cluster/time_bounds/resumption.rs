@@ -34,7 +34,8 @@ pub(crate) struct Resumption {
     sessions: Vec<ConnId>,
     stages: Stopwatches<Stage>,
     /// The pairs of a server and another node that have had a session, each with its address.
-    acquainted: BTreeSet<[(NodeId, IpAddr); 2]>,
+    /// The value is the `life` of both machines in their last session.
+    acquainted: BTreeMap<[(NodeId, IpAddr); 2], [u64; 2]>,
     /// The sessions that each pair of machines has had since the last fault.
     used: BTreeMap<(usize, usize), BTreeSet<ConnId>>,
     /// The longest recent delays of links and disks, each with its time. Later ones are shorter.
@@ -132,9 +133,12 @@ impl Resumption {
             }
             let pair = [a, b].map(|it| (view.machine(it).config.id(), view.actual_ip(it)));
             if let Some(session) = self.session_between(view, a, b) {
-                self.acquainted.insert(pair);
+                self.acquainted.insert(pair, [a, b].map(|it| view.machine(it).life));
                 self.check_session_lasts(view, sink, (a, b), session);
-            } else if self.acquainted.contains(&pair) && view.loss() == 0 {
+            } else if let Some(lives) = self.acquainted.get(&pair)
+                && view.loss() == 0
+                && !has_forgotten(view, [a, b], *lives)
+            {
                 missing.push(Stage::Session(a, b));
             }
         }
@@ -218,6 +222,16 @@ impl Resumption {
         self.delays.front().map_or(Duration::ZERO, |it| it.1)
             + Duration::from_micros(view.options.turn.to + tail)
     }
+}
+
+/// Returns whether a server needs gossip to find another one again. The one with the lower id
+/// connects. After a restart, it has only the addresses in its Raft configuration.
+fn has_forgotten(view: &View<'_>, hosts: [usize; 2], lives: [u64; 2]) -> bool {
+    let ids = hosts.map(|it| view.machine(it).config.id());
+    let (from, to) = if ids[0] < ids[1] { (0, 1) } else { (1, 0) };
+    hosts.iter().all(|it| view.options.is_server(*it))
+        && view.machine(hosts[from]).life != lives[from]
+        && view.status_of(hosts[from]).is_some_and(|it| !it.members.contains_key(&ids[to]))
 }
 
 /// Returns whether `servers` are a quorum only with one that has to fetch its snapshot first. Such
