@@ -9,7 +9,6 @@ use super::run::{NodeResult, RunResults, decisive};
 use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::Execution;
 use crate::model::run_values::Values;
-use crate::state::level::Level;
 use crate::time::Wall;
 
 /// The regular run of a scheduled time, and all other runs for it.
@@ -154,12 +153,12 @@ impl Account {
 
     /// Returns whether the run of `execution` counts for this time.
     pub(crate) fn counts(&self, execution: &Execution) -> bool {
-        self.counts_at(execution, Level::KNOWN)
+        self.counts_by_rules(execution, true)
     }
 
-    /// As [`Self::counts`], by the rules that the replicated state has at `level`.
-    pub(crate) fn counts_at(&self, execution: &Execution, level: Level) -> bool {
-        self.difference(&RunResults::at_level(execution, false, level)).is_none()
+    /// As [`Self::counts`], with the choice of [`RunResults::by_rules`].
+    pub(crate) fn counts_by_rules(&self, execution: &Execution, has_marked_steps: bool) -> bool {
+        self.difference(&RunResults::by_rules(execution, false, has_marked_steps)).is_none()
     }
 
     /// Returns why a run does not count for this time; `None` if it does.

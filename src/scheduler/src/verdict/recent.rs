@@ -18,7 +18,6 @@ use crate::model::job::Job;
 use crate::model::late_times::Span;
 use crate::model::lineage::Purpose;
 use crate::model::run_values::{Values, len_of};
-use crate::state::level::Level;
 use crate::time::Wall;
 
 /// How long after a scheduled time its account is kept: over a long weekend, and some days more.
@@ -99,7 +98,7 @@ impl RecentAccounts {
     }
 
     /// Takes the record of an execution that has ended, or its late result.
-    pub(crate) fn add(&mut self, job: &Job, execution: &Execution, level: Level) {
+    pub(crate) fn add(&mut self, job: &Job, execution: &Execution, has_marked_steps: bool) {
         let mut is_late = false;
         for entry in &mut self.entries {
             if let Some(at) = entry.account.runs.iter().position(|run| run.has(execution)) {
@@ -116,7 +115,7 @@ impl RecentAccounts {
             let was_own = execution.time() <= job.cursor && job.revision.0 != job.created.0;
             let is_again = (has_entry || was_own) && execution.course.lineage.is_some();
             let is_regular = execution.purpose() == Purpose::Scheduled && !is_again;
-            let mut results = RunResults::at_level(execution, is_regular, level);
+            let mut results = RunResults::by_rules(execution, is_regular, has_marked_steps);
             results.add(execution);
             let times = match execution.span {
                 Some(span) => vec![span],

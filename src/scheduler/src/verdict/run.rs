@@ -6,7 +6,6 @@ use super::Verdict;
 use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::{Execution, Outcome};
 use crate::model::run_values::Values;
-use crate::state::level::Level;
 
 /// The verdicts of nodes that decide that of their run, the strongest first.
 const PRECEDENCE: [Verdict; 7] = [
@@ -64,14 +63,19 @@ pub(crate) struct RunResults {
 impl RunResults {
     /// Returns the run of `execution`, without any result yet.
     pub(crate) fn new(execution: &Execution, is_regular: bool) -> Self {
-        Self::at_level(execution, is_regular, Level::KNOWN)
+        Self::by_rules(execution, is_regular, true)
     }
 
-    /// As [`Self::new`], by the rules that the replicated state has at `level`.
-    pub(crate) fn at_level(execution: &Execution, is_regular: bool, level: Level) -> Self {
+    /// As [`Self::new`]. Without `has_marked_steps`, the mark of a step counts like that of a time,
+    /// as in the replicated state below level 12.
+    pub(crate) fn by_rules(
+        execution: &Execution,
+        is_regular: bool,
+        has_marked_steps: bool,
+    ) -> Self {
         let request = execution.course.request.as_deref();
         // The mark of a time counts whatever its parameters. That of a step belongs to its run.
-        let is_round = execution.course.workflow.is_some() && level >= Level::MARKED_STEPS;
+        let is_round = execution.course.workflow.is_some() && has_marked_steps;
         let started = request.filter(|it| it.mark.is_none() || is_round);
         Self {
             id: execution.group,

@@ -242,8 +242,11 @@ impl Alerts {
         let matters = RecentAccounts::begins_with(execution)
             || known.is_some_and(|it| it.concerns(execution) || it.has_old(now));
         if matters {
-            Arc::make_mut(self.accounts.entry(execution.job.clone()).or_default())
-                .add(job, execution, level);
+            Arc::make_mut(self.accounts.entry(execution.job.clone()).or_default()).add(
+                job,
+                execution,
+                level >= Level::MARKED_STEPS,
+            );
         }
         matters
     }

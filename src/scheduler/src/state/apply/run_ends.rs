@@ -107,7 +107,8 @@ impl State {
     pub(super) fn is_variant(&self, execution: &Execution) -> bool {
         let differs = || {
             self.account_of(execution).is_some_and(|account| {
-                !account.counts_at(execution, self.level) && !account.verdict().is_success()
+                !account.counts_by_rules(execution, self.level >= Level::MARKED_STEPS)
+                    && !account.verdict().is_success()
             })
         };
         execution.follows_variant() || (execution.is_rerun() && differs())
