@@ -39,6 +39,8 @@ pub(crate) fn results_of(account: &Account, records: &[Arc<Execution>]) -> Optio
 pub(crate) struct TimeRecords {
     pub(crate) account: Account,
     pub(crate) records: Vec<Arc<Execution>>,
+    /// The manual runs for it that a recovery has skipped. They do not count for its verdict.
+    pub(crate) doubted: Vec<Arc<Execution>>,
     /// The end of the gap in the history, as in [`Scan`].
     pub(crate) gap: Option<(LogIndex, Wall)>,
 }
@@ -62,19 +64,25 @@ impl TimeRecords {
                 || (self.account.time < until && !self.records.iter().any(begins_later)))
     }
 
-    /// Returns whether a newer run than the workflow to continue has waited at a recovery, so that
-    /// the lost cluster may have done its steps. A round that has begun since had the consent.
+    /// Returns whether a newer run than the one to continue has waited at a recovery, so that the
+    /// lost cluster may have done its work. A run or round that has begun since had the consent.
     pub(crate) fn has_newer_run_in_doubt(&self) -> bool {
-        let last = self.last_run().filter(|it| it.course.workflow.is_some());
-        let Some(last) = last.filter(|_| !self.account.verdict().is_success()) else {
-            return false;
-        };
-        let newer = self.records.iter().filter(|it| it.id > last.id && self.account.counts(it));
-        newer.filter(|it| is_called(it) == is_called(last)).any(|it| {
-            it.course.is_in_doubt
-                && it.outcome == Outcome::Skipped
-                && it.finished_at > last.started_at
-        })
+        let last = self.last_run();
+        // Without steps, the verdicts of the nodes have the doubt of all runs that count.
+        let counted = self.records.iter().filter(|it| {
+            last.is_some_and(|last| {
+                last.course.workflow.is_some()
+                    && it.id > last.id
+                    && is_called(it) == is_called(last)
+            })
+        });
+        !self.account.verdict().is_success()
+            && counted.chain(&self.doubted).any(|it| {
+                it.course.is_in_doubt
+                    && it.outcome == Outcome::Skipped
+                    && self.account.counts(it)
+                    && it.finished_at > last.and_then(|last| last.started_at)
+            })
     }
 
     /// Returns the first record of the run to continue: the newest one that has had an effect. A
@@ -93,6 +101,19 @@ impl TimeRecords {
     }
 }
 
+/// Returns the manual runs for a scheduled time that have waited at a recovery, by that time.
+fn doubted<'a>(
+    records: impl Iterator<Item = &'a Arc<Execution>>,
+) -> BTreeMap<Wall, Vec<Arc<Execution>>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for it in records.filter(|it| it.course.is_in_doubt && it.course.step.is_none()) {
+        if !it.concerns_schedule() && !it.is_for_now() {
+            all.entry(it.time()).or_default().push(Arc::clone(it));
+        }
+    }
+    all
+}
+
 /// Returns whether a step has started the run, in this round or an earlier one.
 pub(crate) fn is_called(execution: &Execution) -> bool {
     execution.course.request.as_ref().is_some_and(|it| it.caller.is_some() || it.was_called)
@@ -108,6 +129,8 @@ pub struct Accounts {
     ranges: BTreeMap<Wall, (Wall, usize)>,
     params: Values,
     scan: Scan,
+    /// The manual runs that a recovery has skipped, by their scheduled times.
+    doubted: BTreeMap<Wall, Vec<Arc<Execution>>>,
 }
 
 impl Accounts {
@@ -136,7 +159,8 @@ impl Accounts {
                 .push(execution);
         }
         let (runs, by_time, ranges) = Default::default();
-        let mut accounts = Self { runs, by_time, ranges, params, scan };
+        let doubted = doubted(records.values());
+        let mut accounts = Self { runs, by_time, ranges, doubted, params, scan };
         let mut decided = BTreeSet::new();
         for records in grouped.into_values() {
             let first = &records[0];
@@ -210,11 +234,12 @@ impl Accounts {
         let all = all.filter(|it| it.course.step.is_none() && it.group >= run);
         let all: BTreeMap<_, _> = all.map(|it| ((it.group, it.id), Arc::clone(it))).collect();
         let first = Arc::clone(all.values().next().filter(|it| it.group == run)?);
+        let doubted = doubted(all.values());
         let follows =
             |it: &Execution| it.concerns_schedule() && !(is_called(&first) && is_called(it));
         let all = Vec::from_iter(all.into_values().filter(|it| it.group == run || follows(it)));
         let scan = pages.iter().fold(Scan::default(), |all, page| all.and(page.scan));
-        let mut accounts = Self::new(&BTreeMap::new(), scan, Values::new());
+        let mut accounts = Self { doubted, ..Self::new(&BTreeMap::new(), scan, Values::new()) };
         for records in all.chunk_by(|one, other| one.group == other.group) {
             accounts.add(records.to_vec(), records[0].group == run);
         }
@@ -232,7 +257,13 @@ impl Accounts {
         // The last round of a run is its stored record.
         let records = self.runs_for(time).into_iter().flat_map(|run| &run.records);
         let records: BTreeMap<_, _> = records.map(|it| (it.id, Arc::clone(it))).collect();
-        TimeRecords { account, records: records.into_values().collect(), gap: self.scan.gap }
+        let doubted = self.doubted.get(&time).cloned().unwrap_or_default();
+        TimeRecords {
+            account,
+            records: records.into_values().collect(),
+            doubted,
+            gap: self.scan.gap,
+        }
     }
 
     /// Returns the account of a time that has no regular run, if a backfill has run it.

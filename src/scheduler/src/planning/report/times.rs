@@ -22,6 +22,8 @@ pub struct ScheduledTime {
     pub reason: String,
     /// The records of all its runs, sorted by id, without those of steps.
     pub records: Vec<Arc<Execution>>,
+    /// The manual runs for it that a recovery has skipped.
+    pub(crate) doubted: Vec<Arc<Execution>>,
     /// The end of the gap that damage has left in the history.
     pub(crate) gap: Option<(LogIndex, Wall)>,
 }
@@ -51,6 +53,7 @@ pub(super) fn collect(
                 account: job.account(time, piece.finding.verdict),
                 reason: piece.finding.reason.clone(),
                 records: recorded.records,
+                doubted: recorded.doubted,
                 gap: recorded.gap,
             });
             next = job.timetable.first(time + TICK, piece.last);

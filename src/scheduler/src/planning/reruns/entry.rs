@@ -65,8 +65,13 @@ impl Entry<'_> {
     }
 
     fn records(&self) -> TimeRecords {
-        let ScheduledTime { account, records, gap, .. } = self.time;
-        TimeRecords { account: account.clone(), records: records.clone(), gap: *gap }
+        let ScheduledTime { account, records, doubted, gap, .. } = self.time;
+        TimeRecords {
+            account: account.clone(),
+            records: records.clone(),
+            doubted: doubted.clone(),
+            gap: *gap,
+        }
     }
 
     fn obstacle(&self) -> Option<String> {

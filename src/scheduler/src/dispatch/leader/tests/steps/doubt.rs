@@ -91,6 +91,23 @@ fn steps_of_a_repair_that_has_waited_are_lost() {
 }
 
 #[test]
+fn repair_without_steps_that_has_waited_is_lost() {
+    let mut job = daily("job", 13);
+    job["concurrency"] = json!("queue");
+    let mut cluster = night(&[job]);
+    cluster.fail("job");
+    cluster.pass(HOUR * 24);
+    cluster.repair("run --for", time(NIGHT), false).unwrap();
+    cluster.recover(HOUR);
+    cluster.succeed("job");
+    assert!(cluster.refusal(&Terms::new(false)).contains("add --lost"));
+    cluster.repair("run --for", time(NIGHT), true).unwrap();
+    cluster.fail("job");
+    cluster.repair("run --for", time(NIGHT), false).unwrap();
+    assert_eq!(cluster.active(), "job");
+}
+
+#[test]
 fn failure_with_a_retry_left_counts_as_lost() {
     for (retries, outcome) in [(0, Outcome::Failed), (1, Outcome::Lost)] {
         let mut job = daily("job", 13);
