@@ -307,10 +307,11 @@ impl From<Fault> for Detection {
                 .plan("scenarios/servers_half_a_second_apart")
                 .seen_in(CRONCLAVE),
             Fault::LeaseNotAwaited => by(&["leases"]).plan("scenarios/leases_through_partitions"),
-            Fault::DeletedLeaseForgotten | Fault::InheritedLeaseIgnored => {
-                by(&["leases", "queues"])
-                    .plan("scenarios/leased_jobs_are_deleted_and_come_back")
-                    .seen_in(CRONCLAVE)
+            Fault::DeletedLeaseForgotten => by(&["leases", "queues"])
+                .plan("scenarios/leased_jobs_are_deleted_and_come_back")
+                .seen_in(CRONCLAVE),
+            Fault::InheritedLeaseIgnored => {
+                by(&["leases"]).plan("scenarios/called_job_inherits_a_lease").seen_in(CRONCLAVE)
             }
             Fault::CallWithoutLease | Fault::StepWithoutLease | Fault::RetriesNotInherited => {
                 by(&["what is started"]).plan("scenarios/steps_and_calls_inherit_options")

@@ -117,6 +117,7 @@ scenarios! {
     leases_through_elections,
     leases_through_partitions,
     leased_jobs_are_deleted_and_come_back,
+    called_job_inherits_a_lease,
     survivors_through_outages,
     lost_server_and_a_clock_an_hour_back,
     many_pauses_end_together,
