@@ -170,7 +170,10 @@ impl From<Fault> for Detection {
             Fault::RerunMakesNightLate => {
                 by(&["verdicts"]).plan("scenarios/edits_and_listed_repeats").seen_in(CRONCLAVE)
             }
-            Fault::LaterStepsNotInDoubt | Fault::RetryNotInDoubt | Fault::BackfillNotInDoubt => {
+            Fault::RetryNotInDoubt => {
+                by(&["recovery"]).plan("scenarios/retries_after_a_recovery").seen_in(CRONCLAVE)
+            }
+            Fault::LaterStepsNotInDoubt | Fault::BackfillNotInDoubt => {
                 by(&["recovery"]).plan("scenarios/repairs_after_a_recovery").seen_in(CRONCLAVE)
             }
             Fault::BackupForgetsOpenTimes => {

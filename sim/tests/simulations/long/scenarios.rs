@@ -37,6 +37,7 @@ scenarios! {
     whole_repairs,
     steps_without_results,
     repairs_after_a_recovery,
+    retries_after_a_recovery,
     repairs_after_a_restore,
     rejections_overtake_grants,
     waits_under_one_limit,
