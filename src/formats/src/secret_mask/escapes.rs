@@ -7,11 +7,11 @@ const LONGEST: &[u8] = br"\uXXXX\uXXXX";
 /// Whether a text begins with a secret.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Start {
-    /// It does not.
+    /// The text does not begin with a secret.
     No,
-    /// It does, in so many bytes.
+    /// The text begins with a secret, which takes this many of its bytes.
     Len(usize),
-    /// That depends on the bytes that follow.
+    /// The text may begin with a secret, depending on the bytes that follow.
     Open,
 }
 
