@@ -6,8 +6,9 @@
 //! they have. Data of format 1 says that peers of the old version do not speak to the new one: then
 //! all nodes stop before the first starts again.
 //!
-//! A cluster of 0.6.0 or later is first upgraded with `upgrade-hold` and taken back. A run that
-//! each version has started stays in progress until the end, from 0.7.0 on with a lease.
+//! A cluster of 0.6.0 or later is first upgraded with `upgrade-hold` and taken back. A command and
+//! a workflow that each version has started stay in progress until the end, from 0.7.0 on with a
+//! lease.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,6 +31,9 @@ const AGENT: usize = SERVERS;
 
 /// The lease of long runs. It has to outlast an election or a restart on a busy machine.
 const LEASE: Duration = Duration::from_secs(40);
+
+/// The end of the name of a long run that is a workflow.
+const WORKFLOW: &str = "-workflow";
 
 /// No server is about to stop.
 const NOBODY: usize = usize::MAX;
@@ -167,24 +171,44 @@ fn upgrade_and_go_back(cluster: &mut Cluster, writer: &Writer, old: &Path, has_l
     let (ticks, level) = (cluster.path("dues"), facts(cluster, 0)["level"].take());
     cluster.nodes[0].args.push("--upgrade-hold".into());
     replace_all(cluster, writer, None, |_, _| runs_more(&ticks, 1));
-    start_long_run(cluster, "before-the-way-back", has_leases);
+    start_long_runs(cluster, "before-the-way-back", has_leases);
     cluster.nodes[0].args.pop();
-    replace_all(cluster, writer, Some(old), |_, _| runs_more(&ticks, 1));
+    replace_all(cluster, writer, Some(old), |cluster, node| {
+        runs_more(&ticks, 1);
+        if node < SERVERS - 1 {
+            kill_leader(cluster, writer);
+        }
+    });
     (0..SERVERS).for_each(|node| assert_eq!(facts(cluster, node)["level"], level));
 }
 
-/// Starts a run on the agent that lasts until [`finish_long_runs`], or for half an hour.
-fn start_long_run(cluster: &Cluster, name: &str, has_lease: bool) {
+/// Starts a command and a workflow on the agent that last until [`finish_long_runs`], or for half an
+/// hour. The last step of the workflow prints a result of its first.
+fn start_long_runs(cluster: &Cluster, name: &str, has_lease: bool) {
     let dir = cluster.path("").display().to_string();
-    let command = format!(
-        "cd {dir}; echo {name} >> long-runs
+    let shell = |command: &str| json!({ "shell": "true", "command": command });
+    let long = shell(&format!(
+        "cd {dir}; echo $CRONCLAVE_JOB >> long-runs
         for _ in $(seq 1800); do [ -e gate ] && echo finished && exit; sleep 1; done; exit 1"
-    );
-    let mut job = json!({
-        "name": name, "schedule": "@manually", "tags": { "kind": "agent:1" },
-        "concurrency": "forbid",
-        "executor": "shell", "executor_config": { "shell": "true", "command": command },
-    });
+    ));
+    let steps = json!([
+        { "name": "count", "results": ["rows"],
+          "executor_config": shell("echo counted; echo rows=7 > $CRONCLAVE_RESULT") },
+        { "name": "load", "parents": ["count"], "executor_config": long },
+        { "name": "sum", "parents": ["load"],
+          "executor_config": { "command": "echo rows ${result:count.rows}" } },
+    ]);
+    let command = json!({ "executor": "shell", "executor_config": long });
+    start_long_run(cluster, name, command, has_lease);
+    let workflow = json!({ "executor": "steps", "steps": steps });
+    start_long_run(cluster, &format!("{name}{WORKFLOW}"), workflow, has_lease);
+}
+
+fn start_long_run(cluster: &Cluster, name: &str, mut job: Value, has_lease: bool) {
+    job["name"] = name.into();
+    job["schedule"] = "@manually".into();
+    job["tags"] = json!({ "kind": "agent:1" });
+    job["concurrency"] = "forbid".into();
     if has_lease {
         job["lease"] = format!("{}s", LEASE.as_secs()).into();
     }
@@ -201,16 +225,27 @@ fn long_runs(cluster: &Cluster) -> Vec<String> {
     lines(&cluster.path("long-runs"))
 }
 
-/// Lets the long runs end. Each has to be the only execution of its job, and has to succeed.
+/// Lets the long runs end. Each command and each step has to run once, and has to succeed.
 fn finish_long_runs(cluster: &Cluster) {
     fs::write(cluster.path("gate"), "").expect("the directory is ours");
-    for name in long_runs(cluster) {
+    let names = long_runs(cluster);
+    for name in &names {
+        assert_eq!(names.iter().filter(|it| *it == name).count(), 1, "{names:?}");
+        let expected: &[&str] = if name.ends_with(WORKFLOW) {
+            &["counted\n", "finished\n", "rows 7\n"]
+        } else {
+            &["finished\n"]
+        };
         let all = wait("the long run to end", || {
             let all = cluster.get(0, &format!("/v1/jobs/{name}/executions"))?.json();
-            Row::read(&all[0]).has_ended().then_some(all)
+            let all = all.as_array()?.clone();
+            let has_ended = all.iter().all(|it| Row::read(it).has_ended());
+            (has_ended && all.len() >= expected.len()).then_some(all)
         });
-        let found = json!([all.as_array().map(Vec::len), all[0]["outcome"], all[0]["output"]]);
-        assert_eq!(found, json!([1, "succeeded", "finished\n"]), "{all:#}");
+        assert!(all.iter().all(|it| it["outcome"] == "succeeded"), "{all:#?}");
+        let mut outputs: Vec<&str> = all.iter().filter_map(|it| it["output"].as_str()).collect();
+        outputs.sort_unstable();
+        assert_eq!(outputs, expected, "{all:#?}");
     }
 }
 
@@ -235,7 +270,7 @@ fn nodes_are_replaced_one_by_one_and_no_write_or_run_is_missed() {
         let (writer, from) = (Writer::start(&cluster), version(&cluster));
         let has_leases = from >= (0, 7);
         if from >= (0, 6) {
-            start_long_run(&cluster, "before-the-upgrade", has_leases);
+            start_long_runs(&cluster, "before-the-upgrade", has_leases);
             if let Some(old) = &old {
                 upgrade_and_go_back(&mut cluster, &writer, old, has_leases);
             }
