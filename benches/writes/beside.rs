@@ -9,17 +9,17 @@ use crate::sample::Used;
 use crate::{SERVERS, Step, step};
 
 /// How often each build is measured. Odd, so that there is a median.
-const ROUNDS: usize = 7;
+pub(crate) const ROUNDS_DEFAULT: usize = 7;
 
 /// Prints the rate of writes and their cost, for this build and for the program `other`.
-pub(crate) fn compare(other: &Path, clients: &[usize], length: Duration) {
+pub(crate) fn compare(other: &Path, clients: &[usize], length: Duration, rounds: usize) {
     let other = other.canonicalize().unwrap_or_else(|error| panic!("{}: {error}", other.display()));
     let programs = [None, Some(other.as_path())];
-    println!("\nmedian (lowest to highest) of {ROUNDS} rounds of {length:?}");
+    println!("\nmedian (lowest to highest) of {rounds} rounds of {length:?}");
     println!("{:>7} {:<6} {:>26} {:>26}", "clients", "build", "writes/s", "CPU us per write");
     for &clients in clients {
         let mut steps = [Vec::new(), Vec::new()];
-        for round in 0..ROUNDS {
+        for round in 0..rounds {
             for build in [round % 2, 1 - round % 2] {
                 steps[build].push(measure(programs[build], clients, length));
             }
@@ -47,5 +47,5 @@ fn measure(program: Option<&Path>, clients: usize, length: Duration) -> Step {
 fn spread(steps: &[Step], figure: impl Fn(&Step) -> f64) -> String {
     let mut all: Vec<f64> = steps.iter().map(figure).collect();
     all.sort_by(f64::total_cmp);
-    format!("{:.0} ({:.0} to {:.0})", all[ROUNDS / 2], all[0], all[ROUNDS - 1])
+    format!("{:.0} ({:.0} to {:.0})", all[all.len() / 2], all[0], all[all.len() - 1])
 }

@@ -6,7 +6,7 @@
 //!   start on a log of 1 GiB.
 //! - `-- --peers` compares with etcd, in turns: three members, puts of 256 bytes. With
 //!   `--go PROGRAM`, also with the clients of `benches/peers`, at the leader and at all servers.
-//! - `-- --beside PROGRAM` compares with another build of `cronclave`, in turns.
+//! - `-- --beside PROGRAM` compares with another build of `cronclave`, in turns, in `--rounds 7`.
 //! - `-- --only load` (or `disk`, `recovery`) does one part; `-- --clients 256` and
 //!   `-- --at leader` do one step of the load, and `-- --seconds 60` makes each step that long.
 
@@ -26,6 +26,7 @@ mod recovery;
 mod sample;
 
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::time::Duration;
 
@@ -57,7 +58,9 @@ fn main() {
     let paths = value("--at").map_or(PATHS.map(String::from).to_vec(), |path| vec![path]);
     println!("{}", sample::machine());
     if let Some(other) = value("--beside") {
-        return beside::compare(other.as_ref(), &clients, length);
+        let rounds = value("--rounds").map(|text| text.parse().expect("--rounds takes a number"));
+        let rounds = rounds.map_or(beside::ROUNDS_DEFAULT, NonZeroUsize::get);
+        return beside::compare(other.as_ref(), &clients, length, rounds);
     }
     if args.iter().any(|arg| arg == "--peers") {
         return peers::compare(value("--go").as_ref().map(Path::new), &clients, length);
