@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use axum::handler::Handler;
 use axum::http::Method;
 use axum::routing::{MethodFilter, MethodRouter};
-use cronclave_formats::cluster_file::ClusterFile;
 use cronclave_jobs::model::access::Rank;
 use cronclave_jobs::model::options::table::MisfireView;
 use cronclave_schedule::ZoneRulesJson;
@@ -405,7 +404,7 @@ fn of_plans() -> Vec<Call> {
                 Param::flag("revisions", "Add the key revisions: that of each job, by name."),
                 STALE,
             ])
-            .gives::<ClusterFile>(),
+            .gives::<plan::Export>(),
         get("/v1/diff", plan::diff, "Compare jobs and settings with an earlier time")
             .asks(&[Param::needed("at", "The earlier time, such as 2 days ago."), STALE])
             .gives::<plan::Diff>(),

@@ -4,7 +4,6 @@ use axum::handler::Handler;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter};
-use cronclave_formats::cluster_file::ClusterFile;
 use cronclave_formats::job_schema;
 use cronclave_jobs::model::access::Rank;
 use cronclave_scheduler::view::JobView;
@@ -17,6 +16,7 @@ use super::error::ErrorBody;
 use super::routing::{Answering, on};
 use super::{Api, ApiCall};
 use crate::api::access::restricted_calls::is_open_to_teams;
+use crate::api::jobs::plan::Export;
 
 /// The place of the schemas in the document.
 const SCHEMAS: &str = "/components/schemas";
@@ -387,7 +387,7 @@ fn openapi(calls: Vec<Call>, version: &str) -> Value {
     // A request may leave out optional fields, which an answer has as `null`.
     let mut requests = settings.clone().for_deserialize().into_generator();
     // An export has the form of a request.
-    schema::<ClusterFile>(&mut requests);
+    schema::<Export>(&mut requests);
     let mut generator = settings.for_serialize().into_generator();
     let mut paths = Map::new();
     for call in calls {

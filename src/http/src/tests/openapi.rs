@@ -56,6 +56,9 @@ async fn schemas_have_the_fields_that_answers_have() {
             needed.iter().filter(|key| !shown.contains_key(key.as_str().unwrap())).collect();
         assert!(missing.is_empty(), "{path} lacks {missing:?}");
     }
+    let export = bench.get("/v1/export?sources=true&revisions=true").await.json();
+    let shown: BTreeSet<String> = export.as_object().unwrap().keys().cloned().collect();
+    assert!(shown.len() > 2 && shown.is_subset(&fields("ClusterFile")), "{shown:?}");
     let required = |schema: &str| api["components"]["schemas"][schema]["required"].clone();
     assert_eq!(required("ClusterFile"), Value::Null);
     assert_eq!(required("LimitEntry"), json!(["label", "max"]));

@@ -19,6 +19,7 @@ mod report;
 mod request;
 mod texts;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ use cronclave_base::codec::text_encoding;
 use cronclave_core::node::request::{
     Consistency, Member, MemberStatus, Reply, Request, RequestError, Transaction,
 };
+use cronclave_formats::cluster_file::ClusterFile;
 use cronclave_formats::{job_source, job_warnings, wording, yaml};
 use cronclave_jobs::history::query::Select;
 use cronclave_jobs::model::access::{Rank, Role};
@@ -321,6 +323,19 @@ async fn durations(asked: &ApiCall, jobs: Vec<(JobName, JobName)>) -> (Durations
         unread -= 1;
     }
     (usual, unread)
+}
+
+/// Jobs and settings of a cluster.
+#[derive(JsonSchema)]
+#[schemars(rename = "ClusterFile", deny_unknown_fields)]
+#[expect(dead_code, reason = "it describes the answer, which is built entry by entry")]
+pub(crate) struct Export {
+    #[schemars(flatten)]
+    file: ClusterFile,
+    /// With `sources=true`: the YAML text of each job that has one.
+    sources: Option<BTreeMap<String, String>>,
+    /// With `revisions=true`: the revision of each job.
+    revisions: Option<BTreeMap<String, u64>>,
 }
 
 /// `GET /v1/export`: returns the jobs and settings that the caller may read, as a file has them.
