@@ -419,9 +419,9 @@ impl From<Fault> for Detection {
             Fault::SnapshotSentWithoutHistory => {
                 by(&["halts"]).plan("scenarios/large_history_from_a_peer")
             }
-            Fault::SnapshotOpenedLate => {
-                by(&["expectations"]).plan("scenarios/snapshot_receiver_dies").seen_in(CRONCLAVE)
-            }
+            Fault::SnapshotOpenedLate => by(&["expectations"])
+                .plan("scenarios/snapshot_replaced_after_its_announcement")
+                .seen_in(CRONCLAVE),
             Fault::SnapshotStaysOpen => by(&["settles"]),
             Fault::StandsBesideItsLeader => {
                 by(&["protocol", "expectations"]).plan("scenarios/leader_whose_sessions_break")

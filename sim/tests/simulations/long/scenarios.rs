@@ -153,6 +153,7 @@ scenarios! {
     snapshot_for_an_older_version,
     snapshot_over_a_conflicting_log,
     snapshot_receiver_dies,
+    snapshot_replaced_after_its_announcement,
     snapshot_sender_dies,
     spare_takes_the_place_of_a_server_cut_off,
     stand_of_a_lone_server,
