@@ -24,6 +24,11 @@ impl Checkers {
         Some(decode_entry(&bytes).ok()?.command)
     }
 
+    /// Returns the state after the last committed command, as long as [`Self::has_log`] holds.
+    pub(crate) fn committed_state(&self) -> &State {
+        &self.model.actual.after
+    }
+
     /// The entry at `index` has just been committed: applies it to the reference model.
     pub(super) fn replay(&mut self, index: LogIndex) {
         let Some(mark) = self.commits.at(index) else { return };

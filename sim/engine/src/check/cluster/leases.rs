@@ -223,7 +223,11 @@ pub(crate) fn check_choice_of_node(view: &View<'_>, sink: &mut Sink, execution: 
     if execution.course.lease.is_none() || !is_chosen || !view.hosts().any(is_on_it) {
         return;
     }
-    let Some(state) = view.judged_state(Some(execution.id.claim)) else { return };
+    // The server that reports the end is in its turn, and there may be no other to ask.
+    let state = view.log.committed_state();
+    if !view.is_watched || !view.log.has_log() || state.applied() < Some(execution.id.claim) {
+        return;
+    }
     // The lease may have come with a change after the leader's choice.
     let has_stayed = |job: &Arc<Job>| job.revision.0 < execution.id.claim.0;
     let mut callers = state.jobs().filter(|it| it.spec.rules().steps.links().next().is_some());
