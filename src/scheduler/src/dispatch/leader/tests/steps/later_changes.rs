@@ -208,6 +208,37 @@ fn child_whose_step_is_marked_during_a_rerun_does_not_follow() {
 }
 
 #[test]
+fn job_that_becomes_a_child_during_a_rerun_does_not_follow() {
+    for (command, fails_again) in COMMANDS.iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut last = child("last", &["load"]);
+        last["run_on"] = json!("completion");
+        let mut cluster = night(&[payer("job"), daily("load", 13), last]);
+        cluster.fail("pay");
+        cluster.succeed("load last");
+        cluster.repair(command, time(NIGHT), false).unwrap();
+        cluster.put(child("load", &["job"]));
+        cluster.succeed("pay");
+        let outcome = if fails_again { Outcome::Failed } else { Outcome::Succeeded };
+        assert_eq!(cluster.finish(|_| outcome), ["mail"], "{command}");
+    }
+}
+
+#[test]
+fn later_times_of_a_backfill_spare_a_new_child_and_a_marked_one() {
+    let (from, to) = (time(NIGHT) - HOUR * 24, time(NIGHT));
+    let mut cluster = night(&[daily("job", 13), daily("load", 13), child("child", &["job"])]);
+    cluster.fail("job");
+    cluster.succeed("load");
+    let options = changed!(BackfillOptions::default(), from = from, to = to, has_children = true);
+    let plan = cluster.past((from, to)).backfill(options, None, cluster.bench.now.wall).unwrap();
+    cluster.command(RunCommand::Backfill(plan.runs)).unwrap();
+    cluster.command(cluster.mark_of("child").unwrap()).unwrap();
+    cluster.put(child("load", &["job"]));
+    assert!(matches!(cluster.rename("load", "other"), Applied::Saved(_)));
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["child", "job", "job"]);
+}
+
+#[test]
 fn rerun_by_a_restricted_role_spares_the_finished_children_that_it_cannot_see() {
     let (mut cluster, at) = (with_finished_child(), time(NIGHT));
     let past = night_of_restricted_role(&cluster);
