@@ -206,6 +206,10 @@ pub struct Backfill {
     #[doc(hidden)]
     #[serde(default, rename = "overtaken@2")]
     pub overtaken: BTreeSet<Wall>,
+    /// The jobs that do not follow one remaining time, or any, because of a change since the plan.
+    #[doc(hidden)]
+    #[serde(default, rename = "spared@2")]
+    pub spared: BTreeSet<(JobName, Option<Wall>)>,
 }
 
 /// The runs of child jobs for one time of a backfill.
@@ -248,6 +252,7 @@ impl Backfill {
             children_failed: 0,
             rerun: None,
             overtaken: BTreeSet::new(),
+            spared: BTreeSet::new(),
         }
     }
 
@@ -333,6 +338,7 @@ impl Backfill {
         }
         (self.status, self.ended_at) = (status, Some(now));
         (self.plan.times, self.plan.rests, self.overtaken, self.position) = Default::default();
+        self.spared.clear();
     }
 
     /// Counts a time whose runs have all ended.

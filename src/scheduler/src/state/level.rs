@@ -298,7 +298,7 @@ impl Level {
     /// The first level at which a step that has cancelled its called run keeps no output of it.
     pub(crate) const HIDDEN_CALLS: Self = Self(12);
 
-    /// The first level at which a rerun spares a child that is renamed or marked as done meanwhile.
+    /// The first level at which a rerun spares a child that is added, renamed or marked meanwhile.
     pub(super) const SPARED_CHILDREN: Self = Self(12);
 
     /// The first level at which the steps of a run gain no rights by a later change of their job.

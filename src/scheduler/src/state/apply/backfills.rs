@@ -113,6 +113,7 @@ impl State {
                 self.check_room((1, weight(plan, None)), Some(id))?;
                 let done = backfill.total.saturating_sub(backfill.remaining().len() as u64);
                 backfill.overtaken.clear();
+                backfill.spared.clear();
                 backfill.total = done + plan.times.len() as u64;
                 (backfill.plan, backfill.position, backfill.failed_in_row) = (plan.clone(), 0, 0);
                 (backfill.status, backfill.reason) = (BackfillStatus::Running, String::new());

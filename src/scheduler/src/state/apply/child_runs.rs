@@ -427,7 +427,8 @@ impl State {
         let reason = if turn.follows_doubt(&cause) {
             MAY_HAVE_RUN.to_owned()
         } else if cause.lineage.as_ref().is_some_and(|it| it.spared.contains(&spec.name)) {
-            "it has run for this time before: cronclave rerun does what is missing".to_owned()
+            let has = if self.level >= Level::SPARED_CHILDREN { "may have" } else { "has" };
+            format!("it {has} run for this time before: cronclave rerun does what is missing")
         } else if spec.disabled {
             "the job is disabled".to_owned()
         } else if let Some(starts) = spec.starts_at.filter(|at| *at > turn.stamp) {

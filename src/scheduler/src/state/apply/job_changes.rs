@@ -58,12 +58,14 @@ impl State {
             retime(&mut job, turn, timing);
             let job = Arc::new(job);
             self.store_job(turn, Arc::clone(&job));
+            self.spare_new_child(turn, None, spec);
             return Ok(Applied::Put { job, created: true });
         };
         if old.spec == *spec {
             return Ok(Applied::Put { job: old, created: false });
         }
         let job = self.replace_job(turn, &old, spec, timing);
+        self.spare_new_child(turn, Some(&*old.spec), spec);
         self.unshare(turn, &old.spec, spec);
         Ok(Applied::Put { job, created: false })
     }

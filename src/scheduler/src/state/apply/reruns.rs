@@ -158,6 +158,9 @@ impl State {
         };
         self.runs.edit(rows.first, |execution| {
             let request = Arc::make_mut(execution.course.request.get_or_insert_default());
+            let spared =
+                backfill.spared.iter().filter(|it| it.1.is_none() || it.1 == backfill.reached);
+            request.spared.extend(spared.map(|it| it.0.clone()));
             (request.backfill, request.rerun) = (Some(backfill.id), backfill.rerun_id());
             if backfill.rerun.is_none() {
                 request.is_without_children = planned.request.is_without_children;

@@ -1,7 +1,8 @@
 //! Keeps the lists of spared jobs current while a rerun is under way.
 //!
 //! A plan lists the jobs that have done work for its time, and so do not follow it. The list goes
-//! from the planned run to its executions, and with their ends through the joins.
+//! from the planned run to its executions, and with their ends through the joins. A backfill plans
+//! no run for a time that needs all its work, so it has a list of its own for later changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +11,9 @@ use super::turn::Turn;
 use crate::id::JobName;
 use crate::model::backfill::Backfill;
 use crate::model::execution::Execution;
+use crate::model::job::JobSpec;
 use crate::model::lineage::Rename;
+use crate::model::options::RunOn;
 use crate::model::rerun::PlannedRuns;
 use crate::state::State;
 use crate::state::level::Level;
@@ -22,22 +25,72 @@ type SparedEdit<'a> = &'a dyn Fn(Wall, &mut Vec<JobName>);
 impl State {
     /// Keeps a job from following the reruns for a time that are under way.
     pub(super) fn spare(&mut self, turn: &mut Turn, job: &JobName, marked: Wall) {
-        self.edit_spared(turn, job, &|time, spared| {
+        let edit = |time: Wall, spared: &mut Vec<JobName>| {
             if time == marked && !spared.contains(job) {
                 spared.push(job.clone());
             }
+        };
+        self.edit_spared(turn, job, &edit, &|backfill| {
+            if backfill.has_remaining(marked) {
+                backfill.spared.insert((job.clone(), Some(marked)));
+            }
+        });
+    }
+
+    /// Keeps a job that has got a new parent, and the jobs after it, from following the reruns that
+    /// are under way. No plan has read their records. Plans do not read those of handlers either.
+    pub(super) fn spare_new_child(
+        &mut self,
+        turn: &mut Turn,
+        old: Option<&JobSpec>,
+        new: &JobSpec,
+    ) {
+        let was_planned = |parent: &JobName| {
+            old.map(JobSpec::rules).is_some_and(|old| {
+                old.parents.contains(parent)
+                    && (old.run_on != RunOn::Failure || new.rules().run_on == RunOn::Failure)
+            })
+        };
+        if new.rules().parents.iter().all(was_planned) || !self.has_reruns() {
+            return;
+        }
+        let mut jobs = self.with_descendants([&new.name].into_iter());
+        jobs.retain(|it| self.run_on(it) != RunOn::Failure);
+        let edit = |_: Wall, spared: &mut Vec<JobName>| {
+            let known = BTreeSet::from_iter(spared.iter().cloned());
+            spared.extend(jobs.iter().filter(|it| !known.contains(*it)).cloned());
+        };
+        self.edit_spared(turn, &new.name, &edit, &|backfill| {
+            backfill.spared.extend(jobs.iter().map(|it| (it.clone(), None)));
         });
     }
 
     /// Renames a job in the reruns that spare it. The graph still has its old name.
     pub(super) fn rename_spared(&mut self, turn: &mut Turn, rename: Rename<'_>) {
-        self.edit_spared(turn, rename.from, &|_, spared| {
+        let edit = |_: Wall, spared: &mut Vec<JobName>| {
             spared.iter_mut().for_each(|it| rename.name(it));
+        };
+        self.edit_spared(turn, rename.from, &edit, &|backfill| {
+            backfill.spared = backfill.spared.iter().map(|it| (rename.of(&it.0), it.1)).collect();
         });
     }
 
-    /// Changes the lists of all reruns that can still reach `job`.
-    fn edit_spared(&mut self, turn: &mut Turn, job: &JobName, edit: SparedEdit<'_>) {
+    /// Returns whether any rerun is under way. This saves a search through all earlier jobs.
+    pub(super) fn has_reruns(&self) -> bool {
+        self.backfills().any(|it| it.is_busy())
+            || self.open().chain(self.runs.lost().values()).any(|it| it.is_rerun())
+            || self.flows.joins().values().any(|it| it.has_rerun())
+    }
+
+    /// Changes the lists of all reruns that can still reach `job`. `edit_backfill` changes the own
+    /// list of each backfill with children.
+    fn edit_spared(
+        &mut self,
+        turn: &mut Turn,
+        job: &JobName,
+        edit: SparedEdit<'_>,
+        edit_backfill: &dyn Fn(&mut Backfill),
+    ) {
         if self.level < Level::SPARED_CHILDREN {
             return;
         }
@@ -57,6 +110,9 @@ impl State {
                 Self::edit_planned_spared(&mut backfill.plan.rests, edit);
                 if let Some(part) = &mut backfill.rerun {
                     Self::edit_planned_spared(&mut part.runs, edit);
+                }
+                if backfill.plan.options.has_children {
+                    edit_backfill(&mut backfill);
                 }
                 self.flows.store_backfill(Arc::new(backfill));
             }

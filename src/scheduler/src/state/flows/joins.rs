@@ -267,6 +267,11 @@ impl Join {
         }
     }
 
+    /// Returns whether it holds the end of a rerun.
+    pub(crate) fn has_rerun(&self) -> bool {
+        self.ends.iter().any(|held| held.end.lineage.purpose.is_rerun())
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.ends.is_empty() && self.decided.is_empty()
     }
