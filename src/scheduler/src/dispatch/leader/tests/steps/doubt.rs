@@ -224,3 +224,44 @@ fn call_whose_run_has_waited_is_lost() {
     cluster.repair("rerun ID", time(NIGHT), true);
     assert_eq!(cluster.active(), "pay");
 }
+
+#[test]
+fn join_in_doubt_stays_so_when_its_job_gets_other_parents() {
+    let (at, edits): (Wall, [&[&str]; 2]) = (time(NIGHT), [&["a"], &["a", "c"]]);
+    for (parents, ends_before) in edits.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let [a, b, c] = ["a", "b", "c"].map(|name| child(name, &["root"]));
+        let mut cluster = night(&[daily("root", 13), a, b, c, child("job", &["a", "b"])]);
+        cluster.succeed(if ends_before { "root c a" } else { "root c" });
+        cluster.recover(HOUR);
+        if !ends_before {
+            cluster.succeed("a");
+        }
+        cluster.put(child("job", parents));
+        let past = cluster.past((at, at));
+        let doubts = Vec::from_iter(past.pages[0].rows.iter().map(|it| it.course.is_in_doubt));
+        assert_eq!((&*cluster.active(), doubts), ("b", vec![true]), "{parents:?} {ends_before}");
+    }
+}
+
+#[test]
+fn join_in_doubt_does_not_follow_a_rerun_from_before_its_record() {
+    let ([a, job], at) = (["a", "job"].map(|name| child(name, &["root"])), time(NIGHT));
+    let mut cluster = night(&[daily("root", 13), a, job, child("last", &["a", "job"])]);
+    cluster.succeed("root");
+    cluster.recover(HOUR);
+    cluster.end("job", RunResult::new(Outcome::Lost, String::new()));
+    let work = cluster.past((at, at)).of_time(at, &Values::new(), &Terms::new(true));
+    cluster.ask_for(&json!({}), Some(Arc::new(work.unwrap().unwrap().rest)));
+    cluster.succeed("a job");
+    assert_eq!(cluster.active(), "");
+}
+
+#[test]
+fn end_in_doubt_counts_for_a_time_after_the_recovery() {
+    let mut cluster = night(&[daily("a", 13), daily("b", 15), child("job", &["a", "b"])]);
+    cluster.recover(HOUR);
+    cluster.succeed("a");
+    cluster.pass(MINUTE * 59);
+    cluster.succeed("b");
+    assert_eq!(cluster.active(), "job");
+}
