@@ -202,7 +202,7 @@ impl<'a> Timetable<'a> {
         let (mut join, mut decided) = (Join::default(), Vec::new());
         for ((at, has_run, lineage), parent) in ends.into_iter().take_while(|it| it.0.0 <= until) {
             let ending = if has_run { Ending::Succeeded } else { Ending::LeftOut };
-            let end = End { job: parent.clone(), run: ExecutionId::default(), ending, lineage };
+            let end = End::new(parent.clone(), ExecutionId::default(), ending, lineage);
             if let Some(decision) = join.add(&parents, spec.rules().run_on, end) {
                 let starts = decision.refusal.is_none()
                     && from.is_some_and(|from| at > from)

@@ -267,11 +267,12 @@ impl State {
         }
         let mut seen = self.skip_after_unstarted(turn, 0);
         loop {
-            while let Some((child, end)) = turn.ends.pop_front() {
+            while let Some((child, mut end)) = turn.ends.pop_front() {
                 let (parents, run_on) = (self.parents(&child), self.run_on(&child));
                 let in_doubt = Some(end.run).filter(|run| {
                     self.level >= Level::RECORDED_WORK && turn.in_doubt.contains(run)
                 });
+                end.is_in_doubt |= in_doubt.is_some();
                 if let Some(mut decision) =
                     self.flows.edit_join(&child, |it| it.add(&parents, run_on, end))
                 {
@@ -343,8 +344,21 @@ impl State {
     fn carry_out_decision(&mut self, turn: &mut Turn, child: &JobName, decision: Decision) {
         self.update_times(child);
         let Some(job) = self.job(child).cloned() else { return };
-        let Decision { refusal, after, lineage, if_skipped } = decision;
+        let Decision { refusal, mut after, lineage, if_skipped, in_doubt } = decision;
         let rules = job.spec.rules();
+        // The lost cluster cannot have run the job for a time after the recovery.
+        if let Some(run) = in_doubt
+            && Some(lineage.time) <= self.in_doubt_until(&job)
+        {
+            if !turn.in_doubt.contains(&after) {
+                turn.in_doubt.insert(run);
+                after = run;
+            }
+            // A rerun of another parent may have been planned while the job had no record.
+            if rules.parents.len() > 1 && self.has_reruns() {
+                self.spare(turn, child, lineage.time);
+            }
+        }
         let request = turn.results.get(&after).filter(|_| rules.parents.len() == 1).map(|inputs| {
             let (params, inputs) =
                 (rules.params.with_defaults(Values::new()), Values::clone(inputs));

@@ -21,7 +21,7 @@ use crate::model::job::Job;
 use crate::model::predecessors::PREDECESSORS_MAX;
 use crate::model::served_times::Served;
 use crate::state::State;
-use crate::state::flows::joins::Ending;
+use crate::state::flows::joins::{Ending, Join};
 use crate::state::incidents::{Gap, JUMP_MIN, MAY_HAVE_RUN};
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
@@ -46,6 +46,11 @@ impl State {
         self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned });
         self.await_all_leases(turn);
         self.doubt_lost();
+        if self.level >= Level::RECORDED_WORK {
+            for job in self.flows.joins().keys().cloned().collect::<Vec<_>>() {
+                self.flows.edit_join(&job, Join::doubt_open);
+            }
+        }
         let open: Vec<_> = self.runs.open().keys().copied().collect();
         for id in &open {
             self.runs.edit(*id, |execution| execution.course.is_in_doubt = true);

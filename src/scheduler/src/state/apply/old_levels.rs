@@ -103,7 +103,7 @@ impl State {
                 let ending = if has_failed { Ending::Failed } else { Ending::Succeeded };
                 // The child gets the time of a parent that ends later.
                 let lineage = self.guess(&job, run, Wall::EPOCH);
-                turn.ends.push_back((child.clone(), End { job, run, ending, lineage }));
+                turn.ends.push_back((child.clone(), End::new(job, run, ending, lineage)));
             }
         }
     }

@@ -76,7 +76,7 @@ pub(crate) struct Turn {
     pub(super) done_reruns: BTreeSet<ExecutionId>,
     /// The reruns that have ended as [repairs](crate::model::lineage::Purpose::Repair).
     pub(super) repairs: BTreeSet<ExecutionId>,
-    /// The runs [in doubt](super::gaps) that have got a record.
+    /// The runs [in doubt](super::gaps) that have got a record, or whose ends a join has used.
     pub(super) in_doubt: BTreeSet<ExecutionId>,
 }
 

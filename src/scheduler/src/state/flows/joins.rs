@@ -59,9 +59,22 @@ pub(crate) struct End {
     pub(crate) run: ExecutionId,
     pub(crate) ending: Ending,
     pub(crate) lineage: Arc<Lineage>,
+    /// Whether a lost cluster may have run the child after it. That ends when the child gets a
+    /// record. Never set below level 12.
+    #[serde(default, rename = "is_in_doubt@2")]
+    pub(crate) is_in_doubt: bool,
 }
 
 impl End {
+    pub(crate) fn new(
+        job: JobName,
+        run: ExecutionId,
+        ending: Ending,
+        lineage: Arc<Lineage>,
+    ) -> Self {
+        Self { job, run, ending, lineage, is_in_doubt: false }
+    }
+
     /// Returns the job that has failed: this one, or one before it.
     fn failure(&self) -> Option<&JobName> {
         match &self.ending {
@@ -113,6 +126,8 @@ pub(crate) struct Decision {
     pub(crate) lineage: Arc<Lineage>,
     /// How the child ends if it is skipped, for whatever reason.
     pub(crate) if_skipped: Ending,
+    /// The run of a parent whose end is in doubt.
+    pub(crate) in_doubt: Option<ExecutionId>,
 }
 
 impl Decision {
@@ -143,7 +158,8 @@ impl Decision {
             Some(job) => Ending::Blocked(job.clone()),
             None => Ending::LeftOut,
         };
-        Self { refusal, after: cause.run, lineage, if_skipped }
+        let in_doubt = ends.iter().find(|end| end.is_in_doubt).map(|end| end.run);
+        Self { refusal, after: cause.run, lineage, if_skipped, in_doubt }
     }
 }
 
@@ -267,6 +283,13 @@ impl Join {
         }
     }
 
+    /// Notes that a lost cluster may have got the ends for which the others wait.
+    pub(crate) fn doubt_open(&mut self) {
+        for held in self.ends.iter_mut().filter(|held| held.stage == Stage::Open) {
+            held.end.is_in_doubt = true;
+        }
+    }
+
     /// Returns whether it holds the end of a rerun.
     pub(crate) fn has_rerun(&self) -> bool {
         self.ends.iter().any(|held| held.end.lineage.purpose.is_rerun())
@@ -353,6 +376,7 @@ impl Join {
         self.ends.retain_mut(|held| {
             if positions.next().is_some_and(|at| chosen.contains(&at)) {
                 (held.stage, held.key) = (stage, key.clone());
+                held.end.is_in_doubt &= stage != Stage::Used;
                 return stage != Stage::Used || !key.is_empty();
             }
             match held.stage {
@@ -402,7 +426,7 @@ impl Join {
         let bad: Vec<Origins> = bad.map(|held| held.key.clone()).collect();
         self.ends.retain(|held| !counts(held) || bad.contains(&held.key));
         for held in self.ends.iter_mut().filter(|held| counts(held)) {
-            held.stage = Stage::Used;
+            (held.stage, held.end.is_in_doubt) = (Stage::Used, false);
         }
         Some(decision)
     }

@@ -185,7 +185,7 @@ impl Flows {
         of: Arc<Lineage>,
     ) -> End {
         if !self.is_first(job) {
-            return End { job: job.clone(), run, ending, lineage: of };
+            return End::new(job.clone(), run, ending, of);
         }
         let is_newer = |(newest, _): &(ExecutionId, Wall)| *newest < run;
         let newest = self.newest_runs.get(job);
@@ -196,7 +196,7 @@ impl Flows {
             self.newest_runs.insert(job.clone(), (run, of.time));
         }
         let lineage = Arc::new(of.with_origins(Origins::from([(job.clone(), run)])));
-        End { job: job.clone(), run, ending, lineage }
+        End::new(job.clone(), run, ending, lineage)
     }
 
     /// Makes the joins after `job` wait for another end of it, which goes to `children`, and for
