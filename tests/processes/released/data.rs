@@ -334,6 +334,8 @@ fn open_runs_of_versions_0_6_and_0_7_end_with_a_recovery_and_are_rerun_after_an_
         recover.args(["raft", "recover", "--unsafe", "--yes", "s0"]).arg(data);
         let recovered = recover.output().expect("the binary starts");
         assert!(recovered.status.success(), "{recovered:?}");
+        let warns = String::from_utf8_lossy(&recovered.stdout).contains("WITHOUT --lost");
+        assert_eq!(warns, outcome == "lost", "{recovered:?}");
         cluster.spawn(0);
         // The token is known when the log is applied.
         wait("the token", || {
