@@ -194,6 +194,12 @@ impl RecoverPlan {
         Self::with(dir, None, true)
     }
 
+    /// Returns whether the new cluster asks for consent for only a part of the work in doubt.
+    #[doc(hidden)]
+    pub fn notes_doubt_in_part(&self) -> bool {
+        (Level::INCIDENTS..Level::RECORDED_WORK).contains(&self.node.level)
+    }
+
     /// Lets the new cluster start paused if `is_wanted`. Returns whether it will.
     #[doc(hidden)]
     pub fn pause_if(&mut self, is_wanted: bool) -> bool {

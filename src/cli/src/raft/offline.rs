@@ -138,6 +138,13 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
     warn_of_loss(&dir)?;
     say(&warning(&plan));
     say("Work that was due after the end of this data may be done, and needs `cronclave rerun`.\n");
+    if plan.notes_doubt_in_part() {
+        say(
+            "This data has the feature level of version 0.7.0. The remaining times of reruns and\n\
+             backfills, and the retries of active runs, may be done too, but commands start them\n\
+             WITHOUT --lost. Check that work before you run it again.\n",
+        );
+    }
     if plan.pause_if(args.paused) {
         say("The cluster starts PAUSED. `cronclave resume` ends that.\n");
     }
