@@ -129,6 +129,23 @@ fn child_whose_records_a_limit_has_deleted_follows_only_with_consent() {
 }
 
 #[test]
+fn time_whose_reruns_a_limit_has_deleted_runs_like_lost_work() {
+    for outcome in [Outcome::Failed, Outcome::Lost] {
+        let limits = Limits { rows_per_job: 2, ..Limits::default() };
+        let mut cluster = Cluster::keeping(daily("job", 13), limits);
+        cluster.pass(HOUR);
+        cluster.end("job", RunResult::new(outcome, String::new()));
+        for _ in 0..3 {
+            cluster.repair("run --for", time(NIGHT), true).unwrap();
+            cluster.fail("job");
+        }
+        assert_eq!(cluster.missing(|_| ()).total, 0);
+        assert_eq!(cluster.missing(|it| it.includes_lost = true).total, 1);
+        assert!(cluster.refusal(&Terms::new(false)).contains("add --lost"));
+    }
+}
+
+#[test]
 fn time_before_a_gap_in_the_history_runs_only_with_consent() {
     for command in COMMANDS {
         let (mut cluster, at) = (with_finished_child(), time(NIGHT));
