@@ -80,13 +80,26 @@ pub struct Options {
     pub details: Option<Vec<Verdict>>,
     /// Only the jobs with exactly these names, which may be many.
     pub(super) names: Option<BTreeSet<JobName>>,
+    /// Whether the accounts also have the unknown times with a record of their own.
+    pub(super) has_recorded_unknown: bool,
 }
 
 impl Options {
     /// Returns the options for the counts of all jobs that `role` covers.
     pub fn new(from: Wall, to: Wall, zone: Zone, role: Role) -> Self {
         let (jobs, labels) = (Vec::new(), Vec::new());
-        Self { from, to, zone, role, jobs, labels, late_after: None, details: None, names: None }
+        Self {
+            from,
+            to,
+            zone,
+            role,
+            jobs,
+            labels,
+            late_after: None,
+            details: None,
+            names: None,
+            has_recorded_unknown: false,
+        }
     }
 
     fn selects(&self, spec: &JobSpec) -> bool {

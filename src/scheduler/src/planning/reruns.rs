@@ -14,7 +14,8 @@
 //! | [`marks`] | commands that mark work as done |
 //!
 //! **Invariants**
-//! - A plan has no work that has succeeded, is active, or whose result is unknown.
+//! - A plan has no work that has succeeded, or is active. Work whose result is unknown needs the
+//!   consent for lost work.
 
 mod entry;
 pub mod marks;
@@ -181,6 +182,8 @@ impl Planner {
         let Times { state, role, now, .. } = &self.times;
         let mut options = Options::new(from, to, state.default_zone(), role.clone());
         (options.names, options.details) = (Some(jobs), Some(verdicts));
+        options.has_recorded_unknown =
+            matches!(reading, Reading::Failures) && self.times.selection.includes_lost;
         self.report = Some((reading, Reporter::new(state, options, *now)?.with_accounts()));
         Ok(())
     }

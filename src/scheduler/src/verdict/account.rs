@@ -151,6 +151,14 @@ impl Account {
         self.counted().any(|run| run.has_run && run.decisive().is_some())
     }
 
+    /// Returns whether a run has failed or was lost, and the history may have deleted a success.
+    pub(crate) fn may_lack_success(&self) -> bool {
+        let mut failures = self.counted().flat_map(RunResults::failures);
+        self.may_lack_reruns
+            && self.verdict() == Verdict::Unknown
+            && failures.any(|it| matches!(it.verdict, Verdict::Failed | Verdict::Lost))
+    }
+
     /// Returns whether the run of `execution` counts for this time.
     pub(crate) fn counts(&self, execution: &Execution) -> bool {
         self.counts_by_rules(execution, true)

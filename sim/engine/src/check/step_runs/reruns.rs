@@ -242,8 +242,9 @@ impl Reruns {
     }
 }
 
-/// Returns whether a whole run may repeat `done`. If the history keeps only later runs for some
-/// nodes, it cannot tell what the other nodes have done, and `--lost` runs all work.
+/// Returns whether a run may repeat `done`. If the history keeps only later runs for some nodes, it
+/// cannot tell what the other nodes have done, and `--lost` runs all work. It can also delete a
+/// rerun before the failure, and the first run of a child before a later one.
 fn is_repeated_as_lost(
     state: &State,
     execution: &Execution,
@@ -251,14 +252,18 @@ fn is_repeated_as_lost(
     history: Limits,
 ) -> bool {
     let request = execution.course.request.as_ref().filter(|_| state.level() >= Level(11));
-    let has_consent = request.is_some_and(|it| !it.spares_lost && it.nodes.is_empty());
+    let has_consent = request.is_some_and(|it| !it.spares_lost);
+    let is_whole = request.is_some_and(|it| it.nodes.is_empty());
     let has_failed_later = earlier.iter().any(|it| {
         it.group > done.group
             && it.outcome != Outcome::Succeeded
             && it.course.request.as_ref().is_some_and(|it| !it.nodes.is_empty())
     });
+    let is_outlived = (done.is_rerun() || done.trigger == Trigger::Parent)
+        && earlier.iter().any(|it| it.outcome != Outcome::Succeeded);
+    let may_be_deleted = (is_whole && has_failed_later) || is_outlived;
     Exemption::SuccessForgotten
-        .allows(history != Limits::default() && has_consent && has_failed_later)
+        .allows(history != Limits::default() && has_consent && may_be_deleted)
 }
 
 fn wrong_progress(state: &State, id: ExecutionId, at_once: u32) -> Option<String> {

@@ -97,7 +97,11 @@ impl Work {
             (_, _, nodes) => Start::Nodes(nodes),
         };
         let Findings { mut lost, repeats } = Findings::of(time, start, &terms.from);
-        if lost.is_empty() && (state.may_have_run(job, time) || time.has_newer_run_in_doubt()) {
+        // A whole run has the consent to repeat a success.
+        let may_be_done = terms.from != RepeatFrom::Start && time.account.may_lack_success();
+        if lost.is_empty()
+            && (may_be_done || state.may_have_run(job, time) || time.has_newer_run_in_doubt())
+        {
             lost.extend(self.pieces.iter().map(|it| MissingPiece { lost: true, ..it.clone() }));
         }
         repeats.into_iter().for_each(|it| self.add_repeat(it, terms));

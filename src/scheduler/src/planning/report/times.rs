@@ -8,7 +8,7 @@ use crate::id::{JobName, LogIndex};
 use crate::model::execution::Execution;
 use crate::model::run_values::Values;
 use crate::time::{TICK, Wall};
-use crate::verdict::Account;
+use crate::verdict::{Account, Verdict};
 
 /// One scheduled time of a job that exists.
 #[derive(Clone, Debug)]
@@ -38,8 +38,13 @@ pub(super) fn collect(
     most: usize,
 ) -> Result<(), ReportError> {
     let listed = job.options.details.as_deref().unwrap_or_default();
+    let has_unknown = job.options.has_recorded_unknown;
+    let is_listed = |verdict: Verdict, count: Option<u64>| {
+        listed.contains(&verdict)
+            || (has_unknown && verdict == Verdict::Unknown && count == Some(1))
+    };
     for (first, piece) in
-        job.findings.pieces.iter().filter(|it| listed.contains(&it.1.finding.verdict))
+        job.findings.pieces.iter().filter(|it| is_listed(it.1.finding.verdict, it.1.count))
     {
         let mut next =
             piece.count.map(|_| *first).or_else(|| job.timetable.first(*first, piece.last));

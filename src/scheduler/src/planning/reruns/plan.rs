@@ -89,7 +89,8 @@ impl Draft<'_> {
         for time in
             times.missing(name).filter(|it| !times.selection.except.contains(&it.account.time))
         {
-            if times.selection.includes_lost && times.is_in_doubt(time) {
+            let is_like_lost = || times.is_in_doubt(time) || time.account.may_lack_success();
+            if times.selection.includes_lost && is_like_lost() {
                 unknown = unknown.saturating_sub(1);
             } else if time.account.verdict() == Verdict::Unknown {
                 continue;

@@ -8,6 +8,7 @@ use crate::dispatch::timing::Schedules;
 use crate::id::{JobName, NodeName};
 use crate::model::access::{Rank, Role};
 use crate::model::backfill::{BackfillOptions, BackfillTimes, Redo};
+use crate::model::execution::Outcome;
 use crate::model::job::{Job, JobSpec};
 use crate::model::wildcard::matches;
 use crate::planning::report::result::Report;
@@ -169,7 +170,7 @@ impl Times {
             .then(|| Schedules::default().before(&self.state, job, time))?
     }
 
-    /// Returns whether a time is unknown only because the cluster has continued from older data.
+    /// Returns whether a time is unknown because the cluster has continued from older data.
     pub(super) fn is_in_doubt(&self, time: &ScheduledTime) -> bool {
         let ScheduledTime { job, account, .. } = time;
         let has_record = |time: &ScheduledTime| time.records.iter().any(|it| it.course.is_in_doubt);
@@ -190,10 +191,14 @@ impl Times {
                 && (is_late || account.time > job.cursor)
                 && Some(account.time) <= self.state.in_doubt_until(job)
         };
-        account.verdict() == Verdict::Unknown
-            && !account.may_lack_reruns
-            && (has_record(time)
-                || self.state.job(job).is_some_and(|it| is_in_range(it) || awaits_record(it)))
+        if account.verdict() != Verdict::Unknown {
+            false
+        } else if account.may_lack_reruns {
+            time.records.iter().any(|it| it.course.is_in_doubt && it.outcome == Outcome::Skipped)
+        } else {
+            has_record(time)
+                || self.state.job(job).is_some_and(|it| is_in_range(it) || awaits_record(it))
+        }
     }
 
     /// Returns whether this cluster has decided not to start a time.
