@@ -265,3 +265,64 @@ fn end_in_doubt_counts_for_a_time_after_the_recovery() {
     cluster.succeed("b");
     assert_eq!(cluster.active(), "job");
 }
+
+/// Returns a recovered cluster in which a rerun had still to run the jobs that `fail` lets fail.
+fn with_planned_rerun(jobs: &[Value], fail: fn(&mut Cluster)) -> Cluster {
+    let mut cluster = night(&[&[daily("first", 13)][..], jobs].concat());
+    cluster.fail("first");
+    fail(&mut cluster);
+    cluster.rerun(|it| it.at_once = 1);
+    cluster.recover(HOUR);
+    cluster.succeed("first");
+    assert_eq!(cluster.active(), "");
+    cluster
+}
+
+#[test]
+fn child_that_a_rerun_had_planned_follows_a_whole_run_only_with_consent() {
+    let cluster = with_planned_rerun(&[daily("job", 13), child("next", &["job"])], |it| {
+        it.succeed("job");
+        it.fail("next");
+    });
+    let at = time(NIGHT);
+    let whole = |lost| cluster.past((at, at)).whole(at, &Values::new(), &Terms::new(lost));
+    assert!(whole(false).unwrap_err().to_string().contains("child job next: lost"));
+    whole(true).unwrap();
+}
+
+#[test]
+fn manual_run_of_a_child_is_no_consent() {
+    let mut cluster = with_planned_rerun(&[daily("root", 13), child("job", &["root"])], |it| {
+        it.succeed("root");
+        it.fail("job");
+    });
+    cluster.run();
+    cluster.fail("job");
+    assert!(cluster.refusal(&Terms::new(false)).contains("add --lost"));
+}
+
+#[test]
+fn mark_of_a_step_is_no_consent_for_the_others() {
+    let mut job = daily("job", 13);
+    job["steps"] = json!([{ "name": "one" }, { "name": "two" }]);
+    let mut cluster = with_planned_rerun(&[job], |it| {
+        it.fail("one");
+        it.fail("two");
+    });
+    cluster.mark_step("one", json!({}));
+    assert!(cluster.refusal(&Terms::new(false)).contains("add --lost"));
+}
+
+#[test]
+fn consent_for_one_node_is_none_for_the_others() {
+    let mut job = daily("job", 13);
+    job["tags"] = json!({ "dc": "1" });
+    let mut cluster = with_planned_rerun(&[job], |it| (0..3).for_each(|_| it.fail("job")));
+    cluster.rerun(|it| {
+        it.includes_lost = true;
+        it.nodes.push(crate::id::NodeName::new("a").unwrap());
+    });
+    cluster.succeed("job");
+    assert_eq!(cluster.missing(|_| ()).total, 0);
+    assert_eq!(cluster.missing(|it| it.includes_lost = true).total, 1);
+}
