@@ -9,7 +9,7 @@ use super::account::Account;
 use super::pieces::may_have_effect;
 use super::run::RunResults;
 use crate::history::query::{Page, Scan};
-use crate::id::{ExecutionId, LogIndex};
+use crate::id::{ExecutionId, LogIndex, NodeName};
 use crate::model::execution::{Absence, Execution, Outcome, Trigger};
 use crate::model::job::Job;
 use crate::model::run_values::Values;
@@ -65,7 +65,7 @@ impl TimeRecords {
     }
 
     /// Returns whether a newer run than the one to continue has waited at a recovery, so that the
-    /// lost cluster may have done its work. A run or round that has begun since had the consent.
+    /// lost cluster may have done its work, and no later run has had the consent for that.
     pub(crate) fn has_newer_run_in_doubt(&self) -> bool {
         let last = self.last_run();
         // Without steps, the verdicts of the nodes have the doubt of all runs that count.
@@ -81,8 +81,30 @@ impl TimeRecords {
                 it.course.is_in_doubt
                     && it.outcome == Outcome::Skipped
                     && self.account.counts(it)
-                    && it.finished_at > last.and_then(|last| last.started_at)
+                    && !self.has_consent(|run| {
+                        run.started_at >= it.finished_at
+                            && (run.caller().is_none() || is_called(it))
+                    })
             })
+    }
+
+    /// Returns whether runs after a recovery, which `is_later` selects, had the consent for all
+    /// missing work. Only reruns are checked for it, and the mark of a step needs none.
+    pub(crate) fn has_consent(&self, is_later: impl Fn(&Execution) -> bool) -> bool {
+        let is_bare_mark = |it: &Execution| {
+            it.course.workflow.is_some()
+                && it.mark().is_some()
+                && it.course.request.as_ref().is_some_and(|it| it.spares_lost)
+        };
+        let mut runs = Vec::from_iter(self.records.iter().map(|it| &**it));
+        runs.retain(|it| {
+            is_later(it) && it.is_rerun() && !is_bare_mark(it) && self.account.counts(it)
+        });
+        let is_covered = |node: &NodeName| {
+            let mut requests = runs.iter().map(|it| it.course.request.as_deref());
+            requests.any(|it| it.is_none_or(|it| it.nodes.is_empty() || it.nodes.contains(node)))
+        };
+        !runs.is_empty() && self.account.missing().iter().flat_map(|it| &it.node).all(is_covered)
     }
 
     /// Returns the first record of the run to continue: the newest one that has had an effect. A

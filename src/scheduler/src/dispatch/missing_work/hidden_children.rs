@@ -1,6 +1,7 @@
 //! The work of the child jobs that a restricted role cannot see: [`HiddenChildren`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::cleared_children::TrimmedChildren;
@@ -32,6 +33,8 @@ pub struct HiddenChildren {
     followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
     /// The jobs that may lack records because of the limits of the history.
     pub(super) trimmed: TrimmedChildren,
+    /// The periods that a backfill or a rerun had still to run for these jobs at a recovery.
+    pub(super) planned: Vec<(JobName, RangeInclusive<Wall>)>,
 }
 
 impl HiddenChildren {
@@ -49,6 +52,7 @@ impl HiddenChildren {
             if job.spec.rules().run_on != RunOn::Failure {
                 children.unread.push(job.spec.name.clone());
                 children.add(whole.open_of(job));
+                children.planned.extend(whole.planned_in_gaps(job));
             }
         }
         children

@@ -1,6 +1,7 @@
 //! The records of one job for a period, and of the jobs after it: [`Past`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ pub struct Past {
     pub cleared: ClearedChildren,
     /// The jobs after it that may lack records because of the limits of the history.
     trimmed: TrimmedChildren,
+    /// The periods that a backfill or a rerun had still to run for the jobs after it at a recovery.
+    planned: Vec<(JobName, RangeInclusive<Wall>)>,
 }
 
 impl Past {
@@ -76,6 +79,7 @@ impl Past {
             hidden,
             cleared,
             trimmed,
+            planned: Vec::new(),
         }
     }
 
@@ -92,6 +96,7 @@ impl Past {
         {
             self.unread.push(job.spec.name.clone());
             self.add_followers(state.open_of(job));
+            self.planned.extend(state.planned_in_gaps(job));
         }
         self
     }
@@ -132,6 +137,21 @@ impl Past {
     pub fn followers(&self, time: Wall) -> Vec<JobName> {
         let seen = self.followed.get(&time).into_iter().flat_map(BTreeMap::keys);
         BTreeSet::from_iter(seen.chain(self.hidden.at(time))).into_iter().cloned().collect()
+    }
+
+    /// Returns the jobs after this one that have no record of work for a time, but that a lost
+    /// cluster may have run for it. They follow only with the consent for lost work.
+    fn children_in_doubt(&self, time: Wall, terms: &Terms) -> Vec<JobName> {
+        let all = self.planned.iter().chain(&self.hidden.planned);
+        let mut jobs = BTreeSet::from_iter(all.filter(|it| it.1.contains(&time)).map(|it| &it.0));
+        let followers = self.followers(time);
+        jobs.retain(|it| !terms.includes_lost && !followers.contains(it));
+        jobs.into_iter().cloned().collect()
+    }
+
+    /// Returns the jobs after this one that do not follow a run of its missing work.
+    fn spared(&self, time: Wall, terms: &Terms) -> Vec<JobName> {
+        [self.followers(time), self.children_in_doubt(time, terms)].concat()
     }
 
     /// Returns whether damage may have destroyed records of a time, also those of child jobs.
@@ -239,12 +259,17 @@ impl Past {
 
     /// Checks that no lost job would follow a run that spares none of its children.
     fn check_lost_children(&self, time: Wall, terms: &Terms) -> Result<(), RepeatError> {
-        let mut all = self.followed.get(&time).into_iter().flatten();
-        match all.find(|(_, is_lost)| **is_lost && !terms.includes_lost) {
-            Some((job, _)) => {
+        let in_doubt = self.children_in_doubt(time, terms);
+        let seen = in_doubt.iter().filter(|job| self.planned.iter().any(|it| it.0 == **job));
+        let all = self.followed.get(&time).into_iter().flatten();
+        let lost = all.filter(|(_, is_lost)| **is_lost && !terms.includes_lost).map(|it| it.0);
+        match lost.chain(seen).next() {
+            Some(job) => {
                 Err(RepeatError::Impossible(format!("its child job {job}: {}", Work::LOST)))
             }
-            None if self.hidden.has_lost(time) && !terms.includes_lost => {
+            None if !in_doubt.is_empty()
+                || (self.hidden.has_lost(time) && !terms.includes_lost) =>
+            {
                 let child = "a child job that is hidden from your role";
                 Err(RepeatError::Impossible(format!("{child}: {}", Work::LOST)))
             }
@@ -292,7 +317,7 @@ impl Past {
         work.request().is_without_children = false;
         // The children of a run with other values have done other work.
         if account.is_uniform() || (time.records.is_empty() && named.is_empty()) {
-            work.request().spared = self.followers(account.time);
+            work.request().spared = self.spared(account.time, &terms);
             self.check_cleared(&mut work, account.time, time.records.iter(), &terms);
         }
         work.complete().map(Some)
@@ -399,7 +424,7 @@ impl Past {
                 || execution.is_for_now()
                 || (account.is_uniform() && !account.verdict().is_success()))
         {
-            work.request().spared = self.followers(execution.time());
+            work.request().spared = self.spared(execution.time(), terms);
             let runs = accounts.runs_for(execution.time());
             let records = runs.iter().flat_map(|it| &it.records).chain([execution]);
             self.check_cleared(&mut work, execution.time(), records, terms);

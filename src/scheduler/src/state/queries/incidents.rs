@@ -1,5 +1,8 @@
 //! Gaps, lost servers, and the newest backup.
 
+use std::ops::RangeInclusive;
+
+use crate::id::JobName;
 use crate::model::execution::Execution;
 use crate::model::job::Job;
 use crate::model::lineage::Purpose;
@@ -72,7 +75,7 @@ impl State {
     }
 
     /// Returns whether a lost cluster may have done work for a time that its records do not show.
-    /// That ends when a run for the time has started since, which needed the user's consent.
+    /// That ends when a run with the user's consent has started since. A called run needs none.
     pub(crate) fn may_have_run(&self, job: &Job, time: &TimeRecords) -> bool {
         let (at, is_unrecorded) = (time.account.time, !time.account.has_regular_run());
         self.gaps_of(job).any(|gap| {
@@ -85,11 +88,18 @@ impl State {
             let is_in_gap = at <= gap.until && (gap.from <= at || is_older());
             let is_newer = |it: &Execution| {
                 let decided = it.started_at.or(it.finished_at.filter(|_| it.mark().is_some()));
-                decided > Some(gap.until) && !it.course.is_in_doubt && time.account.counts(it)
+                decided > Some(gap.until) && !it.course.is_in_doubt && it.caller().is_none()
             };
-            (is_planned || (is_in_gap && is_unrecorded))
-                && !time.records.iter().any(|it| is_newer(it))
+            (is_planned || (is_in_gap && is_unrecorded)) && !time.has_consent(is_newer)
         })
+    }
+
+    /// Returns the periods that a backfill or a rerun had still to run for a job at recoveries.
+    pub(crate) fn planned_in_gaps(&self, job: &Job) -> Vec<(JobName, RangeInclusive<Wall>)> {
+        let (name, recoveries) =
+            (&job.spec.name, self.gaps_of(job).filter(|gap| !gap.is_restore()));
+        let periods = recoveries.filter_map(|gap| gap.planned.get(name));
+        periods.map(|it| (name.clone(), it.0..=it.1)).collect()
     }
 
     /// Returns the time up to which all scheduled times of a job have ended. A restore continues
