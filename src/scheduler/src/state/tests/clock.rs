@@ -308,6 +308,30 @@ fn added_after_runs_once_beside_one_that_has_run() {
 }
 
 #[test]
+fn later_run_does_not_count_for_a_single_time_that_never_ran() {
+    let at = || JobSpec { schedule: format!("@at {}", secs(10)), ..spec("a") };
+    for case in ["has run", "missed", "saved too late", "follows another schedule"] {
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+        if case == "follows another schedule" {
+            bench.put_timed(JobSpec { schedule: "15 * * * * *".to_owned(), ..spec("a") });
+            bench.run_last(15);
+        }
+        let is_in_time = matches!(case, "has run" | "missed");
+        bench.at(if is_in_time { 0 } else { 20 }).put_timed(at());
+        if case == "has run" {
+            bench.run_last(10);
+        } else if case == "missed" {
+            assert!(bench.take(10, miss()));
+        }
+        let manual = bench.at(25).fire("a", &["n1"])[0];
+        bench.finish(manual, Outcome::Succeeded);
+        let next = bench.at(30).put_timed(after_each(&[10]));
+        assert_eq!(next.is_none(), case == "has run", "{case}");
+    }
+}
+
+#[test]
 fn both_names_of_a_renamed_job_remember_their_after() {
     let mut bench = Bench::default();
     bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
