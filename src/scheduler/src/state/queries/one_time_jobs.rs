@@ -40,8 +40,15 @@ impl State {
 
     /// Returns the times of a job's `@at` and `@after` for which it has run or is running.
     pub(crate) fn done_single_times(&self, job: &Job) -> Vec<Wall> {
-        let has_run =
-            |due: Wall| job.status_time >= due || self.live_of(job).any(|it| it.time() >= due);
+        let mut served = job.served.clone();
+        served.pass_over(job.cursor, job.cursor, job.cursor);
+        let has_run = |due: Wall| {
+            // A later run says nothing about a time that was missed, or older than its schedule.
+            let had_turn =
+                self.level < Level::KEPT_TIMES || (due > job.anchor && served.until(due).is_some());
+            let mut times = self.live_of(job).map(|it| it.time()).chain([job.status_time]);
+            times.any(|time| time == due || (time > due && had_turn))
+        };
         let rules = self.single_rules(&job.spec, &["@at", "@after"]).into_iter();
         let done = rules.filter(|(at, rule)| {
             // A run before the anchor was for another time. But below this level, nothing else
