@@ -8,7 +8,7 @@ use crate::dispatch::missing_work::{HiddenChildren, Past, Terms};
 use crate::dispatch::repeats::Version;
 use crate::model::access::{AccessChange, Rank, Role};
 use crate::model::backfill::BackfillOptions;
-use crate::model::definitions::Edit;
+use crate::model::definitions::{Definition, Edit};
 use crate::model::job::JobSpec;
 use crate::model::teams::Team;
 use crate::model::workflow_run::RepeatFrom;
@@ -381,6 +381,31 @@ fn job_moves_to_another_team_only_without_an_active_run_with_steps() {
     assert!(matches!(cluster.rename("job", "other"), Applied::Saved(_)));
     cluster.succeed("pay mail");
     assert!(matches!(cluster.rename("other", "data-a"), Applied::Saved(_)));
+}
+
+#[test]
+fn planned_takeover_is_rejected_if_a_run_with_steps_has_begun_since() {
+    for name in ["job", "jobs"] {
+        let mut job = payer("job");
+        job["confined"] = json!(true);
+        let mut cluster = Cluster::new(job);
+        let old = Arc::clone(&cluster.job().spec);
+        let new = Arc::new(changed!(JobSpec::clone(&old), name = job_name(name)));
+        let team = Definition::Team(
+            "data".to_owned(),
+            Some(Arc::new(changed!(Team::default(), prefixes = vec![name.to_owned()]))),
+        );
+        let edits = [
+            Edit::new(old.into(), new.into()),
+            Edit::new(team.clone().deleted().into(), team.into()),
+        ];
+        let timed = with_timings(&cluster.bench.state, &edits, cluster.bench.now.wall).unwrap();
+        let commit = || Command::Transaction(Part::new(0, 1, timed.clone()));
+        cluster.run();
+        assert_eq!(cluster.apply(commit()), Applied::Rejected(Reject::Changed), "{name}");
+        cluster.succeed("pay mail");
+        assert!(matches!(cluster.apply(commit()), Applied::Saved(_)), "{name}");
+    }
 }
 
 #[test]
