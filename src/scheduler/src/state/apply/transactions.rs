@@ -58,6 +58,13 @@ impl State {
             if self.call_cycles(turn.edits.iter()).next().is_some() {
                 return Err(Reject::Circle);
             }
+            // A run can have begun since the plan. The next plan names its job.
+            if self.level >= Level::KEPT_RIGHTS
+                && turn.edits.iter().any(|it| matches!(it.after.definition, Definition::Team(..)))
+                && self.has_taken_over(&before)
+            {
+                return Err(Reject::Changed);
+            }
             self.jobs_beyond_quotas(turn.edits.iter()).pop().map_or(Ok(()), |(_, it)| Err(it))
         });
         if result.is_err() {

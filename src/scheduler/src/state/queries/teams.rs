@@ -52,10 +52,24 @@ impl State {
             let new = teams.owner_of(job.as_str());
             new.is_some() && new != self.teams().owner_of(job.as_str())
         };
+        self.confined_runs().map(|it| &it.job).filter(|job| is_taken(job)).collect()
+    }
+
+    /// Returns whether a change since `before` has made one of the [`Self::busy_takeovers`]. It may
+    /// also have renamed the job.
+    pub(in crate::state) fn has_taken_over(&self, before: &Self) -> bool {
+        before.confined_runs().any(|old| {
+            let job = self.open_execution(old.id).map(|it| it.job.as_str());
+            let new = job.and_then(|job| self.teams().owner_of(job));
+            new.is_some() && new != before.teams().owner_of(old.job.as_str())
+        })
+    }
+
+    /// Returns the open runs that are confined, and have their own steps or settings.
+    fn confined_runs(&self) -> impl Iterator<Item = &Arc<Execution>> {
         let runs =
             self.open().filter(|it| it.course.workflow.is_some() || it.course.with.is_some());
-        let confined = runs.filter(|it| it.course.is_confined || self.has_confined_job(it));
-        confined.map(|it| &it.job).filter(|job| is_taken(job)).collect()
+        runs.filter(|it| it.course.is_confined || self.has_confined_job(it))
     }
 
     /// Returns whether the job of an execution is confined now.
