@@ -455,6 +455,65 @@ fn pause_keeps_its_remaining_duration_across_a_wrong_date() {
     assert_eq!(until(&bench), Some(secs(YEAR + 60)));
 }
 
+/// The years of two wrong dates in a row. The real year is 3.
+const WRONG_DATES: [[i64; 2]; 4] = [[4, 5], [5, 4], [4, 2], [2, 1]];
+
+#[test]
+fn times_go_on_at_the_real_time_after_two_wrong_dates() {
+    const REAL: i64 = 3 * YEAR;
+    for dates in WRONG_DATES {
+        let [first, second] = dates.map(|it| it * YEAR);
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+        bench.at(REAL).put(cron("a"));
+        assert!(bench.take(REAL + 10, run()));
+        bench.at(REAL + 15).set_clock(first);
+        bench.at(first + 2).put(cron("new"));
+        bench.at(first + 4).set_clock(second);
+        if second > REAL {
+            // The leader decides the times up to the wrong date.
+            let (due, next) = (secs(second - 10), Some(secs(second + 10)));
+            let claim = Claim { due, next, ..bench.claim_of("a", Trigger::Schedule, miss()) };
+            bench.claim_this(claim).unwrap();
+        }
+        let snapshot = crate::codec::encode(&bench.state);
+        bench.state = crate::codec::decode("a state", &snapshot).unwrap();
+        // The servers were off for a minute before the first wrong date.
+        bench.at(second + 6).set_clock(REAL + 85);
+        let cursors = ["a", "new"].map(|job| bench.job(job).cursor);
+        assert_eq!(cursors, [secs(REAL + 15), secs(REAL + 77)], "{dates:?}");
+        assert!(!bench.job("a").misses_runs(), "{dates:?}");
+    }
+}
+
+#[test]
+fn pauses_keep_their_ends_after_two_wrong_dates() {
+    const REAL: i64 = 3 * YEAR;
+    let scopes = || ["a", "b"].map(|job| Scope::Job(name(job)));
+    for (dates, is_ended) in WRONG_DATES.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let [first, second] = dates.map(|it| it * YEAR);
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+        bench.at(REAL).put(cron("a"));
+        bench.put(cron("b"));
+        for (scope, date) in scopes().into_iter().zip([first, second]) {
+            let end = PauseEnd::After(std::time::Duration::from_secs(60));
+            let reason = String::new();
+            let pause = ClusterRule::PauseUntil { scope, reason, allows_edits: false, end };
+            bench.run(Command::Rule(pause));
+            let later = bench.now.as_secs() + 10;
+            bench.at(later).set_clock(date);
+        }
+        if is_ended && second > REAL {
+            let scopes = scopes().into_iter().take(if first < second { 2 } else { 1 }).collect();
+            bench.run(Command::Rule(ClusterRule::EndPauses { scopes }));
+        }
+        bench.at(second + 10).set_clock(REAL + 30);
+        let ends = scopes().map(|scope| bench.state.pauses().get(&scope).and_then(|it| it.until));
+        assert_eq!(ends, [REAL + 60, REAL + 70].map(|it| Some(secs(it))), "{dates:?} {is_ended}");
+    }
+}
+
 #[test]
 fn time_that_is_in_the_future_again_is_not_explained_as_missed() {
     let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
