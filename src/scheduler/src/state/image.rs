@@ -137,7 +137,7 @@ struct Level12Fields {
     amended_times: Arc<AmendedTimes>,
     results: Vec<(JobName, TimedResults)>,
     past_times: Vec<(JobName, past_times::Record)>,
-    set_back: Option<Arc<SetBack>>,
+    set_backs: Vec<Arc<SetBack>>,
     jump_start: Option<Arc<JumpStart>>,
     corrections: Vec<Correction>,
 }
@@ -148,7 +148,7 @@ impl Level12Fields {
             && self.amended_times.is_empty()
             && self.results.is_empty()
             && self.past_times.is_empty()
-            && self.set_back.is_none()
+            && self.set_backs.is_empty()
             && self.jump_start.is_none()
             && self.corrections.is_empty()
     }
@@ -204,7 +204,7 @@ impl Image {
                 amended_times: Arc::clone(flows.amended_times()),
                 results: entries(flows.results()),
                 past_times: entries(&state.incidents.past_times.0),
-                set_back: state.incidents.set_back.clone(),
+                set_backs: state.incidents.set_backs.clone(),
                 corrections: state.incidents.corrections.clone(),
                 jump_start: state.incidents.jump.as_ref().and_then(|it| it.start.clone()),
             },
@@ -226,12 +226,12 @@ impl Image {
             amended_times,
             results,
             past_times,
-            set_back,
+            set_backs,
             jump_start,
             corrections,
         } = self.level_12;
         let past_times = PastTimes(past_times.into());
-        let mut incidents = Incidents { past_times, set_back, corrections, ..self.incidents };
+        let mut incidents = Incidents { past_times, set_backs, corrections, ..self.incidents };
         incidents.jump = incidents.jump.map(|jump| Jump { start: jump_start, ..jump });
         let mut state = State {
             applied: self.applied,

@@ -22,7 +22,7 @@ pub(crate) const MAY_HAVE_RUN: &str = "it may have run: the cluster has continue
 /// A clock that jumps by more than this may show a wrong date.
 pub(crate) const JUMP_MIN: Duration = Duration::from_secs(86_400);
 
-/// The most corrections of a wrong date that are remembered.
+/// The most corrections of a wrong date, and the most jumps in a row, that are remembered.
 const CORRECTIONS_MAX: usize = 16;
 
 /// See the [module](self). All of it is empty below level 11.
@@ -48,9 +48,10 @@ pub(super) struct Incidents {
     /// A snapshot has these among the fields of level 12.
     #[serde(skip)]
     pub(super) past_times: PastTimes,
-    /// A snapshot has this among the fields of level 12, too.
+    /// The last step back. Before it is the same step as seen from the date before, in case the one
+    /// that it has left was wrong too. A snapshot has these among the fields of level 12, too.
     #[serde(skip)]
-    pub(super) set_back: Option<Arc<SetBack>>,
+    pub(super) set_backs: Vec<Arc<SetBack>>,
     /// The last corrections of a wrong date, the oldest first; also among the fields of level 12.
     #[serde(skip)]
     pub(super) corrections: Vec<Correction>,
@@ -74,7 +75,7 @@ impl Incidents {
                 move_entry(&mut Arc::make_mut(start).decided, from, to);
             }
         }
-        if let Some(back) = self.set_back.as_mut().map(Arc::make_mut) {
+        for back in self.set_backs.iter_mut().map(Arc::make_mut) {
             move_entry(&mut back.jobs, from, to);
             back.pauses.remove(&new);
             if back.pauses.remove(&old) {
@@ -112,7 +113,31 @@ impl Jump {
     /// Returns the correction that undoes it in the entry `index`; `None` below level 12.
     pub(super) fn correction(&self, index: LogIndex, from: Wall, to: Wall) -> Option<Correction> {
         let start = self.start.as_ref().filter(|_| self.is_undone_at(to))?;
-        Some(Correction { entries: start.index..index, from, to, left: self.from })
+        let steps = start.steps.clone();
+        Some(Correction { entries: start.index..index, from, to, left: self.from, steps })
+    }
+
+    /// Adds a further jump from `from` to `to`.
+    pub(super) fn extend(&mut self, from: Wall, to: Wall) {
+        self.to = to;
+        if let Some(JumpStart { steps, .. }) = self.start.as_mut().map(Arc::make_mut) {
+            steps.push((from, to));
+            steps.drain(..steps.len().saturating_sub(CORRECTIONS_MAX));
+        }
+    }
+
+    /// Returns what is left of it if a correction is still far ahead of its start. That date may be
+    /// wrong too.
+    pub(super) fn rest_after(mut self, correction: &Correction) -> Option<Self> {
+        let began = Some(correction.began()).filter(|at| self.from + JUMP_MIN < *at)?;
+        let steps = &mut Arc::make_mut(self.start.as_mut()?).steps;
+        steps.retain(|(from, _)| *from < began);
+        for (_, to) in steps {
+            *to = began.min(*to);
+        }
+        let is_over = |it: &Pause| it.from <= correction.left && it.until <= Some(correction.to);
+        self.pauses.retain(is_over);
+        Some(Self { to: correction.to, ..self })
     }
 }
 
@@ -123,6 +148,8 @@ pub(super) struct JumpStart {
     pub(super) index: LogIndex,
     /// The last decided time of the jobs that cannot simply go on at the start of the jump.
     pub(super) decided: BTreeMap<JobName, Wall>,
+    /// The start and the end of each of the jumps in a row, the oldest first.
+    pub(super) steps: Vec<(Wall, Wall)>,
 }
 
 /// The last step back of the cluster's clock by more than [`JUMP_MIN`] that has corrected no jump.
@@ -131,6 +158,8 @@ pub(super) struct SetBack {
     /// The entry that has set the clock.
     pub(super) index: LogIndex,
     pub(super) from: Wall,
+    /// `from`, plus the time that has passed under other wrong dates before this step.
+    pub(super) shown: Wall,
     pub(super) to: Wall,
     /// The last decided time and the anchor of the jobs that cannot simply go on at `from`.
     pub(super) jobs: BTreeMap<JobName, (Wall, Wall)>,
@@ -147,6 +176,8 @@ pub(crate) struct Correction {
     pub(super) to: Wall,
     /// The time that the clock had left for the wrong date.
     pub(super) left: Wall,
+    /// The steps of the [`Jump`] that it undoes.
+    pub(super) steps: Vec<(Wall, Wall)>,
 }
 
 impl Correction {
@@ -154,7 +185,21 @@ impl Correction {
     pub(crate) fn real_time(&self, at: Wall) -> Wall {
         // The first of two jumps in a row may have been right.
         let is_right = self.to < self.from && at <= self.to;
-        if is_right { at } else { moved(at, self.from, self.to).max(self.left) }
+        if is_right { at } else { moved(self.by_last_date(at), self.from, self.to).max(self.left) }
+    }
+
+    /// Returns a time stamp of any of its wrong dates as the last one would have shown it.
+    pub(super) fn by_last_date(&self, at: Wall) -> Wall {
+        let carry = |at: Wall, &(from, to): &(Wall, Wall)| {
+            if self.left < at && at <= from { moved(at, from, to) } else { at }
+        };
+        self.steps.iter().fold(at, carry)
+    }
+
+    /// Returns the real time at which the clock has jumped to its first wrong date.
+    pub(super) fn began(&self) -> Wall {
+        let wrong = self.steps.iter().find(|(_, to)| self.to + JUMP_MIN < *to);
+        wrong.or(self.steps.last()).map_or(self.left, |(_, to)| self.real_time(*to))
     }
 }
 

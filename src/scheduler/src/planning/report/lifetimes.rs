@@ -228,8 +228,8 @@ impl Lifetimes {
 
     /// Returns an entry with its real time, if it was written under a date that was corrected.
     fn with_real_time(&self, entry: &Arc<AuditEntry>) -> Arc<AuditEntry> {
-        let mut entry = Arc::clone(entry);
-        if let Some(it) = self.corrections.iter().find(|it| it.entries.contains(&entry.id.claim)) {
+        let (mut entry, index) = (Arc::clone(entry), entry.id.claim);
+        for it in self.corrections.iter().filter(|it| it.entries.contains(&index)) {
             Arc::make_mut(&mut entry).at = it.real_time(entry.at);
         }
         entry

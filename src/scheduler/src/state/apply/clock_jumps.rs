@@ -6,8 +6,10 @@
 //!
 //! A clock that is set back by as much may be wrong too, as after a boot without a battery. If it
 //! returns, the jobs go on where it has left: the years between are no outage.
+//!
+//! The date that ends a wrong one may be wrong too, so the time before both is remembered.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,17 +71,19 @@ impl State {
             return;
         }
         let earlier = self.incidents.jump.take().filter(|it| from < it.to + JUMP_MIN);
-        let jump = earlier.unwrap_or_else(|| {
+        let mut jump = earlier.unwrap_or_else(|| {
             let start = (self.level >= Level::KEPT_TIMES).then(|| self.jump_start(turn, from));
             Jump { from, to, pauses: Vec::new(), start }
         });
-        self.incidents.jump = Some(Jump { to, ..jump });
+        jump.extend(from, to);
+        self.incidents.jump = Some(jump);
     }
 
     fn jump_start(&mut self, turn: &Turn, from: Wall) -> Arc<JumpStart> {
         self.catalog.finish_pass(self.capacity.pauses());
         let own = |job: &Arc<Job>| last_decided(job, from).map(|at| (job.spec.name.clone(), at));
-        Arc::new(JumpStart { index: turn.index, decided: self.jobs().filter_map(own).collect() })
+        let decided = self.jobs().filter_map(own).collect();
+        Arc::new(JumpStart { index: turn.index, decided, steps: Vec::new() })
     }
 
     /// Notes that the clock is about to be set from `from` to `to`, if that may be a wrong date.
@@ -88,6 +92,7 @@ impl State {
             return;
         }
         let near_to = to + JUMP_MIN;
+        self.carry_to_last_date(turn, from, to);
         // A pause that has begun under the other date keeps its remaining duration.
         let jumped_to = self.incidents.jump.as_ref().map(|it| it.to);
         let pauses = self.move_pauses(from, to, |it| it.from > near_to && it.until > jumped_to);
@@ -107,23 +112,76 @@ impl State {
                 .then(|| (job.spec.name.clone(), (decided, job.anchor)))
         });
         let jobs = jobs.collect();
-        let back = SetBack { index: turn.index, from, to, jobs, pauses };
-        self.incidents.set_back = Some(Arc::new(back));
+        let back = SetBack { index: turn.index, from, shown: from, to, jobs, pauses };
+        let earlier = self.seen_from_date_before(&back);
+        self.incidents.set_backs = earlier.into_iter().chain([back]).map(Arc::new).collect();
+    }
+
+    /// Lets the pauses and acknowledgements of earlier wrong dates count by the last one, if the
+    /// clock is about to be corrected.
+    fn carry_to_last_date(&mut self, turn: &Turn, from: Wall, to: Wall) {
+        let Some(jump) = &mut self.incidents.jump else { return };
+        let Some(correction) = jump.correction(turn.index, from, to) else { return };
+        let carried = |at: Wall| if at > to + JUMP_MIN { correction.by_last_date(at) } else { at };
+        let end = |it: &Pause| it.until.map(|end| moved(end, it.from, carried(it.from)));
+        for pause in jump.pauses.iter_mut().filter(|it| carried(it.from) != it.from) {
+            pause.until = end(pause).map(|end| moved(end, from, to));
+        }
+        let open = self.pauses().open().filter(|it| end(it) != it.until);
+        let open: Vec<Pause> = open.map(|it| Pause { until: end(it), ..it.clone() }).collect();
+        for pause in open {
+            self.capacity.change_pauses(|all| all.begin(pause));
+        }
+        self.move_notes(carried);
+    }
+
+    /// Returns a step back as if it had left the date before the last jump or step back.
+    fn seen_from_date_before(&self, back: &SetBack) -> Option<SetBack> {
+        let mut earlier = match self.incidents.jump.as_ref().filter(|it| it.is_undone_at(back.to)) {
+            Some(jump) => self.as_set_back(jump)?,
+            None => SetBack::clone(self.incidents.set_backs.first()?),
+        };
+        let shown = moved(back.from, earlier.to, earlier.shown);
+        let saved_after = earlier.from.min(earlier.to);
+        for job in self.jobs().filter(|job| job.anchor > saved_after) {
+            let saved = moved(job.anchor, back.from, shown).max(earlier.from + TICK);
+            earlier.jobs.insert(job.spec.name.clone(), (saved, saved));
+        }
+        earlier.pauses.extend(back.pauses.iter().cloned());
+        Some(SetBack { index: back.index, shown, to: back.to, ..earlier })
+    }
+
+    /// Returns where a jump has left the jobs, in the form of a step back.
+    fn as_set_back(&self, jump: &Jump) -> Option<SetBack> {
+        let (start, from) = (jump.start.as_ref()?, jump.from);
+        let mut jobs = BTreeMap::new();
+        for job in self.jobs() {
+            let decided = start.decided.get(&job.spec.name).copied();
+            if decided.is_some() || job.spec.schedule.contains('@') {
+                jobs.insert(job.spec.name.clone(), (decided.unwrap_or(from), job.anchor));
+            }
+        }
+        let pauses = BTreeSet::new();
+        Some(SetBack { index: start.index, from, shown: from, to: jump.to, jobs, pauses })
     }
 
     /// Lets the jobs go on where the clock has left, if its jump from `from` to `to` returns from
     /// the past. Returns the time that it had left.
     pub(super) fn undo_set_back(&mut self, turn: &mut Turn, from: Wall, to: Wall) -> Option<Wall> {
-        let back = self.incidents.set_back.take_if(|it| {
-            from + JUMP_MIN < to && from < it.from && it.from <= to + RETURNS_WITHIN
-        })?;
+        let reached =
+            self.incidents.set_backs.iter().filter(|it| {
+                from + JUMP_MIN < to && from < it.from && it.from <= to + RETURNS_WITHIN
+            });
+        let back = Arc::clone(reached.max_by_key(|it| it.from)?);
+        self.incidents.set_backs.clear();
         // What the clock would show if it had not been set back. The time since was an outage.
-        let unset = moved(from, back.to, back.from).min(to);
+        let unset = moved(from, back.to, back.shown).min(to);
         self.move_pauses(from, unset, |it| {
             it.until < Some(back.from) || back.pauses.contains(&it.scope)
         });
         self.catalog.finish_pass(self.capacity.pauses());
-        let correction = Correction { entries: back.index..turn.index, from, to, left: back.from };
+        let entries = back.index..turn.index;
+        let correction = Correction { entries, from, to, left: back.from, steps: Vec::new() };
         self.move_notes(|at| moved(at, from, if at > back.to { to } else { unset }));
         // The step back has left no anchor after its end.
         let is_saved_since = |job: &Job| job.anchor > back.to;
@@ -140,7 +198,9 @@ impl State {
             } else {
                 let own = back.jobs.get(&job.spec.name).copied();
                 let (decided, anchor) = own.unwrap_or((back.from, job.anchor));
-                put_forward(&job, decided.min(to), anchor)
+                // A later anchor is that of a schedule which was saved under an earlier wrong date.
+                let real = |at: Wall| if anchor > back.from { moved(at, unset, to) } else { at };
+                put_forward(&job, real(decided).min(to), real(anchor).min(to))
             };
             self.store_job(turn, Arc::new(job));
         }
@@ -195,7 +255,7 @@ impl State {
     pub(super) fn undo_jump(&mut self, turn: &mut Turn, from: Wall, to: Wall) {
         let Some(jump) = self.incidents.jump.take_if(|it| it.is_undone_at(to)) else { return };
         let correction = jump.correction(turn.index, from, to);
-        for pause in jump.pauses.into_iter().filter(|pause| pause.until > Some(to)) {
+        for pause in jump.pauses.iter().filter(|pause| pause.until > Some(to)).cloned() {
             let scope = pause.scope.clone();
             let is_deleted = matches!(&scope, Scope::Job(name) if self.job(name).is_none());
             if !is_deleted && self.pauses().get(&scope).is_none() {
@@ -213,7 +273,7 @@ impl State {
             if let Some(it) = &correction
                 && it.entries.contains(&LogIndex(job.revision.0))
             {
-                job.served.remove(it.real_time(jump.to), from);
+                job.served.remove(it.began(), from);
             }
             let mut decided = real;
             // The times that have really passed under the wrong date are late, not missed.
@@ -238,6 +298,7 @@ impl State {
             }
         }
         if let Some(correction) = correction {
+            self.incidents.jump = jump.rest_after(&correction);
             self.incidents.add_correction(correction);
         }
     }
