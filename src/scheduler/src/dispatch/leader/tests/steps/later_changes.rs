@@ -4,7 +4,7 @@ use super::links::call;
 use super::missing_work::{COMMANDS, NIGHT, decision};
 use super::reruns::{HOUR, child, daily, night};
 use super::*;
-use crate::dispatch::missing_work::{HiddenChildren, Past, Terms};
+use crate::dispatch::missing_work::{ClearedChildren, HiddenChildren, Past, Terms};
 use crate::dispatch::repeats::Version;
 use crate::model::access::{AccessChange, Rank, Role};
 use crate::model::backfill::BackfillOptions;
@@ -107,6 +107,27 @@ fn child_whose_history_was_deleted_needs_consent_also_if_its_parent_has_no_recor
     past.cleared.deleted_at.insert(job_name("child"), at + MINUTE);
     let plan = past.of_time(at, &Values::new(), &Terms::new(false));
     assert!(plan.unwrap_err().to_string().contains("job child may have run"));
+}
+
+#[test]
+fn deleted_history_of_a_child_needs_consent_without_the_audit_log() {
+    for is_deleted in [false, true] {
+        let (mut cluster, at, name) = (with_finished_child(), time(NIGHT), job_name("child"));
+        if is_deleted {
+            cluster.apply(Command::DeleteJob { name });
+            cluster.put(child("child", &["between"]));
+        } else {
+            cluster.apply(Command::ForgetRuns { name });
+        }
+        cluster.rename("child", "copy");
+        let snapshot = crate::codec::encode(&cluster.bench.state);
+        cluster.bench.state = crate::codec::decode("a state", &snapshot).unwrap();
+        let mut past = cluster.past((at, at));
+        let role = Role::whole(Rank::Admin);
+        past.cleared = ClearedChildren::new(&cluster.bench.state, &role, &job_name("job"), at);
+        let error = past.of_time(at, &Values::new(), &Terms::new(false)).unwrap_err().to_string();
+        assert!(error.contains("copy may have run, because its history was deleted"), "{error}");
+    }
 }
 
 #[test]
