@@ -31,6 +31,7 @@ use crate::state::capacity::team_accounts::Spent;
 use crate::state::catalog::Catalog;
 use crate::state::catalog::pass_tasks::Pass;
 use crate::state::catalog::shared_values::SharedValues;
+use crate::state::cleared_histories::ClearedHistories;
 use crate::state::collections::entries;
 use crate::state::flows::TimedResults;
 use crate::state::flows::amended_times::AmendedTimes;
@@ -137,6 +138,7 @@ struct Level12Fields {
     amended_times: Arc<AmendedTimes>,
     results: Vec<(JobName, TimedResults)>,
     past_times: Vec<(JobName, past_times::Record)>,
+    cleared: Vec<(JobName, (LogIndex, Wall))>,
     set_backs: Vec<Arc<SetBack>>,
     jump_start: Option<Arc<JumpStart>>,
     corrections: Vec<Correction>,
@@ -148,6 +150,7 @@ impl Level12Fields {
             && self.amended_times.is_empty()
             && self.results.is_empty()
             && self.past_times.is_empty()
+            && self.cleared.is_empty()
             && self.set_backs.is_empty()
             && self.jump_start.is_none()
             && self.corrections.is_empty()
@@ -204,6 +207,7 @@ impl Image {
                 amended_times: Arc::clone(flows.amended_times()),
                 results: entries(flows.results()),
                 past_times: entries(&state.incidents.past_times.0),
+                cleared: entries(&state.incidents.cleared.0),
                 set_backs: state.incidents.set_backs.clone(),
                 corrections: state.incidents.corrections.clone(),
                 jump_start: state.incidents.jump.as_ref().and_then(|it| it.start.clone()),
@@ -226,12 +230,14 @@ impl Image {
             amended_times,
             results,
             past_times,
+            cleared,
             set_backs,
             jump_start,
             corrections,
         } = self.level_12;
         let past_times = PastTimes(past_times.into());
         let mut incidents = Incidents { past_times, set_backs, corrections, ..self.incidents };
+        incidents.cleared = ClearedHistories(cleared.into());
         incidents.jump = incidents.jump.map(|jump| Jump { start: jump_start, ..jump });
         let mut state = State {
             applied: self.applied,

@@ -12,6 +12,7 @@ use crate::model::nodes::LostServers;
 use crate::model::pause_scope::Scope;
 use crate::state::capacity::pauses::Pause;
 use crate::state::catalog::job_times::moved;
+use crate::state::cleared_histories::ClearedHistories;
 use crate::state::old_leases::OldLeases;
 use crate::state::past_times::PastTimes;
 use crate::time::Wall;
@@ -48,6 +49,9 @@ pub(super) struct Incidents {
     /// A snapshot has these among the fields of level 12.
     #[serde(skip)]
     pub(super) past_times: PastTimes,
+    /// A snapshot has these among the fields of level 12.
+    #[serde(skip)]
+    pub(super) cleared: ClearedHistories,
     /// The last step back. Before it is the same step as seen from the date before, in case the one
     /// that it has left was wrong too. A snapshot has these among the fields of level 12, too.
     #[serde(skip)]
@@ -59,6 +63,10 @@ pub(super) struct Incidents {
 
 impl Incidents {
     pub(super) fn add_correction(&mut self, correction: Correction) {
+        let now = correction.to.max(correction.left);
+        self.cleared.move_times(|index, at| {
+            if correction.entries.contains(&index) { correction.real_time(at).min(now) } else { at }
+        });
         self.corrections.push(correction);
         self.corrections.drain(..self.corrections.len().saturating_sub(CORRECTIONS_MAX));
     }

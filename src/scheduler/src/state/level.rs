@@ -301,6 +301,9 @@ impl Level {
     /// The first level at which a rerun spares a child that is added, renamed or marked meanwhile.
     pub(super) const SPARED_CHILDREN: Self = Self(12);
 
+    /// The first level at which the state knows when the history of a job was deleted.
+    pub(super) const CLEARED_HISTORIES: Self = Self(12);
+
     /// The first level at which the steps of a run gain no rights by a later change of their job.
     pub(super) const KEPT_RIGHTS: Self = Self(12);
 

@@ -25,6 +25,7 @@
 //! | [`cluster_state`], `queries` | the state, and all other questions that it answers |
 //! | `incidents`, `old_leases` | recoveries and their leases, lost servers, jumps of the clock |
 //! | `past_times` | the times that have run under the name of a deleted or changed job |
+//! | `cleared_histories` | when the history under the name of a job was last deleted |
 //! | `image`, [`saved_rules`] | the state in a snapshot; settings in a backup |
 //! | `check`, `invariants` | the invariants between the parts; the error of all checks |
 //! | `collections` | what the parts have in common |
@@ -40,6 +41,7 @@ mod capacity;
 mod catalog;
 mod check;
 pub mod claim;
+mod cleared_histories;
 pub mod cluster_state;
 mod collections;
 pub mod command;

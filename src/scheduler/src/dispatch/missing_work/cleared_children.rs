@@ -2,7 +2,8 @@
 //!
 //! A missing record proves that a child has not run only if its history is complete. So the child
 //! has to be older than the records of that time, and no history under one of its names may have
-//! been deleted since.
+//! been deleted since. The state knows such deletions; the audit log adds those from before level
+//! 12.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,6 +74,7 @@ impl ClearedChildren {
             let job = whole.job(&name).filter(|it| it.spec.rules().run_on != RunOn::Failure);
             if let Some(job) = job {
                 children.created.insert(name.clone(), job.created);
+                children.deleted_at.extend(whole.cleared_at(&name).map(|at| (name.clone(), at)));
                 children.names.insert(name.clone(), name);
             }
         }

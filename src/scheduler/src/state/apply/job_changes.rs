@@ -160,6 +160,9 @@ impl State {
             self.incidents.past_times.keep_periods(last);
             self.keep_single_times(last);
         }
+        if !job.spec.ephemeral {
+            self.note_cleared(turn, name);
+        }
         self.forget_ended(turn, name);
         Some(job)
     }
@@ -201,9 +204,17 @@ impl State {
         let job = Arc::new(job);
         self.store_job(turn, Arc::clone(&job));
         let awaited = self.awaited_lost(&job);
+        self.note_cleared(turn, name);
         self.forget_ended(turn, name);
         awaited.into_iter().for_each(|execution| self.store_lost(execution));
         Ok(Applied::Put { job, created: false })
+    }
+
+    /// Notes that this entry deletes the history under a name.
+    fn note_cleared(&mut self, turn: &Turn, name: &JobName) {
+        if self.level >= Level::CLEARED_HISTORIES {
+            self.incidents.cleared.note(name, (turn.index, turn.stamp), self.catalog.jobs());
+        }
     }
 
     /// Deletes the history of a job, and what is remembered of its lost executions.

@@ -72,6 +72,9 @@ impl State {
         self.remove_job(turn, from);
         self.writes.set_source(to, &text);
         self.store_job(turn, Arc::new(job.clone()));
+        if let Some(deletion) = self.incidents.cleared.0.get(from).copied() {
+            self.incidents.cleared.note(to, deletion, self.catalog.jobs());
+        }
         for child in children {
             let mut rules = child.spec.rules().clone();
             rules.parents.iter_mut().for_each(|parent| rename.name(parent));

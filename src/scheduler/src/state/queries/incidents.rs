@@ -41,6 +41,11 @@ impl State {
         self.incidents.recovery.is_some()
     }
 
+    /// Returns when a history under one of the names of a job was last deleted, from level 12 on.
+    pub(crate) fn cleared_at(&self, job: &JobName) -> Option<Wall> {
+        self.incidents.cleared.0.get(job).map(|(_, at)| *at)
+    }
+
     /// Returns the last corrections of a wrong date, the oldest first.
     pub(crate) fn corrections(&self) -> &[Correction] {
         &self.incidents.corrections
