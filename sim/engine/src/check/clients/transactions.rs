@@ -40,7 +40,7 @@ use super::linearizability::token;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::exemptions::Exemption;
 use crate::check::observations::{Answer, OpId};
-use crate::check::terms::{has_room, owner, pauses_of, rank_for, rank_in_team, role_of};
+use crate::check::terms::{has_room, owner, owns, pauses_of, rank_for, rank_in_team, role_of};
 use crate::check::violations::{Count, Judge, Verdict};
 use crate::plan::CHANGING_ZONE;
 
@@ -525,6 +525,17 @@ pub(super) fn is_detached(edit: &Edit) -> bool {
 pub(crate) fn is_reattached(Edit { before, after, .. }: &Edit) -> bool {
     let [old, new] = [before, after].map(|it| it.job().map(|it| (&it.executor_config, &it.tags)));
     old == new && is_detached(&Edit::new(after.clone(), before.clone()))
+}
+
+/// Returns whether edits give a team a job that has an open run with its own steps or settings.
+pub(crate) fn may_take_over<'a>(state: &State, mut edits: impl Iterator<Item = &'a Edit>) -> bool {
+    edits.any(|edit| {
+        let Definition::Team(name, Some(team)) = &edit.after.definition else { return false };
+        let runs =
+            state.open().filter(|it| it.course.workflow.is_some() || it.course.with.is_some());
+        let mut jobs = runs.map(|it| it.job.as_str());
+        jobs.any(|job| owns(team, job) && state.teams().get(name).is_none_or(|it| !owns(it, job)))
+    })
 }
 
 /// Returns whether the steps of a job have followed a rename, and nothing else in it has changed.

@@ -24,7 +24,7 @@ use super::job::Job;
 use super::job_times::ask_anew;
 use super::state::Model;
 use super::steps::{EntryContext, RuleEffect, Step};
-use crate::check::clients::transactions::is_reattached;
+use crate::check::clients::transactions::{is_reattached, may_take_over};
 use crate::check::terms::{owner, owns, rank_for, reaches};
 
 /// How long staged parts wait for the next one.
@@ -159,14 +159,14 @@ impl Model {
         let plain = edits.iter().filter(|(it, _)| it.renames().is_none());
         let jobs = plain.filter_map(|(it, _)| Some(it.before.job()?.name.clone()));
         copy.edited = (self.level >= Level(10)).then(|| jobs.collect());
+        let mut saved = edits.iter().filter_map(|(it, _)| it.after.job());
+        let is_outdated = self.actual.refusal() == Some(Reject::Changed);
         if !edits
             .iter()
             .all(|(it, timing)| allows(&mut copy, it) && copy.edit(&mut trial, it, *timing))
             || (copy.edited.is_some() && copy.outgrows_quota(self))
-            || edits
-                .iter()
-                .filter_map(|(it, _)| copy.jobs.get(&it.after.job()?.name))
-                .any(|it| copy.runs_itself(&it.spec))
+            || (is_outdated && may_take_over(&self.actual.before, edits.iter().map(|it| &it.0)))
+            || saved.any(|it| copy.jobs.get(&it.name).is_some_and(|it| copy.runs_itself(&it.spec)))
         {
             return false;
         }

@@ -41,6 +41,7 @@ use cronclave_scheduler::state::trust::{Enrolment, Proof, TokenId, TrustChange, 
 
 use super::facts::Fact;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::clients::transactions::may_take_over;
 use crate::check::model::dependencies::runs_itself;
 use crate::check::teams::stops_part_of;
 use crate::check::terms::{children_of, covers, has_room, owner, rank_for, reached, team_of};
@@ -707,6 +708,7 @@ impl<'a> Promise<'a> {
         self.rank = Rank::Operator;
         self.may_refuse(PartsDropped, true);
         self.may_refuse(TooManyParts, self.state.staged_parts() > 0);
+        self.may_refuse(Changed, may_take_over(self.state, edits.iter()));
         for (at, edit) in edits.iter().enumerate() {
             if self.is_outdated(edit) {
                 self.refusals.push((Changed, at == 0));
