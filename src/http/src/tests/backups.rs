@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cronclave_base::id::ClusterId;
 use cronclave_jobs::model::access::AccessChange;
+use cronclave_jobs::model::json::parse_job;
 use cronclave_net::trust::Vault;
 use cronclave_scheduler::state::level::Level;
 
@@ -126,6 +127,49 @@ async fn past_times_of_a_restored_job_need_consent_except_the_one_that_is_caught
         let earlier = json!({ "for": "2020-01-01T00:00:00Z" }).to_string();
         let refused = new.post("/v1/jobs/often/run", earlier).await;
         assert!(refused.text.contains("add --lost"), "{query}: {}", refused.text);
+    }
+}
+
+/// Restores a file into a new cluster. Returns whether the report of its job has a gap.
+async fn has_gap_after_restore(file: &str) -> bool {
+    let bench = Bench::start().await;
+    (0..30).for_each(|_| bench.apply_level());
+    assert!(bench.restore("", file).await.status.is_success());
+    let report = bench.get("/v1/report?from=2023-11-14&to=2023-11-14&timezone=UTC").await.json();
+    assert_eq!(report["jobs"][0]["job"], "a", "{report}");
+    report["jobs"][0]["gaps"][0].is_object()
+}
+
+#[tokio::test]
+async fn open_times_of_a_backup_are_a_gap_unless_there_is_one_that_the_schedule_has() {
+    for (schedule, decided, cursor, has_gap) in [
+        ("@hourly", "19:59:59.999999", "20:00:00", false),
+        ("@hourly", "19:59:59.999999", "20:45:00", true),
+        ("@hourly", "20:29:59.999999", "20:30:00", true),
+        ("@every 1h", "20:29:59.999999", "20:45:00", true),
+    ] {
+        let (mut job, at) = (job("a"), |time: &str| json!(format!("2023-11-14T{time}Z")));
+        (job["schedule"], job["timezone"]) = (json!(schedule), json!("UTC"));
+        job["anchor"] = at("10:00:30");
+        (job["decided_until"], job["cursor"]) = (at(decided), at(cursor));
+        let found = has_gap_after_restore(&json!([job]).to_string()).await;
+        assert_eq!(found, has_gap, "{schedule} {decided} {cursor}");
+    }
+}
+
+#[tokio::test]
+async fn due_time_of_an_earlier_default_zone_is_a_gap_after_a_restore() {
+    for (zone, has_gap) in [("Etc/UTC", false), ("Asia/Tokyo", true)] {
+        let (old, mut job) = (Bench::start().await, job("a"));
+        job["schedule"] = json!("30 13 22 * * *");
+        let spec = Arc::new(parse_job(job.to_string().as_bytes(), &|_| Ok(())).unwrap());
+        let anchor = Wall::from_secs(1_700_000_000);
+        let timing = Timing { anchor, next: Some(anchor + Duration::from_secs(10)) };
+        old.fake.apply(Command::PutJob { spec, timing });
+        (0..15).for_each(|_| old.apply_level());
+        old.fake.apply(Command::Settings { timezone: zone.to_owned() });
+        let backup = old.get("/v1/backup").await.text;
+        assert_eq!(has_gap_after_restore(&backup).await, has_gap, "{zone}");
     }
 }
 
