@@ -314,6 +314,11 @@ pub struct Progress {
     #[doc(hidden)]
     #[serde(default, rename = "awaits_leases@2")]
     pub awaits_leases: Option<Extent>,
+    /// The period of the scheduled times that were due at the backup and had not ended. `None`
+    /// below level 12.
+    #[doc(hidden)]
+    #[serde(default, rename = "open_times@2")]
+    pub open_times: Option<(Wall, Wall)>,
 }
 
 impl Role {

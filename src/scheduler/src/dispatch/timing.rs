@@ -251,19 +251,6 @@ impl Schedules {
         rest.next_after(schedule, &job.spec, after, job.anchor)
     }
 
-    /// Returns the scheduled time that follows `at`, if only a holiday keeps `at` from being one.
-    /// Without a later time, that is `until`, which also limits the result.
-    pub(crate) fn after_holiday(
-        &mut self,
-        state: &State,
-        job: &Job,
-        (at, until): (Wall, Wall),
-    ) -> Option<Wall> {
-        let plain = next_after(self.parsed(state, job)?, &job.spec, at - TICK, job.anchor);
-        let next = self.late_after(state, job, at - TICK);
-        (plain == Some(at) && next != plain).then(|| next.map_or(until, |it| it.min(until)))
-    }
-
     /// Like [`Schedules::span`], but for late scheduled times, none of which has run.
     pub fn late_span(
         &mut self,

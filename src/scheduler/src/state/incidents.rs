@@ -219,8 +219,7 @@ pub(crate) struct Gap {
     /// The entries that have created the jobs of that data.
     pub(super) jobs: RangeInclusive<LogIndex>,
     /// The first and the last time that a backfill or a rerun had still to run, for each job.
-    /// After a restore, the period in which a job had active runs of earlier schedules; a job with
-    /// calendars has it even if it is empty. Empty below level 12.
+    /// After a restore, the period of the times that were open at the backup. Empty below level 12.
     #[serde(default, rename = "planned@2")]
     pub(super) planned: BTreeMap<JobName, (Wall, Wall)>,
 }

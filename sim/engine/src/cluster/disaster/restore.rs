@@ -74,8 +74,11 @@ impl Sim {
         let disaster = self.disaster.as_mut().ok_or("no disaster")?;
         let mut backup = backup_of(&disaster.data, |_| true);
         backup.cluster = disaster.data.cluster().map(|it| it.to_string()).unwrap_or_default();
+        let data = &disaster.data;
         for (name, saved) in &mut backup.jobs {
-            saved.cursor = disaster.data.job(name).map(|it| disaster.data.decided_until(it));
+            let job = data.job(name).ok_or("the backup has an unknown job")?;
+            let due = job.next.filter(|next| *next <= data.last_stamp());
+            saved.set_position(data.decided_until(job), job.cursor, due);
         }
         let (catches_up, is_whole) =
             (disaster.draws.chance(500_000), disaster.draws.chance(750_000));

@@ -24,6 +24,7 @@ use cronclave_jobs::model::job::JobSpec;
 use cronclave_jobs::model::predecessors::Extent;
 use cronclave_net::trust::Vault;
 use cronclave_schedule::id::JobName;
+use cronclave_schedule::values;
 use cronclave_scheduler::planning::plan::placements::{self, PlacementChange};
 use cronclave_scheduler::planning::plan::restore::Restore;
 use cronclave_scheduler::state::State;
@@ -251,6 +252,7 @@ async fn read(
     let parse = move || {
         match file {
             File::Backup(backup) => {
+                content.taken_at = values::time(&backup.header.taken_at, None).ok();
                 content.backup.cluster = backup.header.cluster;
                 for (key, value) in backup.lines {
                     content.add_line(&key, &value, vault.as_ref())?;

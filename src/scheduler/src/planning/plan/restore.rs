@@ -60,12 +60,24 @@ pub struct SavedJob {
     pub anchor: Option<Wall>,
     /// The time up to which its scheduled times were decided.
     pub cursor: Option<Wall>,
+    /// The period of the times that were due and had not ended. It begins with one of them.
+    open_times: Option<(Wall, Wall)>,
 }
 
 impl SavedJob {
     /// Returns a job that has never run.
     pub fn new(spec: Arc<JobSpec>) -> Self {
-        Self { spec, counts: Counts::default(), anchor: None, cursor: None }
+        Self { spec, counts: Counts::default(), anchor: None, cursor: None, open_times: None }
+    }
+
+    /// Sets how far the job had come: all its times up to `ended` had ended, and those up to
+    /// `cursor` were decided. `due` is its next time, if that had passed.
+    #[doc(hidden)]
+    pub fn set_position(&mut self, ended: Wall, cursor: Wall, due: Option<Wall>) {
+        let due = due.filter(|due| *due > cursor);
+        let first = (ended < cursor).then_some(ended + TICK).or(due);
+        self.cursor = Some(ended);
+        self.open_times = first.map(|first| (first, due.unwrap_or(cursor)));
     }
 }
 
@@ -155,10 +167,15 @@ impl Backup {
         if is_same || plan.after.level() < Level::INCIDENTS {
             return;
         }
+        let level = plan.after.level();
         for edit in plan.edits.iter_mut().filter(|edit| edit.before.job().is_none()) {
             let job = edit.after.job().filter(|spec| !spec.disabled && !spec.is_child());
-            if let Some(cursor) = job.and_then(|spec| self.jobs.get(&spec.name)?.cursor) {
-                edit.progress.get_or_insert_default().cursor = Some(cursor);
+            let saved = job.and_then(|spec| self.jobs.get(&spec.name));
+            let Some(saved) = saved.filter(|it| it.cursor.is_some()) else { continue };
+            let progress = edit.progress.get_or_insert_default();
+            progress.cursor = saved.cursor;
+            if level >= Level::RECORDED_WORK {
+                progress.open_times = saved.open_times;
             }
         }
     }

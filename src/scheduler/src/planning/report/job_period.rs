@@ -11,8 +11,7 @@ use super::findings::{Finding, Findings, Piece};
 use super::lifetimes::{EARLIEST, LATEST, Lifetime, Lifetimes};
 use super::result::Verdict;
 use super::runs::{after_reruns, describe};
-use super::timetable::{Timetable, job_of};
-use crate::dispatch::timing::Schedules;
+use super::timetable::Timetable;
 use crate::history::query::Scan;
 use crate::id::ExecutionId;
 use crate::model::execution::{Execution, Trigger};
@@ -130,11 +129,6 @@ impl<'a> JobPeriod<'a> {
         let old = records.all.values().filter(|it| it.course.lineage.is_none());
         let old = old.filter(|it| it.trigger == Trigger::Parent).map(|it| it.due).max();
         self.add_unlisted(life, self.period());
-        if let Some(range) = life.job.as_ref().and_then(|job| self.state.lost_schedules_of(job)) {
-            let reason = "a run of an earlier schedule was active at the backup";
-            self.add_gap(range, reason);
-            self.add_changed_setting(range.0);
-        }
         for version in life.versions.iter().rev() {
             let Some((from, to)) = version.within(self.period()) else { continue };
             if !version.spec.is_child() {
@@ -158,28 +152,14 @@ impl<'a> JobPeriod<'a> {
         for range in self.timetable.remove_shifted(&recorded) {
             self.add_gap(range, "@every counted from another time then, which is not known");
         }
-    }
-
-    /// Adds a gap if `first`, the oldest open time of a backup, is no scheduled time with its
-    /// calendars and default zone. They have changed since, so it does not say which times it had.
-    fn add_changed_setting(&mut self, first: Wall) -> Option<()> {
-        let (version, restored) = (self.life.oldest(), self.life.created?);
-        let change = self.lifetimes.settings.iter().rfind(|it| it.at > restored);
-        let state = change.map_or(self.state, |it| &it.before);
-        let job = job_of(version, version.anchor?);
-        let mut schedules = Schedules::default();
-        if let Some(next) = schedules.after_holiday(state, &job, (first, restored)) {
-            let reason = "a run was active at the backup, and its day had become a holiday";
-            self.add_gap((first, next - TICK), reason);
-        } else if first > job.anchor
-            && State::is_open_in_default_zone(&job, first)
-            && schedules.late_after(state, &job, first - TICK) != Some(first)
+        // A backup has only the last schedule, calendars and default zone, and only the bounds of
+        // its open times. So these are known only if there is just one, which the job still has.
+        if let Some((first, last)) = life.job.as_ref().and_then(|it| self.state.open_at_backup(it))
+            && (first < last || !self.timetable.has(first))
         {
-            // The backup does not say when the zone was changed.
-            let reason = "a run of an earlier default time zone was active at the backup";
-            self.add_gap((first, restored), reason);
+            let reason = "runs were active or due at the backup, possibly by an earlier schedule";
+            self.add_gap((first, last), reason);
         }
-        Some(())
     }
 
     /// Adds a gap for the part of a range in which the definition of a job is not known.

@@ -105,7 +105,7 @@ impl<'a> Timetable<'a> {
 }
 
 /// Returns a job that has the scheduled times of a version, and no past.
-pub(super) fn job_of(version: &Version, anchor: Wall) -> Job {
+fn job_of(version: &Version, anchor: Wall) -> Job {
     let job = Job::new(Arc::clone(&version.spec), LogIndex::default(), anchor);
     Job { served: Served::default(), ..job }
 }

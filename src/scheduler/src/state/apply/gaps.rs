@@ -66,31 +66,29 @@ impl State {
     /// Lets the jobs that this entry has restored continue where their backup ends.
     pub(super) fn continue_restored(&mut self, turn: &mut Turn) {
         let restored = turn.edits.iter().filter_map(|edit| {
-            let cursor = edit.progress.as_ref()?.cursor?;
-            let job = self.job(&edit.after.job()?.name)?;
+            let progress = edit.progress.as_ref()?;
+            let (cursor, job) = (progress.cursor?, self.job(&edit.after.job()?.name)?);
             let is_new = job.created == turn.index && cursor < job.cursor;
-            is_new.then(|| Job {
-                cursor,
-                served: self.served_in_backup(job, cursor),
-                ..Job::clone(job)
+            is_new.then(|| {
+                let served = self.served_in_backup(job, cursor);
+                (Job { cursor, served, ..Job::clone(job) }, progress.open_times)
             })
         });
-        let restored: Vec<Job> = restored.collect();
-        let Some(from) = restored.iter().map(|job| job.cursor).min() else { return };
-        // A cursor before the anchor is that of an active run of an earlier schedule. Whether
-        // a calendar or the default zone has lost the time of a run is for the report to calculate.
-        let edited = restored
-            .iter()
-            .filter(|job| {
-                job.cursor < job.anchor
-                    || !job.spec.rules().calendars.is_empty()
-                    || Self::is_open_in_default_zone(job, job.cursor + TICK)
-            })
-            .filter(|_| self.level >= Level::RECORDED_WORK)
-            .map(|job| (job.spec.name.clone(), (job.cursor + TICK, job.anchor)));
-        let (jobs, planned) = (turn.index..=turn.index, edited.collect());
+        let restored = Vec::from_iter(restored);
+        let Some(from) = restored.iter().map(|(job, _)| job.cursor).min() else { return };
+        let mut planned = BTreeMap::new();
+        if self.level >= Level::RECORDED_WORK {
+            for (job, open) in &restored {
+                // A job that was restored before can be behind its anchor without an open time.
+                let earlier = (job.cursor < job.anchor).then_some((job.cursor + TICK, job.anchor));
+                let period = open.iter().copied().chain(earlier);
+                let period = period.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+                planned.extend(period.map(|it| (job.spec.name.clone(), it)));
+            }
+        }
+        let jobs = turn.index..=turn.index;
         self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned });
-        for mut job in restored {
+        for (mut job, _) in restored {
             job.ask_next();
             self.store_job(turn, Arc::new(job));
         }

@@ -8,7 +8,6 @@ use crate::model::job::Job;
 use crate::model::lineage::Purpose;
 use crate::model::nodes::LostServers;
 use crate::state::State;
-use crate::state::catalog::job_times::uses_default_zone;
 use crate::state::incidents::{Correction, Gap};
 use crate::time::{TICK, Wall};
 use crate::verdict::recorded::TimeRecords;
@@ -60,18 +59,10 @@ impl State {
         self.gaps_of(job).map(|gap| gap.until).max()
     }
 
-    /// Returns the period in which a restored job had active runs of schedules that its backup
-    /// lacks. The first moment is the scheduled time of such a run. With calendars or the default
-    /// zone, the period can be empty, and still begins with the backup's first undecided moment.
-    pub(crate) fn lost_schedules_of(&self, job: &Job) -> Option<(Wall, Wall)> {
+    /// Returns the period of the times that were open in the backup of a restored job.
+    pub(crate) fn open_at_backup(&self, job: &Job) -> Option<(Wall, Wall)> {
         let mut restores = self.gaps_of(job).filter(|gap| gap.is_restore());
         restores.find_map(|gap| gap.planned.get(&job.spec.name)).copied()
-    }
-
-    /// Returns whether `first`, the first undecided moment of a backup, is an open time of a job in
-    /// the default zone. Local times are whole seconds, and a backup ends just before an open one.
-    pub(crate) fn is_open_in_default_zone(job: &Job, first: Wall) -> bool {
-        first == Wall::from_secs(first.as_secs()) && uses_default_zone(&job.spec)
     }
 
     /// Returns whether a time lies in a gap of this job.
@@ -84,8 +75,8 @@ impl State {
     pub(crate) fn may_have_run(&self, job: &Job, time: &TimeRecords) -> bool {
         let (at, is_unrecorded) = (time.account.time, !time.account.has_regular_run());
         self.gaps_of(job).any(|gap| {
-            let is_planned =
-                gap.planned.get(&job.spec.name).is_some_and(|it| (it.0..=it.1).contains(&at));
+            let is_planned = !gap.is_restore()
+                && gap.planned.get(&job.spec.name).is_some_and(|it| (it.0..=it.1).contains(&at));
             // The times of a child or a called job are those of other runs, and can be older.
             let follows_others =
                 || job.spec.is_child() || self.jobs_linking(&job.spec.name).next().is_some();

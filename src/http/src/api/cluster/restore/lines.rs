@@ -47,6 +47,8 @@ pub(super) struct Content {
     pub(super) unfinished: Vec<Unfinished>,
     /// The ids of the clusters that the cluster of the backup has replaced.
     pub(super) predecessors: Vec<String>,
+    /// The time of the backup; `None` for a list of jobs.
+    pub(super) taken_at: Option<Wall>,
     job_count: usize,
 }
 
@@ -130,7 +132,7 @@ impl Content {
     pub(super) fn add_job(&mut self, job: &Value, plugins: &Plugins) {
         self.job_count += 1;
         let number = self.job_count;
-        let (text, is_unreadable) = match saved_job(job, plugins) {
+        let (text, is_unreadable) = match saved_job(job, plugins, self.taken_at) {
             Ok((saved, warnings)) => {
                 let (name, spec) = (saved.spec.name.clone(), Arc::clone(&saved.spec));
                 self.warnings.remove(&name);
@@ -234,7 +236,11 @@ pub(super) fn unreadable(key: &str, value: &Value) -> ApiError {
 }
 
 /// Returns a job with its warnings.
-fn saved_job(job: &Value, plugins: &Plugins) -> Result<(SavedJob, Vec<String>), SpecError> {
+fn saved_job(
+    job: &Value,
+    plugins: &Plugins,
+    taken_at: Option<Wall>,
+) -> Result<(SavedJob, Vec<String>), SpecError> {
     let text = job.to_string();
     let (spec, _) = json::parse_job_with_plugins(text.as_bytes(), plugins, &valid::check_schedule)?;
     let mut warnings = job_warnings::of(&spec, &[]);
@@ -242,7 +248,11 @@ fn saved_job(job: &Value, plugins: &Plugins) -> Result<(SavedJob, Vec<String>), 
     let count = |field: &str| job[field].as_u64().unwrap_or(0);
     let time = |field: &str| time(job, field).filter(|time| *time > Wall::EPOCH);
     let mut saved = SavedJob::new(Arc::new(spec));
-    (saved.anchor, saved.cursor) = (time("anchor"), time("decided_until").or(time("cursor")));
+    saved.anchor = time("anchor");
+    if let Some(cursor) = time("cursor") {
+        let due = time("next").filter(|next| Some(*next) <= taken_at);
+        saved.set_position(time("decided_until").unwrap_or(cursor), cursor, due);
+    }
     saved.counts = Counts {
         successes: count("success_count"),
         errors: count("error_count"),

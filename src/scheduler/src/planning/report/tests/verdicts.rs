@@ -230,40 +230,21 @@ fn restored_job_has_a_gap_for_the_active_run_of_an_earlier_schedule_under_any_na
 
 #[test]
 fn restored_job_has_a_gap_for_the_active_run_on_a_new_holiday() {
-    let active = minute(10) - crate::time::TICK;
-    for (day, cursor, gaps) in [("SAT", active, 1), ("SAT", minute(10), 0), ("MON", active, 0)] {
+    for (day, gaps) in [("SAT", 1), ("MON", 0)] {
         let mut world = World::new(Limits::default());
         world.set_calendar(&[day]);
         world.put("a", &json!({ "schedule": "@hourly", "calendars": ["off"] }));
         let mut spec = JobSpec::clone(&world.state.jobs().next().unwrap().spec);
         (spec.name, spec.schedule) = (name("b"), TEN_MINUTES.into());
         let mut edit = Edit::new(Definition::Job(name("b"), None).into(), Arc::new(spec).into());
-        edit.progress.get_or_insert_default().cursor = Some(cursor);
+        let progress = edit.progress.get_or_insert_default();
+        progress.cursor = Some(minute(10) - crate::time::TICK);
+        progress.open_times = Some((minute(10), minute(10)));
         let timing = Timing { anchor: minute(1), next: Some(minute(30)) };
         world.wall = minute(25);
         world.apply(Command::Transaction(Part::new(0, 1, vec![(edit, timing)])));
         let found: usize = world.report(5, 22).jobs.iter().map(|it| it.gaps.len()).sum();
-        assert_eq!(found, gaps, "{day} {cursor}");
-    }
-}
-
-#[test]
-fn restored_job_has_a_gap_for_the_active_run_of_an_earlier_default_zone() {
-    let (active, local) = (minute(10) - crate::time::TICK, "0 10 1 * * *");
-    for (schedule, cursor, gaps) in
-        [(local, active, 1), (local, minute(10), 0), (TEN_MINUTES, active, 0)]
-    {
-        let mut world = world_with(&json!({ "schedule": "@manually" }));
-        let mut spec = JobSpec::clone(&world.state.jobs().next().unwrap().spec);
-        (spec.name, spec.schedule) = (name("b"), schedule.into());
-        spec.timezone = String::new().into();
-        let mut edit = Edit::new(Definition::Job(name("b"), None).into(), Arc::new(spec).into());
-        edit.progress.get_or_insert_default().cursor = Some(cursor);
-        let timing = Timing { anchor: minute(1), next: Some(minute(70)) };
-        world.wall = minute(25);
-        world.apply(Command::Transaction(Part::new(0, 1, vec![(edit, timing)])));
-        let found: usize = world.report(5, 22).jobs.iter().map(|it| it.gaps.len()).sum();
-        assert_eq!(found, gaps, "{schedule} {cursor}");
+        assert_eq!(found, gaps, "{day}");
     }
 }
 
