@@ -212,6 +212,18 @@ fn restored_job_has_unknown_times_before_its_restore() {
 }
 
 #[test]
+fn job_that_is_restored_as_disabled_may_have_run_before() {
+    let mut world = world_with(&json!({ "schedule": TEN_MINUTES, "disabled": true }));
+    let spec =
+        JobSpec { name: name("b"), ..JobSpec::clone(&world.state.jobs().next().unwrap().spec) };
+    world.wall = minute(25);
+    let timing = Timing { anchor: minute(15), next: None };
+    world.apply(Command::PutJob { spec: Arc::new(spec), timing });
+    world.wall = minute(35);
+    assert_eq!(counts(&world.report(0, 35).jobs[1]), "disabled 1, unknown 1");
+}
+
+#[test]
 fn restored_job_has_a_gap_for_the_active_run_of_an_earlier_schedule_under_any_name() {
     for (cursor, gaps) in [(10, 1), (15, 0)] {
         let mut world = world_with(&json!({ "schedule": "@manually" }));
