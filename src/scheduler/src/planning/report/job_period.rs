@@ -94,7 +94,9 @@ impl<'a> JobPeriod<'a> {
         }
         for version in life.versions.iter().filter(|it| it.spec.disabled && !it.spec.is_child()) {
             let finding = Finding::new(Verdict::Disabled, "the job was disabled");
-            verdicts.findings.set((version.since + TICK, version.until), None, finding);
+            // A backup does not say since when a job was disabled.
+            let since = life.created.map_or(version.since, |at| at.max(version.since));
+            verdicts.findings.set((since + TICK, version.until), None, finding);
         }
         let workflow = first.map(|(_, workflow)| workflow);
         for (range, count, finding) in workflow.iter().flat_map(|it| &it.inherited) {
