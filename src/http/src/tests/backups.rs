@@ -174,6 +174,44 @@ async fn due_time_of_an_earlier_default_zone_is_a_gap_after_a_restore() {
 }
 
 #[tokio::test]
+async fn restore_of_one_job_warns_of_the_settings_that_it_had_and_lacks_here() {
+    let (old, new) = (Bench::start_with_vault(&Vault::draw()).await, Bench::start().await);
+    new.apply_level();
+    let rule = json!({ "channel": "webhook", "to": "http://127.0.0.1:9/x", "on": ["lost"],
+                       "labels": ["db"] });
+    for (path, body) in [
+        ("/v1/timezone", json!({ "timezone": "Asia/Tokyo" })),
+        ("/v1/misfire", json!({ "misfire": "none" })),
+        ("/v1/calendars/off", json!({ "days": ["12-25"] })),
+        ("/v1/limits/db", json!({ "max": 1 })),
+        ("/v1/secrets/pw", json!({ "value": "hunter2" })),
+        ("/v1/notifications/ops", rule),
+    ] {
+        old.change(Method::PUT, path, body).await;
+    }
+    new.change(Method::PUT, "/v1/calendars/off", json!({ "days": ["12-24"] })).await;
+    let config = json!({ "command": "date", "env": "P=${secret:pw}" });
+    let fields = json!({ "schedule": "@daily", "calendars": ["off"], "metadata": { "db": "x" },
+                         "executor_config": config });
+    old.put("a", fields).await;
+    old.put("b", json!({ "timezone": "UTC", "misfire": "all" })).await;
+    old.call(Method::POST, "/v1/pause?label=db").await;
+    let backup = old.get("/v1/backup").await.text;
+
+    let report = new.restore("job=a,b", &backup).await.json();
+    let warnings = report["jobs"][0]["warnings"].to_string();
+    for part in
+        ["Asia/Tokyo", "late runs", "calendar off", "limit db", "secret pw", "rule ops", "label db"]
+    {
+        assert!(warnings.contains(part), "{part}: {report}");
+    }
+    assert_eq!(report["jobs"][1], json!({ "job": "b", "result": "new" }));
+    old.call(Method::DELETE, "/v1/jobs/a").await;
+    let report = old.restore("job=a", &backup).await.json();
+    assert_eq!(report["jobs"][0], json!({ "job": "a", "result": "new" }));
+}
+
+#[tokio::test]
 async fn only_a_whole_restore_takes_over_the_agents_of_the_backup() {
     let (old, new) = (Bench::start().await, Bench::start().await);
     old.apply_level();
