@@ -18,7 +18,7 @@ use axum::response::Response;
 use cronclave_base::id::ClusterId;
 use cronclave_core::node::request::{Consistency, RequestError, Transaction, Write};
 use cronclave_jobs::backup::{File, ReadError, Reader, lacks_expelled_agents};
-use cronclave_jobs::model::access::{AccessChange, Rank};
+use cronclave_jobs::model::access::{AccessChange, Rank, Role};
 use cronclave_jobs::model::definitions::{DefinitionKind, Edit, Key};
 use cronclave_jobs::model::job::JobSpec;
 use cronclave_jobs::model::predecessors::Extent;
@@ -38,7 +38,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use self::lines::{Content, InvalidJob, unreadable};
+use self::lines::{Content, unreadable};
 use super::members::fetch_plugins;
 use crate::api::access::teams;
 use crate::api::jobs::plan::{self, SAVING, Slot};
@@ -149,7 +149,7 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
             }
             let extent = if continues { Extent::Cluster } else { Extent::Jobs };
             content.backup.await_leases(&mut restore.plan, extent);
-            report.describe(&state, &content, &restore);
+            report.describe(&state, &content, &restore, &role);
             let placements = placements::compare(&state, &restore.plan, &role);
             report.warn_of(&placements);
             // Scripts for Dkron often look only at the status.
@@ -240,11 +240,12 @@ async fn read(
     let (state, plugins) =
         (asked.own_state(Consistency::Linearizable).await?, fetch_plugins(asked).await?);
     let (mut content, mut rules) = (Content::default(), None);
-    if let File::Backup(backup) = &file
-        && selected.is_empty()
-    {
-        (report.executions_left_out, report.changes_left_out) = (backup.executions, backup.changes);
-        report.missing.clone_from(&backup.missing);
+    if let File::Backup(backup) = &file {
+        if selected.is_empty() {
+            (report.executions_left_out, report.changes_left_out) =
+                (backup.executions, backup.changes);
+            report.missing.clone_from(&backup.missing);
+        }
         if let Some((key, value)) = backup.lines.iter().find(|(key, _)| key == "timezone_rules") {
             rules = Some(zone_rules(value).ok_or_else(|| unreadable(key, value))?);
         }
@@ -269,18 +270,11 @@ async fn read(
     };
     let mut content = slot.run(parse).await??;
     if !selected.is_empty() {
-        content.unusable.clear();
-        content.unfinished.retain(|it| selected.iter().any(|job| it.job() == Some(job)));
-        content.invalid_jobs.retain(|it| selected.iter().any(|job| job.as_str() == it.job));
-        if let Some(InvalidJob { reason, .. }) = content.invalid_jobs.first() {
-            return Err(ApiError::Job(reason.clone()));
-        }
-        content.backup.select(&state, selected).map_err(ApiError::NotFound)?;
+        content.select(&state, selected)?;
     }
     let role = &asked.caller.role;
     if role.is_of_teams() {
-        // The backup of a team has the settings of the cluster only for rehearsals.
-        content.backup.settings.retain(|setting| role.rank_for_key(&setting.key()).is_some());
+        content.backup.select_settings_of(role);
     }
     if asked.params.flag("paused") {
         if role.is_narrow() {
@@ -288,14 +282,18 @@ async fn read(
         }
         content.backup.pause();
     }
-    let rules = rules.filter(|_| !report.dry_run && !role.is_of_teams());
     if let Some(rules) = rules.filter(|rules| state.zones().accepts(rules)) {
-        match asked.write(ApiCall::deadline(), Write::ZoneRules(rules)).await {
-            Err(ApiError::Node(RequestError::Invalid(reason))) => {
-                let key = Key { kind: DefinitionKind::Timezone, name: "rules".to_owned() };
-                content.unusable.push((key, reason));
+        let key = Key { kind: DefinitionKind::Timezone, name: "rules".to_owned() };
+        if !selected.is_empty() || role.is_of_teams() {
+            let reason = "the backup has newer ones, which only a whole restore saves";
+            content.unusable.push((key, reason.to_owned()));
+        } else if !report.dry_run {
+            match asked.write(ApiCall::deadline(), Write::ZoneRules(rules)).await {
+                Err(ApiError::Node(RequestError::Invalid(reason))) => {
+                    content.unusable.push((key, reason));
+                }
+                other => drop(other?),
             }
-            other => drop(other?),
         }
     }
     Ok(content)
@@ -348,8 +346,9 @@ async fn read_file(
 
 impl Report {
     /// Writes the result of each job and setting of the file.
-    fn describe(&mut self, state: &State, content: &Content, restore: &Restore) {
+    fn describe(&mut self, state: &State, content: &Content, restore: &Restore, role: &Role) {
         let Restore { plan, left_out, settings, .. } = restore;
+        let differences = content.backup.warnings(plan, role);
         let key = |job: &JobName| Key { kind: DefinitionKind::Job, name: job.to_string() };
         let edits: BTreeMap<&JobName, &Edit> =
             plan.edits.iter().filter_map(|edit| Some((&edit.after.job()?.name, edit))).collect();
@@ -365,7 +364,8 @@ impl Report {
             };
             let progress = edit.and_then(|edit| edit.progress.as_ref());
             let caught_up = progress.is_some_and(|progress| progress.catches_up);
-            let warnings = content.warnings.get(name).cloned().unwrap_or_default();
+            let warnings = content.warnings.get(name).into_iter().chain(differences.get(name));
+            let warnings = warnings.flatten().cloned().collect();
             JobResult { job: name.to_string(), result, caught_up, error: None, warnings }
         });
         let invalid = content.invalid_jobs.iter().map(|it| JobResult::failed(&it.job, &it.reason));

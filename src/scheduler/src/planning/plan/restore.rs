@@ -4,7 +4,7 @@
 //! out with a reason, and so is all that needs it. A restore never makes an old credential valid
 //! again: a secret that was set since stays, and a token that was revoked since stays revoked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::edits::{Plan, differences};
@@ -46,6 +46,8 @@ pub struct Backup {
     pub jobs: BTreeMap<JobName, SavedJob>,
     /// The teams of the backup, also those that are not among the `settings` to restore.
     pub teams: Teams,
+    /// The settings that were taken out of `settings`, because only some jobs are restored.
+    omitted: Vec<Definition>,
 }
 
 /// A job in a backup.
@@ -106,13 +108,109 @@ impl Backup {
         self.jobs.retain(|job, _| jobs.contains(job));
         let is_used =
             |name: &String| self.jobs.values().any(|it| it.spec.rules().calendars.contains(name));
-        let is_needed = |setting: &&Definition| {
+        let is_needed = |setting: &Definition| {
             matches!(setting, Definition::Pause(Scope::Job(job), _) if jobs.contains(job))
                 || matches!(setting, Definition::Calendar(name, _)
                     if state.calendar(name).is_none() && is_used(name))
         };
-        self.settings = self.settings.iter().filter(is_needed).cloned().collect();
+        let (kept, omitted): (Vec<_>, Vec<_>) = self.settings.iter().cloned().partition(is_needed);
+        self.settings = kept;
+        self.omitted.extend(omitted);
         Ok(())
+    }
+
+    /// Keeps only the settings of the teams of `role`. The backup of a team has those of the
+    /// cluster only for rehearsals.
+    #[doc(hidden)]
+    pub fn select_settings_of(&mut self, role: &Role) {
+        let is_own = |setting: &Definition| role.rank_for_key(&setting.key()).is_some();
+        let (kept, omitted): (Vec<_>, Vec<_>) = self.settings.iter().cloned().partition(is_own);
+        self.settings = kept;
+        self.omitted.extend(omitted);
+    }
+
+    /// Returns warnings for the jobs that `plan` changes, about the settings that they had in the
+    /// backup, that are not restored, and that the cluster lacks or has with other values.
+    #[doc(hidden)]
+    pub fn warnings(&self, plan: &Plan, role: &Role) -> BTreeMap<JobName, Vec<String>> {
+        if self.omitted.is_empty() {
+            return BTreeMap::new();
+        }
+        let state = &plan.after;
+        let differs = |setting: &&Definition| {
+            state.shows_setting(role, &setting.key())
+                && ended_pause(setting, plan.now).is_none()
+                && state.item(setting).definition != **setting
+        };
+        let settings = Vec::from_iter(self.omitted.iter().filter(differs));
+        // The secrets of a backup that this cluster cannot decrypt are not among the settings.
+        let is_missing = |name: &&str| {
+            let key = Key { kind: DefinitionKind::Secret, name: (*name).to_owned() };
+            state.shows_setting(role, &key) && state.secret(name).is_none()
+        };
+        let changed = plan.edits.iter().filter(|edit| edit.before != edit.after);
+        let warnings = changed.filter_map(|edit| edit.after.job()).map(|spec| {
+            let hook = spec.rules().hook.iter().map(|hook| hook.secret.as_str());
+            let secrets = BTreeSet::from_iter(spec.secret_names().chain(hook).filter(is_missing));
+            let secrets = secrets.iter().map(|name| format!("its secret {name} is not set here"));
+            let others = settings.iter().filter_map(|it| self.difference(state, spec, it));
+            (spec.name.clone(), Vec::from_iter(others.chain(secrets)))
+        });
+        warnings.collect()
+    }
+
+    /// Describes what changes for a job because `state` does not have the setting `saved`.
+    fn difference(&self, state: &State, spec: &JobSpec, saved: &Definition) -> Option<String> {
+        let team = self.teams.owner_of(spec.name.as_str());
+        match saved {
+            Definition::Timezone(zone) => {
+                let (then, now) = (state.zones().get_or_utc(zone), state.default_zone());
+                let (then, now) = (then.name(), now.name());
+                (then != now && State::uses_default_zone(spec)).then(|| {
+                    format!(
+                        "it follows the default time zone, which is {now} here and {then} in the \
+                         backup: to keep its hours, give it the timezone {then}"
+                    )
+                })
+            }
+            Definition::Misfire(default) => (spec.rules().misfire.or(*default)
+                != state.misfire_of(spec))
+            .then(|| "the default for its late runs differs from that in the backup".to_owned()),
+            Definition::Calendar(name, _) => spec
+                .rules()
+                .calendars
+                .contains(name)
+                .then(|| format!("its calendar {name} has other days here than in the backup")),
+            Definition::Limit(label, Some(max)) => {
+                let has_label =
+                    spec.has_label(label) || spec.tasks().any(|(_, it)| it.has_label(label));
+                has_label.then(|| format!("its limit {label} is {max} in the backup, but not here"))
+            }
+            Definition::Pause(scope, _) => (scope.covers_in(&self.teams, spec)
+                && state.pauses().of(spec).is_none())
+            .then(|| format!("it is not paused here: the {} is not restored", saved.key())),
+            Definition::Notification(name, Some(rule)) => {
+                let is_foreign = self.teams.owner_of(name).is_some_and(|it| Some(it) != team);
+                let is_kept = state.outlet(name).is_some_and(|it| it.rule.covers(spec));
+                (rule.covers(spec) && !is_foreign && !is_kept)
+                    .then(|| format!("its notification rule {name} is not restored"))
+            }
+            Definition::Team(name, Some(then)) => {
+                let now = state.teams().get(name)?;
+                let is_same = now.nodes == then.nodes && now.account == then.account;
+                (team == Some(name.as_str()) && !is_same).then(|| {
+                    format!("its team {name} has other nodes or another account than in the backup")
+                })
+            }
+            Definition::Limit(..)
+            | Definition::Notification(..)
+            | Definition::Team(..)
+            | Definition::Role(..)
+            | Definition::Job(..)
+            | Definition::Secret(..)
+            | Definition::Token(..)
+            | Definition::Expelled(..) => None,
+        }
     }
 
     /// Plans the restore for a client with `role`. With `catches_up`, each new job that was due

@@ -118,6 +118,20 @@ pub(super) struct InvalidJob {
 }
 
 impl Content {
+    /// Keeps only these jobs.
+    ///
+    /// # Errors
+    /// If one of them is not valid, or not in the file.
+    pub(super) fn select(&mut self, state: &State, jobs: &[JobName]) -> Result<(), ApiError> {
+        self.unusable.clear();
+        self.unfinished.retain(|it| jobs.iter().any(|job| it.job() == Some(job)));
+        self.invalid_jobs.retain(|it| jobs.iter().any(|job| job.as_str() == it.job));
+        if let Some(InvalidJob { reason, .. }) = self.invalid_jobs.first() {
+            return Err(ApiError::Job(reason.clone()));
+        }
+        self.backup.select(state, jobs).map_err(ApiError::NotFound)
+    }
+
     /// Adds the texts of the jobs that a restore saves, or that the cluster already has.
     pub(super) fn add_sources(&self, restore: &mut Restore, whole: &State, role: &Role) {
         let mut all = self.sources.clone();
