@@ -3,8 +3,10 @@
 use redb::ReadableTableMetadata as _;
 
 use super::*;
+use crate::history::query::{Query, Select};
 use crate::store::tables::{OUTPUTS, ROWS};
 use crate::store::{DROPS_MAX, ROW_OVERHEAD};
+use crate::time::TICK;
 
 fn claims(store: &Store) -> Vec<u64> {
     all(store).iter().map(|execution| execution.id.claim.0).collect()
@@ -43,6 +45,25 @@ fn date_far_ahead_deletes_nothing_before_it_has_lasted_for_a_day() {
     assert_eq!(claims(&store), [1, 400 * DAY, 401 * DAY]);
     apply(&mut store, 402 * DAY, put(row("a", 402 * DAY, "")));
     assert_eq!(claims(&store), [400 * DAY, 401 * DAY, 402 * DAY]);
+}
+
+#[test]
+fn history_is_complete_after_a_date_far_ahead_that_has_deleted_nothing() {
+    const DAY: u64 = 86_400;
+    let complete_from = |store: &Store| {
+        let select = Select::Scheduled { from: Wall::EPOCH, to: Wall::EPOCH, after: None };
+        let page = store.page(&Query { job: job("a"), open: Vec::new(), select }).unwrap();
+        page.scan.complete_from.unwrap()
+    };
+    let mut store = empty(Limits { age: Duration::from_secs(30 * DAY), ..WIDE });
+    for claim in [1, 400 * DAY] {
+        apply(&mut store, claim, put(row("a", claim, "")));
+    }
+    assert!(complete_from(&store) <= Wall::from_secs(1));
+    // The date lasts long enough to delete the first record, and is then corrected.
+    apply(&mut store, 402 * DAY, put(row("a", 402 * DAY, "")));
+    apply(&mut store, 403 * DAY, put(row("a", 5, "")));
+    assert_eq!(complete_from(&store), Wall::from_secs(1) + TICK);
 }
 
 #[test]
