@@ -304,6 +304,7 @@ impl Merge {
         let gap_at = if gap == meta.gap { meta.gap_at } else { None };
         // The sender may have other limits.
         let limited = meta.limited.map(|(limits, _)| (limits, upto.unwrap_or_default()));
-        Meta { upto: *upto, newest: meta.newest.max(*newest), gap, gap_at, limited, ..meta }
+        let newest = meta.newest.max(*newest);
+        Meta { upto: *upto, newest, gap, gap_at, limited, dropped_until: None, ..meta }
     }
 }

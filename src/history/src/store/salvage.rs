@@ -187,7 +187,7 @@ impl Store {
             source.copy_records(&mut old, writer)?;
             source.copy_audit_log(&mut old, writer)
         })?;
-        self.meta.newest = self.meta.newest.max(old.newest);
+        (self.meta.newest, self.meta.dropped_until) = (self.meta.newest.max(old.newest), None);
         match source.wanted {
             Some(_) => self.commit().map(drop),
             None => self.set_gap(upto, old.gap),

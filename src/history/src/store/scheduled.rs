@@ -100,7 +100,12 @@ impl Store {
         };
         let mut from = oldest + TICK;
         if self.meta.bytes.saturating_add(ROOM_LEN) <= self.limits.bytes {
-            from = from.min(self.meta.newest - self.limits.age);
+            let aged = self.meta.newest - self.limits.age;
+            from = from.min(match self.meta.dropped_until {
+                // The oldest record has outlived its age, as it does after a date far ahead.
+                Some(dropped) if oldest < aged => dropped + TICK,
+                Some(_) | None => aged,
+            });
         }
         if let Some(job) = job
             && job.rows.saturating_sub(

@@ -87,6 +87,10 @@ pub(super) struct Meta {
     /// entries up to this one have created.
     #[serde(default, rename = "unsettled@2")]
     pub(super) unsettled: LogIndex,
+    /// No record that ended after this time was deleted for its age or for the size of the store.
+    /// `None` if that is not known, because another store or version may have deleted some.
+    #[serde(default, rename = "dropped_until@2")]
+    pub(super) dropped_until: Option<Wall>,
 }
 
 /// The entries of the audit log that one log entry has made.
@@ -111,6 +115,7 @@ impl Default for Meta {
             owner,
             limited,
             unsettled: LogIndex::default(),
+            dropped_until: None,
             upto: None,
             job_next: 0,
             rows: 0,

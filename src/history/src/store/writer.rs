@@ -73,6 +73,8 @@ impl<'t> Writer<'t> {
     pub(super) fn carry_out(&mut self, change: &Change) -> Result<(), HistoryError> {
         match change {
             Change::Put(execution) => {
+                let aged = self.meta.newest - self.limits.age;
+                self.meta.dropped_until.get_or_insert(aged);
                 let job = self.put_for(execution)?;
                 self.drop_excess(execution, job)
             }
@@ -100,6 +102,7 @@ impl<'t> Writer<'t> {
 
     /// Adds a record, unless it is there or over the limits.
     pub(super) fn restore(&mut self, execution: &Execution) -> Result<(), HistoryError> {
+        self.meta.dropped_until = None;
         self.sweep()?;
         if let Some(job) = self.job(&execution.job)?
             && self.rows.get(key_of(job, execution.id))?.is_some()

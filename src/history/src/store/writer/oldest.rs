@@ -19,6 +19,7 @@ use super::{Writer, lost};
 use crate::id::JobName;
 use crate::store::error::HistoryError;
 use crate::store::tables::{BareRow, EndKey, RowKey, end_key};
+use crate::time::Wall;
 
 /// The number of keys that are read from `ends` at once, besides those with the same end.
 const LISTED_MAX: usize = 256;
@@ -99,6 +100,7 @@ impl Writer<'_> {
         let (key, details) = ((job, claim, slot), &row.execution.course);
         self.oldest.next.pop();
         self.unsettle(row.execution.id.claim);
+        self.meta.dropped_until = self.meta.dropped_until.map(|it| it.max(Wall::from_micros(end)));
         // These have indexes of their own, and take other records with them.
         if details.step.is_some() || details.workflow.is_some() || details.is_kept_as_rerun {
             self.sweep_job(job)?;
