@@ -47,7 +47,7 @@ pub struct Backup {
     /// The teams of the backup, also those that are not among the `settings` to restore.
     pub teams: Teams,
     /// The settings that were taken out of `settings`, because only some jobs are restored.
-    omitted: Vec<Definition>,
+    pub(crate) omitted: Vec<Definition>,
 }
 
 /// A job in a backup.
