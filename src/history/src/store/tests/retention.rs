@@ -12,6 +12,12 @@ fn claims(store: &Store) -> Vec<u64> {
     all(store).iter().map(|execution| execution.id.claim.0).collect()
 }
 
+fn complete_from(store: &Store) -> Wall {
+    let select = Select::Scheduled { from: Wall::EPOCH, to: Wall::EPOCH, after: None };
+    let page = store.page(&Query { job: job("a"), open: Vec::new(), select }).unwrap();
+    page.scan.complete_from.unwrap()
+}
+
 #[test]
 fn a_job_keeps_its_newest_claims() {
     let mut store = empty(Limits { rows_per_job: 3, ..WIDE });
@@ -50,11 +56,6 @@ fn date_far_ahead_deletes_nothing_before_it_has_lasted_for_a_day() {
 #[test]
 fn history_is_complete_after_a_date_far_ahead_that_has_deleted_nothing() {
     const DAY: u64 = 86_400;
-    let complete_from = |store: &Store| {
-        let select = Select::Scheduled { from: Wall::EPOCH, to: Wall::EPOCH, after: None };
-        let page = store.page(&Query { job: job("a"), open: Vec::new(), select }).unwrap();
-        page.scan.complete_from.unwrap()
-    };
     let mut store = empty(Limits { age: Duration::from_secs(30 * DAY), ..WIDE });
     for claim in [1, 400 * DAY] {
         apply(&mut store, claim, put(row("a", claim, "")));
@@ -64,6 +65,33 @@ fn history_is_complete_after_a_date_far_ahead_that_has_deleted_nothing() {
     apply(&mut store, 402 * DAY, put(row("a", 402 * DAY, "")));
     apply(&mut store, 403 * DAY, put(row("a", 5, "")));
     assert_eq!(complete_from(&store), Wall::from_secs(1) + TICK);
+}
+
+#[test]
+fn date_far_ahead_does_not_hide_what_the_sender_of_a_history_has_deleted() {
+    const DAY: u64 = 86_400;
+    let mut sender = empty(Limits { bytes: 2 * ROW_OVERHEAD - 1, ..WIDE });
+    for claim in [DAY, DAY + 1] {
+        apply(&mut sender, claim, put(row("a", claim, "")));
+    }
+    let mut store = empty(Limits { age: Duration::from_secs(30 * DAY), ..WIDE });
+    replace(&mut store, DAY + 1, &blocks(&sender)).unwrap();
+    apply(&mut store, 400 * DAY, put(row("a", 400 * DAY, "")));
+    assert_eq!(claims(&store), [DAY + 1, 400 * DAY]);
+    assert!(complete_from(&store) > Wall::from_secs(86_400));
+}
+
+#[test]
+fn date_far_ahead_does_not_hide_the_damage_whose_gap_it_ends() {
+    const DAY: u64 = 86_400;
+    let mut store = empty(Limits { age: Duration::from_secs(30 * DAY), ..WIDE });
+    store.distrust(LogIndex(9)).unwrap();
+    for claim in [10, 400 * DAY] {
+        apply(&mut store, claim, put(row("a", claim, "")));
+        store.expire_gap();
+    }
+    assert!(store.gap().is_empty());
+    assert!(complete_from(&store) > Wall::from_secs(9));
 }
 
 #[test]
