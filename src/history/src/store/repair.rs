@@ -103,7 +103,7 @@ impl Store {
             && meta.rows > 0
             && meta.newest > *meta.gap_at.get_or_insert(meta.newest) + self.limits.age
         {
-            (meta.gap, meta.gap_at) = Default::default();
+            (meta.gap, meta.gap_at, meta.dropped_until) = Default::default();
             meta.limited = meta.limited.map(|it| (it.0, meta.upto.unwrap_or_default()));
         }
     }

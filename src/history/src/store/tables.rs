@@ -88,7 +88,8 @@ pub(super) struct Meta {
     #[serde(default, rename = "unsettled@2")]
     pub(super) unsettled: LogIndex,
     /// No record that ended after this time was deleted for its age or for the size of the store.
-    /// `None` if that is not known, because another store or version may have deleted some.
+    /// `None` if that is not known, because another store or version may have deleted some, or
+    /// damage has destroyed some. It then begins again at `newest`.
     #[serde(default, rename = "dropped_until@2")]
     pub(super) dropped_until: Option<Wall>,
 }

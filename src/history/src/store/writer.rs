@@ -73,8 +73,7 @@ impl<'t> Writer<'t> {
     pub(super) fn carry_out(&mut self, change: &Change) -> Result<(), HistoryError> {
         match change {
             Change::Put(execution) => {
-                let aged = self.meta.newest - self.limits.age;
-                self.meta.dropped_until.get_or_insert(aged);
+                self.meta.dropped_until.get_or_insert(self.meta.newest);
                 let job = self.put_for(execution)?;
                 self.drop_excess(execution, job)
             }
