@@ -130,11 +130,17 @@ async fn past_times_of_a_restored_job_need_consent_except_the_one_that_is_caught
     }
 }
 
-/// Restores a file into a new cluster. Returns whether the report of its job has a gap.
-async fn has_gap_after_restore(file: &str) -> bool {
+/// Returns a new cluster into which a file was restored.
+async fn restored(query: &str, file: &str) -> Bench {
     let bench = Bench::start().await;
     (0..30).for_each(|_| bench.apply_level());
-    assert!(bench.restore("", file).await.status.is_success());
+    assert!(bench.restore(query, file).await.status.is_success());
+    bench
+}
+
+/// Restores a file into a new cluster. Returns whether the report of its job has a gap.
+async fn has_gap_after_restore(file: &str) -> bool {
+    let bench = restored("", file).await;
     let report = bench.get("/v1/report?from=2023-11-14&to=2023-11-14&timezone=UTC").await.json();
     assert_eq!(report["jobs"][0]["job"], "a", "{report}");
     report["jobs"][0]["gaps"][0].is_object()
@@ -154,6 +160,24 @@ async fn open_times_of_a_backup_are_a_gap_unless_there_is_one_that_the_schedule_
         (job["decided_until"], job["cursor"]) = (at(decided), at(cursor));
         let found = has_gap_after_restore(&json!([job]).to_string()).await;
         assert_eq!(found, has_gap, "{schedule} {decided} {cursor}");
+    }
+}
+
+/// Returns a list with an hourly job whose only open time is at this minute.
+fn hourly_job_with_open_time(minute: u32, is_disabled: bool) -> String {
+    let (mut job, at) = (job("a"), |time: &str| json!(format!("2023-11-14T20:{time}Z")));
+    (job["schedule"], job["timezone"]) = (json!("0 10 * * * *"), json!("UTC"));
+    (job["anchor"], job["disabled"]) = (at("00:30"), json!(is_disabled));
+    job["decided_until"] = at(&format!("{:02}:59.999999", minute - 1));
+    job["cursor"] = at(&format!("{minute:02}:00"));
+    json!([job]).to_string()
+}
+
+#[tokio::test]
+async fn open_time_of_a_disabled_job_is_a_gap_unless_the_schedule_has_it() {
+    for (minute, has_gap) in [(10, false), (30, true)] {
+        let file = hourly_job_with_open_time(minute, true);
+        assert_eq!(has_gap_after_restore(&file).await, has_gap, "{minute}");
     }
 }
 
