@@ -265,15 +265,15 @@ impl Backup {
         if is_same || plan.after.level() < Level::INCIDENTS {
             return;
         }
-        let level = plan.after.level();
+        let keeps_open_times = plan.after.level() >= Level::RECORDED_WORK;
         for edit in plan.edits.iter_mut().filter(|edit| edit.before.job().is_none()) {
-            let job = edit.after.job().filter(|spec| !spec.disabled && !spec.is_child());
-            let saved = job.and_then(|spec| self.jobs.get(&spec.name));
-            let Some(saved) = saved.filter(|it| it.cursor.is_some()) else { continue };
-            let progress = edit.progress.get_or_insert_default();
-            progress.cursor = saved.cursor;
-            if level >= Level::RECORDED_WORK {
-                progress.open_times = saved.open_times;
+            let job = edit.after.job().filter(|spec| !spec.is_child());
+            let Some(saved) = job.and_then(|spec| self.jobs.get(&spec.name)) else { continue };
+            let open_times = saved.open_times.filter(|_| keeps_open_times);
+            // A disabled job has no later times, but a run of it can have been active.
+            if saved.cursor.is_some() && (!saved.spec.disabled || open_times.is_some()) {
+                let progress = edit.progress.get_or_insert_default();
+                (progress.cursor, progress.open_times) = (saved.cursor, open_times);
             }
         }
     }
