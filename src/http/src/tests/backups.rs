@@ -182,6 +182,19 @@ async fn open_time_of_a_disabled_job_is_a_gap_unless_the_schedule_has_it() {
 }
 
 #[tokio::test]
+async fn second_backup_passes_on_the_open_times_until_they_are_decided() {
+    for (minute, is_disabled, has_gap) in [(10, false, false), (30, false, true), (30, true, true)]
+    {
+        let bench = restored("paused", &hourly_job_with_open_time(minute, is_disabled)).await;
+        let second = bench.get("/v1/backup").await.text;
+        assert_eq!(has_gap_after_restore(&second).await, has_gap, "{minute} {is_disabled}");
+        assert!(bench.call(Method::POST, "/v1/jobs/a/toggle").await.status.is_success());
+        let third = bench.get("/v1/backup").await.text;
+        assert!(!has_gap_after_restore(&third).await, "{minute} {is_disabled}");
+    }
+}
+
+#[tokio::test]
 async fn due_time_of_an_earlier_default_zone_is_a_gap_after_a_restore() {
     for (zone, has_gap) in [("Etc/UTC", false), ("Asia/Tokyo", true)] {
         let (old, mut job) = (Bench::start().await, job("a"));
