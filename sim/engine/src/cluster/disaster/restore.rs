@@ -78,7 +78,12 @@ impl Sim {
         for (name, saved) in &mut backup.jobs {
             let job = data.job(name).ok_or("the backup has an unknown job")?;
             let due = job.next.filter(|next| *next <= data.last_stamp());
-            saved.set_position(data.decided_until(job), job.cursor, due);
+            saved.set_position(
+                data.decided_until(job),
+                job.cursor,
+                due,
+                data.inherited_open_times(job),
+            );
         }
         let (catches_up, is_whole) =
             (disaster.draws.chance(500_000), disaster.draws.chance(750_000));

@@ -172,6 +172,11 @@ enum Line<'a> {
         /// The time up to which all its scheduled times have ended, if that is before `cursor`.
         #[serde(skip_serializing_if = "Option::is_none")]
         decided_until: Option<String>,
+        /// The first and the last of the open times that it still has from a restore.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        open_from: Option<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        open_until: Option<String>,
         /// The time from which `@every` counts.
         anchor: String,
         /// Its YAML text.
@@ -353,13 +358,17 @@ async fn write_jobs(asked: &ApiCall, state: &State, to: &mut Writer) -> Result<(
         let (cursor, anchor) = (job.cursor.to_string(), job.anchor.to_string());
         let decided = Some(state.decided_until(job)).filter(|it| *it < job.cursor);
         let decided_until = decided.map(|it| it.to_string());
+        let open = state.inherited_open_times(job);
+        let (open_from, open_until) = open.map(|it| (it.0.to_string(), it.1.to_string())).unzip();
         let mut source = None;
         if let Some(text) = texts.remove(&job.spec.name) {
             let spec = Arc::clone(&job.spec);
             let text = compute(move || job_sources::shown(&text, &spec)).await;
             source = Some(text.map_err(|error| Stop::Failed(error.to_string()))?);
         }
-        to.line(&Line::Job { job: shown, cursor, decided_until, anchor, source }).await?;
+        let line =
+            Line::Job { job: shown, cursor, decided_until, open_from, open_until, anchor, source };
+        to.line(&line).await?;
         if let Some(line) = Line::unfinished(state, job) {
             to.line(&line).await?;
         }

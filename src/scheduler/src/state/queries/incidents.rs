@@ -65,6 +65,12 @@ impl State {
         restores.find_map(|gap| gap.planned.get(&job.spec.name)).copied()
     }
 
+    /// Returns the period of the open times that a job has from a restore, until all are decided.
+    #[doc(hidden)]
+    pub fn inherited_open_times(&self, job: &Job) -> Option<(Wall, Wall)> {
+        self.open_at_backup(job).filter(|(_, last)| self.decided_until(job) < *last)
+    }
+
     /// Returns whether a time lies in a gap of this job.
     pub(crate) fn is_in_gap(&self, job: &Job, time: Wall) -> bool {
         self.gaps_of(job).any(|gap| (gap.from..=gap.until).contains(&time))

@@ -265,7 +265,8 @@ fn saved_job(
     saved.anchor = time("anchor");
     if let Some(cursor) = time("cursor") {
         let due = time("next").filter(|next| Some(*next) <= taken_at);
-        saved.set_position(time("decided_until").unwrap_or(cursor), cursor, due);
+        let inherited = time("open_from").zip(time("open_until")).filter(|it| it.0 <= it.1);
+        saved.set_position(time("decided_until").unwrap_or(cursor), cursor, due, inherited);
     }
     saved.counts = Counts {
         successes: count("success_count"),
