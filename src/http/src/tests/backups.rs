@@ -190,7 +190,7 @@ async fn second_backup_passes_on_the_open_times_until_they_are_decided() {
         assert_eq!(has_gap_after_restore(&second).await, has_gap, "{minute} {is_disabled}");
         assert!(bench.call(Method::POST, "/v1/jobs/a/toggle").await.status.is_success());
         let third = bench.get("/v1/backup").await.text;
-        assert!(!has_gap_after_restore(&third).await, "{minute} {is_disabled}");
+        assert!(second.contains("open_from") && !third.contains("open_from"), "{second}{third}");
     }
 }
 
