@@ -352,13 +352,15 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
 async fn write_jobs(asked: &ApiCall, state: &State, to: &mut Writer) -> Result<(), Stop> {
     // The texts that were saved before level 12 are only in the audit log.
     let jobs = state.jobs().map(|job| Arc::clone(&job.spec)).collect();
-    let mut texts = asked.readable_sources(&asked.with_sources(state).await, jobs).await;
+    let whole = asked.with_sources(state).await;
+    let mut texts = asked.readable_sources(&whole, jobs).await;
     for job in state.jobs() {
         let shown = Box::new(JobView::within(job, state));
         let (cursor, anchor) = (job.cursor.to_string(), job.anchor.to_string());
         let decided = Some(state.decided_until(job)).filter(|it| *it < job.cursor);
         let decided_until = decided.map(|it| it.to_string());
-        let open = state.inherited_open_times(job);
+        // The view of a team has no gaps.
+        let open = whole.inherited_open_times(job);
         let (open_from, open_until) = open.map(|it| (it.0.to_string(), it.1.to_string())).unzip();
         let mut source = None;
         if let Some(text) = texts.remove(&job.spec.name) {
