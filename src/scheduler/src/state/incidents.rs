@@ -87,7 +87,7 @@ impl Incidents {
             move_entry(&mut back.jobs, from, to);
             back.pauses.remove(&new);
             if back.pauses.remove(&old) {
-                back.pauses.insert(new);
+                back.pauses.insert(new.clone());
             }
         }
     }
