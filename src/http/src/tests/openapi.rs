@@ -35,6 +35,28 @@ async fn each_call_is_described_with_what_it_takes_and_gives() {
 }
 
 #[tokio::test]
+async fn the_requests_and_answers_of_the_manual_are_described() {
+    let bench = Bench::start().await;
+    let api = bench.get("/v1/openapi.json").await.json();
+    let post = |path: &str| &api["paths"][path]["post"];
+    let body = |path: &str| &post(path)["requestBody"]["content"]["application/json"]["schema"];
+    let hook = post("/v1/hooks/{job}");
+    assert!(hook["responses"]["204"].is_object());
+    assert!(hook["requestBody"]["content"]["application/x-www-form-urlencoded"].is_object());
+    for status in ["403", "409", "422"] {
+        let answer = post("/v1/apply")["responses"][status].to_string();
+        assert!(answer.contains("schemas/Plan") && answer.contains("schemas/Error"), "{status}");
+    }
+    assert_eq!(body("/v1/notifications/{name}/test")["$ref"], "#/components/schemas/NotifyBody");
+    let field = |name: &str| &body("/v1/jobs")["properties"][name]["anyOf"][0];
+    assert_eq!(field("schedule")["type"], json!(["string", "array"]));
+    let of_run = &api["components"]["schemas"]["RunBody"]["properties"]["executor_config"];
+    for map in [field("executor_config"), field("tags"), field("metadata"), of_run] {
+        assert!(map.is_object() && map["additionalProperties"]["type"] != "string", "{map}");
+    }
+}
+
+#[tokio::test]
 async fn schemas_have_the_fields_that_answers_have() {
     let bench = Bench::start().await;
     bench.put("a", json!({ "tags": { "role": "web" }, "retry_on": "any" })).await;
