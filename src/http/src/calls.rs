@@ -304,7 +304,6 @@ fn of_everything() -> Vec<Call> {
             .asks(&[Param::flag("history", "Include ended executions and the audit log."), STALE])
             .streams(Shape::Lines),
         post("/v1/backup/saved", backup_age::record, "Record that a whole backup was saved")
-            .by(Rank::Admin)
             .gives::<backup_age::NewestBackup>(),
         post("/v1/restore", restore::restore, "Restore a backup (role admin), or a list of jobs")
             .by(Rank::Editor)
@@ -394,6 +393,7 @@ fn of_plans() -> Vec<Call> {
             .gives::<plan::Report>(),
         post("/v1/apply", plan::apply, "Save and delete jobs and settings, all or none")
             .by(Rank::Operator)
+            .refuses_with::<plan::Report>(&[403, 409, 422])
             .takes::<plan::PlanBody>()
             .gives::<plan::Report>(),
         get("/v1/export", plan::export, "Get all jobs and settings as a file")
@@ -413,6 +413,7 @@ fn of_plans() -> Vec<Call> {
 
 const ALLOW_REPEATS: Param =
     Param::flag("allow_repeats", "Also finished work that the plan would have to run again.");
+const ONLY_PLAN: Param = Param::flag("dry_run", "Change nothing, and return the plan.");
 const LOST: Param = Param::flag("lost", "Also work that may have had its effect.");
 
 /// The parameters of the calls that run a job.
@@ -514,19 +515,19 @@ fn of_whole_runs() -> Vec<Call> {
         .gives::<Run>(),
         post("/v1/hooks/{job}", hooks::deliver, "Start a job with the secret of its hook")
             .by_anybody()
-            .may_take::<Value>()
+            .takes_delivery()
             .gives::<hooks::Delivered>()
-            .gives_with::<hooks::Delivered>(202),
+            .gives_with::<hooks::Delivered>(202)
+            .gives_nothing_with(204),
     ]
 }
 
 fn of_backfills() -> Vec<Call> {
-    const DRY: Param = Param::flag("dry_run", "Change nothing, and return the plan.");
     type Backfill = backfills::BackfillView;
     vec![
         post("/v1/jobs/{job}/backfills", backfills::create, "Run a job for a past period")
             .by(Rank::Operator)
-            .asks(&[DRY])
+            .asks(&[ONLY_PLAN])
             .takes::<backfills::BackfillBody>()
             .gives::<backfills::PlanView>()
             .gives_with::<Backfill>(201),
@@ -541,7 +542,7 @@ fn of_backfills() -> Vec<Call> {
             .gives::<Backfill>(),
         post("/v1/backfills/{backfill}/resume", backfills::resume, "Resume a backfill")
             .by(Rank::Operator)
-            .asks(&[DRY, LOST, ALLOW_REPEATS])
+            .asks(&[ONLY_PLAN, LOST, ALLOW_REPEATS])
             .gives::<backfills::Resumed>(),
         post(
             "/v1/backfills/{backfill}/cancel",
@@ -554,12 +555,11 @@ fn of_backfills() -> Vec<Call> {
 }
 
 fn of_reruns() -> Vec<Call> {
-    const DRY: Param = Param::flag("dry_run", "Change nothing, and return the plan.");
     const STEP_DONE: &str = "/v1/jobs/{job}/runs/{run}/steps/{step}/done";
     vec![
         post("/v1/reruns", reruns::create, "Run the work that is missing in a period")
             .by(Rank::Operator)
-            .asks(&[DRY])
+            .asks(&[ONLY_PLAN])
             .takes::<reruns::RerunBody>()
             .gives::<RerunPlan>()
             .gives_with::<RerunPlan>(201),
@@ -574,12 +574,12 @@ fn of_reruns() -> Vec<Call> {
             .gives::<reruns::RerunView>(),
         post("/v1/jobs/{job}/done", done_marks::time, "Mark a scheduled time as done")
             .by(Rank::Operator)
-            .asks(&[DRY])
+            .asks(&[ONLY_PLAN])
             .takes::<done_marks::TimeDoneBody>()
             .gives::<done_marks::MarkedTime>(),
         post(STEP_DONE, done_marks::step, "Mark a failed step as done")
             .by(Rank::Operator)
-            .asks(&[DRY])
+            .asks(&[ONLY_PLAN])
             .takes::<done_marks::StepDoneBody>()
             .gives::<run_calls::RepeatView>(),
     ]
@@ -587,7 +587,6 @@ fn of_reruns() -> Vec<Call> {
 
 fn of_rules() -> Vec<Call> {
     const TEAM: Param = Param::text("team", "Only the jobs of this team.");
-    const SCOPE: &[Param] = &[JOB, LABEL, TEAM];
     vec![
         get("/v1/pause", rules::paused, "Check whether the cluster, a job or a label is paused")
             .asks(&[JOB, LABEL, STALE])
@@ -607,7 +606,7 @@ fn of_rules() -> Vec<Call> {
             .gives::<Matched<rules::Paused>>(),
         post("/v1/unpause", rules::resume, "End a pause")
             .by(Rank::Operator)
-            .asks(&[SCOPE, &[Param::flag("report", "Also name the pauses that remain.")]].concat())
+            .asks(&[JOB, LABEL, TEAM, Param::flag("report", "Also name the pauses that remain.")])
             .gives::<rules::Resumed<'static>>(),
         get("/v1/pauses", rules::pauses, "List pauses")
             .asks(&[STALE])
@@ -735,6 +734,7 @@ fn of_secrets_and_notifications() -> Vec<Call> {
             .gives::<tokens::Gone>(),
         post("/v1/notifications/{name}/test", notifications::test, "Send a test notification")
             .asks(&[Param::flag("unsaved", "Use the rule in the body, which is as for PUT.")])
+            .may_take::<notifications::NotifyBody>()
             .gives::<members::Done>(),
     ]
 }

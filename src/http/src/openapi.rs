@@ -60,6 +60,8 @@ enum Body {
     Optional(Schema),
     Job,
     File,
+    /// Any JSON, or a form that contains it. It can be left out.
+    Delivery,
 }
 
 /// The content of an answer.
@@ -70,6 +72,8 @@ pub(super) enum Shape {
     List(Schema),
     /// JSON, or CSV on request.
     JsonOrCsv(Schema),
+    /// JSON, or the usual body of an error.
+    JsonOrError(Schema),
     Text,
     Events,
     /// Metrics for Prometheus.
@@ -137,12 +141,27 @@ impl Call {
         Self { body: Some(Body::File), ..self }
     }
 
+    pub(super) fn takes_delivery(self) -> Self {
+        Self { body: Some(Body::Delivery), ..self }
+    }
+
     pub(super) fn gives<T: JsonSchema>(self) -> Self {
         self.gives_with::<T>(200)
     }
 
     pub(super) fn gives_with<T: JsonSchema>(self, status: u16) -> Self {
         self.answers(status, Shape::Json(schema::<T>))
+    }
+
+    pub(super) fn gives_nothing_with(self, status: u16) -> Self {
+        self.answers(status, Shape::Empty)
+    }
+
+    /// Adds errors whose body can be a `T`.
+    pub(super) fn refuses_with<T: JsonSchema>(mut self, statuses: &[u16]) -> Self {
+        let shape = Shape::JsonOrError(schema::<T>);
+        self.answers.extend(statuses.iter().map(|status| (*status, shape)));
+        self
     }
 
     pub(super) fn gives_or_csv<T: JsonSchema>(self) -> Self {
@@ -229,15 +248,32 @@ impl Body {
                     "multipart/form-data": { "schema": form },
                 })
             }
+            Self::Delivery => {
+                let fields = json!({ "payload": { "type": "string" } });
+                let form = json!({ "type": "object", "properties": fields });
+                json!({
+                    "application/json": { "schema": {} },
+                    "application/x-www-form-urlencoded": { "schema": form },
+                })
+            }
         };
-        json!({ "required": !matches!(self, Self::Optional(_)), "content": content })
+        let is_optional = matches!(self, Self::Optional(_) | Self::Delivery);
+        json!({ "required": !is_optional, "content": content })
     }
 }
 
 /// Returns the schema of a job in a request: the same fields as in answers, but all except the name
-/// are optional and can be `null`.
+/// are optional and can be `null`, and some values have more forms.
 fn written_job(generator: &mut SchemaGenerator) -> Value {
     let mut job = JobView::json_schema(generator).to_value();
+    let text = json!({ "type": ["string", "number", "boolean"] });
+    let fields = &mut job["properties"];
+    fields["schedule"]["type"] = json!(["string", "array"]);
+    fields["schedule"]["items"] = json!({ "type": "string" });
+    fields["executor_config"]["additionalProperties"] = json!(true);
+    fields["tags"]["additionalProperties"] = text.clone();
+    fields["metadata"]["additionalProperties"] = text.clone();
+    fields["processors"]["additionalProperties"]["additionalProperties"] = text;
     if let Some(fields) = job["properties"].as_object_mut() {
         for (name, field) in fields {
             if name != "name" {
@@ -262,6 +298,10 @@ impl Shape {
             Self::JsonOrCsv(schema) => {
                 json!({ "application/json": { "schema": schema(generator) },
                         "text/csv": { "schema": { "type": "string" } } })
+            }
+            Self::JsonOrError(own) => {
+                let forms = [own(generator), schema::<ErrorBody>(generator)];
+                json_content(&json!({ "anyOf": forms }))
             }
             Self::Text => {
                 json!({ "text/plain": { "schema": { "type": "string" } },

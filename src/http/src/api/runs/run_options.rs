@@ -40,7 +40,7 @@ pub(crate) struct RunBody {
     /// The day or the scheduled time that the run is for, in the job's time zone.
     r#for: Option<String>,
     /// Settings of the executor for this run only. They need the role `editor`.
-    executor_config: Option<BTreeMap<String, String>>,
+    executor_config: Option<BTreeMap<String, Value>>,
 }
 
 /// The body and the headers of a call that runs a job.
