@@ -36,6 +36,13 @@ impl ClearedHistories {
         }
     }
 
+    /// Lets the last deletion under the old name of a job count for its new name too.
+    pub(super) fn copy(&mut self, from: &JobName, to: &JobName, jobs: &OrdMap<JobName, Arc<Job>>) {
+        if let Some(deletion) = self.0.get(from).copied() {
+            self.note(to, deletion, jobs);
+        }
+    }
+
     /// Replaces the time of each deletion.
     pub(super) fn move_times(&mut self, new_time: impl Fn(LogIndex, Wall) -> Wall) {
         let all = std::mem::take(&mut self.0).into_iter();

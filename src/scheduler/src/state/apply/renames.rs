@@ -72,9 +72,7 @@ impl State {
         self.remove_job(turn, from);
         self.writes.set_source(to, &text);
         self.store_job(turn, Arc::new(job.clone()));
-        if let Some(deletion) = self.incidents.cleared.0.get(from).copied() {
-            self.incidents.cleared.note(to, deletion, self.catalog.jobs());
-        }
+        self.incidents.cleared.copy(from, to, self.catalog.jobs());
         for child in children {
             let mut rules = child.spec.rules().clone();
             rules.parents.iter_mut().for_each(|parent| rename.name(parent));
@@ -98,9 +96,8 @@ impl State {
 
         turn.changes.push(Change::Rename { from: from.clone(), to: to.clone() });
         turn.edits.push(Edit::new(Arc::clone(&old.spec).into(), spec.into()));
-        let edits = others.into_iter().map(|it| (self.item(&it.definition), it));
-        turn.edits
-            .extend(edits.filter(|(new, old)| new != old).map(|(new, it)| Edit::new(it, new)));
+        let edits = others.into_iter().map(|it| Edit::new(it.clone(), self.item(&it.definition)));
+        turn.edits.extend(edits.filter(|it| it.before != it.after));
         Ok(())
     }
 

@@ -320,7 +320,7 @@ fn consent_for_one_node_is_none_for_the_others() {
     let mut cluster = with_planned_rerun(&[job], |it| (0..3).for_each(|_| it.fail("job")));
     cluster.rerun(|it| {
         it.includes_lost = true;
-        it.nodes.push(crate::id::NodeName::new("a").unwrap());
+        it.nodes.push(NodeName::new("a").unwrap());
     });
     cluster.succeed("job");
     assert_eq!(cluster.missing(|_| ()).total, 0);
