@@ -182,8 +182,8 @@ fn upgrade_and_go_back(cluster: &mut Cluster, writer: &Writer, old: &Path, has_l
     (0..SERVERS).for_each(|node| assert_eq!(facts(cluster, node)["level"], level));
 }
 
-/// Starts a command and a workflow on the agent that last until [`finish_long_runs`], or for half an
-/// hour. The last step of the workflow prints a result of its first.
+/// Starts a command and a workflow on the agent that last until [`finish_long_runs`], or for half
+/// an hour. The last step of the workflow prints a result of its first.
 fn start_long_runs(cluster: &Cluster, name: &str, has_lease: bool) {
     let dir = cluster.path("").display().to_string();
     let shell = |command: &str| json!({ "shell": "true", "command": command });

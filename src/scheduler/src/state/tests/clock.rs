@@ -322,7 +322,8 @@ fn later_run_does_not_count_for_a_single_time_that_never_ran() {
         if case == "has run" {
             bench.run_last(10);
         } else if case == "missed" {
-            assert!(bench.take(10, miss()));
+            let claim = bench.at(10).claim_of("a", Trigger::Schedule, miss());
+            bench.claim_this(Claim { next: None, ..claim }).unwrap();
         }
         let manual = bench.at(25).fire("a", &["n1"])[0];
         bench.finish(manual, Outcome::Succeeded);
