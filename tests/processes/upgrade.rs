@@ -229,10 +229,11 @@ fn long_runs(cluster: &Cluster) -> Vec<String> {
 fn finish_long_runs(cluster: &Cluster) {
     fs::write(cluster.path("gate"), "").expect("the directory is ours");
     let names = long_runs(cluster);
+    let summary = "count: succeeded\nload: succeeded\nsum: succeeded\n";
     for name in &names {
         assert_eq!(names.iter().filter(|it| *it == name).count(), 1, "{names:?}");
         let expected: &[&str] = if name.ends_with(WORKFLOW) {
-            &["counted\n", "finished\n", "rows 7\n"]
+            &[summary, "counted\n", "finished\n", "rows 7\n"]
         } else {
             &["finished\n"]
         };
