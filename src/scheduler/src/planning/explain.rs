@@ -55,9 +55,8 @@ pub fn explain(
             rows.iter().map(|execution| row_text(view, job, execution)).collect();
         Explanation { is_due, answer: texts.join("; "), rows }
     };
-    // A missed time is due again after the clock was set back.
     let is_ahead = at > now.max(job.cursor);
-    let holds = |execution: &&Arc<Execution>| !is_ahead || execution.outcome != Outcome::Missed;
+    let holds = |execution: &&Arc<Execution>| !is_ahead || !is_outdated_miss(job, execution, at);
     let exact: Vec<_> = rows.iter().filter(is_of).filter(holds).cloned().collect();
     if !exact.is_empty() {
         return of_rows(true, exact);
@@ -76,6 +75,21 @@ pub fn explain(
         ),
         None => Explanation { is_due, answer, rows: Vec::new() },
     }
+}
+
+/// Returns whether a record is the miss of a scheduled time `at` that is due again, given that the
+/// clock was set back to before it.
+fn is_outdated_miss(job: &Job, execution: &Execution, at: Wall) -> bool {
+    let is_due_again = match execution.trigger {
+        // A run that has waited has used up its time, and may end after the clock was set back.
+        Trigger::Schedule => {
+            job.served.until(at).is_none() && execution.finished_at >= Some(execution.due)
+        }
+        // The time of the request is no scheduled time, but the time of a rerun is.
+        Trigger::Manual => execution.due != at,
+        Trigger::Retry | Trigger::Parent => false,
+    };
+    execution.outcome == Outcome::Missed && is_due_again
 }
 
 /// Describes the active executions of a job, and the last one that has ended. `rows` are its

@@ -529,6 +529,28 @@ fn time_that_is_in_the_future_again_is_not_explained_as_missed() {
 }
 
 #[test]
+fn miss_that_is_not_due_again_is_explained_after_the_clock_was_set_back() {
+    let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
+    assert!(bench.take(30, miss()));
+    bench.set_clock(15);
+    let missed = bench.history.0.values().find(|it| it.outcome == Outcome::Missed).unwrap();
+    for (trigger, due, end) in [
+        (Trigger::Manual, 33, 15),
+        (Trigger::Parent, 33, 33),
+        (Trigger::Retry, 20, 22),
+        (Trigger::Schedule, 20, 22),
+        (Trigger::Schedule, 33, 15),
+    ] {
+        let mut rows = [Arc::clone(missed)];
+        let record = Arc::make_mut(&mut rows[0]);
+        (record.trigger, record.due, record.span) = (trigger, secs(due), None);
+        record.finished_at = Some(secs(end));
+        let found = explain(&bench.state, bench.job("a"), &rows, secs(due), bench.now);
+        assert!(found.is_due && found.rows == rows, "{trigger:?} at {due}: {found:?}");
+    }
+}
+
+#[test]
 fn jobs_without_a_zone_follow_the_clusters_at_once() {
     let mut bench = Bench::default();
     bench.raise();
