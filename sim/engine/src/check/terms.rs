@@ -77,6 +77,16 @@ pub(crate) fn may_lack_lease(state: &State, node: &KnownNode, spec: &JobSpec) ->
         && (spec.rules().lease.is_some() || is_called())
 }
 
+/// Returns whether the leader may skip a node because of the lease or the executor of a job or
+/// step. A confined job can use Docker only where `allow-confined` has it.
+pub(crate) fn may_be_passed_over(state: &State, node: &KnownNode, spec: &JobSpec) -> bool {
+    let restrictions = node.profile.restrictions.as_ref();
+    let refuses_container = spec.executor == "docker"
+        && is_confined(state, spec)
+        && restrictions.is_some_and(|it| !it.confined.contains(&spec.executor));
+    refuses_container || may_lack_lease(state, node, spec)
+}
+
 /// Returns whether a deleted job has left an execution with a lease, for which the new runs of the
 /// job with its name have to wait.
 pub(crate) fn awaits_deleted(state: &State, name: &JobName) -> bool {

@@ -209,7 +209,7 @@ impl Model {
         has_room
             && !self.old_nodes.get(node).is_some_and(is_too_old)
             && !known.is_some_and(|it| is_shunned(it) || refuses(&self.rules.teams, it, &spec.name))
-            && !known.is_some_and(|it| terms::may_lack_lease(state, it, spec))
+            && !known.is_some_and(|it| terms::may_be_passed_over(state, it, spec))
             && [None, Some(node.clone())].into_iter().all(is_settled)
             && is_for(&self.rules.teams, node.as_str(), &spec.name)
     }
