@@ -158,6 +158,28 @@ fn a_run_that_waited_behind_another_waits_for_its_node_as_well() {
     }
 }
 
+#[test]
+fn manual_run_waits_no_longer_when_the_clock_is_set_back() {
+    let mut bench = Bench::new(&[db("alpha")]);
+    bench.put_db("@manually", false, 0, Rules::default());
+    let spec = JobSpec { concurrency: Concurrency::Queue, ..(*bench.job().spec).clone() };
+    bench.put_with("@manually", |_| spec);
+    let first = bench.run();
+    bench.run();
+    let result = RunResult { outcome: Outcome::Succeeded, ..lost("") };
+    bench.apply(Command::Finished { execution: first, result });
+    bench.leave(0);
+    bench.pass(MINUTE * 30);
+    let to = Wall::from_secs(100);
+    bench.apply(Command::SetClock { to });
+    bench.now.wall = to;
+    bench.pass(MINUTE * 29);
+    assert_eq!(bench.work(), [""; 0]);
+    bench.pass(MINUTE * 2);
+    let messages = bench.work();
+    assert!(messages.iter().any(|it| it.contains("3600 s (misfire grace)")), "{messages:?}");
+}
+
 /// Loses a run on `alpha`, and waits until its retry may start.
 fn lose(bench: &mut Bench) {
     bench.run();
