@@ -420,9 +420,10 @@ impl Execution {
         !self.is_retry() && self.course.step.is_none()
     }
 
-    /// Returns the earliest time at which it could start.
+    /// Returns the earliest time at which it could start. Unlike `due`, it moves with the clock
+    /// when that is set, so a wait that counts from it keeps its length.
     pub fn ready_at(&self) -> Wall {
-        self.not_before.max(self.due)
+        self.not_before
     }
 
     /// Returns the node where the previous attempt was lost, if this one has to run there, too.

@@ -614,7 +614,7 @@ impl Deadline {
         let is_excused = execution.course.in_turn.is_some()
             || job.recent.rerun_ended_at >= Some(execution.due)
             || (spec.concurrency != Concurrency::Allow && state.backfill_of(&spec.name).is_some());
-        let from = if is_excused { execution.ready_at() } else { due };
+        let from = if is_excused { execution.ready_at().max(due) } else { due };
         Self { grace, from, is_firm: !is_excused }
     }
 

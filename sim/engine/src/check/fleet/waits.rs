@@ -177,7 +177,9 @@ fn comes_before(state: &State, one: (&Execution, &Job), other: (&Execution, &Job
     let now = state.last_stamp();
     // After half of its misfire grace a run is urgent.
     let half = |job: &Job| job.spec.rules().misfire.grace.map(|grace| grace / 2);
-    let can_wait = half(other.1).is_some_and(|half| now + MARGIN < other.0.due + half);
+    // The grace counts from one of these times. After the clock was set back, `due` is the later.
+    let earliest = other.0.due.min(other.0.not_before);
+    let can_wait = half(other.1).is_some_and(|half| now + MARGIN < earliest + half);
     let ready = one.0.not_before.max(one.0.due);
     let is_urgent = half(one.1).is_some_and(|half| ready + half + MARGIN <= now);
     let (mine, theirs) = (one.1.spec.rules().priority, other.1.spec.rules().priority);

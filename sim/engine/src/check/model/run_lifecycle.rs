@@ -270,7 +270,7 @@ impl Model {
             let is_scheduled = ours.trigger == Trigger::Schedule
                 && self.level >= ONE_DEADLINE
                 && spec.concurrency != Concurrency::Replace;
-            let from = if is_scheduled { ours.due } else { ours.not_before.max(ours.due) };
+            let from = if is_scheduled { ours.due } else { ours.not_before };
             let given_up = GivenUp {
                 deadline: from + self.rules.patience(&spec, is_scheduled, context.stamp),
                 is_limited: self.rules.is_limited(&spec),

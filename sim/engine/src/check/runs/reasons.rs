@@ -144,7 +144,7 @@ fn wrong_in_giving_up(
     is_due: bool,
 ) -> Option<&'static str> {
     let GivenUp { row, spec, reason, stamp, .. } = given;
-    let waited = stamp.saturating_since(row.not_before.max(row.due));
+    let waited = stamp.saturating_since(row.not_before);
     let is_early =
         |wait: Duration| waited < truly(wait) && !Exemption::ClockSetBack.allows(given.is_unclear);
     let is_past_grace = reason.contains("misfire grace");

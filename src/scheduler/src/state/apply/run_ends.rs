@@ -190,7 +190,8 @@ fn note_rerun(
         turn.done_reruns.insert(execution.group);
     }
     // A mark as done ends at once, so no run has waited for it.
-    if job.spec.concurrency != Concurrency::Allow && execution.ready_at() < turn.stamp {
+    let has_lasted = execution.ready_at().max(execution.due) < turn.stamp;
+    if job.spec.concurrency != Concurrency::Allow && has_lasted {
         job.recent.edit(|recent| recent.rerun_ended_at = Some(turn.stamp));
     }
 }
