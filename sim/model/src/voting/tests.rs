@@ -204,6 +204,48 @@ fn a_server_in_doubt_that_is_being_removed_can_be_elected() {
     assert!(replay.elects(Set::first(4)));
 }
 
+/// Server 0 commits its removal by servers 1 and 2, and then takes `steps`. After two cuts, only
+/// server 1 of the remaining voters has that entry, and the others accept only the log of server 0.
+fn replay_lost_removal<'a>(model: &'a Voting, steps: &[Step]) -> Replay<'a> {
+    let append = |to| Step::Append { from: 0, to, fate: Fate::Answered };
+    let removal = Step::ChangeVoters { leader: 0, voters: Set::first(4).without(0) };
+    let mut replay = Replay::new(model);
+    replay.take_all(&[removal, append(1), append(2), append(1), append(2)]).unwrap();
+    replay.take_all(steps).unwrap();
+    replay.take_all(&[Step::Cut { id: 2, len: 3 }, Step::Cut { id: 3, len: 2 }]).unwrap();
+    replay
+}
+
+const LOST_REMOVAL: Bounds =
+    Bounds { voters: 4, budget: Budget { commands: 1, changes: 1, cuts: 2, ..NONE }, ..PLAIN };
+
+#[test]
+fn a_removed_server_that_was_elected_again_campaigns_until_it_commits() {
+    let model = Voting::new(LOST_REMOVAL, REAL);
+    let (fate, view) = (Fate::Answered, View { peers: Set(0).with(0), is_stale: false });
+    let vote = |to| Step::Vote { from: 0, to, view, fate };
+    let election = [Step::Crash { id: 0, len: 4 }, Step::Campaign(0), vote(1), vote(3)];
+    for restarts in [false, true] {
+        let mut replay = replay_lost_removal(&model, &election);
+        assert!(model.quorums(&replay.state).any(|it| it == Set::first(4)));
+        assert_eq!(model.stuck_quorum(&replay.state), None);
+        if restarts {
+            replay.kill(0);
+        }
+        assert!(replay.elects(Set::first(4)));
+    }
+}
+
+/// This is a limit that `identity.md` names, and for which the search expects no leader.
+#[test]
+fn a_removed_server_with_the_longest_log_blocks_a_quorum_that_lacks_its_removal() {
+    let model = Voting::new(LOST_REMOVAL, REAL);
+    let deposal = Step::Heartbeat { from: 0, to: 1, fate: Fate::Answered };
+    let replay = replay_lost_removal(&model, &[Step::Propose(0), Step::Campaign(1), deposal]);
+    assert_eq!(model.stuck_quorum(&replay.state), None);
+    assert!(!replay.elects(Set::first(4)));
+}
+
 #[test]
 fn a_search_that_reaches_its_limit_fails() {
     let bounds = Bounds { seals_terms: true, ..TWO_ELECTIONS_AND_CUTS };
