@@ -92,7 +92,8 @@ impl Voting {
     /// A set has to be a quorum of the committed membership, and of each later one that its
     /// servers may act on. If the log of one of them was cut, it has to include all those voters.
     /// If a quorum of the remaining voters lacks the committed membership, the earlier voters that
-    /// they know are needed too. If all lack it, and it has ended a change, nothing is promised.
+    /// they know are needed too, and nothing is promised if one that may know of its removal has a
+    /// longer log than they. Nor is it if all lack that membership, and it has ended a change.
     pub(super) fn quorums(&self, state: &State) -> impl Iterator<Item = Set> {
         let up = self.bounds.servers().filter(|id| state.server(id).role != Role::Gone);
         let whole = up.filter(|id| !state.server(id).is_in_doubt || state.server(id).is_fresh());
@@ -109,6 +110,10 @@ impl Voting {
         let has_it = |id| index.is_none_or(|it| state.server(id).log.common(&state.committed) > it);
         let keepers = committed.new.filter(has_it);
         let is_behind = committed.is_quorum(committed.voters().filter(|id| !has_it(id)));
+        let end = |id| state.server(id).log.end();
+        let longest = committed.voters().ids().map(end).max().unwrap_or_default();
+        let is_blocked =
+            is_behind && up.ids().any(|id| may_know_of_removal(state, id) && end(id) > longest);
         up.subsets().filter(move |servers| {
             let known = |by: Set| {
                 let ids = Set(by.0 & servers.0).ids();
@@ -118,7 +123,8 @@ impl Voting {
                 known(viable).all(|it| it.is_quorum(*servers))
             } else if servers.0 & keepers.0 != 0 {
                 let earlier = if is_behind { informed } else { Set(0) };
-                known(later).chain(known(earlier)).all(|it| servers.includes(it.voters()))
+                let mut needed = known(later).chain(known(earlier));
+                !is_blocked && needed.all(|it| servers.includes(it.voters()))
             } else {
                 committed.is_joint() && known(informed).all(|it| servers.includes(it.voters()))
             };
@@ -148,12 +154,22 @@ impl Voting {
     }
 }
 
-/// Returns whether a server is sure to campaign. One whose removal is committed may know that.
+/// Returns whether a server is sure to campaign.
 fn campaigns(state: &State, id: Id) -> bool {
     let server = state.server(id);
-    let mut memberships = server.log.memberships();
+    let was_voter = server.log.memberships().take(2).any(|(_, it)| it.voters().has(id));
+    was_voter && !server.is_in_doubt && !may_know_of_removal(state, id)
+}
+
+/// Returns whether the last membership of a server has removed it, and it may know that this is
+/// committed. One that was elected since did not know, and learns it only by a commit in that term.
+fn may_know_of_removal(state: &State, id: Id) -> bool {
+    let log = &state.server(id).log;
+    let mut memberships = log.memberships();
     let Some((index, last)) = memberships.next() else { return false };
-    let is_leaving = server.log.common(&state.committed) <= index
-        && memberships.next().is_some_and(|(_, it)| it.voters().has(id));
-    !server.is_in_doubt && (last.voters().has(id) || is_leaving)
+    let ((term, _), (committed_term, _)) = (log.end(), state.committed.end());
+    !last.voters().has(id)
+        && memberships.next().is_some_and(|(_, it)| it.voters().has(id))
+        && log.common(&state.committed) > index
+        && term <= committed_term
 }
