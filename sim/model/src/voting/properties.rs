@@ -92,8 +92,7 @@ impl Voting {
     /// A set has to be a quorum of the committed membership, and of each later one that its
     /// servers may act on. If the log of one of them was cut, it has to include all those voters.
     /// If a quorum of the remaining voters lacks the committed membership, the earlier voters that
-    /// they know are needed too, and nothing is promised if one that may know of its removal has a
-    /// longer log than they. Nor is it if all lack that membership, and it has ended a change.
+    /// they know are needed too. If all lack it, and it has ended a change, nothing is promised.
     pub(super) fn quorums(&self, state: &State) -> impl Iterator<Item = Set> {
         let up = self.bounds.servers().filter(|id| state.server(id).role != Role::Gone);
         let whole = up.filter(|id| !state.server(id).is_in_doubt || state.server(id).is_fresh());
@@ -110,10 +109,6 @@ impl Voting {
         let has_it = |id| index.is_none_or(|it| state.server(id).log.common(&state.committed) > it);
         let keepers = committed.new.filter(has_it);
         let is_behind = committed.is_quorum(committed.voters().filter(|id| !has_it(id)));
-        let end = |id| state.server(id).log.end();
-        let longest = committed.voters().ids().map(end).max().unwrap_or_default();
-        let is_blocked =
-            is_behind && up.ids().any(|id| may_know_of_removal(state, id) && end(id) > longest);
         up.subsets().filter(move |servers| {
             let known = |by: Set| {
                 let ids = Set(by.0 & servers.0).ids();
@@ -123,8 +118,7 @@ impl Voting {
                 known(viable).all(|it| it.is_quorum(*servers))
             } else if servers.0 & keepers.0 != 0 {
                 let earlier = if is_behind { informed } else { Set(0) };
-                let mut needed = known(later).chain(known(earlier));
-                !is_blocked && needed.all(|it| servers.includes(it.voters()))
+                known(later).chain(known(earlier)).all(|it| servers.includes(it.voters()))
             } else {
                 committed.is_joint() && known(informed).all(|it| servers.includes(it.voters()))
             };

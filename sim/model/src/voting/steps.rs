@@ -165,10 +165,13 @@ impl Voting {
         let Some((index, membership)) = state.server(leader).log.memberships().next() else {
             return;
         };
+        if !membership.new.has(leader) {
+            return;
+        }
         if state.budget.commands > 0 {
             steps.push(Step::Propose(leader));
         }
-        if state.budget.changes == 0 || commit <= index || !membership.new.has(leader) {
+        if state.budget.changes == 0 || commit <= index {
             return;
         }
         for learner in up.filter(|id| !membership.all.has(id)).ids() {

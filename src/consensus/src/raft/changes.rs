@@ -5,6 +5,7 @@
 //! - The voters change through a joint membership, also where openraft could do it in one step. A
 //!   learner recognises its own interrupted promotion by the two halves (see `learner_vote`), and
 //!   so do servers of older versions.
+//! - A leader appends no command after the entry that removes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -12,7 +13,7 @@ use std::future::Future;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, EntryPayload, Precondition};
 
-use super::effect::{Change, ChangeError, Effect};
+use super::effect::{Change, ChangeError, Effect, ProposeError};
 use super::engine::{Engine, Raft};
 use super::machine::Machine;
 use super::status::Role;
@@ -58,6 +59,16 @@ impl<M: Machine> Engine<M> {
     /// wrong address cannot connect this server to another one unnoticed.
     pub fn readdress(&mut self, id: NodeId, peer: Peer) {
         self.edit_nodes(Change::Readdress(id), ChangeMembers::SetNodes([(id, peer)].into()));
+    }
+
+    /// Returns the error for a proposal if a change of voters removes this leader.
+    ///
+    /// Voters that have the end of the change settle a doubt without it. So it could commit a later
+    /// entry with an acknowledgement that a cut has taken back, and nobody would ask for its log.
+    /// The refusal begins with the joint membership, because proposals wait in a queue.
+    pub(super) fn removal_error(&self) -> Option<ProposeError> {
+        let voters = self.reading()?.membership_config.get_joint_config().last()?;
+        (!voters.contains(&self.config.id)).then_some(ProposeError::NotLeader { leader: None })
     }
 
     /// Begins a change that leaves the voters as they are.

@@ -368,7 +368,8 @@ impl<M: Machine> Engine<M> {
     pub fn propose(&mut self, id: CommandId, payload: Bytes) {
         self.idle_at = None;
         let _entered = self.host.enter();
-        let refused = self.leadership_error().or_else(|| self.log_full_error());
+        let refused = self.leadership_error().or_else(|| self.removal_error());
+        let refused = refused.or_else(|| self.log_full_error());
         let result = match (&self.raft_tasks, refused) {
             (_, Some(error)) => Err(error),
             (RaftTasks::On { proposals, .. }, None) => {

@@ -332,6 +332,22 @@ fn a_server_joins_learns_and_votes_and_another_leaves() {
 }
 
 #[test]
+fn a_leader_appends_no_command_after_its_own_removal() {
+    let (mut world, leader) = World::founded(4, 1);
+    world.commit(leader, 1, b"x");
+    let others = world.others(leader);
+    world.engine(leader).change_voters(others.iter().copied().collect());
+    let mut last = None;
+    for seq in 2..200 {
+        last = Some(world.propose(leader, seq, b"y"));
+        world.run_for(Duration::from_micros(100));
+    }
+    let (_, _, end) = world.log(leader).pop().unwrap();
+    assert!(matches!(&end, Content::Membership { halves, .. } if halves.len() == 1), "{end:?}");
+    assert!(matches!(world.fate(last.unwrap()), Some(Err(ProposeError::NotLeader { .. }))));
+}
+
+#[test]
 fn a_voter_that_moved_has_its_new_address_everywhere_and_keeps_its_vote() {
     let (mut world, leader) = World::founded(3, 17);
     let moved = world.others(leader)[0];
