@@ -326,3 +326,66 @@ fn consent_for_one_node_is_none_for_the_others() {
     assert_eq!(cluster.missing(|_| ()).total, 0);
     assert_eq!(cluster.missing(|it| it.includes_lost = true).total, 1);
 }
+
+#[test]
+fn join_after_a_repair_that_was_active_needs_consent() {
+    let ([a, job], at) = (["a", "job"].map(|name| child(name, &["root"])), time(NIGHT));
+    let mut cluster = night(&[daily("root", 13), a, job, child("last", &["a", "job"])]);
+    cluster.succeed("root a");
+    cluster.fail("job");
+    let work = cluster.past((at, at)).of_time(at, &Values::new(), &Terms::new(false));
+    cluster.ask_for(&json!({}), Some(Arc::new(work.unwrap().unwrap().rest)));
+    cluster.recover(HOUR);
+    cluster.end("job", RunResult::new(Outcome::Lost, String::new()));
+    cluster.command(cluster.mark_of("job").unwrap()).unwrap();
+    assert_eq!(cluster.missing(|_| ()).total, 0);
+    assert_eq!(cluster.missing(|it| it.includes_lost = true).total, 1);
+}
+
+#[test]
+fn child_in_doubt_does_not_follow_a_manual_run() {
+    for parents in [&["job"][..], &["a", "job"]] {
+        let [a, job] = ["a", "job"].map(|name| child(name, &["root"]));
+        let mut cluster = night(&[daily("root", 13), a, job, child("last", parents)]);
+        cluster.succeed("root a");
+        cluster.recover(HOUR);
+        cluster.end("job", RunResult::new(Outcome::Lost, String::new()));
+        cluster.run();
+        cluster.succeed("job");
+        assert_eq!(cluster.active(), "", "{parents:?}");
+        cluster.pass(HOUR * 23);
+        cluster.succeed("root a job last");
+    }
+}
+
+#[test]
+fn child_in_doubt_does_not_follow_a_rerun_that_cannot_see_it() {
+    let mut cluster = night(&[daily("job", 13), child("next", &["job"])]);
+    cluster.fail("job");
+    cluster.rerun(|_| ());
+    cluster.recover(HOUR);
+    cluster.fail("job");
+    let mut rerun = cluster.missing(|_| ()).command;
+    // A plan decides only about the children that its role can run.
+    for run in Arc::make_mut(&mut rerun.parts[0].1).values_mut() {
+        Arc::make_mut(run).decided.clear();
+    }
+    cluster.command(RunCommand::Rerun(rerun)).unwrap();
+    cluster.succeed("job");
+    assert_eq!(cluster.active(), "");
+}
+
+#[test]
+fn partly_finished_child_in_doubt_follows_a_whole_run_only_after_consent() {
+    let (mut next, at) = (child("next", &["job"]), time(NIGHT));
+    next["steps"] = json!([{ "name": "one" }, { "name": "two", "parents": ["one"] }]);
+    let mut cluster = with_planned_rerun(&[daily("job", 13), next], |it| {
+        it.succeed("job one");
+        it.fail("two");
+    });
+    let whole = |it: &Cluster| it.past((at, at)).whole(at, &Values::new(), &Terms::new(false));
+    assert!(whole(&cluster).unwrap_err().to_string().contains("child job next: lost"));
+    cluster.rerun(|it| it.includes_lost = true);
+    cluster.succeed("two");
+    whole(&cluster).unwrap();
+}
