@@ -17,6 +17,7 @@
 //! - Nothing runs that may have had its effect, unless the terms include lost work.
 
 mod check;
+mod children_in_doubt;
 mod cleared_children;
 mod hidden_children;
 mod past;

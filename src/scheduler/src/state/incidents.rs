@@ -94,7 +94,7 @@ impl Incidents {
 }
 
 /// Gives the entry of a job its new name. What a deleted job has left under that name is dropped.
-fn move_entry<T>(map: &mut BTreeMap<JobName, T>, from: &JobName, to: &JobName) {
+pub(super) fn move_entry<T>(map: &mut BTreeMap<JobName, T>, from: &JobName, to: &JobName) {
     let entry = map.remove(from);
     map.remove(to);
     map.extend(entry.map(|it| (to.clone(), it)));
@@ -222,11 +222,27 @@ pub(crate) struct Gap {
     /// After a restore, the period of the times that were open at the backup. Empty below level 12.
     #[serde(default, rename = "planned@2")]
     pub(super) planned: BTreeMap<JobName, (Wall, Wall)>,
+    /// The times for which each child job had still to follow a run that was open or lost. Empty
+    /// after a restore, and below level 12.
+    #[serde(default, rename = "followers@2")]
+    pub(super) followers: Arc<BTreeMap<JobName, BTreeSet<Wall>>>,
 }
 
 impl Gap {
     /// Returns whether it follows a backup, whose jobs come without their history.
     pub(super) fn is_restore(&self) -> bool {
         *self.jobs.start() != LogIndex::default()
+    }
+
+    /// Returns the times that the lost cluster of a recovery had still to run for a job.
+    pub(crate) fn unfinished(&self, job: &JobName) -> impl Iterator<Item = RangeInclusive<Wall>> {
+        let planned = self.planned.get(job).filter(|_| !self.is_restore()).map(|it| it.0..=it.1);
+        let following = self.followers.get(job).into_iter().flatten();
+        planned.into_iter().chain(following.map(|it| *it..=*it))
+    }
+
+    /// Returns whether `time` is one of those times.
+    pub(super) fn is_unfinished(&self, job: &JobName, time: Wall) -> bool {
+        self.unfinished(job).any(|it| it.contains(&time))
     }
 }

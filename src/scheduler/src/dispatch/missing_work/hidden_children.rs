@@ -1,9 +1,9 @@
 //! The work of the child jobs that a restricted role cannot see: [`HiddenChildren`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use super::children_in_doubt::ChildrenInDoubt;
 use super::cleared_children::TrimmedChildren;
 use crate::history::query::{Page, Select};
 use crate::id::{ExecutionId, JobName};
@@ -33,8 +33,8 @@ pub struct HiddenChildren {
     followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
     /// The jobs that may lack records because of the limits of the history.
     pub(super) trimmed: TrimmedChildren,
-    /// The periods that a backfill or a rerun had still to run for these jobs at a recovery.
-    pub(super) planned: Vec<(JobName, RangeInclusive<Wall>)>,
+    /// The times that a lost cluster had still to run for these jobs.
+    pub(super) in_doubt: ChildrenInDoubt,
 }
 
 impl HiddenChildren {
@@ -52,7 +52,7 @@ impl HiddenChildren {
             if job.spec.rules().run_on != RunOn::Failure {
                 children.unread.push(job.spec.name.clone());
                 children.add(whole.open_of(job));
-                children.planned.extend(whole.planned_in_gaps(job));
+                children.in_doubt.add_job(whole, job);
             }
         }
         children
@@ -75,7 +75,11 @@ impl HiddenChildren {
     }
 
     fn add<'a>(&mut self, records: impl Iterator<Item = &'a Arc<Execution>>) {
-        for execution in records.filter(|it| may_have_effect(it) && !it.follows_variant()) {
+        for execution in records.filter(|it| !it.follows_variant()) {
+            self.in_doubt.add_record(execution);
+            if !may_have_effect(execution) {
+                continue;
+            }
             let of_time = self.followed.entry(execution.time()).or_default();
             *of_time.entry(execution.job.clone()).or_insert(true) &= is_lost(execution);
         }

@@ -1,11 +1,11 @@
 //! The records of one job for a period, and of the jobs after it: [`Past`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::check::Repetition;
+use super::children_in_doubt::ChildrenInDoubt;
 use super::cleared_children::{ClearedChildren, TrimmedChildren};
 use super::hidden_children::{HiddenChildren, is_lost};
 use super::recorded_times::{FormerTimes, ZONES_APART, had_other_schedule};
@@ -52,8 +52,8 @@ pub struct Past {
     pub cleared: ClearedChildren,
     /// The jobs after it that may lack records because of the limits of the history.
     trimmed: TrimmedChildren,
-    /// The periods that a backfill or a rerun had still to run for the jobs after it at a recovery.
-    planned: Vec<(JobName, RangeInclusive<Wall>)>,
+    /// The times that a lost cluster had still to run for the jobs after it.
+    in_doubt: ChildrenInDoubt,
 }
 
 impl Past {
@@ -79,7 +79,7 @@ impl Past {
             hidden,
             cleared,
             trimmed,
-            planned: Vec::new(),
+            in_doubt: ChildrenInDoubt::default(),
         }
     }
 
@@ -96,7 +96,7 @@ impl Past {
         {
             self.unread.push(job.spec.name.clone());
             self.add_followers(state.open_of(job));
-            self.planned.extend(state.planned_in_gaps(job));
+            self.in_doubt.add_job(&state, job);
         }
         self
     }
@@ -122,6 +122,7 @@ impl Past {
 
     fn add_followers<'a>(&mut self, records: impl Iterator<Item = &'a Arc<Execution>>) {
         for execution in records.filter(|it| !it.follows_variant()) {
+            self.in_doubt.add_record(execution);
             if execution.outcome == Outcome::Skipped {
                 self.skipped.insert((execution.time(), execution.job.clone()));
             }
@@ -139,19 +140,14 @@ impl Past {
         BTreeSet::from_iter(seen.chain(self.hidden.at(time))).into_iter().cloned().collect()
     }
 
-    /// Returns the jobs after this one that have no record of work for a time, but that a lost
-    /// cluster may have run for it. They follow only with the consent for lost work.
-    fn children_in_doubt(&self, time: Wall, terms: &Terms) -> Vec<JobName> {
-        let all = self.planned.iter().chain(&self.hidden.planned);
-        let mut jobs = BTreeSet::from_iter(all.filter(|it| it.1.contains(&time)).map(|it| &it.0));
-        let followers = self.followers(time);
-        jobs.retain(|it| !terms.includes_lost && !followers.contains(it));
-        jobs.into_iter().cloned().collect()
-    }
-
-    /// Returns the jobs after this one that do not follow a run of its missing work.
+    /// Returns the jobs after this one that do not follow a run of its missing work. Those that a
+    /// lost cluster may have run follow only with the consent for lost work.
     fn spared(&self, time: Wall, terms: &Terms) -> Vec<JobName> {
-        [self.followers(time), self.children_in_doubt(time, terms)].concat()
+        let mut jobs = BTreeSet::from_iter(self.followers(time));
+        if !terms.includes_lost {
+            jobs.extend(self.in_doubt.at(time).chain(self.hidden.in_doubt.at(time)).cloned());
+        }
+        jobs.into_iter().collect()
     }
 
     /// Returns whether damage may have destroyed records of a time, also those of child jobs.
@@ -259,16 +255,17 @@ impl Past {
 
     /// Checks that no lost job would follow a run that spares none of its children.
     fn check_lost_children(&self, time: Wall, terms: &Terms) -> Result<(), RepeatError> {
-        let in_doubt = self.children_in_doubt(time, terms);
-        let seen = in_doubt.iter().filter(|job| self.planned.iter().any(|it| it.0 == **job));
+        if terms.includes_lost {
+            return Ok(());
+        }
         let all = self.followed.get(&time).into_iter().flatten();
-        let lost = all.filter(|(_, is_lost)| **is_lost && !terms.includes_lost).map(|it| it.0);
-        match lost.chain(seen).next() {
+        let lost = all.filter(|(_, is_lost)| **is_lost).map(|it| it.0);
+        match lost.chain(self.in_doubt.at(time)).next() {
             Some(job) => {
                 Err(RepeatError::Impossible(format!("its child job {job}: {}", Work::LOST)))
             }
-            None if !in_doubt.is_empty()
-                || (self.hidden.has_lost(time) && !terms.includes_lost) =>
+            None if self.hidden.has_lost(time)
+                || self.hidden.in_doubt.at(time).next().is_some() =>
             {
                 let child = "a child job that is hidden from your role";
                 Err(RepeatError::Impossible(format!("{child}: {}", Work::LOST)))

@@ -188,10 +188,37 @@ impl State {
         lineage.spared.extend(
             execution.course.request.iter().flat_map(|it| &it.spared).chain(inherited).cloned(),
         );
+        self.spare_in_doubt(execution, &mut lineage.spared);
         lineage.also_for = execution.times().skip(1).collect();
         let end = self.flows.end(job, run, ending, Arc::new(lineage));
         self.keep_results(turn, execution);
         Some(end)
+    }
+
+    /// Spares the jobs after a run that a lost cluster may have run for its time. The plans of
+    /// other runs have done so already, or have the consent of their user.
+    fn spare_in_doubt(&self, execution: &Execution, spared: &mut Vec<JobName>) {
+        let lacks_consent = match execution.course.request.as_deref() {
+            // The plan of a rerun leaves out the children that its role cannot run.
+            Some(request) if request.rerun.is_some() => request.spares_lost,
+            _ => execution.purpose() == Purpose::Manual,
+        };
+        let time = execution.time();
+        if !lacks_consent || self.gaps().iter().all(|gap| gap.until < time) {
+            return;
+        }
+        let is_in_doubt = |job: &Arc<Job>| {
+            let is_done = job.status == JobStatus::Success && job.status_time == time;
+            !is_done && self.gaps_of(job).any(|gap| gap.is_unfinished(&job.spec.name, time))
+        };
+        let known = BTreeSet::from_iter(spared.iter().cloned());
+        let later = self.with_descendants([&execution.job].into_iter()).into_iter().skip(1);
+        // A handler follows each failure.
+        spared.extend(later.filter(|it| {
+            !known.contains(it)
+                && self.run_on(it) != RunOn::Failure
+                && self.job(it).is_some_and(is_in_doubt)
+        }));
     }
 
     fn purpose_for_children(&self, turn: &Turn, execution: &Execution) -> Purpose {

@@ -22,7 +22,7 @@ use crate::model::predecessors::PREDECESSORS_MAX;
 use crate::model::served_times::Served;
 use crate::state::State;
 use crate::state::flows::joins::{Ending, Join};
-use crate::state::incidents::{Gap, JUMP_MIN, MAY_HAVE_RUN};
+use crate::state::incidents::{Gap, JUMP_MIN, MAY_HAVE_RUN, move_entry};
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
@@ -43,7 +43,8 @@ impl State {
         let ended = self.incidents.recovery.take_if(|_| stamp != Wall::default());
         let Some((from, index)) = ended else { return };
         let (jobs, planned) = (LogIndex::default()..=index, self.stop_backfills(turn));
-        self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned });
+        let followers = Arc::new(self.coming_followers());
+        self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned, followers });
         self.await_all_leases(turn);
         self.doubt_lost();
         if self.level >= Level::RECORDED_WORK {
@@ -61,6 +62,29 @@ impl State {
             }
         }
         self.follow_all(turn);
+    }
+
+    /// Returns the times for which each job would follow a run that is open or can still report.
+    /// A join gets no record for these if it has one already, nor does a child in a rerun.
+    fn coming_followers(&self) -> BTreeMap<JobName, BTreeSet<Wall>> {
+        let mut followers = BTreeMap::<_, BTreeSet<_>>::new();
+        if self.level < Level::RECORDED_WORK {
+            return followers;
+        }
+        for execution in self.open().chain(self.runs.lost().values()) {
+            let request = execution.course.request.as_deref();
+            if execution.course.step.is_some() || request.is_some_and(|it| it.is_without_children) {
+                continue;
+            }
+            let inherited = execution.course.lineage.iter().flat_map(|it| &it.spared);
+            let spared = request.into_iter().flat_map(|it| &it.spared).chain(inherited);
+            let spared = BTreeSet::from_iter(spared);
+            let all = self.with_descendants([&execution.job].into_iter());
+            for job in all.into_iter().filter(|it| *it != execution.job && !spared.contains(it)) {
+                followers.entry(job).or_default().extend(execution.times());
+            }
+        }
+        followers
     }
 
     /// Lets the jobs that this entry has restored continue where their backup ends.
@@ -87,7 +111,8 @@ impl State {
             }
         }
         let jobs = turn.index..=turn.index;
-        self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned });
+        let followers = Arc::default();
+        self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned, followers });
         for (mut job, _) in restored {
             job.ask_next();
             self.store_job(turn, Arc::new(job));
@@ -110,9 +135,8 @@ impl State {
     /// Renames a job in the periods that the gaps have for single jobs.
     pub(super) fn rename_in_gaps(&mut self, from: &JobName, to: &JobName) {
         for gap in &mut self.incidents.gaps {
-            let period = gap.planned.remove(from);
-            gap.planned.remove(to);
-            gap.planned.extend(period.map(|it| (to.clone(), it)));
+            move_entry(&mut gap.planned, from, to);
+            move_entry(Arc::make_mut(&mut gap.followers), from, to);
         }
     }
 

@@ -1,7 +1,5 @@
 //! Gaps, lost servers, and the newest backup.
 
-use std::ops::RangeInclusive;
-
 use crate::id::JobName;
 use crate::model::execution::Execution;
 use crate::model::job::Job;
@@ -81,8 +79,7 @@ impl State {
     pub(crate) fn may_have_run(&self, job: &Job, time: &TimeRecords) -> bool {
         let (at, is_unrecorded) = (time.account.time, !time.account.has_regular_run());
         self.gaps_of(job).any(|gap| {
-            let is_planned = !gap.is_restore()
-                && gap.planned.get(&job.spec.name).is_some_and(|it| (it.0..=it.1).contains(&at));
+            let is_planned = gap.is_unfinished(&job.spec.name, at);
             // The times of a child or a called job are those of other runs, and can be older.
             let follows_others =
                 || job.spec.is_child() || self.jobs_linking(&job.spec.name).next().is_some();
@@ -94,14 +91,6 @@ impl State {
             };
             (is_planned || (is_in_gap && is_unrecorded)) && !time.has_consent(is_newer)
         })
-    }
-
-    /// Returns the periods that a backfill or a rerun had still to run for a job at recoveries.
-    pub(crate) fn planned_in_gaps(&self, job: &Job) -> Vec<(JobName, RangeInclusive<Wall>)> {
-        let (name, recoveries) =
-            (&job.spec.name, self.gaps_of(job).filter(|gap| !gap.is_restore()));
-        let periods = recoveries.filter_map(|gap| gap.planned.get(name));
-        periods.map(|it| (name.clone(), it.0..=it.1)).collect()
     }
 
     /// Returns the time up to which all scheduled times of a job have ended. A restore continues
