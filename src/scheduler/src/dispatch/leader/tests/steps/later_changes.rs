@@ -150,6 +150,27 @@ fn child_whose_records_a_limit_has_deleted_follows_only_with_consent() {
 }
 
 #[test]
+fn time_without_any_record_names_a_child_whose_history_does_not_cover_it() {
+    let (cluster, at) = (with_finished_child(), time(NIGHT));
+    let (now, past) =
+        (cluster.bench.now.wall, Past::new(&cluster.bench.state, &cluster.job(), (at, at)));
+    let mut past = past.with_children(&Role::whole(Rank::Admin));
+    while let Some((job, select)) = past.next_query() {
+        let mut page = cluster.store.page(&Query { job, open: Vec::new(), select }).unwrap();
+        page.rows.clear();
+        page.scan.complete_from = Some(now + MINUTE);
+        past.read(page);
+    }
+    let options = changed!(BackfillOptions::default(), from = at, to = at, has_children = true);
+    let plan = past.backfill(options.clone(), None, now).unwrap();
+    assert_eq!(*plan.runs.times, [at]);
+    assert!(plan.notes[&at].contains("job between may have run"), "{:?}", plan.notes);
+    past.cleared.deleted_at.insert(job_name("child"), at + MINUTE);
+    let plan = past.backfill(options, None, now).unwrap();
+    assert!(plan.runs.times.is_empty() && plan.notes[&at].contains("--allow-repeats"));
+}
+
+#[test]
 fn time_whose_reruns_a_limit_has_deleted_runs_like_lost_work() {
     for outcome in [Outcome::Failed, Outcome::Lost] {
         let limits = Limits { rows_per_job: 2, ..Limits::default() };
