@@ -224,10 +224,14 @@ impl Past {
                 .ok_or("it has succeeded with these parameters")?;
             let again = (!work.repeats.is_empty())
                 .then(|| format!("; again: {}", Repetition::describe(&work.repeats)));
-            let note = MissingPiece::describe(&work.pieces) + again.as_deref().unwrap_or_default();
+            let more = Vec::from_iter(
+                again.into_iter().chain(work.warning.iter().map(|it| format!("; {it}"))),
+            )
+            .concat();
+            let note = MissingPiece::describe(&work.pieces) + &more;
             let has_own_params = keeps_params(time) && work.rest.request.params != options.params;
             if !work.keeps_work() && work.spared().is_empty() && !has_own_params {
-                return Ok(again.map(|_| note));
+                return Ok((!more.is_empty()).then_some(note));
             }
             let run = work.planned();
             len += encode(&run).len();
@@ -243,7 +247,11 @@ impl Past {
                 && self.followers(*time).is_empty()
                 && self.state.in_doubt_until(&self.job).is_none()
                 && former.overlap(self, *time).is_none();
-            let note = if is_new { Ok(None) } else { narrow(*time) };
+            let note = match is_new {
+                true if is_whole || !given.is_empty() => Ok(None),
+                true => self.check_unrecorded(*time, &terms),
+                false => narrow(*time),
+            };
             let does_run = note.is_ok();
             notes.extend(note.unwrap_or_else(Some).map(|note| (*time, note)));
             does_run

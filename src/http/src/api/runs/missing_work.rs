@@ -272,6 +272,7 @@ async fn plan_work(
         }),
         (!work.repeats.is_empty())
             .then(|| format!("again: {}", Repetition::describe(&work.repeats))),
+        work.warning.clone(),
         (!spared.is_empty()).then(|| format!("jobs that have run before do not follow: {spared}")),
     ];
     let notes = Vec::from_iter(notes.into_iter().flatten()).join("; ");

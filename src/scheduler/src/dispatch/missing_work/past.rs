@@ -320,7 +320,25 @@ impl Past {
         work.complete().map(Some)
     }
 
+    /// Returns the warning about the children that follow a time without any record.
+    ///
+    /// # Errors
+    /// If one of them follows only with a consent that the terms lack.
+    pub(crate) fn check_unrecorded(
+        &self,
+        time: Wall,
+        terms: &Terms,
+    ) -> Result<Option<String>, String> {
+        let mut work = Work::default();
+        self.check_cleared(&mut work, time, std::iter::empty(), terms);
+        match work.refused_repeats() {
+            Some(why) => Err(why),
+            None => Ok(work.repeats.pop().map(|it| it.reason).or(work.warning)),
+        }
+    }
+
     /// Asks for consent if a child would follow whose history may not cover a time with `records`.
+    /// A time before the whole history only gets a warning, because it may never have run.
     fn check_cleared<'a>(
         &self,
         work: &mut Work,
@@ -332,10 +350,14 @@ impl Past {
         let cleared = self.cleared.repetition((time, first), work.spared());
         let unclear =
             cleared.or_else(|| self.trimmed_child((time, first?.claimed_at), work.spared()));
-        if let Some(unclear) = unclear
-            && !work.request().is_without_children
-        {
-            work.add_repeat(unclear, terms);
+        if work.request().is_without_children {
+            return;
+        }
+        match unclear {
+            Some(unclear) => work.add_repeat(unclear, terms),
+            None => {
+                work.warning = self.trimmed_child((time, time), work.spared()).map(|it| it.reason)
+            }
         }
     }
 

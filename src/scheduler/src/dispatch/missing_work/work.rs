@@ -29,6 +29,9 @@ pub struct Work {
     pub lost: Vec<MissingPiece>,
     /// The finished pieces that it does again.
     pub repeats: Vec<Repetition>,
+    /// Names a child that follows, although its history does not reach back to the time.
+    #[doc(hidden)]
+    pub warning: Option<String>,
     /// Whether some of these need a consent that the user has not given, so that nothing runs.
     lacks_consent: bool,
     /// The pieces whose nodes cannot run the job.

@@ -165,6 +165,8 @@ fn time_without_any_record_names_a_child_whose_history_does_not_cover_it() {
     let plan = past.backfill(options.clone(), None, now).unwrap();
     assert_eq!(*plan.runs.times, [at]);
     assert!(plan.notes[&at].contains("job between may have run"), "{:?}", plan.notes);
+    let work = past.of_time(at, &Values::new(), &Terms::new(false)).unwrap().unwrap();
+    assert_eq!(work.warning.as_ref(), plan.notes.get(&at));
     past.cleared.deleted_at.insert(job_name("child"), at + MINUTE);
     let plan = past.backfill(options, None, now).unwrap();
     assert!(plan.runs.times.is_empty() && plan.notes[&at].contains("--allow-repeats"));
