@@ -243,6 +243,32 @@ fn child_that_is_marked_during_a_rerun_does_not_follow() {
 }
 
 #[test]
+fn child_that_is_repaired_beside_its_parent_runs_once_and_so_does_the_job_after_it() {
+    let outcomes = [Outcome::Succeeded, Outcome::Failed];
+    for (outcome, is_first) in outcomes.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let (mut last, at) = (child("last", &["job"]), time(NIGHT));
+        last["run_on"] = json!("completion");
+        let mut cluster = night(&[daily("root", 13), child("job", &["root"]), last]);
+        cluster.fail("root");
+        cluster.fail("last");
+        if is_first {
+            cluster.repair("run --for", at, false).unwrap();
+        }
+        let (state, now) = (&cluster.bench.state, cluster.bench.now.wall);
+        let past = cluster.read(Past::new(state, state.job(&job_name("root")).unwrap(), (at, at)));
+        let options = changed!(BackfillOptions::default(), from = at, to = at, has_children = true);
+        cluster
+            .command(RunCommand::Backfill(past.backfill(options, None, now).unwrap().runs))
+            .unwrap();
+        if !is_first {
+            cluster.repair("run --for", at, false).unwrap();
+        }
+        cluster.succeed("job last");
+        assert_eq!(cluster.finish(|_| outcome), ["root"], "{outcome:?} {is_first}");
+    }
+}
+
+#[test]
 fn child_whose_step_is_marked_during_a_rerun_does_not_follow() {
     for command in &COMMANDS[1..] {
         let (mut root, mut follower) = (daily("child", 13), child("child", &["job"]));
