@@ -147,7 +147,19 @@ impl Past {
         if !terms.includes_lost {
             jobs.extend(self.in_doubt.at(time).chain(self.hidden.in_doubt.at(time)).cloned());
         }
-        jobs.into_iter().collect()
+        let mut spared = Vec::from_iter(jobs);
+        // The jobs after a child that is being repaired will follow that run.
+        let is_repair =
+            |it: &Arc<Execution>| it.is_rerun() && it.time() == time && it.caller().is_none();
+        let jobs = spared.iter().filter_map(|it| self.state.job(it));
+        let active = jobs.filter(|job| self.state.open_of(job).any(is_repair));
+        let mut later = self.state.with_descendants(active.map(|job| &job.spec.name));
+        later.retain(|name| {
+            let job = self.state.job(name);
+            !spared.contains(name) && job.is_some_and(|it| it.spec.rules().run_on != RunOn::Failure)
+        });
+        spared.extend(later);
+        spared
     }
 
     /// Returns whether damage may have destroyed records of a time, also those of child jobs.

@@ -42,7 +42,7 @@ impl State {
     }
 
     fn claim(&mut self, turn: &mut Turn, claim: &Claim) -> Result<Rows, Reject> {
-        match &claim.plan {
+        let rows = match &claim.plan {
             Plan::With { targets, is_forced, settings } => {
                 self.claim_with(turn, claim, (targets, *is_forced), Some(settings), None)
             }
@@ -54,7 +54,11 @@ impl State {
             | Plan::SkipAll { .. }
             | Plan::MissAll { .. }
             | Plan::Force(_) => self.claim_plain(turn, claim, None),
+        }?;
+        if claim.trigger == Trigger::Manual && rows.fate != Fate::Known {
+            self.spare_started(turn, rows.first);
         }
+        Ok(rows)
     }
 
     /// Creates a manual run, unless an earlier request with the same id has done so.
@@ -109,7 +113,13 @@ impl State {
             let is_rival =
                 |it: &Arc<Execution>| it.id.claim > read_at && Some(it.time()) == rest.request.time;
             let is_amended = self.flows.is_amended_at(&claim.job, rest.request.time, read_at);
-            if is_amended || self.open_of(job).any(is_rival) {
+            // The plan does not spare a child that has begun since.
+            let has_rival_child = self.level >= Level::SPARED_CHILDREN && {
+                let after = self.with_descendants(std::iter::once(&claim.job));
+                let mut after = after.iter().filter_map(|it| self.job(it));
+                after.any(|job| self.open_of(job).any(|it| it.is_manual() && is_rival(it)))
+            };
+            if is_amended || has_rival_child || self.open_of(job).any(is_rival) {
                 return Err(Reject::Changed);
             }
         }

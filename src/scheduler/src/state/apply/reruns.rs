@@ -166,6 +166,7 @@ impl State {
                 request.is_without_children = planned.request.is_without_children;
             }
         });
+        self.spare_started(turn, rows.first);
         Some(rows)
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::turn::Turn;
-use crate::id::JobName;
+use crate::id::{ExecutionId, JobName};
 use crate::model::backfill::Backfill;
 use crate::model::execution::Execution;
 use crate::model::job::JobSpec;
@@ -35,6 +35,43 @@ impl State {
                 backfill.spared.insert((job.clone(), Some(marked)));
             }
         });
+    }
+
+    /// Keeps the job of a `run` that a client has asked for, and the jobs that will follow it, from
+    /// also following the reruns for its time that are under way.
+    pub(super) fn spare_started(&mut self, turn: &mut Turn, run: ExecutionId) {
+        let Some(execution) = self.open_execution(run).cloned() else { return };
+        let (job, started) = (&execution.job, execution.time());
+        if !self.is_rerun_before(job, started) {
+            return;
+        }
+        let mut jobs = self.with_descendants(std::iter::once(job));
+        jobs.retain(|it| self.run_on(it) != RunOn::Failure);
+        let edit = |time: Wall, spared: &mut Vec<JobName>| {
+            if time == started {
+                let known = BTreeSet::from_iter(spared.iter().cloned());
+                spared.extend(jobs.iter().filter(|it| !known.contains(*it)).cloned());
+            }
+        };
+        self.edit_spared(turn, job, &edit, &|backfill| {
+            // One that repeats all work has not read the history.
+            if backfill.plan.read_at.is_some() && backfill.has_remaining(started) {
+                backfill.spared.extend(jobs.iter().map(|it| (it.clone(), Some(started))));
+            }
+        });
+    }
+
+    /// Returns whether a job before this one has an active or a planned rerun for a time.
+    fn is_rerun_before(&self, job: &JobName, time: Wall) -> bool {
+        let (mut next, mut seen) = (vec![job], BTreeSet::new());
+        while let Some(name) = next.pop() {
+            next.extend(self.catalog.parents_of(name).iter().filter(|it| seen.insert(*it)));
+        }
+        seen.into_iter().filter_map(|it| self.job(it)).any(|job| {
+            let backfill = self.backfill_of(&job.spec.name);
+            backfill.is_some_and(|it| it.is_busy() && it.has_remaining(time))
+                || self.live_of(job).any(|it| it.is_rerun() && it.time() == time)
+        })
     }
 
     /// Keeps a job that has got a new parent, and the jobs after it, from following the reruns that

@@ -197,6 +197,7 @@ impl State {
             return Err(Reject::Changed);
         }
         let rows = self.open_round(turn, repeat, None, false)?;
+        self.spare_started(turn, rows.first);
         if repeat.round.marks().next().is_some() {
             self.spare(turn, &execution.job, execution.time());
         }
