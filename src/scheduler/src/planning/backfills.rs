@@ -224,10 +224,8 @@ impl Past {
                 .ok_or("it has succeeded with these parameters")?;
             let again = (!work.repeats.is_empty())
                 .then(|| format!("; again: {}", Repetition::describe(&work.repeats)));
-            let more = Vec::from_iter(
-                again.into_iter().chain(work.warning.iter().map(|it| format!("; {it}"))),
-            )
-            .concat();
+            let warning = work.warning.as_ref().map(|it| format!("; {it}"));
+            let more = [again, warning].map(Option::unwrap_or_default).concat();
             let note = MissingPiece::describe(&work.pieces) + &more;
             let has_own_params = keeps_params(time) && work.rest.request.params != options.params;
             if !work.keeps_work() && work.spared().is_empty() && !has_own_params {

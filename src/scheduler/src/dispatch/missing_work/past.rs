@@ -368,7 +368,7 @@ impl Past {
         match unclear {
             Some(unclear) => work.add_repeat(unclear, terms),
             None => {
-                work.warning = self.trimmed_child((time, time), work.spared()).map(|it| it.reason)
+                work.warning = self.trimmed_child((time, time), work.spared()).map(|it| it.reason);
             }
         }
     }
