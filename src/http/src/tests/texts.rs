@@ -216,6 +216,33 @@ async fn backup_has_a_text_that_is_only_in_the_audit_log() {
 }
 
 #[tokio::test]
+async fn text_that_is_only_in_the_audit_log_survives_changes_without_a_text() {
+    let (undo, toggle) =
+        (("/v1/apply", json!({ "undo": "last" })), ("/v1/jobs/a/toggle", json!({})));
+    let apply = |body: Value| ("/v1/apply", body);
+    let rename = |from: &str, to: &str| apply(json!({ "rename": { from: to } }));
+    let delete = |job: &str| apply(json!({ "delete": { "jobs": [job] } }));
+    for (name, calls) in [
+        ("b", vec![rename("a", "b")]),
+        ("a", vec![rename("a", "b"), undo.clone()]),
+        ("c", vec![rename("a", "b"), rename("b", "c"), delete("c"), undo.clone()]),
+        ("a", vec![toggle.clone(), delete("a"), undo.clone()]),
+        ("b", vec![delete("a"), undo, toggle, rename("a", "b")]),
+    ] {
+        let bench = Bench::start().await;
+        bench.fake.apply(Command::Raise { level: Level::SOURCES, by: "test".to_owned() });
+        assert_eq!(bench.save_text(TEXT, None).await["saved"], true);
+        bench.fake.apply(Command::Raise { level: Level::KNOWN, by: "test".to_owned() });
+        for (path, body) in &calls {
+            assert!(bench.post(path, body.to_string()).await.status.is_success(), "{body}");
+        }
+        let file = bench.get("/v1/export?sources").await.json();
+        let text = file["sources"][name].as_str().unwrap_or_default();
+        assert!(text.contains("# First v0"), "{calls:?}: {file}");
+    }
+}
+
+#[tokio::test]
 async fn empty_value_in_a_step_gets_a_warning_in_the_editor() {
     let text = "name: a\nschedule: '@daily'\nuser: ada\nsteps:\n\
                 - name: s\n  command: date\n  user: ''\n";
