@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave_core::node::request::{Consistency, Reply, Request};
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
 use cronclave_formats::job_source;
 use cronclave_jobs::history::audit_entry::{Act, AuditEntry, Versions};
 use cronclave_jobs::history::query::{Select, Subject};
@@ -171,37 +171,51 @@ impl ApiCall {
     }
 
     /// Reads the audit log backwards from `before`, until it ends or each job has a text: the
-    /// newest one since the job was created, or else one of the very same definition.
+    /// newest one since the job was created, under any of its names, or else that of an earlier job
+    /// with the very same definition.
     async fn search_sources(
         &self,
         of: Subject,
         jobs: &[Arc<JobSpec>],
         mut before: Option<ExecutionId>,
     ) -> Result<Sources, ApiError> {
-        let (job, mut limit) = match (of, jobs) {
-            (Subject::Job, [only]) => (only.name.clone(), FIRST_PAGE),
-            _ => (JobName::least(), DEEDS_PAGE_MAX),
-        };
-        let open =
-            jobs.iter().map(|it| (&it.name, (it, Versions::new(Some(Arc::clone(it))), true)));
-        let (mut open, mut found) = (BTreeMap::from_iter(open), Sources::new());
-        while !open.is_empty() {
+        let is_single = of == Subject::Job;
+        let mut limit = if is_single { FIRST_PAGE } else { DEEDS_PAGE_MAX };
+        // By the name that a job had at the entry to read next.
+        let mut open: BTreeMap<JobName, Vec<Search<'_>>> =
+            jobs.iter().map(|it| (it.name.clone(), vec![Search::new(it)])).collect();
+        let mut found = Sources::new();
+        'pages: while let Some(first) = open.keys().next() {
+            let job = if is_single { first.clone() } else { JobName::least() };
             // The history of this server is at least as new as the state that it has returned.
             let (select, consistency) = (Select::Deeds { of, before, limit }, Consistency::Stale);
             let request = Request::Executions { job: job.clone(), select, consistency };
-            let reply = self.ask(Self::deadline(), request).await?;
+            let reply = match self.ask(Self::deadline(), request).await {
+                // The caller may not read the earlier name.
+                Err(RequestError::JobNotFound(_)) => break,
+                reply => reply?,
+            };
             let Reply::Executions(page) = reply else { return Err(mismatch(&reply)) };
             for entry in page.deeds.iter().filter(|entry| entry.is_version()) {
                 let Some(name) = &entry.job else { continue };
-                let Some((spec, versions, is_same_job)) = open.get_mut(name) else { continue };
-                let is_its = versions.after(entry).as_ref() == Some(*spec) || *is_same_job;
-                *is_same_job &= entry.act != Act::Create;
-                let Some(text) = &entry.source else { continue };
-                if is_its && !text.is_empty() {
-                    found.insert(name.clone(), Arc::clone(text));
+                for mut search in open.remove(name).unwrap_or_default() {
+                    let is_its = search.is_about_its_job(entry);
+                    match &entry.source {
+                        Some(text) if text.is_empty() => {}
+                        Some(text) if is_its => {
+                            found.insert(search.job.name.clone(), Arc::clone(text));
+                        }
+                        Some(_) | None => {
+                            let old = entry.renamed_from().filter(|_| is_its);
+                            open.entry(old.unwrap_or_else(|| name.clone()))
+                                .or_default()
+                                .push(search);
+                        }
+                    }
                 }
-                if is_its || text.is_empty() {
-                    open.remove(name);
+                if is_single && !open.contains_key(&job) {
+                    before = Some(entry.id);
+                    continue 'pages;
                 }
             }
             if (page.deeds.len() as u64) < limit {
@@ -210,5 +224,33 @@ impl ApiCall {
             (before, limit) = (page.deeds.last().map(|entry| entry.id), DEEDS_PAGE_MAX);
         }
         Ok(found)
+    }
+}
+
+/// The search for the text of one job in the audit log.
+struct Search<'a> {
+    job: &'a Arc<JobSpec>,
+    versions: Versions,
+    /// The definition with which the job was created, once the search has passed that entry. The
+    /// undo of a deletion creates a job as it was before.
+    created_as: Option<Arc<JobSpec>>,
+}
+
+impl<'a> Search<'a> {
+    fn new(job: &'a Arc<JobSpec>) -> Self {
+        Self { job, versions: Versions::new(Some(Arc::clone(job))), created_as: None }
+    }
+
+    /// Takes the next older version under the name of the job. Returns whether its text counts.
+    fn is_about_its_job(&mut self, entry: &AuditEntry) -> bool {
+        let after = self.versions.after(entry);
+        let is_its = self.created_as.is_none()
+            || after == self.created_as
+            || after.as_ref() == Some(self.job);
+        if is_its {
+            let is_first = entry.act == Act::Create && entry.renamed_from().is_none();
+            self.created_as = is_first.then(|| after.unwrap_or_else(|| Arc::clone(self.job)));
+        }
+        is_its
     }
 }
