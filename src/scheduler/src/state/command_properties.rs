@@ -251,6 +251,7 @@ fn audited_run(command: &RunCommand) -> AuditedAs<'_> {
             return AuditedAs::Entry(Act::Resume, None, command.to_string());
         }
         RunCommand::ReleaseOldLeases(_) => Act::Resume,
+        RunCommand::KeepRequestIds(_) => return AuditedAs::Nothing,
         RunCommand::GiveUp(execution, reason) => return AuditedAs::Cancelled(*execution, reason),
         RunCommand::Rerun(rerun) => {
             let note = |BackfillTimes { options, times, .. }: &BackfillTimes| match times.len() {

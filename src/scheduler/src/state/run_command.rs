@@ -49,6 +49,11 @@ pub enum RunCommand {
     /// Ends the wait for the leases of an old cluster: for these jobs, or without any for all.
     #[doc(hidden)]
     ReleaseOldLeases(Vec<JobName>),
+    /// Gives runs the request ids back that the raise to level 12 has dropped, because not every
+    /// server may have had them. Each id comes with the entry that has created its job. Only a
+    /// leader proposes it.
+    #[doc(hidden)]
+    KeepRequestIds(Vec<((LogIndex, String), ExecutionId)>),
 }
 
 /// The missing work of many jobs, as a backfill for each of them.
@@ -149,8 +154,8 @@ impl RunCommand {
             Self::MarkDone(mark) => slice::from_ref(&mark.job),
             Self::Rerun(Rerun { jobs, .. }) | Self::CancelRerun(_, jobs) => jobs,
             Self::ReleaseOldLeases(jobs) => jobs,
-            // Its job may be deleted.
-            Self::GiveUp(..) => &[],
+            // Their jobs may be deleted.
+            Self::GiveUp(..) | Self::KeepRequestIds(_) => &[],
         }
     }
 
@@ -159,6 +164,7 @@ impl RunCommand {
         match self {
             Self::GiveUp(..) => Level::SURVIVORS,
             Self::ReleaseOldLeases(_) => Level::OLD_CLUSTER,
+            Self::KeepRequestIds(_) => Level::OWN_REQUEST_IDS,
             Self::MarkDone(mark) if !mark.results.is_empty() => Level::MISSING_WORK,
             Self::Repeat(repeat) if repeat.mark.is_some() => Level::RERUNS,
             Self::Rerun(_) | Self::CancelRerun(..) | Self::MarkDone(_) => Level::RERUNS,
@@ -191,6 +197,7 @@ impl fmt::Display for RunCommand {
             Self::CancelRerun(id, _) => write!(f, "cancel rerun {id}"),
             Self::GiveUp(id, _) => write!(f, "give up execution {id}"),
             Self::ReleaseOldLeases(_) => f.write_str("end the wait for old leases"),
+            Self::KeepRequestIds(ids) => write!(f, "keep {} request ids", ids.len()),
             Self::MarkDone(MarkDone { request, .. }) => {
                 let note = request.mark.as_ref().map_or("", |mark| &mark.note);
                 write!(f, "mark {} as done: {note}", request.time.unwrap_or_default())

@@ -23,6 +23,9 @@ impl Lead {
             leading.introduced.raising = Some(level);
             let by = self.config.version.clone();
             self.propose_own(wall, Command::Raise { level, by }, Own::Raise);
+            if let Some(command) = context.state.command_after_raise(level) {
+                self.propose_own(wall, command, Own::Raise);
+            }
         }
     }
 

@@ -228,6 +228,7 @@ impl State {
             RunCommand::CancelRerun(id, jobs) => self.cancel_rerun(turn, *id, jobs),
             RunCommand::GiveUp(id, reason) => self.give_up_survivor(*id, reason),
             RunCommand::ReleaseOldLeases(jobs) => Ok(self.release_old_leases(jobs)),
+            RunCommand::KeepRequestIds(ids) => Ok(self.keep_request_ids(ids)),
             RunCommand::MarkDone(mark) => self.mark_done(turn, mark),
             RunCommand::ChangeBackfill(job, id, change) => {
                 self.change_backfill(turn, (job, *id), change)

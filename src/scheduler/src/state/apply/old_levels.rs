@@ -13,11 +13,13 @@ use crate::model::options::RunOn;
 use crate::model::run_status::Group;
 use crate::model::served_times::Served;
 use crate::state::State;
-use crate::state::command::Timing;
+use crate::state::command::{Command, Timing};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::flows::joins::{End, Ending, Join};
 use crate::state::level::Level;
 use crate::state::reasons::Reason;
+use crate::state::run_command::RunCommand;
+use crate::state::writes::request_ids::Key;
 use crate::time::Wall;
 
 /// Upgrades.
@@ -51,6 +53,21 @@ impl State {
             if !has_tokens {
                 self.raise_tokens(turn);
             }
+        }
+        Applied::SettingsChanged
+    }
+
+    /// Returns the command that a leader with this state proposes right after a raise to `level`.
+    #[doc(hidden)]
+    pub fn command_after_raise(&self, level: Level) -> Option<Command> {
+        let ids = self.writes.request_ids().replaced();
+        (level >= Level::OWN_REQUEST_IDS && !ids.is_empty())
+            .then(|| Command::Run(Box::new(RunCommand::KeepRequestIds(ids))))
+    }
+
+    pub(super) fn keep_request_ids(&mut self, ids: &[(Key, ExecutionId)]) -> Applied {
+        if self.level >= Level::OWN_REQUEST_IDS {
+            self.writes.keep_replaced_requests(ids);
         }
         Applied::SettingsChanged
     }

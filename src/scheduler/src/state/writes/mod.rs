@@ -78,6 +78,10 @@ impl Writes {
         self.request_ids.forget_replaced();
     }
 
+    pub(crate) fn keep_replaced_requests(&mut self, ids: &[(request_ids::Key, ExecutionId)]) {
+        self.request_ids.keep_replaced(ids);
+    }
+
     pub(crate) fn rename_requests(&mut self, job: &Job, to: &JobName) {
         self.request_ids.rename(job, to);
     }

@@ -22,6 +22,9 @@ pub const IDS_MAX: usize = 100_000;
 /// The most bytes of an id.
 pub const ID_LEN_MAX: usize = 256;
 
+/// The most replaced ids that are kept in the raise to level 12. They fit into one log entry.
+const REPLACED_MAX: usize = 10_000;
+
 /// The entry that has created a job, and the id of a request for it. One entry can create many
 /// jobs, so from level 12 on the id follows the [`prefix`] of its job.
 pub(crate) type Key = (LogIndex, String);
@@ -123,6 +126,26 @@ impl RequestIds {
         self.by_key = self.by_run.keys().map(|(run, key)| (key.clone(), *run)).collect();
     }
 
+    /// Returns the replaced ids from below level 12 that this server has, and that may still count.
+    pub(crate) fn replaced(&self) -> Vec<(Key, ExecutionId)> {
+        let is_replaced = |(key, run): &(Key, ExecutionId)| {
+            self.first_of(*run).is_some() && !self.by_run.contains_key(&(*run, key.clone()))
+        };
+        let all = self.by_key.iter().map(|(key, run)| (key.clone(), *run));
+        all.filter(is_replaced).take(REPLACED_MAX).collect()
+    }
+
+    /// Remembers the [replaced](Self::replaced) ids of a leader, as long as those of their runs.
+    pub(super) fn keep_replaced(&mut self, ids: &[(Key, ExecutionId)]) {
+        for (key, run) in ids {
+            if let Some(at) = self.first_of(*run).map(|it| *it.1)
+                && !self.by_key.contains_key(key)
+            {
+                self.insert(key.clone(), *run, at);
+            }
+        }
+    }
+
     pub(super) fn forget_old(&mut self, now: Wall) {
         while let Some((oldest, at)) = self.by_run.get_min().cloned()
             && (self.by_run.len() > IDS_MAX || now.saturating_since(at) >= REMEMBERED_FOR)
@@ -189,7 +212,11 @@ mod tests {
         let mut old = of_two_rounds(Level(11));
         let loaded = RequestIds::from(Vec::from(old.clone()));
         assert_eq!([known(&old, 25), known(&loaded, 3)], [[true, true], [false, true]], "0.7.0");
+        let replaced = old.replaced();
         old.forget_replaced();
         assert_eq!(old, loaded);
+        old.keep_replaced(&replaced);
+        assert_eq!(RequestIds::from(Vec::from(old.clone())), old);
+        assert_eq!([25, 26].map(|at| known(&old, at)), [[true, true], [false, false]]);
     }
 }
