@@ -138,6 +138,25 @@ async fn restored(query: &str, file: &str) -> Bench {
     bench
 }
 
+#[tokio::test]
+async fn past_times_of_a_child_or_a_disabled_job_that_is_restored_alone_need_consent() {
+    let old = Bench::start().await;
+    old.put("a", json!({ "schedule": "@hourly" })).await;
+    old.put("kid", json!({ "schedule": "", "parent_job": "a" })).await;
+    old.put("off", json!({ "schedule": "@hourly", "disabled": true })).await;
+    let backup = old.get("/v1/backup").await.text;
+    let new = restored("job=a", &backup).await;
+    for query in ["job=kid", "job=off"] {
+        assert!(new.restore(query, &backup).await.status.is_success());
+    }
+    assert!(new.call(Method::POST, "/v1/jobs/off/toggle").await.status.is_success());
+    for name in ["kid", "off"] {
+        let earlier = json!({ "for": "2020-01-01T00:00:00Z" }).to_string();
+        let refused = new.post(&format!("/v1/jobs/{name}/run"), earlier).await;
+        assert!(refused.text.contains("add --lost"), "{name}: {}", refused.text);
+    }
+}
+
 /// Restores a file into a new cluster. Returns whether the report of its job has a gap.
 async fn has_gap_after_restore(file: &str) -> bool {
     let bench = restored("", file).await;
