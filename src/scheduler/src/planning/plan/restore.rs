@@ -274,13 +274,13 @@ impl Backup {
         if is_same || plan.after.level() < Level::INCIDENTS {
             return;
         }
-        let keeps_open_times = plan.after.level() >= Level::RECORDED_WORK;
+        let takes_all = plan.after.level() >= Level::RECORDED_WORK;
         for edit in plan.edits.iter_mut().filter(|edit| edit.before.job().is_none()) {
-            let job = edit.after.job().filter(|spec| !spec.is_child());
+            let job = edit.after.job();
             let Some(saved) = job.and_then(|spec| self.jobs.get(&spec.name)) else { continue };
-            let open_times = saved.open_times.filter(|_| keeps_open_times);
-            // A disabled job has no later times, but a run of it can have been active.
-            if saved.cursor.is_some() && (!saved.spec.disabled || open_times.is_some()) {
+            let open_times = saved.open_times.filter(|_| takes_all);
+            let has_times = !saved.spec.is_child() && !saved.spec.disabled;
+            if saved.cursor.is_some() && (has_times || takes_all) {
                 let progress = edit.progress.get_or_insert_default();
                 (progress.cursor, progress.open_times) = (saved.cursor, open_times);
             }

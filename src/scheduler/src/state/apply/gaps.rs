@@ -89,31 +89,35 @@ impl State {
 
     /// Lets the jobs that this entry has restored continue where their backup ends.
     pub(super) fn continue_restored(&mut self, turn: &mut Turn) {
-        let restored = turn.edits.iter().filter_map(|edit| {
-            let progress = edit.progress.as_ref()?;
-            let (cursor, job) = (progress.cursor?, self.job(&edit.after.job()?.name)?);
-            let is_new = job.created == turn.index && cursor < job.cursor;
-            is_new.then(|| {
-                let served = self.served_in_backup(job, cursor);
-                (Job { cursor, served, ..Job::clone(job) }, progress.open_times)
-            })
-        });
-        let restored = Vec::from_iter(restored);
-        let Some(from) = restored.iter().map(|(job, _)| job.cursor).min() else { return };
-        let mut planned = BTreeMap::new();
-        if self.level >= Level::RECORDED_WORK {
-            for (job, open) in &restored {
+        let has_open_times = self.level >= Level::RECORDED_WORK;
+        let (mut moved, mut planned, mut latest) = (Vec::new(), BTreeMap::new(), None);
+        for edit in &turn.edits {
+            let job = edit.after.job().and_then(|spec| self.job(&spec.name));
+            let job = job.filter(|job| job.created == turn.index);
+            let (Some(job), Some(progress)) = (job, &edit.progress) else { continue };
+            let Some(cursor) = progress.cursor else { continue };
+            let (open, mut earlier) = (progress.open_times, None);
+            // A disabled job has no later times, but a run of it can have been active.
+            let has_times = !job.spec.is_child() && (!job.spec.disabled || open.is_some());
+            if cursor < job.cursor && has_times {
                 // A job that was restored before can be behind its anchor without an open time.
-                let earlier = (job.cursor < job.anchor).then_some((job.cursor + TICK, job.anchor));
-                let period = open.iter().copied().chain(earlier);
+                earlier = (cursor < job.anchor).then_some((cursor + TICK, job.anchor));
+                let served = self.served_in_backup(job, cursor);
+                moved.push(Job { cursor, served, ..Job::clone(job) });
+            }
+            if has_open_times {
+                latest = latest.max(Some(cursor.min(turn.stamp)));
+                let period = open.into_iter().chain(earlier);
                 let period = period.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
                 planned.extend(period.map(|it| (job.spec.name.clone(), it)));
             }
         }
+        // Jobs without times of their own need a gap too, since they come without their history.
+        let Some(from) = moved.iter().map(|job| job.cursor).min().or(latest) else { return };
         let jobs = turn.index..=turn.index;
         let followers = Arc::default();
         self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned, followers });
-        for (mut job, _) in restored {
+        for mut job in moved {
             job.ask_next();
             self.store_job(turn, Arc::new(job));
         }

@@ -264,6 +264,8 @@ fn saved_job(
     let mut saved = SavedJob::new(Arc::new(spec));
     saved.anchor = time("anchor");
     if let Some(cursor) = time("cursor") {
+        // The cursor of a child only says when it was saved.
+        let cursor = taken_at.filter(|_| saved.spec.is_child()).unwrap_or(cursor);
         let due = time("next").filter(|next| Some(*next) <= taken_at);
         let inherited = time("open_from").zip(time("open_until")).filter(|it| it.0 <= it.1);
         saved.set_position(time("decided_until").unwrap_or(cursor), cursor, due, inherited);
