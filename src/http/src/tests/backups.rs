@@ -213,6 +213,31 @@ async fn second_backup_passes_on_the_open_times_until_they_are_decided() {
     }
 }
 
+/// Returns a list with the job of [`hourly_job_with_open_time`] and a child with these fields.
+fn with_child(minute: u32, fields: &Value) -> String {
+    let list = hourly_job_with_open_time(minute, false);
+    let (mut list, mut kid) = (serde_json::from_str::<Vec<Value>>(&list).unwrap(), job("kid"));
+    (kid["schedule"], kid["parent_job"]) = (json!(""), json!("a"));
+    (kid["anchor"], kid["cursor"]) = (list[0]["anchor"].clone(), list[0]["anchor"].clone());
+    kid.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    list.push(kid);
+    json!(list).to_string()
+}
+
+async fn child_has_gap(bench: &Bench) -> bool {
+    let report = bench.get("/v1/report?from=2023-11-14&to=2023-11-14&timezone=UTC").await.json();
+    assert_eq!(report["jobs"][1]["job"], "kid", "{report}");
+    report["jobs"][1]["gaps"][0].is_object()
+}
+
+#[tokio::test]
+async fn restored_child_has_the_gap_for_the_open_time_of_its_root_job() {
+    for (minute, has_gap) in [(10, false), (30, true)] {
+        let bench = restored("", &with_child(minute, &json!({}))).await;
+        assert_eq!(child_has_gap(&bench).await, has_gap, "{minute}");
+    }
+}
+
 #[tokio::test]
 async fn due_time_of_an_earlier_default_zone_is_a_gap_after_a_restore() {
     for (zone, has_gap) in [("Etc/UTC", false), ("Asia/Tokyo", true)] {
