@@ -154,13 +154,21 @@ impl<'a> JobPeriod<'a> {
         for range in self.timetable.remove_shifted(&recorded) {
             self.add_gap(range, "@every counted from another time then, which is not known");
         }
+        self.add_open_at_backup(first);
+    }
+
+    /// Adds a gap for the times that were open at the backup of a restored job or its first job.
+    fn add_open_at_backup(&mut self, first: Option<&Lifetime>) {
+        let (state, life) = (self.state, self.life);
+        let Some(job) = life.job.as_ref().filter(|job| state.is_restored(job)) else { return };
+        let jobs = std::iter::once(job).chain(first.and_then(|it| it.job.as_ref()));
         // A backup has only the last schedule, calendars and default zone, and only the bounds of
         // its open times. So these are known only if there is just one, which the job still has.
-        if let Some((first, last)) = life.job.as_ref().and_then(|it| self.state.open_at_backup(it))
-            && (first < last || !self.timetable.has(first))
-        {
+        let open = jobs.filter_map(|it| state.open_at_backup(it));
+        let unknown = open.filter(|(from, to)| from < to || !self.timetable.has(*from));
+        if let Some(range) = unknown.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) {
             let reason = "runs were active or due at the backup, possibly by an earlier schedule";
-            self.add_gap((first, last), reason);
+            self.add_gap(range, reason);
         }
     }
 

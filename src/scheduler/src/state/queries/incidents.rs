@@ -57,6 +57,11 @@ impl State {
         self.gaps_of(job).map(|gap| gap.until).max()
     }
 
+    /// Returns whether a job has come from the backup of another cluster.
+    pub(crate) fn is_restored(&self, job: &Job) -> bool {
+        self.gaps_of(job).any(Gap::is_restore)
+    }
+
     /// Returns the period of the times that were open in the backup of a restored job.
     pub(crate) fn open_at_backup(&self, job: &Job) -> Option<(Wall, Wall)> {
         let mut restores = self.gaps_of(job).filter(|gap| gap.is_restore());
