@@ -239,6 +239,15 @@ async fn restored_child_has_the_gap_for_the_open_time_of_its_root_job() {
 }
 
 #[tokio::test]
+async fn second_backup_passes_on_the_open_time_of_a_child() {
+    for (at, has_gap) in [("2023-11-14T20:10:00Z", false), ("2023-11-14T20:30:00Z", true)] {
+        let first = with_child(10, &json!({ "open_from": at, "open_until": at }));
+        let second = restored("", &first).await.get("/v1/backup").await.text;
+        assert_eq!(child_has_gap(&restored("", &second).await).await, has_gap, "{at}");
+    }
+}
+
+#[tokio::test]
 async fn due_time_of_an_earlier_default_zone_is_a_gap_after_a_restore() {
     for (zone, has_gap) in [("Etc/UTC", false), ("Asia/Tokyo", true)] {
         let (old, mut job) = (Bench::start().await, job("a"));

@@ -192,6 +192,16 @@ fn backup_continues_before_the_times_that_have_not_ended() {
 }
 
 #[test]
+fn backup_has_the_open_time_of_a_job_that_has_got_a_parent() {
+    let mut cluster = night(&[daily("job", 13), daily("other", 20)]);
+    let open = |it: &Cluster| it.bench.state.inherited_open_times(&it.job());
+    cluster.put(child("job", &["other"]));
+    assert_eq!(open(&cluster), Some((time(NIGHT), time(NIGHT))));
+    cluster.succeed("job");
+    assert_eq!(open(&cluster), None);
+}
+
+#[test]
 fn job_that_a_lost_step_would_have_called_needs_consent_too() {
     let (mut caller, mut step) = (daily("caller", 13), call("job"));
     step["parents"] = json!(["first"]);
