@@ -82,7 +82,7 @@ impl Sim {
                 data.decided_until(job),
                 job.cursor,
                 due,
-                data.inherited_open_times(job),
+                data.other_open_times(job),
             );
         }
         let (catches_up, is_whole) =

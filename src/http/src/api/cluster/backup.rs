@@ -172,7 +172,7 @@ enum Line<'a> {
         /// The time up to which all its scheduled times have ended, if that is before `cursor`.
         #[serde(skip_serializing_if = "Option::is_none")]
         decided_until: Option<String>,
-        /// The first and the last of the open times that it still has from a restore.
+        /// The first and the last of the open times of a child, or of those from a restore.
         #[serde(skip_serializing_if = "Option::is_none")]
         open_from: Option<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -360,7 +360,7 @@ async fn write_jobs(asked: &ApiCall, state: &State, to: &mut Writer) -> Result<(
         let decided = Some(state.decided_until(job)).filter(|it| *it < job.cursor);
         let decided_until = decided.map(|it| it.to_string());
         // The view of a team has no gaps.
-        let open = whole.inherited_open_times(job);
+        let open = whole.other_open_times(job);
         let (open_from, open_until) = open.map(|it| (it.0.to_string(), it.1.to_string())).unzip();
         let mut source = None;
         if let Some(text) = texts.remove(&job.spec.name) {

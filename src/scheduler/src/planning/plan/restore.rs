@@ -73,21 +73,21 @@ impl SavedJob {
     }
 
     /// Sets how far the job had come: all its times up to `ended` had ended, and those up to
-    /// `cursor` were decided. `due` is its next time, if that had passed. `inherited` are the open
-    /// times that it still had from an earlier restore.
+    /// `cursor` were decided. `due` is its next time, if that had passed. `other` are the open times
+    /// of a child, or those that the job still had from an earlier restore.
     #[doc(hidden)]
     pub fn set_position(
         &mut self,
         ended: Wall,
         cursor: Wall,
         due: Option<Wall>,
-        inherited: Option<(Wall, Wall)>,
+        other: Option<(Wall, Wall)>,
     ) {
         let due = due.filter(|due| *due > cursor);
         let first = (ended < cursor).then_some(ended + TICK).or(due);
         self.cursor = Some(ended);
         let own = first.map(|first| (first, due.unwrap_or(cursor)));
-        let all = own.into_iter().chain(inherited);
+        let all = own.into_iter().chain(other);
         self.open_times = all.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
     }
 }

@@ -68,10 +68,17 @@ impl State {
         restores.find_map(|gap| gap.planned.get(&job.spec.name)).copied()
     }
 
-    /// Returns the period of the open times that a job has from a restore, until all are decided.
+    /// Returns the period of the open times that the cursor of a job does not show: those that it
+    /// has from a restore, until all are decided, and all those of a child, which decides none.
     #[doc(hidden)]
-    pub fn inherited_open_times(&self, job: &Job) -> Option<(Wall, Wall)> {
-        self.open_at_backup(job).filter(|(_, last)| self.decided_until(job) < *last)
+    pub fn other_open_times(&self, job: &Job) -> Option<(Wall, Wall)> {
+        let inherited = self.open_at_backup(job);
+        if !job.spec.is_child() {
+            return inherited.filter(|(_, last)| self.decided_until(job) < *last);
+        }
+        let own = self.open_of(job).filter(|it| is_scheduled_run(it));
+        let all = own.map(|it| (it.time(), it.time())).chain(inherited);
+        all.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
     }
 
     /// Returns whether a time lies in a gap of this job.
@@ -105,7 +112,7 @@ impl State {
         let all =
             self.with_descendants([&job.spec.name].into_iter().filter(|_| !job.spec.is_child()));
         let open = all.iter().filter_map(|it| self.job(it)).flat_map(|it| self.open_of(it));
-        let open = open.filter(|it| it.course.step.is_none() && it.purpose() == Purpose::Scheduled);
+        let open = open.filter(|it| is_scheduled_run(it));
         let first = open.map(|it| it.time()).chain(job.late.first()).min();
         first.map_or(job.cursor, |it| job.cursor.min(it - TICK))
     }
@@ -113,4 +120,8 @@ impl State {
     pub(crate) fn gaps_of(&self, job: &Job) -> impl Iterator<Item = &Gap> {
         self.gaps().iter().filter(|gap| gap.jobs.contains(&job.created))
     }
+}
+
+fn is_scheduled_run(execution: &Execution) -> bool {
+    execution.course.step.is_none() && execution.purpose() == Purpose::Scheduled
 }

@@ -267,8 +267,8 @@ fn saved_job(
         // The cursor of a child only says when it was saved.
         let cursor = taken_at.filter(|_| saved.spec.is_child()).unwrap_or(cursor);
         let due = time("next").filter(|next| Some(*next) <= taken_at);
-        let inherited = time("open_from").zip(time("open_until")).filter(|it| it.0 <= it.1);
-        saved.set_position(time("decided_until").unwrap_or(cursor), cursor, due, inherited);
+        let other = time("open_from").zip(time("open_until")).filter(|it| it.0 <= it.1);
+        saved.set_position(time("decided_until").unwrap_or(cursor), cursor, due, other);
     }
     saved.counts = Counts {
         successes: count("success_count"),

@@ -194,7 +194,7 @@ fn backup_continues_before_the_times_that_have_not_ended() {
 #[test]
 fn backup_has_the_open_time_of_a_job_that_has_got_a_parent() {
     let mut cluster = night(&[daily("job", 13), daily("other", 20)]);
-    let open = |it: &Cluster| it.bench.state.inherited_open_times(&it.job());
+    let open = |it: &Cluster| it.bench.state.other_open_times(&it.job());
     cluster.put(child("job", &["other"]));
     assert_eq!(open(&cluster), Some((time(NIGHT), time(NIGHT))));
     cluster.succeed("job");
