@@ -302,6 +302,46 @@ async fn restore_of_one_job_warns_of_the_settings_that_it_had_and_lacks_here() {
 }
 
 #[tokio::test]
+async fn restore_of_one_job_warns_of_new_limits_and_pauses_and_of_other_rules() {
+    let (old, new) = (Bench::start().await, Bench::start().await);
+    old.apply_level();
+    new.apply_level();
+    for (bench, name, on, to) in [
+        (&old, "events", "failure", "x"),
+        (&new, "events", "lost", "x"),
+        (&old, "receiver", "lost", "x"),
+        (&new, "receiver", "lost", "y"),
+    ] {
+        let to = format!("http://127.0.0.1:9/{to}");
+        let rule = json!({ "channel": "webhook", "to": to, "on": [on], "labels": ["db"] });
+        bench.change(Method::PUT, &format!("/v1/notifications/{name}"), rule).await;
+    }
+    old.change(Method::PUT, "/v1/timezone", json!({ "timezone": "Asia/Tokyo" })).await;
+    old.put("a", json!({ "metadata": { "db": "x" } })).await;
+    let mut step = job("load");
+    step.as_object_mut().unwrap().remove("schedule");
+    step["metadata"] = json!({ "disk": "x" });
+    let flow = json!({ "name": "b", "schedule": "@daily", "steps": [step] });
+    old.change(Method::POST, "/v1/jobs", flow).await;
+    old.put("c", json!({ "schedule": "TZ=UTC 0 0 2 * * *" })).await;
+    old.call(Method::POST, "/v1/pause?label=disk").await;
+    new.change(Method::PUT, "/v1/limits/db", json!({ "max": 1 })).await;
+    new.call(Method::POST, "/v1/pause?label=db").await;
+
+    let report = new.restore("job=a,b,c", &old.get("/v1/backup").await.text).await.json();
+    for (at, part) in [
+        (0, "limit db"),
+        (0, "label db"),
+        (0, "rule events"),
+        (0, "rule receiver"),
+        (1, "label disk"),
+    ] {
+        assert!(report["jobs"][at]["warnings"].to_string().contains(part), "{part}: {report}");
+    }
+    assert_eq!(report["jobs"][2], json!({ "job": "c", "result": "new" }));
+}
+
+#[tokio::test]
 async fn only_a_whole_restore_takes_over_the_agents_of_the_backup() {
     let (old, new) = (Bench::start().await, Bench::start().await);
     old.apply_level();
