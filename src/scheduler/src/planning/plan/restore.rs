@@ -15,11 +15,13 @@ use crate::model::definitions::{
     Definition, DefinitionKind, Edit, Item, Key, PauseOptions, Progress,
 };
 use crate::model::job::{Job, JobSpec};
+use crate::model::notifications::Notify;
 use crate::model::pause_scope::Scope;
 use crate::model::predecessors::Extent;
 use crate::model::run_status::{Counts, JobStatus};
 use crate::model::teams::Teams;
 use crate::planning::explain::next_after;
+use crate::schedule::Schedule;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
@@ -138,8 +140,8 @@ impl Backup {
         self.omitted.extend(omitted);
     }
 
-    /// Returns warnings for the jobs that `plan` changes, about the settings that they had in the
-    /// backup, that are not restored, and that the cluster lacks or has with other values.
+    /// Returns warnings for the jobs that `plan` changes, about the settings that affect them,
+    /// that are not restored, and that differ between the backup and the cluster.
     #[doc(hidden)]
     pub fn warnings(&self, plan: &Plan, role: &Role) -> BTreeMap<JobName, Vec<String>> {
         if self.omitted.is_empty() {
@@ -151,7 +153,8 @@ impl Backup {
                 && ended_pause(setting, plan.now).is_none()
                 && state.item(setting).definition != **setting
         };
-        let settings = Vec::from_iter(self.omitted.iter().filter(differs));
+        let absent = self.absent_settings(plan);
+        let settings = Vec::from_iter(self.omitted.iter().chain(&absent).filter(differs));
         // The secrets of a backup that this cluster cannot decrypt are not among the settings.
         let is_missing = |name: &&str| {
             let key = Key { kind: DefinitionKind::Secret, name: (*name).to_owned() };
@@ -168,6 +171,17 @@ impl Backup {
         warnings.collect()
     }
 
+    /// Returns the limits and pauses that only the cluster has, each without a value.
+    fn absent_settings(&self, plan: &Plan) -> Vec<Definition> {
+        let saved = self.settings.iter().chain(&self.omitted);
+        let saved = saved.filter(|it| ended_pause(it, plan.now).is_none());
+        let saved = BTreeSet::from_iter(saved.map(Definition::key));
+        let (limits, pauses) = (plan.after.limits().iter(), plan.after.pauses().open());
+        let limits = limits.map(|(label, ..)| Definition::Limit(label.to_owned(), None));
+        let pauses = pauses.map(|it| Definition::Pause(it.scope.clone(), None));
+        limits.chain(pauses).filter(|it| !saved.contains(&it.key())).collect()
+    }
+
     /// Describes what changes for a job because `state` does not have the setting `saved`.
     fn difference(&self, state: &State, spec: &JobSpec, saved: &Definition) -> Option<String> {
         let team = self.teams.owner_of(spec.name.as_str());
@@ -175,7 +189,7 @@ impl Backup {
             Definition::Timezone(zone) => {
                 let (then, now) = (state.zones().get_or_utc(zone), state.default_zone());
                 let (then, now) = (then.name(), now.name());
-                (then != now && State::uses_default_zone(spec)).then(|| {
+                (then != now && follows_default_zone(state, spec, [then, now])).then(|| {
                     format!(
                         "it follows the default time zone, which is {now} here and {then} in the \
                          backup: to keep its hours, give it the timezone {then}"
@@ -190,19 +204,32 @@ impl Backup {
                 .calendars
                 .contains(name)
                 .then(|| format!("its calendar {name} has other days here than in the backup")),
-            Definition::Limit(label, Some(max)) => {
-                let has_label =
-                    spec.has_label(label) || spec.tasks().any(|(_, it)| it.has_label(label));
-                has_label.then(|| format!("its limit {label} is {max} in the backup, but not here"))
+            Definition::Limit(label, max) => has_label(spec, label).then(|| match max {
+                Some(max) => format!("its limit {label} is {max} in the backup, but not here"),
+                None => format!("it has the limit {label} here, but not in the backup"),
+            }),
+            Definition::Pause(scope, None) => {
+                let applies = scope.covers_in(state.teams(), spec)
+                    || matches!(scope, Scope::Label(label) if has_label(spec, label));
+                applies.then(|| format!("it has the {} here, but not in the backup", saved.key()))
             }
-            Definition::Pause(scope, _) => (scope.covers_in(&self.teams, spec)
-                && state.pauses().of(spec).is_none())
-            .then(|| format!("it is not paused here: the {} is not restored", saved.key())),
+            Definition::Pause(scope, Some(_)) => {
+                let runs = |it: &JobSpec| {
+                    scope.covers_in(&self.teams, it) && state.pauses().of(it).is_none()
+                };
+                let applies = state.pauses().of(spec).is_none()
+                    && (runs(spec) || spec.tasks().any(|(_, it)| runs(&it)));
+                applies
+                    .then(|| format!("it is not paused here: the {} is not restored", saved.key()))
+            }
             Definition::Notification(name, Some(rule)) => {
                 let is_foreign = self.teams.owner_of(name).is_some_and(|it| Some(it) != team);
-                let is_kept = state.outlet(name).is_some_and(|it| it.rule.covers(spec));
-                (rule.covers(spec) && !is_foreign && !is_kept)
-                    .then(|| format!("its notification rule {name} is not restored"))
+                let what = match state.outlet(name).filter(|it| it.rule.covers(spec)) {
+                    None => "is not restored",
+                    Some(here) => rule_difference(rule, &here.rule)?,
+                };
+                (rule.covers(spec) && !is_foreign)
+                    .then(|| format!("its notification rule {name} {what}"))
             }
             Definition::Team(name, Some(then)) => {
                 let now = state.teams().get(name)?;
@@ -211,8 +238,7 @@ impl Backup {
                     format!("its team {name} has other nodes or another account than in the backup")
                 })
             }
-            Definition::Limit(..)
-            | Definition::Notification(..)
+            Definition::Notification(..)
             | Definition::Team(..)
             | Definition::Role(..)
             | Definition::Job(..)
@@ -385,6 +411,34 @@ impl Backup {
                 .map_or(first, |it| it.max(first));
             progress.catches_up_for = (after.level() >= Level::RECORDED_WORK).then_some(time);
         }
+    }
+}
+
+/// Returns whether it matters for the times or days of a job which of two zones is the default.
+fn follows_default_zone(state: &State, spec: &JobSpec, zones: [&str; 2]) -> bool {
+    let [then, now] = zones.map(|zone| {
+        Schedule::parse_in(&spec.schedule, &spec.timezone, (state.zones(), zone), &spec.name).ok()
+    });
+    let has_own_zone = then == now && now.is_some_and(|it| it.time_zone().is_some());
+    State::uses_default_zone(spec) && !has_own_zone
+}
+
+/// Returns whether a job or one of its steps has a label.
+fn has_label(spec: &JobSpec, label: &str) -> bool {
+    spec.has_label(label) || spec.tasks().any(|(_, it)| it.has_label(label))
+}
+
+/// Describes how the rule of the cluster differs from the saved one, for a job that both cover.
+fn rule_difference(saved: &Notify, here: &Notify) -> Option<&'static str> {
+    let is_shared = |it| saved.on.contains(it) && here.on.contains(it);
+    if saved.channel != here.channel || saved.settings != here.settings {
+        Some("has another receiver or other channel settings here than in the backup")
+    } else if !saved.on.iter().chain(&here.on).all(is_shared)
+        || saved.after_failures != here.after_failures
+    {
+        Some("has other events here than in the backup")
+    } else {
+        None
     }
 }
 
