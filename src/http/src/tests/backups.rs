@@ -242,7 +242,7 @@ async fn restored_child_has_the_gap_for_the_open_time_of_its_root_job() {
 async fn second_backup_passes_on_the_open_time_of_a_child() {
     for (at, has_gap) in [("2023-11-14T20:10:00Z", false), ("2023-11-14T20:30:00Z", true)] {
         let first = with_child(10, &json!({ "open_from": at, "open_until": at }));
-        let second = restored("", &first).await.get("/v1/backup").await.text;
+        let second = restored("paused", &first).await.get("/v1/backup").await.text;
         assert_eq!(child_has_gap(&restored("", &second).await).await, has_gap, "{at}");
     }
 }

@@ -75,8 +75,8 @@ impl SavedJob {
     }
 
     /// Sets how far the job had come: all its times up to `ended` had ended, and those up to
-    /// `cursor` were decided. `due` is its next time, if that had passed. `other` are the open times
-    /// of a child, or those that the job still had from an earlier restore.
+    /// `cursor` were decided. `due` is its next time, if that had passed. `other` are the open
+    /// times of a child, or those that the job still had from an earlier restore.
     #[doc(hidden)]
     pub fn set_position(
         &mut self,
