@@ -152,6 +152,90 @@ fn states_are_the_same_if_only_the_numbers_of_the_servers_differ() {
     assert_ne!(hash(1), hasher.hash_one(first));
 }
 
+/// This is a limit that `identity.md` names, and for which the search expects no leader.
+#[test]
+fn a_removed_server_has_to_restart_if_all_remaining_voters_lose_its_removal() {
+    let budget = Budget { changes: 1, cuts: 1, ..NONE };
+    let model = Voting::new(Bounds { voters: 2, budget, ..PLAIN }, REAL);
+    let append = Step::Append { from: 0, to: 1, fate: Fate::Answered };
+    let removal = Step::ChangeVoters { leader: 0, voters: Set(0).with(1) };
+    for restarts in [false, true] {
+        let mut replay = Replay::new(&model);
+        replay.take_all(&[removal, append, append, Step::Cut { id: 1, len: 3 }]).unwrap();
+        if restarts {
+            replay.kill(0);
+        }
+        assert_eq!(replay.elects(Set::first(2)), restarts);
+    }
+}
+
+/// Only server 2 keeps the committed removal of server 0, so no leader may be elected without it.
+#[test]
+fn a_removal_survives_if_a_cut_takes_back_an_acknowledgement_and_the_leader_has_not_synced() {
+    let budget = Budget { changes: 1, cuts: 1, ..NONE };
+    let model = Voting::new(Bounds { voters: 4, syncs_late: true, budget, ..PLAIN }, REAL);
+    let append = |to| Step::Append { from: 0, to, fate: Fate::Answered };
+    let removal = Step::ChangeVoters { leader: 0, voters: Set::first(4).without(0) };
+    let (cut, crash) = (Step::Cut { id: 1, len: 3 }, Step::Crash { id: 0, len: 3 });
+    for (absent, elects) in [(2, false), (0, true)] {
+        let mut replay = Replay::new(&model);
+        replay.take_all(&[removal, append(1), append(2), append(1), cut, append(2)]).unwrap();
+        assert_eq!(replay.state.committed.len(), 4);
+        assert!(model.next_steps(&replay.state).iter().any(|(step, _)| *step == crash));
+        replay.take(crash).unwrap();
+        assert_eq!(replay.elects(Set::first(4).without(absent)), elects);
+    }
+}
+
+/// Two torn writes lead here. The others accept only the log of server 3, which is being removed.
+#[test]
+fn a_server_in_doubt_that_is_being_removed_can_be_elected() {
+    let budget = Budget { changes: 1, cuts: 2, ..NONE };
+    let model = Voting::new(Bounds { voters: 4, budget, ..PLAIN }, REAL);
+    let (fate, view) = (Fate::Answered, View { peers: Set(0).with(3), is_stale: false });
+    let append = |to| Step::Append { from: 0, to, fate };
+    let vote = |to| Step::Vote { from: 3, to, view, fate };
+    let removal = Step::ChangeVoters { leader: 0, voters: Set::first(3) };
+    let cut = |id| Step::Cut { id, len: 4 };
+    let mut replay = Replay::new(&model);
+    replay.take_all(&[removal, append(1), append(3), cut(0)]).unwrap();
+    replay.take_all(&[Step::Campaign(3), vote(1), vote(2), cut(3)]).unwrap();
+    assert_eq!(model.stuck_quorum(&replay.state), None);
+    assert!(replay.elects(Set::first(4)));
+}
+
+/// Server 0 commits its removal by servers 1 and 2, and then takes `steps`. After two cuts, only
+/// server 1 of the remaining voters has that entry, and the others accept only the log of server 0.
+fn replay_lost_removal<'a>(model: &'a Voting, steps: &[Step]) -> Replay<'a> {
+    let append = |to| Step::Append { from: 0, to, fate: Fate::Answered };
+    let removal = Step::ChangeVoters { leader: 0, voters: Set::first(4).without(0) };
+    let mut replay = Replay::new(model);
+    replay.take_all(&[removal, append(1), append(2), append(1), append(2)]).unwrap();
+    replay.take_all(steps).unwrap();
+    replay.take_all(&[Step::Cut { id: 2, len: 3 }, Step::Cut { id: 3, len: 2 }]).unwrap();
+    replay
+}
+
+const LOST_REMOVAL: Bounds =
+    Bounds { voters: 4, budget: Budget { changes: 1, cuts: 2, ..NONE }, ..PLAIN };
+
+#[test]
+fn a_removed_server_that_was_elected_again_campaigns_until_it_commits() {
+    let model = Voting::new(LOST_REMOVAL, REAL);
+    let (fate, view) = (Fate::Answered, View { peers: Set(0).with(0), is_stale: false });
+    let vote = |to| Step::Vote { from: 0, to, view, fate };
+    let election = [Step::Crash { id: 0, len: 4 }, Step::Campaign(0), vote(1), vote(3)];
+    for restarts in [false, true] {
+        let mut replay = replay_lost_removal(&model, &election);
+        assert!(model.quorums(&replay.state).any(|it| it == Set::first(4)));
+        assert_eq!(model.stuck_quorum(&replay.state), None);
+        if restarts {
+            replay.kill(0);
+        }
+        assert!(replay.elects(Set::first(4)));
+    }
+}
+
 #[test]
 fn a_search_that_reaches_its_limit_fails() {
     let bounds = Bounds { seals_terms: true, ..TWO_ELECTIONS_AND_CUTS };
