@@ -81,6 +81,8 @@ exemptions! {
         "Both jobs have to belong to the same team.",
     CalledJobDeleted in "guides/workflows":
         "If the job is missing or disabled, the step fails.",
+    PlaceGivenUp in "guides/workflows":
+        "The run's next step waits until the run has these places back.",
     DeadlockAfterChange in "guides/workflows":
         "Lowering a limit while runs are active can still cause a deadlock, which ends when a \
          waiting step is missed.",

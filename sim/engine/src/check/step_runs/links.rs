@@ -72,6 +72,13 @@ fn exceeded_limit(Actual { before, after, .. }: &Actual, execution: &Execution) 
     })
 }
 
+/// Returns whether a caller has given up its place in a limit, and does not have it back yet.
+fn is_given_up(state: &State, called: &Execution, label: &String) -> bool {
+    let yielded = state.limits().yielded();
+    let mut lacking = state.yielding_runs(called).filter_map(|it| yielded.get(&it.id));
+    Exemption::PlaceGivenUp.allows(lacking.any(|it| it.contains(label)))
+}
+
 impl StepRuns {
     /// An active run keeps its steps, but these may get the new name of a job.
     pub(super) fn follow_renames(&mut self, actual: &Actual) {
@@ -159,10 +166,10 @@ impl StepRuns {
             let (run, own) = before
                 .open_execution(caller.run)
                 .and_then(|it| Some((it, before.job(&it.job)?)))?;
-            let is_own = |label| execution.reason.contains(&format!("label {label} is reached"));
+            let is_own = |it: &String| execution.reason.contains(&format!("label {it} is reached"));
             let is_behind = execution.outcome == Outcome::Missed
                 && run.revision == own.revision
-                && labels(&own.spec).any(is_own);
+                && labels(&own.spec).filter(is_own).any(|it| !is_given_up(before, execution, &it));
             let mut drains = before.known_nodes().filter_map(|it| Some(it.drain.as_ref()?.since));
             let is_stranded = execution.outcome == Outcome::Missed
                 && execution.reason.contains("drained")
