@@ -6,6 +6,7 @@ use crate::model::calendars::Calendar;
 use crate::model::definitions::{Definition, Edit};
 use crate::model::options::Rules;
 use crate::model::pause_scope::{PauseEnd, Scope};
+use crate::model::recent::Acknowledge;
 use crate::model::served_times::Served;
 use crate::planning::explain::explain;
 use crate::state::command::ClusterRule;
@@ -512,6 +513,104 @@ fn pauses_keep_their_ends_after_two_wrong_dates() {
         bench.at(second + 10).set_clock(REAL + 30);
         let ends = scopes().map(|scope| bench.state.pauses().get(&scope).and_then(|it| it.until));
         assert_eq!(ends, [REAL + 60, REAL + 70].map(|it| Some(secs(it))), "{dates:?} {is_ended}");
+    }
+}
+
+const DAY: i64 = 86_400;
+
+/// Returns all sequences of up to three wrong dates, as days from the right one.
+fn wrong_dates() -> Vec<Vec<i64>> {
+    let mut all = vec![Vec::new()];
+    for shorter in 0..1 + 4 + 16 {
+        let longer = [-400, -30, 30, 60].map(|days| [&all[shorter][..], &[days]].concat());
+        all.extend(longer);
+    }
+    all.split_off(1)
+}
+
+impl Bench {
+    /// Saves a job, pauses it, and acknowledges a problem of it.
+    fn put_paused(&mut self, job: &str, seconds: u64) {
+        self.put(cron(job));
+        let end = PauseEnd::After(std::time::Duration::from_secs(seconds));
+        let (scope, reason) = (Scope::Job(name(job)), String::new());
+        self.run(Command::Rule(ClusterRule::PauseUntil {
+            scope,
+            reason,
+            allows_edits: false,
+            end,
+        }));
+        let mut it = Acknowledge::default();
+        (it.jobs, it.problem, it.note) =
+            (vec![name(job)], "failed".to_owned(), Some(String::new()));
+        self.run(Command::Acknowledge(Box::new(it)));
+    }
+
+    /// Does what the leader does after a jump, at once or after the time for which pauses are held.
+    fn follow_jump(&mut self, ends_pauses: bool) {
+        let now = self.now.as_secs();
+        if self.job("a").cursor < secs(now - DAY) {
+            let (due, next) = (secs(now - 10), Some(secs(now + 10)));
+            let claim = Claim { due, next, ..self.claim_of("a", Trigger::Schedule, miss()) };
+            self.claim_this(claim).unwrap();
+        }
+        let over = self.state.pauses().open().filter(|it| it.until <= Some(self.now));
+        let scopes = Vec::from_iter(over.map(|it| it.scope.clone()));
+        if ends_pauses || self.state.pauses_held_until() <= Some(self.now) {
+            assert!(ends_pauses || scopes.is_empty(), "{scopes:?} end at once");
+            self.run(Command::Rule(ClusterRule::EndPauses { scopes }));
+        }
+        let snapshot = crate::codec::encode(&self.state);
+        self.state = crate::codec::decode("a state", &snapshot).unwrap();
+    }
+}
+
+#[test]
+fn any_wrong_dates_in_a_row_lose_no_time_and_no_pause() {
+    const REAL: i64 = 3 * YEAR;
+    for (dates, ends_pauses) in wrong_dates().iter().flat_map(|it| [(it, false), (it, true)]) {
+        let case = format!("{dates:?} {ends_pauses}");
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+        bench.at(REAL).put(cron("a"));
+        bench.put_paused("long", 5 * 86_400);
+        assert!(bench.take(REAL + 10, run()));
+        // Each date lasts for four seconds, and a job is saved in the middle.
+        let (mut real, mut ahead, mut saved) = (REAL + 11, 0, Vec::new());
+        for days in dates.iter().chain(&[0]) {
+            let job = format!("saved{}", saved.len());
+            bench.at(real + ahead + 2).put_paused(&job, 3_600);
+            saved.push((job, real + 2));
+            real += 4;
+            bench.at(real + ahead).set_clock(real + days * DAY);
+            ahead = days * DAY;
+            bench.follow_jump(ends_pauses);
+            assert!(*days > 0 || !bench.job("a").misses_runs(), "{case}");
+        }
+        assert_eq!(bench.job("a").cursor, secs(REAL + 15), "{case}");
+        assert_eq!(bench.job("a").served.until(secs(REAL + 20)), None, "{case}");
+        assert_eq!(bench.state.problems_of(&name("a")), [], "{case}");
+        let end = |job: &str| bench.state.pauses().get(&Scope::Job(name(job)))?.until;
+        assert_eq!(end("long"), Some(secs(REAL + 5 * DAY)), "{case}");
+        for (job, at) in &saved {
+            assert_eq!(end(job), Some(secs(at + 3_600)), "{case} {job}");
+            let Job { cursor, recent, .. } = bench.job(job);
+            assert_eq!(recent.acknowledged[0].at, secs(*at), "{case} {job}");
+            assert!((secs(*at)..=secs(REAL + 15).max(secs(*at))).contains(cursor), "{case} {job}");
+        }
+    }
+}
+
+#[test]
+fn end_of_a_rerun_keeps_its_age_when_the_clock_is_set_back() {
+    let mut bench = after_two_runs(Level::KEPT_TIMES, cron("a"));
+    let end = |job: &mut Job| job.recent.edit(|it| it.rerun_ended_at = Some(secs(YEAR)));
+    bench.state.catalog.edit(&name("a"), end);
+    for (from, to, ended_at) in
+        [(YEAR + 5, 100, 95), (100, YEAR + 5, YEAR), (YEAR + 5, YEAR - 60, YEAR - 65)]
+    {
+        bench.at(from).set_clock(to);
+        assert_eq!(bench.job("a").recent.rerun_ended_at, Some(secs(ended_at)));
     }
 }
 
