@@ -568,8 +568,11 @@ impl Bench {
 #[test]
 fn any_wrong_dates_in_a_row_lose_no_time_and_no_pause() {
     const REAL: i64 = 3 * YEAR;
-    for (dates, ends_pauses) in wrong_dates().iter().flat_map(|it| [(it, false), (it, true)]) {
-        let case = format!("{dates:?} {ends_pauses}");
+    let ways = [(false, false), (false, true), (true, false), (true, true)];
+    for (dates, (ends_pauses, restarts)) in
+        wrong_dates().iter().flat_map(|it| ways.map(|way| (it, way)))
+    {
+        let case = format!("{dates:?} {ends_pauses} {restarts}");
         let mut bench = Bench::default();
         bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
         bench.at(REAL).put(cron("a"));
@@ -582,7 +585,18 @@ fn any_wrong_dates_in_a_row_lose_no_time_and_no_pause() {
             bench.at(real + ahead + 2).put_paused(&job, 3_600);
             saved.push((job, real + 2));
             real += 4;
-            bench.at(real + ahead).set_clock(real + days * DAY);
+            if restarts && days * DAY > ahead {
+                let (Target { id, name }, boot) = (target("n1"), Boot(real.try_into().unwrap()));
+                bench.at(real + ahead).put(spec("other"));
+                bench.at(real + days * DAY).run(Command::Admit {
+                    name,
+                    id,
+                    boot,
+                    role: Role::Server,
+                });
+            } else {
+                bench.at(real + ahead).set_clock(real + days * DAY);
+            }
             ahead = days * DAY;
             bench.follow_jump(ends_pauses);
             assert!(*days > 0 || !bench.job("a").misses_runs(), "{case}");
