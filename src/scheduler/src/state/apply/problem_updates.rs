@@ -77,12 +77,12 @@ impl State {
         Ok(Applied::SettingsChanged)
     }
 
-    /// Lets the acknowledgements that lie ahead of a clock which was set back keep their age.
+    /// Lets the notes that lie ahead of a clock which was set back keep their age.
     pub(super) fn put_back_notes(&mut self, from: Wall, to: Wall) {
         self.move_notes(|at| if at > to { moved(at, from, to).min(to) } else { at });
     }
 
-    /// Replaces the times of all acknowledgements.
+    /// Replaces the times of all notes: acknowledgements and the ends of the last reruns.
     pub(super) fn move_notes(&mut self, new_time: impl Fn(Wall) -> Wall) {
         let moves = |note: &Arc<Acknowledgement>| new_time(note.at) != note.at;
         let change = |all: &mut Vec<Arc<Acknowledgement>>| {
@@ -91,9 +91,17 @@ impl State {
             }
         };
         self.alerts.change_notes(change);
-        let jobs = self.jobs().filter(|job| job.recent.acknowledged.iter().any(moves));
+        let jobs = self.jobs().filter(|job| {
+            job.recent.acknowledged.iter().any(moves)
+                || job.recent.rerun_ended_at.is_some_and(|at| new_time(at) != at)
+        });
         for job in &Vec::from_iter(jobs.map(|it| it.spec.name.clone())) {
-            self.catalog.edit(job, |job| job.recent.edit(|it| change(&mut it.acknowledged)));
+            self.catalog.edit(job, |job| {
+                job.recent.edit(|it| {
+                    change(&mut it.acknowledged);
+                    it.rerun_ended_at = it.rerun_ended_at.map(&new_time);
+                });
+            });
         }
     }
 
